@@ -27,8 +27,8 @@ async fn keep_carts(client: Client, mut shard: Shard) -> ShardResult {
         // A crash loses what is not saved. To lose no item that was answered, also save here, before the reply.
         request.reply_json(cart);
     }
-    // The shard moves. Its next owner begins after this, and the token keeps a late write from replacing a newer one.
-    client.put_fenced(saved, serde_json::to_vec(&carts)?, shard.token()).await?;
+    // The shard moves. Its next owner begins after this, and a write that comes too late is refused.
+    shard.held().put(saved, serde_json::to_vec(&carts)?).await?;
     Ok(())
 }
 

@@ -98,8 +98,8 @@
 //! # Locks
 //!
 //! A lock has one holder in the whole swarm. If the holder crashes, the lock is free when its lease is over. A paused
-//! holder may wake up after that, so pass the fencing token with each write: a key that the next holder has written
-//! refuses the earlier token.
+//! holder may wake up after that, so write through [`LockGuard::held`]: such a write commits only while you hold
+//! the lock.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -110,7 +110,7 @@
 //! # node.ready().await;
 //! # let client = node.client();
 //! let guard = client.lock("invoices").acquire().await?;
-//! client.put_fenced("invoices/last", "1204", guard.token()).await?;
+//! guard.held().put("invoices/last", "1204").await?;
 //! guard.release().await?;
 //! # node.leave().await;
 //! # Ok(())
@@ -232,8 +232,8 @@ by_task! {
     /// Several keys at one moment: [`Client::transact`] and [`Client::transaction`].
     transactions: Attempt Change Committed Condition Transaction TransactionError;
     /// Locks, semaphores and elections: [`Client::lock`] and its like.
-    locks: Claim ClaimView DEFAULT_LEASE Election FencingToken Leader Leadership Lock LockError LockGuard LockMode LockView
-        RwLock Semaphore SessionId;
+    locks: Claim ClaimView DEFAULT_LEASE Election FencingToken Held Leader Leadership Lock LockError LockGuard LockMode
+        LockView RwLock Semaphore SessionId;
     /// Keys that live as long as their process, and local copies of keys: [`Client::register`] and [`Client::mirror`].
     registry: Mirror MirrorBuilder MirrorChange Registration RegistrationBuilder;
     /// Publish and subscribe: [`Client::publish`] and [`Client::subscribe`].

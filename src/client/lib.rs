@@ -83,7 +83,7 @@ pub mod client {
     pub use crate::legacy::*;
     pub use crate::locks::{ClaimTerms, claim_of};
     pub use crate::locks::{
-        DEFAULT_LEASE, Election, Leader, Leadership, Lock, LockError, LockGuard, Registration,
+        DEFAULT_LEASE, Election, Held, Leader, Leadership, Lock, LockError, LockGuard, Registration,
         RegistrationBuilder, RwLock, Semaphore,
     };
     pub use crate::routing::any_rpc::{AnyRpc, Erasable};
@@ -94,7 +94,7 @@ pub mod client {
         ShardResult, Shards,
     };
     pub use crate::transactions::{Attempt, Committed, Transaction, TransactionError};
-    pub use crate::transactions::{Basis, Draft, Engine};
+    pub use crate::transactions::{Basis, Draft, Engine, LockGrant};
     pub use crate::transactions::{Coordinator, Next, Parts};
     pub use roundtable_core::access::Rights;
     pub use roundtable_core::state_machine::{
@@ -113,12 +113,12 @@ pub mod api {
     pub use crate::client::{
         AccessChanged, AnyRpc, Attempt, BackupError, BackupProgress, BackupSummary, CacheStats, Change,
         Changes, Claim, ClaimView, Client, Committed, Condition, Contents, DEFAULT_DEADLINE, DEFAULT_LEASE,
-        DEFAULT_TIMEOUT, Database, Election, Entries, Entry, Error, FileError, GrowError, Hash, KeyChange,
-        KeyError, KeyErrorKind, Kind, Leader, Leadership, LimitError, List, Lock, LockError, LockGuard,
-        LockMode, LockView, MAX_DEADLINE, Mirror, MirrorBuilder, MirrorChange, NodeProgram, Outcome,
-        RESTORE_LEAP, Registration, RegistrationBuilder, RestoreError, RestoreProgress, RestoreSummary,
-        RwLock, Semaphore, Set, SortedSet, Take, Transaction, TransactionError, Update, UpgradeError,
-        UpgradeStatus, Values,
+        DEFAULT_TIMEOUT, Database, Election, Entries, Entry, Error, FileError, GrowError, Hash, Held,
+        KeyChange, KeyError, KeyErrorKind, Kind, Leader, Leadership, LimitError, List, Lock, LockError,
+        LockGuard, LockMode, LockView, MAX_DEADLINE, Mirror, MirrorBuilder, MirrorChange, NodeProgram,
+        Outcome, RESTORE_LEAP, Registration, RegistrationBuilder, RestoreError, RestoreProgress,
+        RestoreSummary, RwLock, Semaphore, Set, SortedSet, Take, Transaction, TransactionError, Update,
+        UpgradeError, UpgradeStatus, Values,
     };
     pub use crate::client::{
         Erasable, Owner, PoolMember, Serve, Shard, ShardError, ShardRequest, ShardResult, Shards,

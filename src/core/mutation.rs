@@ -136,6 +136,10 @@ pub enum Mutation {
     AllocationNotAdvanced,
     /// A program's node in memory becomes a voter in a swarm on disks.
     ProgramTakesData,
+    /// A request for a lock releases its named claim when its wait ends, although a retry may hold the lock by then.
+    EndedWaitReleases,
+    /// A write under a lock commits although the lock has passed on.
+    LostHolderWrites,
     /// The owner of a shard goes on after its lease.
     ShardKeptAfterLease,
     /// A caller sends a request to a shard again, although it may have been handled.
@@ -213,7 +217,7 @@ mod planting {
 
     impl Mutation {
         /// The faults that the simulator finds. Tests that name them find the others.
-        pub const ALL: [Self; 28] = [
+        pub const ALL: [Self; 30] = [
             Self::AckBeforeMajority,
             Self::StaleLease,
             Self::ExpiryByOwnClock,
@@ -221,6 +225,8 @@ mod planting {
             Self::WipedNodeVotes,
             Self::RetryTableDropped,
             Self::TokenRestarts,
+            Self::EndedWaitReleases,
+            Self::LostHolderWrites,
             Self::DamageIgnored,
             Self::VersionsRepeat,
             Self::StalledDiskStopsNode,

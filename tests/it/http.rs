@@ -334,6 +334,54 @@ async fn a_lock_is_held_by_its_claim_through_any_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_leader_is_followed_and_writes_only_while_it_leads() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(4)).await;
+    let server = serve(&node).await;
+    let mut watch = connect(&server, "GET /v1/watch?lock=boss", &[&token(&server)], "").await;
+    event(&mut watch, "lock", r#""holders":[]"#).await;
+    let grant = ask(&server, "POST /v1/locks/boss?lease=1h&claim=me&note=ada", &[], "").await.json();
+    assert_eq!(event(&mut watch, "lock", "ada").await["holders"][0]["token"], grant["token"]);
+    for status in [200, 409] {
+        for (request, body) in [
+            ("DELETE /v1/kv/k", ""),
+            ("PUT /v1/kv/k", "1"),
+            ("POST /v1/txn", r#"[{"step":"incr","key":"k"}]"#),
+        ] {
+            let request = format!("{request}?holding=boss");
+            assert_eq!(ask(&server, &request, &[], body).await.status, 400);
+            let answer = ask(&server, &format!("{request}&token={}", grant["token"]), &[], body).await;
+            assert_eq!(answer.status, status, "{request}: {answer:?}");
+        }
+        assert_eq!(ask(&server, "GET /v1/kv/k", &[], "").await.body, "2");
+        assert_eq!(ask(&server, "DELETE /v1/locks/boss?claim=me", &[], "").await.status, status);
+    }
+    event(&mut watch, "lock", r#""holders":[]"#).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_is_shared_or_has_permits() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1)).await;
+    let server = serve(&node).await;
+    for (target, status) in [
+        ("read?shared&claim=a", 200),
+        ("read?shared&claim=b", 200),
+        ("read?claim=c", 409),
+        // A reader must not take itself for the only holder.
+        ("read?claim=a", 400),
+        ("pool?permits=2", 200),
+        ("pool?permits=2", 200),
+        ("pool?permits=2", 409),
+        ("pool?permits=0", 400),
+        ("pool?permits=2&shared", 400),
+    ] {
+        let answer = ask(&server, &format!("POST /v1/locks/{target}&lease=1h"), &[], "").await;
+        assert_eq!(answer.status, status, "{target}: {answer:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_does_all_its_steps_or_none() {
     let machine = machine();
     let node = start(on(&machine).partitions(4)).await;

@@ -267,7 +267,7 @@ impl From<Error> for Failure {
             Error::Conflict { .. } => {
                 (Code::Conflict, "not written; read the key again and retry with its version")
             }
-            Error::Fenced { .. } | Error::TokenTooOld { .. } | Error::UnknownToken => {
+            Error::Fenced { .. } | Error::TokenTooOld { .. } | Error::UnknownToken | Error::NotHeld => {
                 (Code::Conflict, "not written")
             }
             Error::Locked => {

@@ -97,6 +97,9 @@ pub enum Error {
     #[doc(hidden)]
     #[error("refused: {}", roundtable_core::level::UNFINISHED)]
     Unfinished,
+    /// The lock of a [`Held`](crate::Held) was released or lost, or never had this token. Nothing changed.
+    #[error("fenced: the lock is not held with this token")]
+    NotHeld,
 }
 
 /// Whether a failed operation was applied.
@@ -134,6 +137,7 @@ impl Error {
             | Self::Fenced { .. }
             | Self::TokenTooOld { .. }
             | Self::UnknownToken
+            | Self::NotHeld
             | Self::Limit(_)
             | Self::NoQuorum
             | Self::Overloaded

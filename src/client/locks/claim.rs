@@ -2,16 +2,24 @@
 //!
 //! A [`Lock`](super::Lock) renews its lease as long as this process lives. Here the client of another protocol decides
 //! how long, and each of its requests may come through another process.
+//!
+//! **Rule.** Only its owner or its lease ends a named claim. A request never cleans up after itself: a retry at another node
+//! may rely on the claim by then.
 
 use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
+use super::short_ms;
 use crate::handle::{Client, Error, ttl_ms};
-use crate::routing::call::{Action, Call, CallOutcome, unexpected};
+use crate::routing::call::{Action, Call, unexpected};
 use roundtable_core::id::{FencingToken, SessionId};
-use roundtable_core::state_machine::{Answer, Claim, ClaimState, LockMode, Operation, Reply, Watch};
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::state_machine::{Claim, LockMode, Operation, Reply, Watch};
+use roundtable_core::time::Timestamp;
 
+/// The lease of a waiter's place: how long a dead waiter can block a lock, and how soon a repeated request must come.
+const PLACE: Duration = Duration::from_secs(5);
 /// A waiter renews its position after this part of its lease.
 const RENEW_SHARE: u32 = 3;
 
@@ -30,6 +38,7 @@ pub fn claim_of(name: &[u8], owner: &[u8]) -> Claim {
 pub struct ClaimTerms {
     pub name: Vec<u8>,
     pub claim: Claim,
+    pub mode: LockMode,
     pub lease: Duration,
     /// How long to wait for the lock.
     pub wait: Duration,
@@ -54,71 +63,85 @@ impl Drop for Unanswered<'_> {
 }
 
 impl Client {
-    /// Takes a lock exclusively. `None`: it was taken until the wait was over. A repeated request takes it once, and
+    /// Takes a lock. `None`: it was taken until the wait was over. A repeated request takes it once, and
     /// renews its lease.
     #[doc(hidden)]
     pub async fn claim(&self, terms: ClaimTerms) -> Result<Option<FencingToken>, Error> {
         let release = Operation::Release { name: terms.name.clone(), claim: terms.claim };
         let mut unanswered = Unanswered { client: self, release: terms.is_own.then_some(release) };
-        let answer = self.claimed(terms).await;
+        let answer = self.claimed(&terms).await;
         if answer.is_ok() {
             unanswered.release = None;
         }
         answer
     }
 
-    async fn claimed(&self, terms: ClaimTerms) -> Result<Option<FencingToken>, Error> {
-        let ClaimTerms { name, claim, lease, wait, note, is_own } = terms;
-        let sent = self.now();
-        let until = sent + wait;
-        let reply = self
-            .write(Operation::Acquire {
-                name: name.clone(),
-                claim,
-                mode: LockMode::Exclusive,
-                lease_ms: ttl_ms(lease),
-                wait: !wait.is_zero(),
-                note,
-            })
-            .await?;
-        match reply {
-            // The answer to an earlier attempt can be old.
-            Reply::Granted { .. } | Reply::AlreadyHeld { .. }
-                if self.now().since(sent) > lease / RENEW_SHARE =>
-            {
-                return self.renew_claim(&name, claim).await;
-            }
-            Reply::Granted { token } | Reply::AlreadyHeld { token } => return Ok(Some(token)),
-            Reply::NotAcquired { .. } => return Ok(None),
-            Reply::TooManyLocks => return Err(Error::Overloaded),
-            Reply::Queued { .. } => {}
-            _ => return Err(unexpected()),
-        }
+    async fn claimed(&self, terms: &ClaimTerms) -> Result<Option<FencingToken>, Error> {
+        let until = self.now() + terms.wait;
         loop {
-            let remaining = until.since(self.now());
-            if remaining.is_zero() {
-                if let Some(Some(token)) = self.renewed(&name, claim).await? {
-                    return Ok(Some(token));
+            let ClaimTerms { name, claim, mode, lease, note, .. } = terms.clone();
+            let (mut sent, wait) = (self.now(), until.since(self.now()));
+            let (lease_ms, place_ms, wait_ms) = (ttl_ms(lease), short_ms(PLACE), Some(short_ms(wait)));
+            let contend = Operation::Contend { name, claim, mode, lease_ms, place_ms, wait_ms, note };
+            let reply = match self.write_if_known(contend).await {
+                Some(reply) => reply?,
+                None => Box::pin(self.acquire_without_place(terms, until)).await?,
+            };
+            match reply {
+                // The answer to an earlier attempt can be old.
+                Reply::Granted { .. } | Reply::AlreadyHeld { .. }
+                    if self.now().since(sent) > lease / RENEW_SHARE =>
+                {
+                    return self.renew_claim(&terms.name, claim).await;
                 }
-                // A named claim keeps its place: before a release arrives, a retry may have been given the lock.
-                if is_own {
-                    self.release_claim(name, claim).await?;
+                Reply::Granted { token } | Reply::AlreadyHeld { token } => return Ok(Some(token)),
+                Reply::NotAcquired { .. } if self.now() < until => continue,
+                Reply::NotAcquired { .. } => return Ok(None),
+                Reply::TooManyLocks => return Err(Error::Overloaded),
+                Reply::Conflict { .. } => {
+                    return Err(Error::Refused(
+                        "this claim has asked for the lock in another mode".to_owned(),
+                    ));
                 }
-                return Ok(None);
+                Reply::Queued { .. } => {}
+                _ => return Err(unexpected()),
             }
-            let client = self.with_deadline(remaining.min(lease / RENEW_SHARE));
-            let watch = Watch::Claim { name: name.clone(), claim };
-            match Call::new(&client, Action::Wait(watch)).run().await {
-                Ok(CallOutcome::Answer(Answer::Claim(ClaimState::Held { token }))) => return Ok(Some(token)),
-                Ok(CallOutcome::Answer(Answer::Claim(ClaimState::Gone))) => return Ok(None),
-                // The claim still waits, or no answer came. The renewal tells which.
-                _ => match self.renewed(&name, claim).await? {
-                    None => return Ok(None),
-                    Some(Some(token)) => return Ok(Some(token)),
-                    Some(None) => {}
-                },
+            // The wait counts from the answer, so that it ends at the partition first, and no grant comes after it.
+            let token = self.wait_in_queue(terms, self.now() + wait, &mut sent).await?;
+            // A claim that is gone before its lease could end was released by its owner, and must not come back.
+            let may_have_lapsed = self.now().since(sent) >= lease.min(PLACE);
+            if token.is_some() || self.now() >= until || !may_have_lapsed {
+                return Ok(token);
             }
         }
+    }
+
+    /// Renews a queued claim until it holds the lock with its full lease, or is gone, or the wait is over. Keeps `renewed`
+    /// at the start of the last request that found the claim.
+    async fn wait_in_queue(
+        &self,
+        terms: &ClaimTerms,
+        until: Timestamp,
+        renewed: &mut Timestamp,
+    ) -> Result<Option<FencingToken>, Error> {
+        let (name, claim) = (&terms.name, terms.claim);
+        loop {
+            let slice = until.since(self.now()).min(terms.lease.min(PLACE) / RENEW_SHARE);
+            self.await_change(Watch::Claim { name: name.clone(), claim }, slice).await;
+            let sent = self.now();
+            match self.renewed(name, claim).await? {
+                Some(None) if sent < until => *renewed = sent,
+                Some(None) if terms.is_own || planted(Mutation::EndedWaitReleases) => {
+                    return self.release_claim(name.clone(), claim).await.map(|_| None);
+                }
+                state => return Ok(state.flatten()),
+            }
+        }
+    }
+
+    /// Waits for a change, at most for `limit`. The caller's next request shows what has happened, or the failure.
+    pub(super) async fn await_change(&self, watch: Watch, limit: Duration) {
+        drop(Call::new(&self.with_deadline(limit), Action::Wait(watch)).run().await);
     }
 
     /// Renews the lease of a lock to its full length. `None`: it is no longer held.

@@ -3,9 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use futures::{Stream, stream};
+use futures::{Stream, TryStreamExt as _, stream};
 
-use super::{AnyRpc, Client, Error, LockError, LockGuard, LockTerms, take_another, unexpected};
+use super::{AnyRpc, Client, Error, Held, LockError, LockGuard, LockTerms, take_another, unexpected};
 use roundtable_core::id::{FencingToken, Version};
 use roundtable_core::state_machine::{Answer, LockMode, LockView, Operation, Query, Reply, Watch};
 use roundtable_core::wire::Rpc;
@@ -61,8 +61,18 @@ impl<R: Rpc> Election<R> {
     /// Streams the leader, now and after each change. Changes in quick succession may be seen as one. The stream
     /// survives a failover, and ends with an error after an outage longer than the client's deadline.
     pub fn observe(&self) -> impl Stream<Item = Result<Option<Leader>, Error>> + Send + 'static {
-        let from = (self.client.erased().patient(), self.terms.name.clone(), SeenVersion::Nothing);
-        stream::try_unfold(from, |(client, name, seen)| async move {
+        self.client.erased().watch_lock(self.terms.name.clone()).map_ok(leader)
+    }
+}
+
+impl Client {
+    /// Streams a lock, now and after each change of its holders or their notes; `None`: it is free.
+    #[doc(hidden)]
+    pub fn watch_lock(
+        &self,
+        name: Vec<u8>,
+    ) -> impl Stream<Item = Result<Option<LockView>, Error>> + Send + use<> {
+        stream::try_unfold((self.patient(), name, SeenVersion::Nothing), |(client, name, seen)| async move {
             let answer = match seen {
                 SeenVersion::Nothing => client.read(Query::Lock { name: name.clone() }).await,
                 SeenVersion::Version(seen) => {
@@ -71,7 +81,7 @@ impl<R: Rpc> Election<R> {
             };
             let Answer::Lock(view) = answer? else { return Err(unexpected()) };
             let seen = SeenVersion::Version(view.as_ref().map(|view| view.version));
-            Ok(Some((leader(view), (client, name, seen))))
+            Ok(Some((view, (client, name, seen))))
         })
     }
 }
@@ -111,7 +121,12 @@ pub struct Leadership<R: Rpc = AnyRpc> {
 }
 
 impl<R: Rpc> Leadership<R> {
-    /// Higher than that of every earlier leader: for [`Client::put_fenced`].
+    /// Writes that commit only while this candidate leads.
+    pub fn held(&self) -> Held {
+        self.guard.held()
+    }
+
+    /// The fencing token: higher than that of every earlier leader.
     pub fn token(&self) -> FencingToken {
         self.guard.token()
     }
@@ -159,7 +174,7 @@ impl<R: Rpc> Client<R> {
     /// let leadership = election.campaign("node-7 at 10.0.0.7:80").await?;
     /// assert_eq!(election.leader().await?.unwrap().token, leadership.token());
     /// leadership.proclaim("node-7 at 10.0.0.7:81").await?;
-    /// client.put_fenced("schedule", "nightly", leadership.token()).await?;
+    /// leadership.held().put("schedule", "nightly").await?;
     /// tokio::select! {
     ///     () = leadership.lost() => {}
     ///     // () = lead() => {}

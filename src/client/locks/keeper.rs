@@ -21,7 +21,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use tokio::sync::{Notify, watch};
 
-use super::{CLOCK_SLICE, LockSession, Subject};
+use super::{CLOCK_SLICE, LockSession, MAX_PLACE, Subject};
 use crate::handle::{CallOptions, Client, ClientState, Error};
 use crate::routing::call::{Action, Call, CallOutcome};
 use crate::routing::map::PartitionRef;
@@ -93,7 +93,12 @@ impl LeaseView {
 struct RenewedClaim {
     subject: Subject,
     name: Vec<u8>,
+    /// The lease that it has: at first that of its place, if it waits.
     lease: Duration,
+    /// The lease that a renewal gives a holder.
+    full_lease: Duration,
+    /// A watch has reported its grant, so a renewal that finds it waiting is outdated.
+    is_granted: bool,
     /// The time of the next renewal.
     next: Timestamp,
     /// When the partition last confirmed a write of the claim. An earlier renewal may not have found it.
@@ -139,19 +144,22 @@ impl Keeper {
         now: Timestamp,
     ) -> bool {
         let number = session.claim.number;
-        let until = trusted_until(sent, session.lease, session.subject);
+        let lease = if token.is_some() { session.lease } else { session.lease.min(MAX_PLACE) };
+        let until = trusted_until(sent, lease, session.subject);
         let token = token.filter(|_| now < until);
         let mut claims = lock(&self.claims);
         let Claims { kept, trust, .. } = &mut *claims;
         let Some(trust) = trust.get(&number) else { return false };
-        trust.send_replace(LeaseView { token, until, lost: false, lapses: lapses_at(sent, session.lease) });
-        let next = sent + session.lease / RENEW_SHARE;
+        trust.send_replace(LeaseView { token, until, lost: false, lapses: lapses_at(sent, lease) });
+        let next = sent + lease / RENEW_SHARE;
         kept.insert(
             number,
             RenewedClaim {
                 subject: session.subject,
                 name: session.name.clone(),
-                lease: session.lease,
+                lease,
+                full_lease: session.lease,
+                is_granted: false,
                 next,
                 written: now,
             },
@@ -176,11 +184,12 @@ impl Keeper {
         let mut claims = lock(&self.claims);
         let Claims { kept, trust, .. } = &mut *claims;
         let Some(trust) = trust.get(&number) else { return false };
-        let trusted = now < trust.borrow().until;
+        let has_full_lease = kept.get(&number).is_some_and(|one| one.lease == one.full_lease);
+        let trusted = has_full_lease && now < trust.borrow().until;
         if trusted {
             trust.send_modify(|trust| trust.token = Some(token));
         } else if let Some(one) = kept.get_mut(&number) {
-            one.next = now;
+            (one.next, one.is_granted) = (now, true);
             self.news.notify_one();
         }
         trusted
@@ -294,7 +303,11 @@ impl Keeper {
             };
             let known = *trust.borrow();
             match alive.get(number) {
+                Some(None) if std::mem::take(&mut one.is_granted) => {}
                 Some(token) if known.is_alive(now) => {
+                    if token.is_some() {
+                        one.lease = one.full_lease;
+                    }
                     one.next = sent + one.lease / RENEW_SHARE;
                     let until = trusted_until(sent, one.lease, one.subject).max(known.until);
                     trust.send_modify(|trust| {

@@ -3,8 +3,8 @@
 //! **Guarantee.** The partition that owns an exclusive lock's name never grants it to two holders, and serves waiters
 //! in the order in which they came. A holder learns of the loss ([`LockGuard::lost`]) *before* its lease can have run
 //! out at the partition, by its own clock, which counts suspend. But a process can be paused between checking and
-//! acting. So the protected resource should refuse the [`token`](LockGuard::token) of an earlier holder, as
-//! [`Client::put_fenced`] does.
+//! acting. So write keys through [`LockGuard::held`], and let any other resource refuse the
+//! [`token`](LockGuard::token) of an earlier holder.
 //!
 //! **Method.** A grant is a write to the partition. A waiter asks its partition to report a change of its position, and
 //! gets a message as soon as that change is applied. One task of the client renews all locks and queue positions, with
@@ -13,7 +13,11 @@
 
 mod claim;
 mod election;
+mod held;
+#[cfg(test)]
+mod held_tests;
 mod keeper;
+mod older;
 mod registration;
 mod semaphore;
 #[cfg(test)]
@@ -29,6 +33,7 @@ use tokio::sync::watch;
 
 pub use claim::{ClaimTerms, claim_of};
 pub use election::{Election, Leader, Leadership};
+pub use held::Held;
 pub use registration::{Registration, RegistrationBuilder};
 pub use semaphore::{RwLock, Semaphore};
 
@@ -49,6 +54,8 @@ use roundtable_core::wire::Rpc;
 /// The default lease of a lock: how long others wait after its holder has crashed.
 pub const DEFAULT_LEASE: Duration = Duration::from_secs(10);
 
+/// The longest lease of a waiter's place. A longer lease of holding begins with the first renewal after the grant.
+const MAX_PLACE: Duration = DEFAULT_LEASE;
 /// Pause before a failed watch is retried.
 const WATCH_PAUSE: Duration = Duration::from_millis(50);
 /// Time between two checks of the clock: the runtime's timers stand still while the machine sleeps, leases do not.
@@ -82,9 +89,10 @@ pub struct Lock<R: Rpc = AnyRpc> {
 }
 
 impl<R: Rpc> Lock<R> {
-    /// Sets how long the lock stays taken after its holder falls silent; a waiter keeps its position for as long. The
-    /// client renews the lease after a third of it. A shorter lease frees the lock sooner after a crash; a longer one
-    /// survives longer pauses of the holder or the network. From 100 ms to an hour; default [`DEFAULT_LEASE`].
+    /// Sets how long the lock stays taken after its holder falls silent. The client renews the lease after a third of
+    /// it. A shorter lease frees the lock sooner after a crash; a longer one survives longer pauses of the holder or the
+    /// network. A silent waiter keeps its place for as long, but at most for 10 s.
+    /// From 100 ms to an hour; default [`DEFAULT_LEASE`].
     #[must_use]
     pub fn lease(mut self, lease: Duration) -> Self {
         self.terms.lease = lease;
@@ -288,7 +296,10 @@ impl LockSession {
         operation.check().map_err(Error::from)?;
         *lock(&self.over) = false;
         let sent = self.client.now();
-        let reply = self.client.write(operation).await;
+        let reply = match self.ask_with_place(terms, wait).await {
+            Some(reply) => reply,
+            None => self.client.write(operation).await,
+        };
         let keeper = &self.client.shared.keeper;
         match reply {
             Ok(Reply::Granted { token } | Reply::AlreadyHeld { token }) => {
@@ -310,6 +321,17 @@ impl LockSession {
             Ok(_) => Err(unexpected().into()),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Requests the lock with a place of a shorter lease. `None`: it needs none, or the swarm knows no places.
+    async fn ask_with_place(&self, terms: &LockTerms, wait: bool) -> Option<Result<Reply, Error>> {
+        if !wait || self.lease <= MAX_PLACE {
+            return None;
+        }
+        let LockTerms { name, mode, note, .. } = terms.clone();
+        let (claim, lease_ms, place_ms) = (self.claim, ttl_ms(self.lease), short_ms(MAX_PLACE));
+        let contend = Operation::Contend { name, claim, mode, lease_ms, place_ms, wait_ms: None, note };
+        Box::pin(self.client.write_if_known(contend)).await
     }
 
     /// Waits until the claim holds the lock or has lost its position, at most until `until`.
@@ -334,8 +356,8 @@ impl LockSession {
                     if self.client.shared.keeper.granted(self.claim.number, token, self.client.now()) {
                         return state;
                     }
-                    // The client was out of touch for too long. A renewal is under way, and will tell whether the claim
-                    // still holds.
+                    // The client was out of touch for too long, or has only the lease of its place. A renewal is under
+                    // way, and will tell whether the claim still holds.
                     let told = tokio::time::timeout(remaining, changed(&mut trust)).await;
                     return told.unwrap_or(ClaimState::Waiting { ahead: 0 });
                 }
@@ -362,6 +384,10 @@ impl LockSession {
             _ => Err(unexpected().into()),
         }
     }
+}
+
+fn short_ms(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }
 
 /// Waits until a waiting claim is granted or gone.
@@ -405,7 +431,7 @@ impl<R: Rpc> LockGuard<R> {
     }
 
     /// Whether the lock is still held. That can change between this check and the next action: see
-    /// [`Client::put_fenced`].
+    /// [`LockGuard::held`].
     pub fn is_held(&self) -> bool {
         self.session.is_alive()
     }
@@ -485,10 +511,7 @@ impl<R: Rpc> Client<R> {
     ///
     /// let lock = client.lock("invoices").lease(Duration::from_secs(5)).wait(Duration::from_secs(30));
     /// let guard = lock.acquire().await?;
-    /// tokio::select! {
-    ///     done = client.put_fenced("invoices/last", "1204", guard.token()) => drop(done?),
-    ///     () = guard.lost() => return Err(LockError::Lost),
-    /// }
+    /// guard.held().put("invoices/last", "1204").await?;
     /// guard.release().await?;
     /// # Ok(())
     /// # }
@@ -500,6 +523,9 @@ impl<R: Rpc> Client<R> {
 
     /// [`Client::put`], refused if the key was ever written with a higher token, that is, by a later holder of the
     /// lock. Writes without a token are not refused.
+    ///
+    /// Until the next holder has *written* the key, an earlier one still can, even after the next one has read it. So use
+    /// [`LockGuard::held`] if a write depends on a read.
     ///
     /// # Errors
     /// [`Error::Fenced`] if the key was written with a higher token. [`Error::TokenTooOld`] if the key does not exist

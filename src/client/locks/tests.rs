@@ -379,3 +379,19 @@ async fn all_locks_are_listed() {
     assert_eq!(locks.len(), 250);
     assert!(locks.iter().all(|(_, lock)| lock.holders[0].note == b"me"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_has_a_short_lease_until_it_has_collected_its_grant() {
+    let net = Net::new().upgraded();
+    let (one, other) = (net.client_drawing(1), net.client_drawing(2));
+    let (first, long) = (take(&one, "a").await, other.lock("a").lease(200 * LEASE));
+    let (guard, released) = tokio::join!(long.acquire(), async {
+        sleep(20 * LEASE).await;
+        let waiter = one.lock_state("a").await.unwrap().unwrap().waiters.remove(0);
+        assert!(waiter.claim.number == 0 && waiter.lease_ms <= 10_000, "{waiter:?}");
+        first.release().await.unwrap();
+        Instant::now()
+    });
+    assert!(released.elapsed() < 100 * MS && guard.as_ref().unwrap().remaining() > 170 * LEASE);
+    assert!(one.lock_state("a").await.unwrap().unwrap().holders[0].lease_ms > 599_000);
+}

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::json::{NamedBytes, entry_json};
 use crate::client::{Change, Client, Committed, Condition, TransactionError};
+use crate::transactions::LockGrant;
 
 /// One step of a transaction, with its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,9 +15,14 @@ pub enum Step {
     Change(Vec<u8>, Change),
 }
 
-/// Does all steps at one moment, or none.
-pub async fn commit(client: &Client, steps: &[Step]) -> Result<Committed, TransactionError> {
+/// Does all steps at one moment, or none. With a grant, only while that holds its lock.
+pub async fn commit(
+    client: &Client,
+    grant: Option<LockGrant>,
+    steps: &[Step],
+) -> Result<Committed, TransactionError> {
     let mut transaction = client.of_all_kinds().transaction();
+    transaction.grant = grant.map(Into::into);
     for step in steps.iter().cloned() {
         transaction = match step {
             Step::If(key, condition) => transaction.require(key, condition),

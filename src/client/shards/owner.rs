@@ -135,6 +135,7 @@ impl Member {
         let shard = Shard {
             number,
             token: guard.token(),
+            held: guard.held(),
             lock: Arc::downgrade(guard),
             inbox: Arc::downgrade(&self.inbox),
             news: self.inbox.open(number, guard.token(), traffic),

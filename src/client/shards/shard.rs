@@ -13,7 +13,7 @@ use super::inbox::{Delivery, Inbox};
 use super::{MAX_SHARD_BODY_BYTES, shortened};
 use crate::handle::Clock;
 use crate::kv::values::exact_json;
-use crate::locks::LockGuard;
+use crate::locks::{Held, LockGuard};
 use roundtable_core::id::FencingToken;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::wire::CallResult;
@@ -25,6 +25,7 @@ const MAX_ERROR_BYTES: usize = 4096;
 pub struct Shard {
     pub(super) number: u32,
     pub(super) token: FencingToken,
+    pub(super) held: Held,
     /// Weak, like `inbox`: a shard or a request that outlives its function must not hold up the next owner.
     pub(super) lock: Weak<LockGuard>,
     pub(super) inbox: Weak<Inbox>,
@@ -43,8 +44,12 @@ impl Shard {
         self.number
     }
 
-    /// Higher than the token of every earlier owner. Save with [`Client::put_fenced`](crate::Client::put_fenced), so that an
-    /// owner that was paused cannot overwrite what its successor has saved.
+    /// Writes that commit only while this process owns the shard, so that the next owner reads all of them.
+    pub fn held(&self) -> Held {
+        self.held.clone()
+    }
+
+    /// The fencing token: higher than that of every earlier owner.
     pub fn token(&self) -> FencingToken {
         self.token
     }

@@ -8,8 +8,8 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use rand::RngExt as _;
 
-use super::TransactionError;
 use super::coordinator::{Coordinator, Next, Parts, keys_with_results};
+use super::{Draft, LockGrant, TransactionError};
 use crate::handle::{Client, Error};
 use crate::routing::call::{self, Action, Call, unexpected};
 use crate::routing::map::{Map, PartitionRef};
@@ -81,11 +81,12 @@ impl Client {
     /// which its writes have ended the client's key leases.
     pub(super) async fn commit(
         &self,
-        conditions: &[(Key, Condition)],
-        changes: &[(Key, logged::Change)],
+        draft: &Draft,
         mut may_stage: bool,
     ) -> Result<(Results, Vec<PartitionRef>), TransactionError> {
-        let until = self.now() + self.deadline();
+        let Draft { conditions, changes, grant, .. } = draft;
+        let grant = grant.as_ref().filter(|_| !planted(Mutation::LostHolderWrites));
+        let (until, mut log_checks_grants) = (self.now() + self.deadline(), true);
         loop {
             let view = self.known_view().await?;
             let (swarm, client) = (view.swarm, self.until(until));
@@ -93,7 +94,10 @@ impl Client {
             let fits = check_size(conditions.len().max(changes.len()))
                 .and_then(|()| parts.values().try_for_each(Part::check));
             let bytes: usize = parts.values().map(Part::bytes).sum();
-            let stages = may_stage && (fits.is_err() || bytes > MAX_UNSTAGED_BYTES);
+            let is_large = may_stage && (fits.is_err() || bytes > MAX_UNSTAGED_BYTES);
+            let is_beside_keys = |grant: &LockGrant| parts.keys().eq([&view.place_of(&grant.name).span]);
+            let reads_grant = grant.is_some_and(|grant| !log_checks_grants || !is_beside_keys(grant));
+            let stages = is_large || (reads_grant && fits.is_ok());
             let places =
                 parts.keys().filter(|_| !stages).map(|span| PartitionRef { swarm, span: *span }).collect();
             let result = match fits {
@@ -101,24 +105,24 @@ impl Client {
                     let rounds = bytes
                         .div_ceil(ROUND_BYTES)
                         .max((conditions.len() + changes.len()).div_ceil(ROUND_KEYS));
-                    match client
-                        .telling_unfinished()
-                        .commit_in_steps(swarm, parts, numbers, Some(rounds))
-                        .await
-                    {
-                        Err(TransactionError::Store(Error::Unfinished)) => {
-                            may_stage = false;
-                            continue;
-                        }
-                        result => result,
-                    }
+                    let client = client.telling_unfinished();
+                    client.commit_in_steps(swarm, parts, numbers, Some(rounds), grant.cloned()).await
                 }
-                Ok(()) if parts.len() == 1 => client.commit_alone(swarm, parts, &numbers).await,
-                Ok(()) => client.commit_in_steps(swarm, parts, numbers, None).await,
+                Ok(()) if parts.len() == 1 => {
+                    let client = if grant.is_some() { client.telling_unfinished() } else { client };
+                    client.commit_alone(swarm, parts, &numbers, grant).await
+                }
+                Ok(()) => client.commit_in_steps(swarm, parts, numbers, None, None).await,
                 Err(limit) => Err(Error::from(limit).into()),
             };
-            if result != Err(TransactionError::Store(Error::Split)) {
-                return Ok((result?, places));
+            match result {
+                Err(TransactionError::Store(Error::Split)) => {}
+                Err(TransactionError::Store(Error::Unfinished)) => match grant {
+                    _ if is_large => may_stage = false,
+                    Some(_) if !reads_grant => log_checks_grants = false,
+                    _ => return Err(self.options.unfinished().into()),
+                },
+                result => return Ok((result?, places)),
             }
         }
     }
@@ -129,12 +133,20 @@ impl Client {
         swarm: SwarmId,
         mut parts: Parts,
         numbers: &Numbers,
+        grant: Option<&Arc<LockGrant>>,
     ) -> Result<Results, TransactionError> {
-        let Some((span, part)) = parts.pop_first() else { return Ok(Results::new()) };
-        let keys = keys_with_results(&part);
+        let Some((span, mut part)) = parts.pop_first() else { return Ok(Results::new()) };
+        let (keys, of_grant) = (keys_with_results(&part), part.conditions.len());
+        part.conditions
+            .extend(grant.map(|it| (it.name.clone().into(), logged::Condition::Holding(it.token))));
         match self.write_within(PartitionRef { swarm, span }, Operation::Transact { part }).await {
             Ok(Reply::Transaction(Transacted::Committed { results })) => {
                 Ok(keys.into_iter().zip(results).collect())
+            }
+            Ok(Reply::Transaction(Transacted::Aborted(Abort::Condition { number, .. })))
+                if number as usize == of_grant =>
+            {
+                Err(Error::NotHeld.into())
             }
             Ok(Reply::Transaction(Transacted::Aborted(abort))) => Err(failure(abort, span, numbers, false)),
             Ok(_) => Err(unexpected().into()),
@@ -151,6 +163,7 @@ impl Client {
         parts: Parts,
         numbers: Numbers,
         rounds: Option<usize>,
+        grant: Option<Arc<LockGrant>>,
     ) -> Result<Results, TransactionError> {
         let until = self.now() + self.deadline();
         let Some(home) = Coordinator::home_of(&parts) else { return Ok(Results::new()) };
@@ -161,9 +174,9 @@ impl Client {
         };
         let (client, waiting) = (self.clone(), Arc::new(()));
         let caller = Arc::downgrade(&waiting);
-        finish_anyway(boxed(
-            async move { client.coordinate(swarm, coordinator, &numbers, until, &caller).await },
-        ))
+        finish_anyway(boxed(async move {
+            client.coordinate(swarm, coordinator, &numbers, grant, until, &caller).await
+        }))
         .await
     }
 
@@ -173,6 +186,7 @@ impl Client {
         swarm: SwarmId,
         mut coordinator: Coordinator,
         numbers: &Numbers,
+        grant: Option<Arc<LockGrant>>,
         until: Timestamp,
         caller: &Weak<()>,
     ) -> Result<Results, TransactionError> {
@@ -185,6 +199,12 @@ impl Client {
             };
             self.release(swarm, &coordinator).await;
             return Err(refusal);
+        }
+        if let Some(grant) = grant
+            && let Err(error) = grant.check(&self.until(until)).await
+        {
+            self.release(swarm, &coordinator).await;
+            return Err(error.into());
         }
         let home = coordinator.home();
         let place = PartitionRef { swarm, span: home };

@@ -9,14 +9,15 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use rand::RngExt as _;
 
-use super::TransactionError;
 use super::commit::Results;
 use super::key_leases::KeyLeases;
+use super::{LockGrant, TransactionError};
 use crate::handle::{Client, Error};
 use roundtable_core::future::{Boxed, Yielder, boxed};
 use roundtable_core::state_machine::{Condition, Key, LeaseMode, logged};
@@ -55,6 +56,8 @@ pub struct Draft {
     pub basis: Basis,
     /// Time that it gets beyond the deadline, for its size.
     pub extra_time: Duration,
+    /// It commits only while this grant holds its lock.
+    pub grant: Option<Arc<LockGrant>>,
 }
 
 /// Where the conditions of a draft come from.
@@ -271,10 +274,18 @@ impl Engine {
         })
     }
 
+    /// Ends a draft that changes nothing, and whose reads are confirmed. A grant that holds now also held during them.
+    async fn end_reads(&self, draft: &Draft) -> Result<Results, TransactionError> {
+        if let Some(grant) = &draft.grant {
+            boxed(grant.check(&self.client())).await?;
+        }
+        Ok(Results::new())
+    }
+
     async fn commit(&mut self, draft: &Draft) -> Result<Results, TransactionError> {
         let only_reads = draft.changes.is_empty();
         if only_reads && (draft.conditions.is_empty() || draft.basis == Basis::OneRead) {
-            return Ok(Results::new());
+            return self.end_reads(draft).await;
         }
         if only_reads && draft.basis == Basis::Reads && self.lost < MAX_LOOKS {
             let client = self.client();
@@ -282,11 +293,12 @@ impl Engine {
             match tokio::time::timeout(limit + LOOK_SLACK, client.confirm(&draft.conditions)).await {
                 // A leader of level 1 can tell only by locking the keys.
                 Ok(Err(TransactionError::Store(Error::Unfinished | Error::Refused(_)))) => {}
-                Ok(result) => return result.map(|()| Results::new()),
+                Ok(Ok(())) => return self.end_reads(draft).await,
+                Ok(Err(error)) => return Err(error),
                 Err(_) => return Err(TransactionError::Contended),
             }
         }
-        match self.client().commit(&draft.conditions, &draft.changes, self.may_stage).await {
+        match self.client().commit(draft, self.may_stage).await {
             Ok((results, written)) => {
                 self.key_leases.note_ended(&written);
                 Ok(results)

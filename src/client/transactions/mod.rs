@@ -7,18 +7,21 @@ mod commit;
 mod coordinator;
 mod edits;
 mod engine;
+mod grant;
 pub(super) mod key_leases;
 mod optimistic;
 mod stamps;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) use commit::HomeClocks;
 pub use coordinator::{Coordinator, Next, Parts};
 pub(super) use engine::ContendedKeys;
 pub use engine::{Basis, Draft, Engine};
+pub use grant::LockGrant;
 pub use optimistic::Attempt;
 
 use crate::handle::{Client, Error, KeyError, KeyErrorKind, ttl_ms};
@@ -91,6 +94,7 @@ pub struct Transaction<R = AnyRpc> {
     conditions: Vec<(Key, Condition)>,
     reads: Vec<Vec<u8>>,
     changes: Vec<(Key, logged::Change)>,
+    pub(crate) grant: Option<Arc<LockGrant>>,
 }
 
 /// The results of a committed transaction.
@@ -135,7 +139,13 @@ impl<R> fmt::Debug for Transaction<R> {
 impl<R: Rpc> Client<R> {
     /// Starts a transaction: nothing is sent before it is committed.
     pub fn transaction(&self) -> Transaction<R> {
-        Transaction { client: self.clone(), conditions: Vec::new(), reads: Vec::new(), changes: Vec::new() }
+        Transaction {
+            client: self.clone(),
+            conditions: Vec::new(),
+            reads: Vec::new(),
+            changes: Vec::new(),
+            grant: None,
+        }
     }
 }
 
@@ -195,8 +205,8 @@ impl<R: Rpc> Transaction<R> {
     /// # Errors
     /// Nothing changed, except after [`Error::Unknown`].
     pub async fn commit(self) -> Result<Committed, TransactionError> {
-        let Self { client, conditions, reads, changes } = self;
-        Transaction { client: client.erased(), conditions, reads, changes }.run().await
+        let Self { client, conditions, reads, changes, grant } = self;
+        Transaction { client: client.erased(), conditions, reads, changes, grant }.run().await
     }
 }
 
@@ -227,7 +237,7 @@ impl Transaction {
         let reads =
             try_join_all(ALL_AT_ONCE, keys.into_iter().zip(found).map(read)).await?.into_iter().collect();
         let draft = draft_of(self.conditions.clone(), &reads, self.changes.clone());
-        Ok((reads, draft))
+        Ok((reads, Draft { grant: self.grant.clone(), ..draft }))
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::edits::EditedCollection;
-use super::{Basis, Change, Draft, Engine, TransactionError, check_size, draft_of, ttl_ms};
+use super::{Basis, Change, Draft, Engine, LockGrant, TransactionError, check_size, draft_of, ttl_ms};
 use crate::handle::{Client, Error, Via};
 use crate::routing::any_rpc::AnyRpc;
 use roundtable_core::state_machine::collection::AnyEntry;
@@ -96,7 +96,20 @@ impl<R: Rpc> Client<R> {
     ///
     /// # Errors
     /// Those of the function, and as [`Transaction::commit`](super::Transaction::commit).
-    pub async fn transact<T, E, F>(&self, mut work: impl FnMut(Attempt<R>) -> F) -> Result<T, E>
+    pub async fn transact<T, E, F>(&self, work: impl FnMut(Attempt<R>) -> F) -> Result<T, E>
+    where
+        E: From<TransactionError>,
+        F: Future<Output = Result<T, E>>,
+    {
+        self.transact_holding(None, work).await
+    }
+
+    /// [`Client::transact`], which commits only while the grant holds its lock.
+    pub(crate) async fn transact_holding<T, E, F>(
+        &self,
+        grant: Option<Arc<LockGrant>>,
+        mut work: impl FnMut(Attempt<R>) -> F,
+    ) -> Result<T, E>
     where
         E: From<TransactionError>,
         F: Future<Output = Result<T, E>>,
@@ -105,11 +118,11 @@ impl<R: Rpc> Client<R> {
             let until = client.now() + client.deadline();
             let attempt =
                 Attempt { client, until, rpc: PhantomData, keys: Arc::default(), acting: Arc::default() };
-            let running = work(attempt.clone());
+            let (running, grant) = (work(attempt.clone()), grant.clone());
             async move {
                 let result = running.await;
                 match attempt.draft(result.is_ok()) {
-                    Ok(draft) => Ok((result, draft)),
+                    Ok(draft) => Ok((result, Draft { grant, ..draft })),
                     Err(error) => Err(result.err().unwrap_or_else(|| E::from(error))),
                 }
             }

@@ -449,6 +449,27 @@ pub enum Operation {
         /// The number of the cache's next read. It has dropped the copies that earlier reads were granted.
         read: u64,
     },
+    /// [`Acquire`](Self::Acquire), but a waiter's place has a lease of its own. A waiter that is granted the lock gets the
+    /// full lease only with its next renewal or repeat. A repeat never shortens a lease or a wait. Also answered by
+    /// [`Reply::Conflict`], if the claim has asked for another mode.
+    Contend {
+        /// The lock.
+        #[serde(with = "crate::codec::bytes")]
+        name: Vec<u8>,
+        /// The client's claim.
+        claim: Claim,
+        /// Which other holders the lock may have at the same time.
+        mode: LockMode,
+        /// How long the holder remains without a renewal, in milliseconds.
+        lease_ms: u64,
+        /// How long the waiter remains without a renewal, in milliseconds.
+        place_ms: u32,
+        /// After this many milliseconds, others pass the waiter until it repeats the request; `None`: never.
+        wait_ms: Option<u32>,
+        /// A note of the holder, shown to other clients.
+        #[serde(with = "crate::codec::bytes")]
+        note: Vec<u8>,
+    },
 }
 
 impl Operation {
@@ -499,6 +520,10 @@ impl Operation {
         match self {
             Self::Acquire { mode, lease_ms, note, .. } => {
                 (0, mode.check().and_then(|()| check_lease(*lease_ms)).and_then(|()| check_note(note)))
+            }
+            Self::Contend { mode, lease_ms, place_ms, note, .. } => {
+                let leases = check_lease(*lease_ms).and(check_lease((*place_ms).into()));
+                (0, mode.check().and(leases).and(check_note(note)))
             }
             Self::Register { lease_ms, .. } => (0, check_lease(*lease_ms)),
             Self::SetNote { note, .. } => (0, check_note(note)),

@@ -124,6 +124,7 @@ impl Operation {
             | Self::Renew { name, .. }
             | Self::Release { name, .. }
             | Self::SetNote { name, .. } => first(Client, Target::Lock(name)),
+            Self::Contend { name, .. } => Effect { level: Level::FIVE, ..first(Client, Target::Lock(name)) },
             Self::SealDataset { name, .. } => first(Client, Target::Dataset { name, adds: true }),
             Self::RemoveDataset { name, .. } => first(Client, Target::Dataset { name, adds: false }),
             Self::Transact { part } => first(Client, Target::Part(part, Step::Whole)),

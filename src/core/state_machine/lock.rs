@@ -11,10 +11,15 @@
 //! a holder may trust its lock for the length of its lease after it *sent* the last acknowledged request, as a waiter
 //! or as a holder.
 //!
+//! **Places.** A waiter with a [`Place`] has that shorter lease instead, also after its grant, until it renews. So a dead
+//! waiter blocks the lock for seconds. When its wait is over, others pass it, but a repeated request finds it where it was.
+//! Its client therefore never has to withdraw a request, which could undo a retry.
+//!
 //! **Why a lease alone does not exclude** other holders, and why there are tokens: Kleppmann, *How to do distributed
 //! locking* (2016). Leases: Gray and Cheriton (1989).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
@@ -95,6 +100,20 @@ pub(super) struct LockRequest {
     pub(super) note: Vec<u8>,
 }
 
+/// The terms on which a claim waits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Place {
+    lease_ms: u32,
+    /// From this time on, other waiters pass it.
+    wait_ends: PartitionTime,
+}
+
+impl Place {
+    pub(super) fn new(lease_ms: u32, wait_ms: Option<u32>, now: PartitionTime) -> Self {
+        Self { lease_ms, wait_ends: after(now, wait_ms.map_or(u64::MAX, u64::from)) }
+    }
+}
+
 /// The state of a claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClaimState {
@@ -156,9 +175,16 @@ pub(super) struct ClaimEntry {
     pub(super) arrival: Version,
     /// The token of its grant; `None`: it waits.
     pub(super) token: Option<FencingToken>,
+    // Invariant: a holder has none.
+    pub(super) place: Option<Place>,
 }
 
 impl ClaimEntry {
+    /// When its lease ends after a renewal at `now`.
+    fn renewed_until(&self, now: PartitionTime) -> PartitionTime {
+        after(now, self.place.map_or(self.lease_ms, |place| place.lease_ms.into()))
+    }
+
     fn bytes(&self) -> usize {
         self.name.len() + self.note.len()
     }
@@ -230,7 +256,7 @@ impl LockTable {
         ensure!(self.bytes == self.claims.values().map(ClaimEntry::bytes).sum::<usize>());
         for (claim, entry) in &self.claims {
             let is_listed = |lock: &LockQueue| match entry.token {
-                Some(token) => lock.holders.contains(&(token, *claim)),
+                Some(token) => lock.holders.contains(&(token, *claim)) && entry.place.is_none(),
                 None => lock.waiters.contains(&(entry.arrival, *claim)),
             };
             ensure!(
@@ -258,24 +284,67 @@ impl LockTable {
         index: Version,
         now: PartitionTime,
     ) -> Reply {
-        let LockRequest { name, claim, mode, lease_ms, note } = request;
-        if let Some(entry) = self.claims.get_mut(&claim) {
-            if entry.name != name {
-                // Its sender may have no right to that other lock.
-                return Reply::NotAcquired { ahead: 0 };
-            }
-            // A repeated request sets the length of the lease anew.
-            entry.lease_ms = lease_ms;
-            let token = entry.token;
-            self.renew(claim.session, &[claim.number], now);
-            return match token {
-                Some(token) => Reply::AlreadyHeld { token },
-                None => Reply::Queued { ahead: self.ahead(claim) },
-            };
+        let Some(entry) = self.claims.get_mut(&request.claim) else {
+            return self.join(request, wait, None, index, now);
+        };
+        if entry.name != request.name {
+            // Its sender may have no right to that other lock.
+            return Reply::NotAcquired { ahead: 0 };
         }
+        // A repeated request sets the length of the lease anew. Its sender knows no places.
+        (entry.lease_ms, entry.place) = (request.lease_ms, None);
+        self.repeated(request.claim, now)
+    }
+
+    pub(super) fn contend(
+        &mut self,
+        request: LockRequest,
+        place: Place,
+        index: Version,
+        now: PartitionTime,
+    ) -> Reply {
+        let Some(entry) = self.claims.get_mut(&request.claim) else {
+            return self.join(request, now < place.wait_ends, Some(place), index, now);
+        };
+        if entry.name != request.name {
+            return Reply::NotAcquired { ahead: 0 };
+        }
+        if entry.mode != request.mode {
+            return Reply::Conflict { version: None };
+        }
+        entry.lease_ms = entry.lease_ms.max(request.lease_ms);
+        if let Some(kept) = &mut entry.place {
+            // Even a request that doesn't wait can get the lock now.
+            kept.wait_ends = kept.wait_ends.max(place.wait_ends).max(after(now, 1));
+            self.grant_waiters(&request.name, index, now);
+        }
+        self.repeated(request.claim, now)
+    }
+
+    /// Renews a claim whose request has come again.
+    fn repeated(&mut self, claim: Claim, now: PartitionTime) -> Reply {
+        self.renew(claim.session, &[claim.number], now);
+        match self.claims.get(&claim).and_then(|entry| entry.token) {
+            Some(token) => Reply::AlreadyHeld { token },
+            None => Reply::Queued { ahead: self.ahead(claim) },
+        }
+    }
+
+    /// Grants the lock to a new claim, or queues it.
+    fn join(
+        &mut self,
+        request: LockRequest,
+        wait: bool,
+        place: Option<Place>,
+        index: Version,
+        now: PartitionTime,
+    ) -> Reply {
+        let LockRequest { name, claim, mode, lease_ms, note } = request;
         let lock = self.by_name.get(&name);
         let waiters = lock.map_or(0, |lock| lock.waiters.len());
-        let at_once = waiters == 0 && lock.is_none_or(|lock| self.admits(lock, mode));
+        let at_once = lock.is_none_or(|lock| {
+            self.next_waiter(lock, Bound::Unbounded, now).is_none() && self.admits(lock, mode)
+        });
         if !at_once && !wait {
             let ahead = lock.map_or(0, |lock| lock.holders.len() + waiters);
             return Reply::NotAcquired { ahead: count(ahead) };
@@ -283,9 +352,18 @@ impl LockTable {
         if self.claims.len() >= MAX_CLAIMS || (!at_once && waiters >= MAX_WAITERS) {
             return Reply::TooManyLocks;
         }
-        let expiry = after(now, lease_ms);
-        let entry =
-            ClaimEntry { name: name.clone(), mode, lease_ms, expiry, note, arrival: index, token: None };
+        let place = place.filter(|_| !at_once);
+        let expiry = after(now, place.map_or(lease_ms, |place| place.lease_ms.into()));
+        let entry = ClaimEntry {
+            name: name.clone(),
+            mode,
+            lease_ms,
+            expiry,
+            note,
+            arrival: index,
+            token: None,
+            place,
+        };
         self.insert(claim, entry);
         self.by_name
             .entry(name.clone())
@@ -305,7 +383,7 @@ impl LockTable {
         for number in numbers {
             let claim = Claim { session, number: *number };
             if let Some(entry) = self.claims.get_mut(&claim) {
-                let expiry = after(now, entry.lease_ms);
+                let expiry = entry.renewed_until(now);
                 self.due.remove(&(entry.expiry, claim));
                 self.due.insert((expiry, claim));
                 entry.expiry = expiry;
@@ -402,16 +480,19 @@ impl LockTable {
 
     /// Grants a name to its waiters, from the front, as long as they are compatible.
     fn grant_waiters(&mut self, name: &[u8], index: Version, now: PartitionTime) {
+        let mut from = Bound::Unbounded;
         while let Some(lock) = self.by_name.get(name)
-            && let Some((arrival, claim)) = lock.waiters.first().copied()
+            && let Some((arrival, claim)) = self.next_waiter(lock, from, now)
             && let Some(mode) = self.claims.get(&claim).map(|entry| entry.mode)
             && self.admits(lock, mode)
         {
+            from = Bound::Excluded((arrival, claim));
             let index = if planted(Mutation::TokenRestarts) { Version(0) } else { index };
             let token = FencingToken(index.0.max(self.last_token.0.saturating_add(1)));
             self.last_token = token;
             if let Some(entry) = self.claims.get_mut(&claim) {
-                let expiry = after(now, entry.lease_ms);
+                let full = after(now, entry.lease_ms);
+                let expiry = if entry.place.take().is_some() { full.min(entry.expiry) } else { full };
                 self.due.remove(&(entry.expiry, claim));
                 self.due.insert((expiry, claim));
                 entry.expiry = expiry;
@@ -423,9 +504,32 @@ impl LockTable {
                 lock.changed = index;
             }
         }
-        if self.by_name.get(name).is_some_and(|lock| lock.holders.is_empty() && lock.waiters.is_empty()) {
-            self.by_name.remove(name);
+        // A free lock needs no places: a repeated request gets it at once.
+        let is_free =
+            |lock: &LockQueue| lock.holders.is_empty() && self.next_waiter(lock, from, now).is_none();
+        if self.by_name.get(name).is_some_and(is_free) {
+            for (_, claim) in self.by_name.remove(name).into_iter().flat_map(|lock| lock.waiters) {
+                self.remove(claim, index);
+            }
         }
+    }
+
+    /// The first waiter after `from` whose wait is not over.
+    fn next_waiter(
+        &self,
+        lock: &LockQueue,
+        from: Bound<(Version, Claim)>,
+        now: PartitionTime,
+    ) -> Option<(Version, Claim)> {
+        let waits = |(_, claim): &(_, Claim)| self.claims[claim].place.is_none_or(|it| now < it.wait_ends);
+        lock.waiters.range((from, Bound::Unbounded)).copied().find(waits)
+    }
+
+    /// Whether the grant with this token holds the lock.
+    pub(super) fn is_held_with(&self, name: &[u8], token: FencingToken) -> bool {
+        let lowest = (token, Claim { session: SessionId(0), number: 0 });
+        let holder = self.by_name.get(name).and_then(|lock| lock.holders.range(lowest..).next());
+        holder.is_some_and(|(found, _)| *found == token)
     }
 
     /// Whether the lock can have one more holder, of this mode.
@@ -481,7 +585,6 @@ impl LockTable {
 
     /// One page of the locks after the name `after`, in the order of their names.
     pub(super) fn page(&self, after: &[u8], limit: u32, now: PartitionTime) -> Answer {
-        use std::ops::Bound;
         let start = if after.is_empty() { Bound::Unbounded } else { Bound::Excluded(after) };
         let mut rest = self.by_name.range::<[u8], _>((start, Bound::Unbounded)).peekable();
         let mut locks = Vec::new();
@@ -533,6 +636,7 @@ impl LockTable {
     /// Restores a holder or waiter from a snapshot. `false`: it contradicts the rest.
     pub(super) fn restore_claim(&mut self, claim: Claim, entry: ClaimEntry) -> bool {
         if self.claims.contains_key(&claim)
+            || (entry.token.is_some() && entry.place.is_some())
             || (entry.token > Some(self.last_token) && !planted(Mutation::TokenRestarts))
         {
             return false;

@@ -18,6 +18,24 @@ impl Partition {
         self.run(acquire("lock", number, mode, LEASE, true))
     }
 
+    /// Asks with a place of 100 ms.
+    fn contend(&mut self, number: u64, lease_ms: u64, wait_ms: u32) -> Reply {
+        let (name, claim, mode, note) = ("lock".into(), claim(number), LockMode::Exclusive, "note".into());
+        let wait_ms = Some(wait_ms);
+        let reply =
+            self.run(Operation::Contend { name, claim, mode, lease_ms, place_ms: 100, wait_ms, note });
+        // A backup replays the log on a snapshot of the lowest level.
+        assert_eq!(StateMachine::restore(&self.state.snapshot()).unwrap(), self.state);
+        self.state.check_invariants().unwrap();
+        reply
+    }
+
+    fn holders_at(&mut self, time: u64) -> Vec<u64> {
+        self.time = time;
+        self.run(Operation::Advance);
+        self.holders("lock")
+    }
+
     fn release(&mut self, number: u64) -> Reply {
         self.run(Operation::Release { name: "lock".into(), claim: claim(number) })
     }
@@ -128,6 +146,40 @@ fn a_grant_begins_a_lease() {
     partition.run(Operation::Advance);
     assert_eq!(partition.holders("lock"), [2]);
     assert_eq!(partition.state.next_due(), Some(PartitionTime(2 * LEASE)));
+}
+
+#[test]
+fn a_grant_has_the_lease_of_its_place_until_it_is_collected() {
+    let mut partition = Partition::default();
+    partition.contend(1, LEASE, 5000);
+    assert_eq!(partition.holders_at(500), [1]);
+    partition.contend(2, LEASE, 5000);
+    partition.release(1);
+    assert_eq!(partition.holders_at(599), [2]);
+    partition.contend(3, LEASE, 5000);
+    assert_eq!(partition.holders_at(600), [3]);
+    partition.renew(&[3]);
+    // A late request with a shorter lease shortens neither this lease nor the next.
+    partition.contend(3, 100, 0);
+    partition.renew(&[3]);
+    assert_eq!(partition.holders_at(599 + LEASE), [3]);
+    assert!(partition.holders_at(600 + LEASE).is_empty());
+}
+
+#[test]
+fn a_waiter_whose_wait_is_over_blocks_nobody_and_keeps_its_place() {
+    let mut partition = Partition::default();
+    for (number, wait_ms) in [(1, 0), (2, 10), (3, 50), (4, 50), (3, 0)] {
+        partition.contend(number, LEASE, wait_ms);
+    }
+    partition.time = 10;
+    partition.release(1);
+    assert_eq!(partition.holders("lock"), [3]);
+    assert_eq!(partition.contend(2, LEASE, 10), Reply::Queued { ahead: 1 });
+    partition.release(3);
+    assert_eq!(partition.holders_at(50), [2]);
+    partition.release(2);
+    assert!(partition.state.is_empty());
 }
 
 #[test]

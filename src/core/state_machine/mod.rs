@@ -130,7 +130,7 @@ use collection::{Collection, Precomputed};
 use datasets::Datasets;
 use fence::Fences;
 use kv::{Databases, KeyMap, KeySlot};
-use lock::{LockRequest, LockTable};
+use lock::{LockRequest, LockTable, Place};
 use registrations::Registrations;
 use session::Sessions;
 use transaction::{Decisions, KeyLocks};
@@ -351,6 +351,7 @@ impl StateMachine {
         Reply::VersionsRaised { highest: self.highest() }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each operation")]
     fn execute(&mut self, version: Version, operation: Operation) -> Reply {
         let now = self.time;
         match operation {
@@ -397,6 +398,10 @@ impl StateMachine {
             Operation::Acquire { name, claim, mode, lease_ms, wait, note } => {
                 let request = LockRequest { name, claim, mode, lease_ms, note };
                 self.locks_mut().acquire(request, wait, version, now)
+            }
+            Operation::Contend { name, claim, mode, lease_ms, place_ms, wait_ms, note } => {
+                let request = LockRequest { name, claim, mode, lease_ms, note };
+                self.locks_mut().contend(request, Place::new(place_ms, wait_ms, now), version, now)
             }
             Operation::Renew { session, numbers, .. } => self.renew(session, &numbers),
             Operation::Register { key, value, claim, lease_ms, when } => {

@@ -8,9 +8,10 @@ use hyper::header::{ACCEPT, HeaderMap};
 use serde_json::json;
 
 use super::conditions::Conditions;
+use super::locks::grant;
 use super::request::{Parameters, body};
 use super::response::{Answer, BodyJson, Problem, json_answer, whole, with_entity_tag};
-use roundtable_client::client::{Client, Error};
+use roundtable_client::client::{Client, Error, LockGrant};
 use roundtable_client::report::json::{entry_json, merged, readable, version_json, with_bytes};
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::location::KeyLocation;
@@ -75,14 +76,19 @@ enum Precondition {
     If(Conditions),
     /// No later holder of the lock has written it.
     Fenced(FencingToken),
+    /// The grant still holds its lock.
+    Holding(LockGrant),
 }
 
 impl Precondition {
     fn of(headers: &HeaderMap, parameters: &mut Parameters) -> Result<Self, Problem> {
-        let fence = parameters.number("token")?.map(FencingToken);
+        let fence = match grant(parameters)? {
+            Some(grant) => Some(Self::Holding(grant)),
+            None => parameters.number("token")?.map(|token| Self::Fenced(FencingToken(token))),
+        };
         let conditions = Conditions::of(headers)?;
         match fence {
-            _ if conditions == Conditions::default() => Ok(fence.map_or(Self::Always, Self::Fenced)),
+            _ if conditions == Conditions::default() => Ok(fence.unwrap_or(Self::Always)),
             None => Ok(Self::If(conditions)),
             Some(_) => {
                 Err(Problem::bad_request("give either a fencing token, or `If-Match` and `If-None-Match`"))
@@ -110,6 +116,14 @@ pub(super) async fn put(
         (Precondition::Fenced(token), Some(ttl)) => {
             client.put_fenced_with_ttl(key, value, ttl, token).await?
         }
+        (Precondition::Holding(grant), ttl) => {
+            let held = client.holding(grant.name, grant.token);
+            match ttl {
+                Some(ttl) => held.put_with_ttl(key, value, ttl).await?,
+                None => held.put(key, value).await?,
+            }
+            return Ok(BodyJson::Written { written: true }.answer());
+        }
         (Precondition::If(conditions), None) => {
             let swap = |expected| client.compare_and_swap(key.clone(), expected, value.clone());
             conditions.change(client, &key, swap).await?
@@ -134,6 +148,7 @@ pub(super) async fn delete(
     let existed = match condition {
         Precondition::Always => client.delete(key).await?,
         Precondition::Fenced(token) => client.delete_fenced(key, token).await?,
+        Precondition::Holding(grant) => client.holding(grant.name, grant.token).delete(key).await?,
         Precondition::If(conditions) => {
             let key = &key;
             let swap = |expected| async move {

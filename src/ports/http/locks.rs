@@ -5,7 +5,7 @@
 //!
 //! **Method.** The client holds the lock itself. It names its `claim` to renew it and to release it, each time through
 //! any member. If it stops renewing, the lock is free when its lease is over. The lease counts from the moment *before* the
-//! client sent its last request; the `token` protects from a client that slept longer, see [`Client::put_fenced`].
+//! client sent its last request; `holding` and `token` protect from a client that slept longer, see [`Client::holding`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::connections::Connection;
 use super::request::Parameters;
 use super::response::{Answer, BodyJson, Problem, json_answer};
-use roundtable_client::client::{ClaimTerms, Client, DEFAULT_LEASE, Error, claim_of};
+use roundtable_client::client::{ClaimTerms, Client, DEFAULT_LEASE, Error, LockGrant, LockMode, claim_of};
 use roundtable_client::report::json::lock_json;
 use roundtable_client::report::units::duration;
 use roundtable_core::id::FencingToken;
@@ -59,20 +59,26 @@ pub(super) async fn acquire(
     let wanted = parameters.duration("wait")?.unwrap_or_default();
     let (wait, began) = (wanted.min(MAX_WAIT), client.now());
     let note = parameters.bytes("note").unwrap_or_default();
+    let mode = match (parameters.flag("shared")?, parameters.number("permits")?) {
+        (false, None) => LockMode::Exclusive,
+        (true, None) => LockMode::Shared,
+        (false, Some(of)) => LockMode::Permit { of },
+        (true, Some(_)) => return Err(Problem::bad_request("give `shared` or `permits`, not both")),
+    };
     let named = claim_text(&mut parameters)?;
     parameters.finish()?;
     let _lasting = if wait.is_zero() { None } else { Some(connection.lasting()?) };
     let is_own = named.is_none();
     let text = named.unwrap_or_else(new_claim);
-    let terms = ClaimTerms { claim: claim_of(&name, text.as_bytes()), name, lease, wait, note, is_own };
+    let terms = ClaimTerms { claim: claim_of(&name, text.as_bytes()), name, mode, lease, wait, note, is_own };
     match client.claim(terms).await? {
         Some(token) => Ok(held(&text, token)),
         None => Err(taken(client.now().since(began), wanted)),
     }
 }
 
-/// The answer to a request that has waited for a lock in vain. A wait ends early at [`MAX_WAIT`], or if an outage has cost
-/// it its place in the queue.
+/// The answer to a request that has waited for a lock in vain. A wait ends early at [`MAX_WAIT`], or if its claim is
+/// released.
 fn taken(waited: Duration, wanted: Duration) -> Problem {
     if waited >= wanted {
         return Problem::new(StatusCode::CONFLICT, "the lock is taken");
@@ -109,6 +115,16 @@ pub(super) async fn release(
         Ok(BodyJson::Released { released: true }.answer())
     } else {
         Err(lost())
+    }
+}
+
+/// The grant that a write names with `holding` and `token`.
+pub(super) fn grant(parameters: &mut Parameters) -> Result<Option<LockGrant>, Problem> {
+    let Some(name) = parameters.bytes("holding") else { return Ok(None) };
+    match parameters.number("token")? {
+        _ if name.is_empty() => Err(Problem::bad_request("holding: the lock's name is empty")),
+        Some(token) => Ok(Some(LockGrant { name, token: FencingToken(token) })),
+        None => Err(Problem::bad_request("`holding` needs the lock's `token`")),
     }
 }
 

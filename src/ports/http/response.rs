@@ -78,6 +78,7 @@ pub(super) fn whole(status: StatusCode, kind: &'static str, body: impl Into<Byte
 #[derive(Serialize)]
 #[serde(untagged)]
 pub(super) enum BodyJson<'a> {
+    Written { written: bool },
     Deleted { existed: bool },
     KeyPage { entries: Vec<Value>, next: Option<String> },
     Locks { locks: Vec<Value> },
@@ -192,9 +193,11 @@ impl From<Error> for Problem {
         let status = match &error {
             Error::NotFound => StatusCode::NOT_FOUND,
             Error::Conflict { .. } => StatusCode::PRECONDITION_FAILED,
-            Error::NotAnInteger | Error::Fenced { .. } | Error::TokenTooOld { .. } | Error::UnknownToken => {
-                StatusCode::CONFLICT
-            }
+            Error::NotAnInteger
+            | Error::Fenced { .. }
+            | Error::TokenTooOld { .. }
+            | Error::UnknownToken
+            | Error::NotHeld => StatusCode::CONFLICT,
             Error::Limit(_) | Error::Refused(_) => StatusCode::BAD_REQUEST,
             Error::Denied(_) | Error::Revoked => StatusCode::FORBIDDEN,
             Error::Unknown | Error::TimedOut => StatusCode::GATEWAY_TIMEOUT,

@@ -5,6 +5,7 @@ use hyper::StatusCode;
 use hyper::body::Incoming;
 use serde::Deserialize;
 
+use super::locks::grant;
 use super::request::{Parameters, body};
 use super::response::{Answer, Problem, json_answer};
 use roundtable_client::client::{Change, Client, Condition, TransactionError};
@@ -51,10 +52,15 @@ impl Encoding {
 }
 
 /// Does all steps of the body at one moment, or none.
-pub(super) async fn run(client: &Client, parameters: Parameters, steps: Incoming) -> Result<Answer, Problem> {
+pub(super) async fn run(
+    client: &Client,
+    mut parameters: Parameters,
+    steps: Incoming,
+) -> Result<Answer, Problem> {
+    let grant = grant(&mut parameters)?;
     parameters.finish()?;
     let steps = parse(&body(steps, MAX_BODY_BYTES).await?).map_err(Problem::bad_request)?;
-    match commit(client, &steps).await {
+    match commit(client, grant, &steps).await {
         Ok(committed) => Ok(json_answer(StatusCode::OK, &committed_json(&steps, &committed))),
         Err(TransactionError::Store(error)) => Err(error.into()),
         Err(error @ TransactionError::Condition { number, .. }) => {

@@ -1,4 +1,4 @@
-//! Watches keys, as server-sent events.
+//! Watches keys and locks, as server-sent events.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,14 +12,16 @@ use super::HttpState;
 use super::connections::{Connection, Lasting};
 use super::request::Parameters;
 use super::response::{Answer, BodyJson, Problem, event, events};
-use roundtable_client::client::{AnyChange, Bearer, Error};
-use roundtable_client::report::json::{entry_json, version_json, with_bytes};
+use roundtable_client::client::{AnyChange, Bearer, Error, LockView};
+use roundtable_client::report::json::{entry_json, lock_json, version_json, with_bytes};
 use roundtable_core::access::Need;
+use roundtable_core::id::Version;
 
 /// Without an event for this long, a comment tells the client (and every proxy on the way) that the connection works.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 
-/// Streams all keys with a prefix, then their changes: events `put` and `deleted`, and `listed` between the two.
+/// Streams all keys with a prefix, then their changes: events `put` and `deleted`, and `listed` between the two. Or a
+/// lock, as an event `lock` now and after each change of its holders.
 pub(super) fn follow(
     site: &HttpState,
     connection: &Arc<Connection>,
@@ -28,12 +30,18 @@ pub(super) fn follow(
 ) -> Result<Answer, Problem> {
     let key = parameters.bytes("key");
     let prefix = parameters.bytes("prefix");
+    let lock = parameters.bytes("lock");
     parameters.finish()?;
-    if key.is_some() && prefix.is_some() {
-        return Err(Problem::bad_request("give `key` or `prefix`, not both"));
-    }
+    let name = match (&key, &prefix, &lock) {
+        (name, None, None) | (None, name, None) | (None, None, name) => name.as_deref().unwrap_or_default(),
+        _ => return Err(Problem::bad_request("give only one of `key`, `prefix` and `lock`")),
+    };
     if let Some(bearer) = bearer {
-        bearer.check(Need::Read(key.as_deref().or(prefix.as_deref()).unwrap_or_default()))?;
+        bearer.check(Need::Read(name))?;
+    }
+    if let Some(name) = lock {
+        let changes = site.client.watch_lock(name.clone()).map(move |lock| holders(&name, lock));
+        return Ok(stream_of(site, connection.lasting()?, changes.boxed()));
     }
     let changes = if let Some(key) = key {
         site.client.watch_any(key, true)
@@ -54,6 +62,15 @@ fn told(change: &Result<AnyChange, Error>) -> Bytes {
         }
         Ok(AnyChange::Listed) => event("listed", &json!({})),
         Err(error) => event("error", &json!(BodyJson::ReadFailed { error: error.to_string() })),
+    }
+}
+
+/// A lock as an event.
+fn holders(name: &[u8], lock: Result<Option<LockView>, Error>) -> Bytes {
+    let free = LockView { version: Version(0), holders: Vec::new(), waiters: Vec::new() };
+    match lock {
+        Ok(lock) => event("lock", &lock_json(name, &lock.unwrap_or(free))),
+        Err(error) => told(&Err(error)),
     }
 }
 
@@ -87,7 +104,6 @@ fn with_heartbeat(news: BoxStream<'static, Bytes>) -> impl Stream<Item = Bytes> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_core::id::Version;
 
     #[tokio::test(start_paused = true)]
     async fn a_silent_watch_gives_a_sign_of_life() {

@@ -2,7 +2,7 @@
 //!
 //! **Truth.** An answer is given only for what has happened. An error with the code `CLUSTERDOWN`, `TRYAGAIN`, `OOM` or
 //! `MISCONF` says that nothing has changed: some clients send the command again after the first two. An unknown outcome
-//! has the code `ERR`, which no client repeats by itself. `FENCED` is ours: a later holder of a lock has come first.
+//! has the code `ERR`, which no client repeats by itself. `FENCED` is ours: the client has lost its lock.
 
 use super::reply::Reply;
 use super::scripts::Interrupted;
@@ -77,7 +77,7 @@ pub(super) fn refusal(error: &Error) -> Reply {
         Error::MemoryFull => {
             return Reply::Error("OOM command not allowed when used memory > 'maxmemory'.".to_owned());
         }
-        Error::Fenced { .. } | Error::TokenTooOld { .. } | Error::UnknownToken => "FENCED",
+        Error::Fenced { .. } | Error::TokenTooOld { .. } | Error::UnknownToken | Error::NotHeld => "FENCED",
         _ => return Reply::error(error.to_string()),
     };
     Reply::Error(format!("{code} {error}: nothing was changed"))

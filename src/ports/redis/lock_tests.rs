@@ -33,6 +33,11 @@ pub(super) async fn answer(stream: &mut DuplexStream, lines: usize) -> String {
     String::from_utf8(said).unwrap().replace("\r\n", "|")
 }
 
+/// Clients of a swarm whose locks know no places, and of one that does.
+fn old_and_new() -> [Client; 2] {
+    [Net::new().client(), Net::new().upgraded().client()]
+}
+
 fn token(said: &str) -> u64 {
     said.trim_start_matches(':').trim_end_matches('|').parse().expect(said)
 }
@@ -69,7 +74,7 @@ async fn a_lock_has_one_owner_and_a_token_that_protects_writes() {
 
 #[tokio::test(start_paused = true)]
 async fn waiting_clients_get_a_lock_in_their_order() {
-    let client = Net::new().client();
+    let client = Net::new().upgraded().client();
     let ((mut one, serve_one), (mut two, serve_two), (mut three, serve_three)) =
         (connect(&client), connect(&client), connect(&client));
     let begin = Instant::now();
@@ -106,16 +111,16 @@ async fn waiting_clients_get_a_lock_in_their_order() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_left_keeps_its_place_only_for_a_while() {
-    let client = Net::new().client();
+    let client = Net::new().upgraded().client();
     let ((mut one, serve_one), (mut two, serve_two)) = (connect(&client), connect(&client));
     let talk = async {
         ask(&mut one, &["rt.lock job one px 500"]).await;
-        two.write_all(b"rt.lock job two px 500 wait 60000\n").await.unwrap();
+        two.write_all(b"rt.lock job two px 600000 wait 60000\n").await.unwrap();
         sleep(100 * MS).await;
         drop(two);
         let begin = Instant::now();
-        token(&ask(&mut one, &["rt.lock job three wait 5000"]).await);
-        assert!(begin.elapsed() < 1100 * MS, "{:?}", begin.elapsed());
+        token(&ask(&mut one, &["rt.lock job three wait 60000"]).await);
+        assert!((4800 * MS..5100 * MS).contains(&begin.elapsed()), "{:?}", begin.elapsed());
         drop(one);
     };
     let (_, left, ()) = tokio::join!(serve_one, serve_two, talk);
@@ -124,8 +129,7 @@ async fn a_client_that_left_keeps_its_place_only_for_a_while() {
 
 #[tokio::test(start_paused = true)]
 async fn the_end_of_a_wait_takes_nothing_from_its_retry() {
-    for released_ms in 290..320 {
-        let client = Net::new().client();
+    for (released_ms, client) in (290..320).flat_map(|ms| old_and_new().map(|client| (ms, client))) {
         let ((mut first, serve_first), (mut retry, serve_retry), (mut other, serve_other)) =
             (connect(&client), connect(&client), connect(&client));
         let talk = async {
@@ -147,6 +151,64 @@ async fn the_end_of_a_wait_takes_nothing_from_its_retry() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_renewal_neither_shortens_a_lease_nor_takes_a_lost_lock() {
+    for client in old_and_new() {
+        let (mut stream, served) = connect(&client);
+        let talk = async {
+            let granted = ask(&mut stream, &["rt.lock job me ex 60"]).await;
+            for renewal in ["rt.renew job me", "rt.lock job me px 100", "rt.renew job me", "rt.renew job me"]
+            {
+                sleep(59_000 * MS).await;
+                assert_eq!(ask(&mut stream, &[renewal]).await, granted);
+            }
+            sleep(59_000 * MS).await;
+            // A waiter that has given up doesn't get the lock either.
+            assert_eq!(ask(&mut stream, &["rt.lock job you ex 60 wait 500"]).await, "$-1|");
+            sleep(1000 * MS).await;
+            assert_eq!(ask(&mut stream, &["rt.renew job me"]).await, "$-1|");
+            assert_eq!(client.lock_state("job").await, Ok(None));
+            drop(stream);
+        };
+        let (_, ()) = tokio::join!(served, talk);
+    }
+}
+
+#[tokio::test]
+async fn writes_under_a_lock_end_with_it() {
+    let client = Net::new().upgraded().client().with_deadline(60_000 * MS);
+    let (mut stream, served) = connect(&client);
+    let talk = async {
+        let token = token(&ask(&mut stream, &["rt.lock job me ex 600"]).await);
+        let (set, holding) =
+            (format!("rt.set k 1 token {token} holding job"), format!("rt.holding job {token}"));
+        assert_eq!(
+            ask(&mut stream, &[&set, "multi", &holding, "incr k", "exec"]).await,
+            "+OK|+OK|+QUEUED|+QUEUED|*2|"
+        );
+        assert_eq!(answer(&mut stream, 2).await, "+OK|:2|");
+        let said = ask(&mut stream, &["multi", &holding, "rt.holding other 1", "incr k", "exec"]).await;
+        assert!(said.contains("one lock and token only"), "{said}");
+        assert_eq!(ask(&mut stream, &["rt.unlock job me"]).await, ":1|");
+        let script = format!("eval \"redis.call('rt.holding', 'job', {token}) redis.call('incr', 'k')\" 0");
+        let late: [&[&str]; 4] = [
+            &[&set],
+            &["multi", &holding, "incr k", "exec"],
+            &["multi", "rt.holding job None", "incr k", "exec"],
+            &[if cfg!(feature = "lua") { &script } else { &set }],
+        ];
+        for lines in late {
+            let said = ask(&mut stream, lines).await;
+            assert!(said.contains("-FENCED ") && said.ends_with("nothing was changed|"), "{said}");
+        }
+        // Its neighbours in a pipeline don't depend on the lock.
+        let said = ask(&mut stream, &["incr k", "incr k", &set, "incr k", "incr k"]).await;
+        assert!(said.starts_with(":3|:4|-FENCED ") && said.ends_with("|:5|:6|"), "{said}");
+        drop(stream);
+    };
+    let (_, ()) = tokio::join!(served, talk);
+}
+
+#[tokio::test(start_paused = true)]
 async fn mistakes_are_named() {
     converse(
         &Net::new().client(),
@@ -158,6 +220,11 @@ async fn mistakes_are_named() {
             ("rt.lock job me exat 5", "-ERR syntax error"),
             ("rt.lock job me px 1", "-ERR a lease is between 100 ms and 60 minutes long"),
             ("rt.lock job me wait 3600001", "-ERR a client can wait 3600000 ms for a lock"),
+            (
+                "rt.holding job 5",
+                "-ERR RT.HOLDING protects a transaction: send it after MULTI, or from a script",
+            ),
+            ("rt.set k v holding job", "-ERR syntax error"),
             ("rt.set k v nx 5", "-ERR syntax error"),
             ("rt.set k v ex 5", "-ERR syntax error"),
             ("rt.set k v token 5 token 6", "-ERR syntax error"),

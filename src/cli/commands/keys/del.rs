@@ -6,6 +6,7 @@ use clap::Args;
 use futures::StreamExt as _;
 use serde_json::json;
 
+use super::holding::Holding;
 use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
 use crate::options::input::Key;
@@ -32,14 +33,16 @@ pub(crate) struct Del {
     /// The key
     key: Key,
     /// Remove all keys that begin with KEY
-    #[arg(long, conflicts_with_all = ["if_version", "token"])]
+    #[arg(long, conflicts_with_all = ["if_version", "token", "holding"])]
     prefix: bool,
     /// Remove the key only if it is at this version; `put` and `scan` print versions
-    #[arg(long, value_name = "N", conflicts_with = "token")]
+    #[arg(long, value_name = "N", conflicts_with_all = ["token", "holding"])]
     if_version: Option<u64>,
-    /// A lock's fencing token: remove the key only if it was never written with a higher one
+    /// A lock's fencing token. Without --holding: remove the key only if it was never written with a higher one
     #[arg(long, value_name = "N")]
     token: Option<u64>,
+    #[command(flatten)]
+    holding: Holding,
 }
 
 impl Command for Del {
@@ -54,13 +57,14 @@ impl Command for Del {
             )?;
             return Ok(());
         }
-        let existed = match (self.if_version, self.token) {
-            (Some(version), _) => {
+        let existed = match (self.holding.held(client, self.token), self.if_version, self.token) {
+            (Some(held), ..) => held.delete(key.as_slice()).await?,
+            (None, Some(version), _) => {
                 client.compare_and_delete(key.as_slice(), Version(version)).await?;
                 true
             }
-            (None, Some(token)) => client.delete_fenced(key.as_slice(), FencingToken(token)).await?,
-            (None, None) => client.delete(key.as_slice()).await?,
+            (None, None, Some(token)) => client.delete_fenced(key.as_slice(), FencingToken(token)).await?,
+            (None, None, None) => client.delete(key.as_slice()).await?,
         };
         if !existed {
             return Err(not_found(&key));

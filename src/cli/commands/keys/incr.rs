@@ -3,6 +3,7 @@
 use clap::Args;
 use serde_json::json;
 
+use super::holding::Holding;
 use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::options::input::Key;
@@ -23,12 +24,20 @@ pub(crate) struct Incr {
     /// How much to add; may be negative
     #[arg(default_value_t = 1, allow_negative_numbers = true)]
     by: i64,
+    /// The fencing token for --holding
+    #[arg(long, value_name = "N", requires = "holding")]
+    token: Option<u64>,
+    #[command(flatten)]
+    holding: Holding,
 }
 
 impl Command for Incr {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
-        let value = session.client.increment(self.key.0, self.by).await?;
+        let value = match self.holding.held(&session.client, self.token) {
+            Some(held) => held.increment(self.key.0, self.by).await?,
+            None => session.client.increment(self.key.0, self.by).await?,
+        };
         output.answer(|| value.to_string(), || json!({"value": value}))?;
         Ok(())
     }

@@ -3,6 +3,7 @@
 pub(crate) mod del;
 pub(crate) mod expire;
 pub(crate) mod get;
+mod holding;
 pub(crate) mod incr;
 pub(crate) mod publish;
 pub(crate) mod put;

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
+use serde_json::json;
 
+use super::holding::Holding;
 use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::options::input::{Key, Source};
@@ -22,7 +24,7 @@ Examples:
   roundtable put picture - < picture.png
   roundtable put leader node-7 --if-absent
   roundtable put leader node-8 --if-version 12
-  roundtable put report done --token \"$ROUNDTABLE_LOCK_TOKEN\"    under a lock
+  roundtable put report done --token \"$ROUNDTABLE_LOCK_TOKEN\" --holding nightly
 
 Exit code 4: not written, because the key is at another version or was written with a higher token.")]
 pub(crate) struct Put {
@@ -35,15 +37,16 @@ pub(crate) struct Put {
     #[arg(long, value_name = "TIME", value_parser = parse_positive_duration)]
     ttl: Option<Duration>,
     /// Write only if the key is at this version; `put` and `scan` print versions
-    #[arg(long, value_name = "N", conflicts_with_all = ["if_absent", "token"])]
+    #[arg(long, value_name = "N", conflicts_with_all = ["if_absent", "token", "holding"])]
     if_version: Option<u64>,
     /// Write only if the key does not exist
-    #[arg(long, conflicts_with = "token")]
+    #[arg(long, conflicts_with_all = ["token", "holding"])]
     if_absent: bool,
-    /// A lock's fencing token: write only if the key was never written with a higher one
-    // Never taken from the environment: the caller decides whether a write is fenced.
+    /// A lock's fencing token. Without --holding: write only if the key was never written with a higher one
     #[arg(long, value_name = "N")]
     token: Option<u64>,
+    #[command(flatten)]
+    holding: Holding,
 }
 
 impl Command for Put {
@@ -51,6 +54,13 @@ impl Command for Put {
         let value = self.value.read()?;
         let session = connect(target).await?;
         let (client, key) = (&session.client, self.key.0);
+        if let Some(held) = self.holding.held(client, self.token) {
+            match self.ttl {
+                Some(ttl) => held.put_with_ttl(key, value, ttl).await?,
+                None => held.put(key, value).await?,
+            }
+            return Ok(output.answer(|| "written".to_owned(), || json!({"written": true}))?);
+        }
         let version = if self.if_absent || self.if_version.is_some() {
             let expected = self.if_version.map(Version);
             match self.ttl {
@@ -90,6 +100,9 @@ mod tests {
         assert!(parsed::<Put>("k v --if-absent").expect("valid").if_absent);
         for line in ["k v --if-version 1 --if-absent", "k v --token 1 --if-absent", "k v --if-version"] {
             assert!(parsed::<Put>(line).expect_err(line).contains("--if-"), "{line}");
+        }
+        for line in ["k v --holding l", "k v --holding l --if-absent", "k v --holding l --if-version 1"] {
+            assert!(parsed::<Put>(line).is_err(), "{line}");
         }
         // An empty variable is a mistake, not a write without a token.
         assert!(parsed::<Put>("k v --token=").is_err());

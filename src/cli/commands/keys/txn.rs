@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 
+use super::holding::Holding;
 use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::options::words::split;
@@ -44,13 +45,21 @@ Example:
   END
 
 Exit code 4: a condition does not hold, nothing was changed.")]
-pub(crate) struct Txn {}
+pub(crate) struct Txn {
+    /// The fencing token for --holding
+    #[arg(long, value_name = "N", requires = "holding")]
+    token: Option<u64>,
+    #[command(flatten)]
+    holding: Holding,
+}
 
 impl Command for Txn {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let steps = parse(std::io::stdin()).map_err(|mistake| Failure::new(Code::Usage, mistake))?;
         let session = connect(target).await?;
-        let committed = commit(&session.client, &steps).await.map_err(|error| failure(&error, &steps))?;
+        let grant = self.holding.grant(self.token);
+        let committed =
+            commit(&session.client, grant, &steps).await.map_err(|error| failure(&error, &steps))?;
         output.answer(|| as_text(&steps, &committed), || committed_json(&steps, &committed))?;
         Ok(())
     }

@@ -65,7 +65,9 @@ impl Group {
 
     /// Before a lock is granted: lets the partition continue above all known numbers.
     pub(super) fn raise_before_grant(&mut self, operation: &Operation, cx: &mut GroupContext) {
-        if matches!(operation, Operation::Acquire { .. }) && self.machine.highest() < cx.issued {
+        if matches!(operation, Operation::Acquire { .. } | Operation::Contend { .. })
+            && self.machine.highest() < cx.issued
+        {
             let above = cx.issued;
             // If this fails, the lock is still granted.
             let _ = self.enqueue(None, None, Operation::RaiseVersions { above }, cx);

@@ -55,6 +55,9 @@ const FORMAT_OF_LEVEL_FIVE: u8 = 10;
 const CHECKSUM_BYTES: usize = 20;
 /// Bytes of a record's length, little endian.
 const LENGTH_BYTES: usize = 4;
+/// As the lease of a [`Record::ClaimEntry`]: its note encodes the real lease, a place and the real note. A backup needs the
+/// places to replay its logs, and a record of their own would keep released programs from making one.
+const LEASE_IN_NOTE: u64 = u64::MAX;
 
 #[derive(Serialize, Deserialize)]
 enum Record<'a> {

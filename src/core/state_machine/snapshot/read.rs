@@ -8,8 +8,8 @@ use sha1::{Digest, Sha1};
 
 use super::{
     CHECKSUM_BYTES, FORMAT, FORMAT_OF_LEVEL_FIVE, FORMAT_OF_LEVEL_FOUR, FORMAT_OF_LEVEL_THREE,
-    FORMAT_OF_LEVEL_TWO, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS, FORMAT_WITH_TRANSACTIONS, LENGTH_BYTES,
-    Record, malformed,
+    FORMAT_OF_LEVEL_TWO, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS, FORMAT_WITH_TRANSACTIONS, LEASE_IN_NOTE,
+    LENGTH_BYTES, Record, malformed,
 };
 use crate::codec::{DecodeError, decode};
 use crate::dataset::Manifest;
@@ -266,8 +266,10 @@ impl Restoring {
                 true
             }
             Record::ClaimEntry { claim, name, mode, lease_ms, expiry, note, arrival, token } => {
-                let (name, note) = (name.to_vec(), note.to_vec());
-                let entry = ClaimEntry { name, mode, lease_ms, expiry, note, arrival, token };
+                let (lease_ms, place, note) =
+                    if lease_ms == LEASE_IN_NOTE { decode(note)? } else { (lease_ms, None, note.to_vec()) };
+                let entry =
+                    ClaimEntry { name: name.to_vec(), mode, lease_ms, expiry, note, arrival, token, place };
                 state.locks_mut().restore_claim(claim, entry)
             }
             Record::Registration { key, lease } => state.restore_registration(key.into(), lease),

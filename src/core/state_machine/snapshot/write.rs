@@ -9,7 +9,7 @@ use sha1::{Digest, Sha1};
 
 use super::{
     FORMAT, FORMAT_OF_LEVEL_FIVE, FORMAT_OF_LEVEL_FOUR, FORMAT_OF_LEVEL_THREE, FORMAT_OF_LEVEL_TWO,
-    FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS, FORMAT_WITH_TRANSACTIONS, LENGTH_BYTES, Record,
+    FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS, FORMAT_WITH_TRANSACTIONS, LEASE_IN_NOTE, LENGTH_BYTES, Record,
 };
 use crate::codec::{encode, encode_into};
 use crate::id::FencingToken;
@@ -284,9 +284,11 @@ fn others(state: &StateMachine, level: Level) -> Vec<u8> {
         push(&mut out, &Record::Lock { name, changed });
     }
     for (claim, entry) in state.locks.iter() {
-        let ClaimEntry { name, mode, lease_ms, expiry, note, arrival, token } = entry;
+        let ClaimEntry { name, mode, lease_ms, expiry, note, arrival, token, place } = entry;
         let (mode, lease_ms, expiry, arrival, token) = (*mode, *lease_ms, *expiry, *arrival, *token);
         let claim = *claim;
+        let packed = (place.is_some() || lease_ms == LEASE_IN_NOTE).then(|| encode(&(lease_ms, place, note)));
+        let (lease_ms, note) = packed.as_ref().map_or((lease_ms, note), |packed| (LEASE_IN_NOTE, packed));
         push(&mut out, &Record::ClaimEntry { claim, name, mode, lease_ms, expiry, note, arrival, token });
     }
     for (key, lease) in state.registrations.iter() {

@@ -36,7 +36,6 @@ use super::collection::MAX_NAMED;
 use super::command::{LimitError, MAX_VALUE_BYTES, PartitionTime, at_most, check_key, check_ttl};
 use super::key::Key;
 use super::kind::{KeyEvent, Kind};
-use super::kv::KeySlot;
 use crate::codec::at_most as at_most_elements;
 use crate::id::{FencingToken, PartitionId, Version};
 use crate::level::Level;
@@ -96,18 +95,9 @@ pub enum Condition {
     Version(Version),
     /// The key has this string as its value.
     Value(#[serde(with = "crate::codec::bytes")] Vec<u8>),
-}
-
-impl Condition {
-    fn holds(&self, slot: Option<KeySlot<'_>>) -> bool {
-        match (self, slot) {
-            (Self::Exists, slot) => slot.is_some(),
-            (Self::Absent, slot) => slot.is_none(),
-            (Self::Version(version), Some(slot)) => slot.version == *version,
-            (Self::Value(value), Some(slot)) => slot.kind == Kind::String && slot.value == value,
-            (Self::Version(_) | Self::Value(_), None) => false,
-        }
-    }
+    /// The grant with this token holds the lock that has the key's name. Only for a transaction of one partition: a
+    /// prepared part doesn't keep the lock from passing on.
+    Holding(FencingToken),
 }
 
 /// A change of a key.
@@ -261,6 +251,7 @@ impl Part {
     pub(super) fn level(&self) -> Level {
         let of_condition = |(_, condition): &(_, Condition)| match condition {
             Condition::Exists | Condition::Absent | Condition::Version(_) | Condition::Value(_) => Level::ONE,
+            Condition::Holding(_) => Level::FIVE,
         };
         let of_change = |(_, change): &(_, Change)| match change {
             Change::PutKind { kind, value, .. } if value.len() <= MAX_VALUE_BYTES => kind.level(),
@@ -315,7 +306,7 @@ impl Part {
     pub fn bytes(&self) -> usize {
         let condition = |condition: &Condition| match condition {
             Condition::Value(value) => value.len(),
-            Condition::Exists | Condition::Absent | Condition::Version(_) => 0,
+            Condition::Exists | Condition::Absent | Condition::Version(_) | Condition::Holding(_) => 0,
         };
         self.conditions.iter().map(|(key, of)| key.name.len() + condition(of)).sum::<usize>()
             + self.changes.iter().map(|(key, to)| key.name.len() + to.bytes()).sum::<usize>()

@@ -2,7 +2,8 @@
 
 use super::decisions::CommitTiming;
 use super::{
-    Abort, Change, Decision, DecisionRecord, Decisions, Part, Prepared, Transacted, TransactionId, Verdict,
+    Abort, Change, Condition, Decision, DecisionRecord, Decisions, Part, Prepared, Transacted, TransactionId,
+    Verdict,
 };
 use crate::id::{PartitionId, Version};
 use crate::level::Level;
@@ -10,7 +11,7 @@ use crate::mutation::{Mutation, planted};
 use crate::state_machine::command::{MAX_VALUE_BYTES, Operation, Reply};
 use crate::state_machine::effect::{KeyWrite, Step, Target};
 use crate::state_machine::import::Imported;
-use crate::state_machine::kind::KeyEvent;
+use crate::state_machine::kind::{KeyEvent, Kind};
 use crate::state_machine::kv::KeySlot;
 use crate::state_machine::{Key, StateMachine};
 
@@ -206,9 +207,18 @@ impl StateMachine {
     /// Checks a part against the present state. Returns the results that its changes will have.
     pub(super) fn validate(&self, part: &Part) -> Result<Vec<i64>, Abort> {
         for (number, (key, condition)) in (0..).zip(&part.conditions) {
-            let slot = self.keys.get(key);
-            if !condition.holds(slot) {
-                return Err(Abort::Condition { number, found: slot.map(|slot| slot.version) });
+            let slot = || self.keys.get(key);
+            let holds = match condition {
+                Condition::Exists => slot().is_some(),
+                Condition::Absent => slot().is_none(),
+                Condition::Version(version) => slot().is_some_and(|it| it.version == *version),
+                Condition::Value(value) => {
+                    slot().is_some_and(|it| it.kind == Kind::String && it.value == value)
+                }
+                Condition::Holding(token) => self.locks.is_held_with(&key.name, *token),
+            };
+            if !holds {
+                return Err(Abort::Condition { number, found: slot().map(|slot| slot.version) });
             }
         }
         let mut results = Vec::new();

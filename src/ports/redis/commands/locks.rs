@@ -11,17 +11,19 @@
 use std::time::Duration;
 
 use super::expiry::{Life, life};
-use super::{Arguments, Command, ONE_KEY, Planned, alone, not_an_integer, read, server, write};
-use crate::redis::plan::{Plan, ServerCommand};
+use super::{Arguments, Command, NO_KEY, ONE_KEY, Planned, alone, not_an_integer, read, server, write};
+use crate::redis::plan::{Plan, ServerCommand, Update};
 use crate::redis::reply::Reply;
 use crate::redis::session::Session;
-use roundtable_client::client::{ClaimTerms, DEFAULT_LEASE, claim_of};
+use roundtable_client::client::{ClaimTerms, DEFAULT_LEASE, LockGrant, LockMode, claim_of};
 use roundtable_core::id::FencingToken;
 use roundtable_core::state_machine::{Claim, integer};
 
 pub(super) const COMMANDS: &[Command] = &[
     alone(server("rt.lock", -3, take)),
+    alone(server("rt.renew", 3, renew)),
     alone(server("rt.unlock", 3, release)),
+    read("rt.holding", 3, NO_KEY, holding),
     write("rt.set", -5, ONE_KEY, set),
     alone(read("rt.where", 2, ONE_KEY, |mut it| Ok(Plan::Server(ServerCommand::Where { key: it.word() })))),
 ];
@@ -55,7 +57,12 @@ fn take(session: &mut Session, mut arguments: Arguments) -> Planned {
     }
     // Others see who holds the lock.
     let note = session.name.clone();
-    Ok(Plan::Lock(ClaimTerms { name, claim, lease, wait, note, is_own: false }))
+    Ok(Plan::Lock(ClaimTerms { name, claim, mode: LockMode::Exclusive, lease, wait, note, is_own: false }))
+}
+
+fn renew(_: &mut Session, mut arguments: Arguments) -> Planned {
+    let (name, claim) = named_claim(&mut arguments)?;
+    Ok(Plan::Renew { name, claim })
 }
 
 fn release(_: &mut Session, mut arguments: Arguments) -> Planned {
@@ -74,14 +81,28 @@ fn named_claim(arguments: &mut Arguments) -> Result<(Vec<u8>, Claim), Reply> {
     Ok((name, claim))
 }
 
-/// `RT.SET key value TOKEN token [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds]`
+fn fencing_token(word: &[u8]) -> Option<FencingToken> {
+    u64::try_from(integer(word)?).ok().map(FencingToken)
+}
+
+/// `RT.HOLDING name token`
+#[expect(clippy::unnecessary_wraps, reason = "the list of commands needs this type")]
+fn holding(mut arguments: Arguments) -> Planned {
+    // After an error, the rest of the transaction would run unprotected. So a word that is no token counts as 0, which no
+    // lock issues.
+    let (name, token) = (arguments.word(), fencing_token(&arguments.word()).unwrap_or_default());
+    Ok(Plan::Holding(LockGrant { name, token }.into(), None))
+}
+
+/// `RT.SET key value TOKEN token [HOLDING name] [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds]`
 fn set(mut arguments: Arguments) -> Planned {
     let (key, value) = (arguments.key(), arguments.word());
-    let (mut token, mut lives) = (None, None);
+    let (mut token, mut lock, mut lives) = (None, None, None);
     while let Some(option) = arguments.option() {
         let is_new = if option == b"token" {
-            let given = integer(&arguments.value()?).and_then(|token| u64::try_from(token).ok());
-            token.replace(FencingToken(given.ok_or_else(not_an_integer)?)).is_none()
+            token.replace(fencing_token(&arguments.value()?).ok_or_else(not_an_integer)?).is_none()
+        } else if option == b"holding" {
+            lock.replace(arguments.value()?).is_none()
         } else {
             let given = life(&option, &mut arguments)?.ok_or_else(Reply::syntax_error)?;
             lives.replace(given).is_none()
@@ -91,9 +112,14 @@ fn set(mut arguments: Arguments) -> Planned {
         }
     }
     let (token, lives) = (token.ok_or_else(Reply::syntax_error)?, lives.unwrap_or(Life::Forever));
-    Ok(Plan::one(key, move |slot| {
+    let fence = lock.is_none().then_some(token);
+    let update = Update::one(key, move |slot| {
         lives.put(slot, value.clone());
-        slot.token = slot.token.max(Some(token));
+        slot.token = slot.token.max(fence);
         Ok(Reply::OK)
-    }))
+    });
+    Ok(match lock {
+        Some(name) => Plan::Holding(LockGrant { name, token }.into(), Some(update)),
+        None => Plan::Update(update),
+    })
 }

@@ -144,6 +144,10 @@ impl ExecAttempt<'_> {
                         found => known.read.append(&mut found?),
                     }
                 }
+                Err(Unfinished::SeveralGrants) => {
+                    let why = "a transaction can depend on one lock and token only: nothing was changed";
+                    return Err(Error::Refused(why.to_owned()).into());
+                }
                 Err(Unfinished::TooMuch | Unfinished::TooLong) => return Err(too_much().into()),
             }
         }

@@ -61,7 +61,7 @@ impl PipelineStore<'_> {
             Plan::Lock(terms) => tokio::select! {
                 biased;
                 reply = take_lock(&self.client, terms) => Ok(reply),
-                // The client stays queued for one lease, as it may ask again over another connection.
+                // The client keeps its place for some seconds, as it may ask again over another connection.
                 left = left => left.map_or(Ok(try_again("the server stops")), Err),
             },
             plan => Ok(self.run(plan).await),

@@ -41,9 +41,11 @@ impl PipelineStore<'_> {
 
     async fn run_other(&self, plan: Arc<Plan>) -> Result<Reply, ExecFailure> {
         let reply = match &*plan {
-            Plan::Answer(_) | Plan::Update(_) | Plan::Blocking(..) | Plan::Script(..) => {
-                self.transact_one(&plan).await?
-            }
+            Plan::Answer(_)
+            | Plan::Update(_)
+            | Plan::Blocking(..)
+            | Plan::Script(..)
+            | Plan::Holding(_, Some(_)) => self.transact_one(&plan).await?,
             Plan::Split { parts, join } if parts.len() > MAX_TRANSACTION_KEYS => {
                 self.one_by_one(parts, *join).await?
             }
@@ -60,6 +62,13 @@ impl PipelineStore<'_> {
             Plan::Scripts(command) => self.script_command(command).await?,
             Plan::Server(command) => self.server_command(command.clone()).await?,
             Plan::Lock(terms) => return Ok(take_lock(&self.client()?, terms.clone()).await),
+            Plan::Renew { name, claim } => {
+                let token = self.client()?.renew_claim(name, *claim).await?;
+                token.map_or(Reply::Nil, |token| Reply::count(token.0))
+            }
+            Plan::Holding(_, None) => {
+                Reply::error("RT.HOLDING protects a transaction: send it after MULTI, or from a script")
+            }
             Plan::Unlock { name, claim } => {
                 Reply::count(self.client()?.release_claim(name.clone(), *claim).await?)
             }

@@ -23,7 +23,7 @@ use crate::redis::reply::Reply;
 use crate::redis::scripts::{Interpreter, Invocation, no_script};
 use crate::redis::server::ServerState;
 use roundtable_client::channels::glob;
-use roundtable_client::client::{Basis, Draft};
+use roundtable_client::client::{Basis, Draft, LockGrant};
 use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::{Condition, Database, Key, MAX_STAGED_BYTES, MAX_STAGED_KEYS};
 use roundtable_core::wire::ChannelMessage;
@@ -89,6 +89,8 @@ pub(super) enum Unfinished {
     TooMuch,
     /// They need a thread, or nobody waits for the result any more.
     TooLong,
+    /// They name different grants of locks.
+    SeveralGrants,
 }
 
 /// What the commands of a transaction do, if nothing that they depend on has changed.
@@ -125,6 +127,8 @@ pub(super) struct KeysView<'a> {
     is_cut_short: bool,
     /// Bytes that the commands may still go through; `None`: any number, as they have a thread.
     work_left: Option<usize>,
+    /// The grants that the commands have named. A second one makes the transaction fail.
+    grants: Vec<Arc<LockGrant>>,
     /// The messages of the present script.
     messages: Vec<ChannelMessage>,
     /// How many listen to their channels, by name and by whether it is that of a shard.
@@ -182,8 +186,11 @@ impl KeysView<'_> {
         if self.is_missing {
             return Err(Unfinished::Missing(missing(take(&mut self.slots))));
         }
-        let must_run_apart = all.is_merged && self.slots.values().any(|slot| slot.token.is_some());
-        if must_run_apart { Err(Unfinished::TooMuch) } else { Ok(outputs) }
+        if all.is_merged && (!self.grants.is_empty() || self.slots.values().any(|slot| slot.token.is_some()))
+        {
+            return Err(Unfinished::TooMuch);
+        }
+        if self.grants.len() > 1 { Err(Unfinished::SeveralGrants) } else { Ok(outputs) }
     }
 
     fn effects(
@@ -191,7 +198,12 @@ impl KeysView<'_> {
         RedisTransaction { watched, .. }: &RedisTransaction,
         outputs: Vec<CommandOutput>,
     ) -> CommandEffects {
-        let mut draft = Draft { required: watched.len(), basis: Basis::Reads, ..Draft::default() };
+        let mut draft = Draft {
+            required: watched.len(),
+            basis: Basis::Reads,
+            grant: self.grants.pop(),
+            ..Draft::default()
+        };
         for (key, seen) in watched {
             let is_same = self.read.get(key).is_none_or(|slot| slot.as_read.as_ref() == seen.get());
             let Some(seen) = seen.get().filter(|_| is_same) else { return CommandEffects::default() };
@@ -217,8 +229,12 @@ impl KeysView<'_> {
 
     /// The answer of a command. It is not counted: a script can read a key as often as it likes.
     fn plan(&mut self, plan: &Plan) -> Reply {
-        if let Plan::Split { .. } = plan {
-            self.fetch_keys(plan.keys());
+        match plan {
+            Plan::Split { .. } => self.fetch_keys(plan.keys()),
+            Plan::Holding(grant, _) if self.grants.len() < 2 && !self.grants.contains(grant) => {
+                self.grants.push(Arc::clone(grant));
+            }
+            _ => {}
         }
         let answers = self.answers;
         let reply = plan.answer(|update| self.update(update));

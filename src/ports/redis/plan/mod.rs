@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::reply::Reply;
 use super::scripts::{Invocation, ScriptCommand};
 pub(super) use remote::Remote;
-use roundtable_client::client::{Claim, ClaimTerms};
+use roundtable_client::client::{Claim, ClaimTerms, LockGrant};
 use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::{Condition, Database, Key};
 use roundtable_core::wire::{ChannelMessage, Topic, TopicKind};
@@ -42,6 +42,10 @@ pub(super) enum Plan {
     Scripts(ScriptCommand),
     /// Take a lock.
     Lock(ClaimTerms),
+    /// Renew a lock that is still held.
+    Renew { name: Vec<u8>, claim: Claim },
+    /// Let the whole transaction commit only while the grant holds its lock, and run the update.
+    Holding(Arc<LockGrant>, Option<Update>),
     /// Release a lock.
     Unlock { name: Vec<u8>, claim: Claim },
     /// Answer when messages arrive, also those about keys if `events`.
@@ -142,7 +146,8 @@ impl Plan {
     pub(super) fn answer(&self, mut run: impl FnMut(&Update) -> Reply) -> Reply {
         match self {
             Self::Answer(reply) | Self::Subscribed { reply, .. } => reply.clone(),
-            Self::Update(update) | Self::Blocking(update, _) => run(update),
+            Self::Update(update) | Self::Blocking(update, _) | Self::Holding(_, Some(update)) => run(update),
+            Self::Holding(_, None) => Reply::OK,
             Self::Split { parts, join } => join(parts.iter().map(run).collect()),
             _ => Reply::Nil,
         }

@@ -13,7 +13,7 @@ async fn keep_carts(client: Client, mut shard: Shard) -> ShardResult {
             None => client.get(key.clone()).await?.map(|saved| saved.value).unwrap_or_default(),
         };
         cart.extend([request.body(), b"\n"].concat());
-        client.put_fenced(key.clone(), cart.clone(), shard.token()).await?;
+        shard.held().put(key.clone(), cart.clone()).await?;
         request.reply(cart.clone());
         carts.insert(key, cart);
     }

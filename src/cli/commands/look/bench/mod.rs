@@ -32,7 +32,7 @@ pub(crate) use messages::echo;
 use messages::{Receivers, Sender};
 use plan::{Mix, Plan};
 use report::Report;
-use roundtable_client::client::{Error, LockError};
+use roundtable_client::client::{Error, LockError, LockGuard};
 use roundtable_client::report::plural;
 
 /// Concurrent operations while the keys are written before the measurement and removed after it.
@@ -113,7 +113,7 @@ impl Bench {
         let removals = (0..self.plan.keys).map(|number| {
             let bar = bar.clone();
             async move {
-                client.delete(key(number)).await?;
+                client.delete(self.plan.key(number)).await?;
                 bar.inc(1);
                 Ok::<(), Error>(())
             }
@@ -123,7 +123,17 @@ impl Bench {
         Ok(())
     }
 
+    /// Takes a lock for each worker, if they write under locks.
+    async fn take_locks(&self, client: &Client) -> Result<Vec<LockGuard>, LockError> {
+        let lanes = if matches!(self.plan.mix, Mix::Held1 | Mix::Held2) { self.plan.lanes() } else { 0 };
+        let take = |lane: usize| async move {
+            client.lock(format!("bench/{{{}}}/{lane}", lane % self.plan.keys)).acquire().await
+        };
+        stream::iter(0..lanes).map(take).buffered(BULK_IN_FLIGHT).try_collect().await
+    }
+
     async fn measure(&self, sessions: &[Session], receivers: Option<&Receivers>) -> Result<Report, Failure> {
+        let mut guards = self.take_locks(&sessions[0].client).await?.into_iter();
         let done = Arc::new(AtomicU64::new(0));
         let start = Instant::now();
         let end = start + self.plan.duration;
@@ -135,8 +145,9 @@ impl Bench {
                 let client = if self.plan.stale { client.stale() } else { client.clone() };
                 let lane = number * self.plan.pipeline + lane;
                 let worker = Worker {
+                    guard: guards.next(),
                     client,
-                    locks: OwnLocks::of(lane, self.plan.clients * self.plan.pipeline, self.plan.keys),
+                    locks: OwnLocks::of(lane, self.plan.lanes(), self.plan.keys),
                     sender: receivers.map(|receivers| receivers.sender(lane)),
                     plan: self.plan.clone(),
                     // The same keys in each measurement, different ones in each worker.
@@ -246,7 +257,9 @@ impl OwnLocks {
 /// Sends one operation after the other.
 struct Worker {
     client: Client,
-    /// Used only to measure locks.
+    /// The lock under which it writes.
+    guard: Option<LockGuard>,
+    /// Its locks; or its keys, if they have the tag of `guard`.
     locks: OwnLocks,
     /// Only to measure messages and requests.
     sender: Option<Sender>,
@@ -258,14 +271,18 @@ struct Worker {
 
 impl Worker {
     async fn run(mut self, end: Instant) -> Tally {
+        let held = self.guard.as_ref().map(|guard| self.client.holding(guard.name(), guard.token()));
         while Instant::now() < end {
             let number = match self.plan.mix {
                 Mix::Day => day::key(&mut self.rng, self.plan.keys),
+                Mix::Held1 => self.locks.next(),
                 _ => self.rng.random_range(0..self.plan.keys),
             };
-            let key = key(number);
+            let key = self.plan.key(number);
             let write = match self.plan.mix {
-                Mix::Put | Mix::Txn1 | Mix::Txn2 | Mix::Publish | Mix::Request => true,
+                Mix::Put | Mix::Txn1 | Mix::Txn2 | Mix::Held1 | Mix::Held2 | Mix::Publish | Mix::Request => {
+                    true
+                }
                 Mix::Get | Mix::Lock => false,
                 Mix::Mixed => self.rng.random(),
                 Mix::Day => day::writes(&mut self.rng),
@@ -284,6 +301,8 @@ impl Worker {
                     None => transaction,
                 };
                 transaction.commit().await.map(|_| true).map_err(|error| error.to_string())
+            } else if let Some(held) = &held {
+                held.put(key, value).await.map(|()| true).map_err(|error| error.to_string())
             } else if write {
                 self.client.put(key, value).await.map(|_| true).map_err(|error| error.to_string())
             } else {

@@ -27,6 +27,10 @@ pub(super) enum Mix {
     Txn1,
     // Two keys, most often in two partitions.
     Txn2,
+    // Each client holds a lock, and puts keys with its tag.
+    Held1,
+    // The same with keys in any partition.
+    Held2,
     Day,
     // Each client waits until a subscriber has its message.
     Publish,
@@ -36,7 +40,7 @@ pub(super) enum Mix {
 // No doc comment: clap would show it as the command's description.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Plan {
-    /// The operation to measure; mixed: half put, half get; lock: take and release a lock; txn1, txn2: set one or two keys in a transaction; day: 90 % gets, popular keys, values of 16 B to 64 KiB; publish: a message, until a subscriber has it; request: to the owner of a shard, which answers
+    /// The operation to measure; mixed: half put, half get; lock: take and release a lock; txn1, txn2: set one or two keys in a transaction; held1, held2: put under a lock, with or without its tag; day: 90 % gets, popular keys, values of 16 B to 64 KiB; publish: a message, until a subscriber has it; request: to the owner of a shard, which answers
     #[arg(long = "op", value_name = "OPERATION", value_enum, default_value_t)]
     pub(super) mix: Mix,
     /// Clients at work at the same time
@@ -73,6 +77,19 @@ pub(super) struct Plan {
 }
 
 impl Plan {
+    /// The number of concurrent operations.
+    pub(super) fn lanes(&self) -> usize {
+        self.clients.saturating_mul(self.pipeline)
+    }
+
+    /// The key with this number.
+    pub(super) fn key(&self, number: usize) -> Vec<u8> {
+        match self.mix {
+            Mix::Held1 => format!("bench/{{{}}}/{number:08}", number % self.lanes()).into_bytes(),
+            _ => super::key(number),
+        }
+    }
+
     /// The size of the value of the key with this number.
     pub(super) fn bytes_of(&self, key: usize) -> usize {
         if self.mix == Mix::Day { super::day::value_bytes(key) } else { self.value_bytes }
@@ -89,7 +106,7 @@ impl Plan {
         if self.mix == Mix::Publish && self.value_bytes < STAMP_BYTES {
             return Err(format!("--op publish needs a --value-size of at least {STAMP_BYTES} bytes"));
         }
-        let in_flight = self.clients.saturating_mul(self.pipeline);
+        let in_flight = self.lanes();
         if in_flight > MAX_IN_FLIGHT {
             return Err(format!(
                 "--clients times --pipeline is {in_flight}, at most {MAX_IN_FLIGHT} are allowed"

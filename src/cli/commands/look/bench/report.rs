@@ -95,6 +95,8 @@ impl Report {
             Mix::Lock => "lock and unlock",
             Mix::Txn1 => "transaction of one key",
             Mix::Txn2 => "transaction of two keys",
+            Mix::Held1 => "put under a lock with its tag",
+            Mix::Held2 => "put under a lock",
             Mix::Publish => "publish and receive",
             Mix::Request => "request to a shard",
         }

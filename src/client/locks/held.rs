@@ -1,0 +1,144 @@
+//! Keys and transactions for the holder of a lock.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{Client, Error, LockGuard, ttl_ms, unexpected};
+use crate::transactions::{Attempt, LockGrant, Transaction, TransactionError};
+use roundtable_core::id::FencingToken;
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::state_machine::logged::{Change, Condition};
+use roundtable_core::state_machine::{Entry, Operation, Part, Reply, Transacted};
+use roundtable_core::wire::{Consistency, Rpc};
+
+/// Writes that commit only while one grant holds its lock. So the next holder reads all of them, however long this process
+/// was paused. Later ones fail with [`Error::NotHeld`], and change nothing. The next holder must read keys or scan:
+/// a mirror or a watch may not show the last write yet.
+///
+/// The keys may be anywhere. If they have the lock's tag, a write is one log entry; otherwise it costs as much as a
+/// transaction over two partitions. The handle is cheap to clone, and doesn't keep the lock.
+///
+/// ```no_run
+/// # async fn example(client: roundtable_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let guard = client.lock("{ada}").acquire().await?;
+/// let held = guard.held();
+/// if held.get("{ada}/paid").await?.is_none() {
+///     held.transaction().increment("{ada}/balance", -100).put("{ada}/paid", "yes").commit().await?;
+/// }
+/// guard.release().await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug, Clone)]
+pub struct Held {
+    client: Client,
+    grant: Arc<LockGrant>,
+}
+
+impl<R: Rpc> Client<R> {
+    /// Writes for the holder of the lock `name` that has this token. That may be another process, such as the
+    /// `roundtable lock` that has started this one.
+    pub fn holding(&self, name: impl Into<Vec<u8>>, token: FencingToken) -> Held {
+        let client = self.erased().with(|options| options.consistency = Consistency::Linearizable);
+        Held { client, grant: Arc::new(LockGrant { name: name.into(), token }) }
+    }
+}
+
+impl<R: Rpc> LockGuard<R> {
+    /// Writes that commit only while this guard holds the lock.
+    pub fn held(&self) -> Held {
+        self.session.client.holding(self.name(), self.token())
+    }
+}
+
+impl Held {
+    /// Reads a key, also after the lock is lost. The value is never stale.
+    ///
+    /// # Errors
+    /// As [`Client::get`].
+    pub async fn get(&self, key: impl Into<Vec<u8>>) -> Result<Option<Entry>, Error> {
+        self.client.get(key).await
+    }
+
+    /// Sets a key.
+    ///
+    /// # Errors
+    /// [`Error::NotHeld`], or as [`Client::put`].
+    pub async fn put(&self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> Result<(), Error> {
+        self.change(key.into(), Change::Put { value: value.into(), ttl_ms: None, token: None })
+            .await
+            .map(drop)
+    }
+
+    /// Sets a key that expires after `ttl`.
+    ///
+    /// # Errors
+    /// As [`Held::put`].
+    pub async fn put_with_ttl(
+        &self,
+        key: impl Into<Vec<u8>>,
+        value: impl Into<Vec<u8>>,
+        ttl: Duration,
+    ) -> Result<(), Error> {
+        let put = Change::Put { value: value.into(), ttl_ms: Some(ttl_ms(ttl)), token: None };
+        self.change(key.into(), put).await.map(drop)
+    }
+
+    /// Deletes a key. Returns whether it existed.
+    ///
+    /// # Errors
+    /// As [`Held::put`].
+    pub async fn delete(&self, key: impl Into<Vec<u8>>) -> Result<bool, Error> {
+        Ok(self.change(key.into(), Change::Delete { token: None }).await? == Some(1))
+    }
+
+    /// Adds to a counter, and returns the sum.
+    ///
+    /// # Errors
+    /// [`Error::NotHeld`], or as [`Client::increment`].
+    pub async fn increment(&self, key: impl Into<Vec<u8>>, by: i64) -> Result<i64, Error> {
+        self.change(key.into(), Change::Increment { by }).await?.ok_or_else(unexpected)
+    }
+
+    /// [`Client::transaction`] under the lock. One that only reads checks the lock too.
+    pub fn transaction(&self) -> Transaction {
+        let mut transaction = self.client.transaction();
+        transaction.grant = Some(Arc::clone(&self.grant));
+        transaction
+    }
+
+    /// [`Client::transact`] under the lock, also for collections.
+    ///
+    /// # Errors
+    /// [`Error::NotHeld`], or as [`Client::transact`].
+    pub async fn transact<T, E, F>(&self, work: impl FnMut(Attempt) -> F) -> Result<T, E>
+    where
+        E: From<TransactionError>,
+        F: Future<Output = Result<T, E>>,
+    {
+        self.client.transact_holding(Some(Arc::clone(&self.grant)), work).await
+    }
+
+    /// Changes one key, and returns the change's result.
+    async fn change(&self, key: Vec<u8>, change: Change) -> Result<Option<i64>, Error> {
+        let (view, LockGrant { name, token }) = (self.client.known_view().await?, &*self.grant);
+        let place = view.place_of(name);
+        // A shortcut past the engine of transactions, for the cost of a put.
+        if place == view.place_of(&key) && !planted(Mutation::LostHolderWrites) {
+            let conditions = vec![(name.clone().into(), Condition::Holding(*token))];
+            let part = Part { conditions, changes: vec![(key.clone().into(), change.clone())] };
+            match self.client.write_within(place, Operation::Transact { part }).await {
+                Ok(Reply::Transaction(Transacted::Committed { mut results })) => return Ok(results.pop()),
+                // Nothing changed. The engine finds another way, or names the reason.
+                Ok(_) | Err(Error::Split | Error::Unfinished | Error::Refused(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        match self.transaction().change_any(key.clone(), change).commit().await {
+            Ok(committed) => Ok(committed.sum(key)),
+            Err(TransactionError::Store(error)) => Err(error),
+            Err(TransactionError::Contended) => Err(Error::Locked),
+            Err(TransactionError::Condition { .. } | TransactionError::Key(_)) => Err(unexpected()),
+        }
+    }
+}
