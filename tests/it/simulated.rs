@@ -5,8 +5,8 @@ use roundtable::sim::{Coverage, Feature, Options, Report, Scenario};
 
 use roundtable_core::seeds::seeds;
 
-/// The most runs that may force features until every pair has occurred. Six do if every forced feature occurs.
-const MAX_FORCED_RUNS: u64 = 18;
+/// The most runs that may force features until every pair has occurred. Eight do if every forced feature occurs.
+const MAX_FORCED_RUNS: u64 = 24;
 
 /// Runs a scenario with few operations, and checks that it violates nothing.
 fn run(scenario: &Scenario) -> Report {

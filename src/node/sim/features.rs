@@ -52,21 +52,27 @@ pub enum Feature {
     Shards,
     /// All clients rest for minutes or hours, in the middle of the faults.
     Rest,
+    /// The swarm begins with the program of level 4, and is upgraded during the faults.
+    UpgradeFromFour,
 }
 
 /// The pairs that no run can have, with the reason. If a seed draws both, it keeps the first.
-const IMPOSSIBLE_PAIRS: [(Feature, Feature, &str); 4] = [
+const IMPOSSIBLE_PAIRS: [(Feature, Feature, &str); 7] = [
     (Feature::TwoNodes, Feature::LargeSwarm, "a swarm begins with one number of nodes"),
     (Feature::UpgradeFromOne, Feature::UpgradeFromTwo, "a swarm begins with one program"),
     (Feature::UpgradeFromOne, Feature::UpgradeFromThree, "a swarm begins with one program"),
     (Feature::UpgradeFromTwo, Feature::UpgradeFromThree, "a swarm begins with one program"),
+    (Feature::UpgradeFromOne, Feature::UpgradeFromFour, "a swarm begins with one program"),
+    (Feature::UpgradeFromTwo, Feature::UpgradeFromFour, "a swarm begins with one program"),
+    (Feature::UpgradeFromThree, Feature::UpgradeFromFour, "a swarm begins with one program"),
 ];
 
 /// The upgrades, each with the level that it begins at.
-pub(super) const UPGRADES: [(Feature, Level); 3] = [
+pub(super) const UPGRADES: [(Feature, Level); 4] = [
     (Feature::UpgradeFromOne, Level::ONE),
     (Feature::UpgradeFromTwo, Level::TWO),
     (Feature::UpgradeFromThree, Level::THREE),
+    (Feature::UpgradeFromFour, Level::FOUR),
 ];
 
 struct Definition {
@@ -79,7 +85,7 @@ struct Definition {
 
 impl Feature {
     /// All features.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::TwoNodes,
         Self::LargeSwarm,
         Self::Machines,
@@ -95,6 +101,7 @@ impl Feature {
         Self::Registry,
         Self::Shards,
         Self::Rest,
+        Self::UpgradeFromFour,
     ];
 
     const fn definition(self) -> Definition {
@@ -106,6 +113,7 @@ impl Feature {
             Self::UpgradeFromOne => ("upgrade-from-1", 7, "programs of level 1 replaced"),
             Self::UpgradeFromTwo => ("upgrade-from-2", 6, "programs of level 2 replaced"),
             Self::UpgradeFromThree => ("upgrade-from-3", 5, "programs of level 3 replaced"),
+            Self::UpgradeFromFour => ("upgrade-from-4", 5, "programs of level 4 replaced"),
             Self::Growth => ("growth", 2, "splits"),
             Self::Removals => ("removals", 4, "removals"),
             Self::Visitors => ("visitors", 2, "visitors"),
@@ -190,12 +198,13 @@ impl Scenario {
     /// The scenario of this seed, with the features that a planted fault needs.
     #[cfg(feature = "mutations")]
     pub fn for_finding(mutation: Mutation, seed: u64) -> Self {
-        // Large swarms, pools and rests take the most time. No planted fault needs level 3.
+        // Large swarms, pools and rests take the most time. No planted fault needs level 3 or 4.
         let quick = Self::of(seed).without(&[
             Feature::LargeSwarm,
             Feature::Shards,
             Feature::Rest,
             Feature::UpgradeFromThree,
+            Feature::UpgradeFromFour,
         ]);
         let plain = Self::of(seed).without(&Feature::ALL);
         match mutation {
@@ -212,6 +221,8 @@ impl Scenario {
             | Mutation::RefusalNotRecorded
             | Mutation::AbortNotRecorded
             | Mutation::CutIgnoresCauses
+            | Mutation::EndedWaitReleases
+            | Mutation::LostHolderWrites
             | Mutation::EachAtItsOwnMoment => plain,
             _ => quick,
         }

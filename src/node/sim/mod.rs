@@ -23,7 +23,8 @@
 //!   ones; `visitors`: members without data come and go; `recoveries`: nodes return after a forced recovery;
 //! - `half_there`: members lose packets, stutter or are far, and the others must serve as fast as without them;
 //! - `accidents`: nodes are destroyed in the middle of a change; `operator` runs the real `recover`;
-//! - `library` runs the real client, over the links of `rpc`. Its programs are `clients` (keys), `contenders` (locks),
+//! - `library` runs the real client, over the links of `rpc`. Its programs are `clients` (keys), `contenders` and
+//!   `claimants` (locks),
 //!   `registry` (registrations and mirrors), `pool` (shards), `caches` and `engine` (transactions);
 //! - `calls` runs single operations of that client, for `transactors`, `workers`, `backups` and the checks;
 //! - `invariants`: one property per file; `checker`: whether operations were linearizable, transactions strictly
@@ -34,6 +35,7 @@ mod backups;
 mod caches;
 mod calls;
 mod checker;
+mod claimants;
 mod clients;
 pub(super) mod clock;
 mod contenders;

@@ -10,6 +10,7 @@ use rand::RngExt;
 use super::calls::{Ask, Calls, Done};
 use super::checker::locks::{fairness, violations};
 use super::checker::{Verdict, set, transactions};
+use super::claimants;
 use super::clients::{Clients, ELEMENT};
 use super::contenders::{Contenders, LOCKS};
 use super::features::{Feature, Scenario};
@@ -28,7 +29,7 @@ use super::world::{Alarm, MAX_GAIN_PPM, Setting, StepOutcome, World};
 use super::{caches, engine, idle, pool, registry};
 use roundtable_client::net::UNUSED_AFTER;
 use roundtable_core::id::PartitionId;
-use roundtable_core::mutation::is_searching;
+use roundtable_core::mutation::{Mutation, is_searching, planted};
 use roundtable_core::ring::ReplicaCount;
 use roundtable_core::state_machine::{Answer, Operation, Query, Reply};
 use roundtable_core::sync::lock;
@@ -334,6 +335,9 @@ impl Simulation {
         }
         if self.scenario.has(Feature::Shards) {
             self.start_program(Feature::Shards.evidence(), pool::run);
+        }
+        if !is_searching() || planted(Mutation::EndedWaitReleases) || planted(Mutation::LostHolderWrites) {
+            self.start_program("sections under named claims", claimants::run);
         }
         // The faults that these programs find have their own tests, so a search for another fault skips them.
         if !is_searching() {
