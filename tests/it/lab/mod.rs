@@ -26,6 +26,7 @@ mod doctor;
 mod documents;
 mod durable;
 mod guide;
+mod holders;
 mod hostile;
 mod invite;
 mod judge;
