@@ -4,7 +4,8 @@
 //! cargo run --example chat -- ada            # in one terminal
 //! cargo run --example chat -- bob            # in another one
 //! cargo run --example chat -- ada --lan      # for other machines: the first user gets a ticket,
-//! cargo run --example chat -- cleo rt1...    # and the others give it
+//! cargo run --example chat -- cleo rt1...    # and the others give it,
+//! cargo run --example chat -- dan rt1... 192.168.1.7:7400    # with an address if the ticket has none that works
 //! ```
 //!
 //! Each process runs a node in memory. A message takes the next number from a counter and is written under that number.
@@ -18,14 +19,16 @@ use std::collections::HashMap;
 use std::io::BufRead as _;
 use std::time::Duration;
 
-use roundtable::{Client, Entry, LockGuard, Node, Reach};
+use clap::Parser;
+use roundtable::{Client, Entry, LockGuard, Node, NodeBuilder, NodeId, Reach};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-const HELP: &str = "type a message, or /put KEY VALUE, /get KEY, /lock NAME, /unlock NAME, /who";
+const HELP: &str =
+    "type a message, or /put KEY VALUE, /get KEY, /del KEY, /where KEY, /lock NAME, /unlock NAME, /who";
 /// The counter of messages.
 const HEAD: &str = "chat/head";
 /// A lock that all users share, each with their nick as its note. A crashed user's lease ends by itself.
@@ -34,22 +37,47 @@ const PRESENT: &str = "chat/present";
 const KEPT: Duration = Duration::from_secs(24 * 60 * 60);
 /// How long to wait for a message whose number is taken, and before asking again after an error.
 const GAP: Duration = Duration::from_secs(2);
+/// How long to look for the swarm of a ticket.
+const JOIN_LIMIT: Duration = Duration::from_secs(15);
+
+/// A chat without a server, with shared keys and locks
+#[derive(Parser)]
+struct Options {
+    /// Your name in the chat
+    #[arg(default_value = "guest")]
+    nick: String,
+    /// The ticket of a chat (rt1...), and further addresses of its users (192.168.1.7:7400)
+    #[arg(value_name = "TICKET | ADDRESS")]
+    join: Vec<String>,
+    /// Let other machines join, and show the ticket that they need
+    #[arg(long)]
+    lan: bool,
+}
+
+impl Options {
+    /// The user's nick and node.
+    fn settle(mut self) -> Result<(String, NodeBuilder)> {
+        let is_ticket = |word: &String| word.starts_with("rt1");
+        let has_port = self.nick.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+        // The user has left the nick out.
+        if is_ticket(&self.nick) || has_port || self.nick.parse::<std::net::IpAddr>().is_ok() {
+            self.join.push(std::mem::replace(&mut self.nick, "guest".to_owned()));
+        }
+        if !self.join.is_empty() && !self.join.iter().any(is_ticket) {
+            return Err("to join a chat, give its ticket (rt1...): an address alone lacks the secret".into());
+        }
+        let reach = if self.lan || !self.join.is_empty() { Reach::Lan } else { Reach::ThisMachine };
+        Ok((self.nick, Node::builder().swarm("chat-example").reach(reach).join(self.join)))
+    }
+}
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let mut arguments = std::env::args().skip(1);
-    let nick = arguments.next().unwrap_or_else(|| "guest".to_owned());
-    let builder = Node::builder().swarm("chat-example");
-    let builder = match arguments.next().as_deref() {
-        None => builder,
-        Some("--lan") => builder.reach(Reach::Lan),
-        Some(ticket) if ticket.starts_with("rt1") => builder.reach(Reach::Lan).join([ticket]),
-        Some(_) => return Err("usage: chat [NICK [--lan | TICKET]]".into()),
-    };
+    let (nick, builder) = Options::parse().settle()?;
     // A program that has no locks to release first needs only `Node::leave_on_signal`, as in the example `peer`.
     let (mut ctrl_c, mut hangup) = (signal(SignalKind::interrupt())?, signal(SignalKind::hangup())?);
     let mut terminate = signal(SignalKind::terminate())?;
-    let node = builder.start().await?;
+    let node = builder.start().await.map_err(|error| error.to_string())?;
     let mut user = User { client: node.client().erased(), nick, locks: HashMap::new(), said: 0 };
     let ended = tokio::select! {
         ended = user.chat(&node) => ended,
@@ -81,15 +109,21 @@ struct User {
 impl User {
     /// Runs the chat until the input ends.
     async fn chat(&mut self, node: &Node) -> Result<()> {
-        node.ready().await.ok_or("the node has ended")?;
+        show("looking for the other users");
+        let swarm = tokio::time::timeout(JOIN_LIMIT, node.ready()).await.ok().flatten().ok_or(
+            "no user of this chat answers: ask for a new ticket, add an address, or open TCP port 7400 there",
+        )?;
         let present = self.client.rw_lock(PRESENT).note(self.nick.as_str()).read().await?;
         self.locks.insert(PRESENT.to_owned(), present);
         let (heard_sender, mut heard) = watch::channel(0);
         let mut tasks = JoinSet::new();
         tasks.spawn(listen(self.client.clone(), self.client.get(HEAD).await?, heard_sender));
         if *node.reach() == Reach::Lan {
-            show(format!("on another machine, give this ticket after the nick: {}", node.ticket()));
+            show(format!("in the swarm {swarm}; other machines join with this ticket: {}", node.ticket()));
+        } else {
+            show(format!("in the swarm {swarm}, on this machine only; --lan lets other machines join"));
         }
+        self.run("/who").await?;
         show(format!("you are {} on node ..{}; {HELP}", self.nick, node.id().short()));
         let mut lines = typed_lines();
         while let Some(line) = lines.recv().await {
@@ -108,6 +142,17 @@ impl User {
         match line.splitn(3, ' ').collect::<Vec<_>>()[..] {
             ["/put", key, value] => show(format!("version {}", client.put(shared(key), value).await?)),
             ["/get", key] => show(client.get(shared(key)).await?.ok_or("there is no such key")?.value),
+            ["/del", key] => {
+                show(if client.delete(shared(key)).await? { "deleted" } else { "there is no such key" })
+            }
+            ["/where", key] => {
+                // The key's hash gives its partition, and the ring gives the partition's nodes.
+                let place = client.locate(shared(key)).await?;
+                let role = |node: &NodeId| if place.leader == Some(*node) { " (leader)" } else { "" };
+                let nodes: Vec<_> =
+                    place.replicas.iter().map(|it| format!("..{}{}", it.short(), role(it))).collect();
+                show(format!("partition {} is on {}", place.partition, nodes.join(", ")));
+            }
             ["/lock", name] => {
                 let guard = client.lock(shared(name)).try_acquire().await?;
                 show(format!("you hold {name} (token {})", guard.token()));

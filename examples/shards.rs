@@ -39,7 +39,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let mut servers = BTreeMap::new();
     for node in 0..3 {
-        // A real server leaves at `tokio::signal::ctrl_c()`.
+        // A real server leaves at `roundtable::shutdown_signal()`.
         let (client, name, (stop, stopped)) = (client(node), format!("server {node}"), oneshot::channel());
         let server = client.shards("carts").serve(move |shard| keep_carts(client.clone(), shard));
         let task = JoinSet::from_iter([server.count(12).name(&name).until(stopped).into_future()]);

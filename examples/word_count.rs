@@ -45,6 +45,14 @@ fn generated() -> Vec<u8> {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    // After Ctrl-C or SIGTERM, the nodes are dropped, and remove their temporary files.
+    tokio::select! {
+        done = run() => done,
+        _ = roundtable::shutdown_signal() => Err("interrupted".into()),
+    }
+}
+
+async fn run() -> Result<(), Box<dyn Error>> {
     let first = builder().start().await?;
     first.ready().await;
     let mut others = Vec::new();

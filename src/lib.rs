@@ -239,7 +239,7 @@ by_task! {
     /// Publish and subscribe: [`Client::publish`] and [`Client::subscribe`].
     channels: Message Subscription SubscriptionBuilder;
     /// One owner for each part of your application, and requests that reach it: [`Client::shards`].
-    shards: Owner PoolMember Serve Shard ShardError ShardRequest ShardResult Shards;
+    shards: Owner PoolMember Serve Shard ShardError ShardRequest ShardResult Shards shutdown_signal;
     /// Data larger than a value, immutable and in blocks on several nodes: [`Client::dataset`].
     datasets: BlockInfo BlockRecords BlockRefusal CutError Dataset DatasetError DatasetId DatasetReader DatasetSummary
         DatasetWriter Format RecordError SealedDataset;
@@ -253,7 +253,7 @@ by_task! {
     /// Who may use a swarm, and for what: [`Client::issue_ticket`] and its like.
     tickets: AccessChanged Grant Hidden Invitation InvitationState Rights Secret SecretError Ticket TicketError TicketId;
     /// The state of a swarm, its growth and its upgrades: [`Client::view`], [`Client::status`], [`Client::grow`].
-    swarm: GrowError KeyRule Level MemberState MemberView MemoryStatus NodeId NodeProgram NodeStatus ParseIdError PartitionId
+    swarm: GrowError KeyPlacement KeyRule Level MemberState MemberView MemoryStatus NodeId NodeProgram NodeStatus ParseIdError PartitionId
         PartitionStatus StorageStatus SwarmId SwarmState SwarmView UpgradeError UpgradeStatus;
     /// [`Client::backup`] and [`Client::restore`].
     backups: BackupError BackupProgress BackupSummary FileError RESTORE_LEAP RestoreError RestoreProgress RestoreSummary;

@@ -131,6 +131,8 @@ pub mod api {
     };
     pub use crate::members::{MemberEvent, MemberEvents, Members};
     pub use crate::net::{Net, Ticket, TicketError};
+    pub use crate::report::location::KeyPlacement;
+    pub use crate::shards::signal::shutdown_signal;
     pub use roundtable_core::access::{Rights, Secret, SecretError, TicketId};
     pub use roundtable_core::compute::{
         AllValues, Limits, PairSink, Program, ProgramError, ProgramName, RecordSink, Value, sum,

@@ -5,9 +5,36 @@ use serde_json::{Value, json};
 
 use super::json::NamedBytes;
 use super::layout::Layout;
+use crate::client::{Client, Error};
 use roundtable_core::id::{KeyRule, NodeId, PartitionId};
 use roundtable_core::ring::RingPosition;
-use roundtable_core::wire::SwarmView;
+use roundtable_core::wire::{Rpc, SwarmView};
+
+/// Where the ring places a key: the answer of [`Client::locate`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyPlacement {
+    /// The partition into which the key's hash falls.
+    pub partition: PartitionId,
+    /// The nodes to which the ring gives that partition. After a change of members, its data may still be on the way.
+    pub replicas: Vec<NodeId>,
+    /// The node that answers for the partition, if one is known.
+    pub leader: Option<NodeId>,
+}
+
+impl<R: Rpc> Client<R> {
+    /// Where a key is or would be, as a linked node sees it. Requests find their way without this.
+    ///
+    /// # Errors
+    /// If no node gave a valid view of the swarm before the deadline.
+    pub async fn locate(&self, key: impl AsRef<[u8]>) -> Result<KeyPlacement, Error> {
+        let view = self.view().await?;
+        let layout = Layout::look(&self.erased(), &view).await;
+        let KeyLocation { partition, replicas, leader, .. } =
+            KeyLocation::of(key.as_ref(), &view, &layout).ok_or(Error::NotServing)?;
+        Ok(KeyPlacement { partition, replicas, leader })
+    }
+}
 
 /// The location of a key.
 #[derive(Debug)]

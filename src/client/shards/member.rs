@@ -127,7 +127,7 @@ impl Serve {
         self
     }
 
-    /// Leaves the pool in order when `signal` resolves, such as `tokio::signal::ctrl_c()`: each function may save before its
+    /// Leaves the pool in order when `signal` resolves, such as `shutdown_signal()`: each function may save before its
     /// shard moves, and no request fails.
     pub fn until(mut self, signal: impl Future + Send + 'static) -> Self {
         self.until = boxed(signal.map(drop));

@@ -31,6 +31,7 @@ mod plan;
 mod pool;
 mod queues;
 mod shard;
+pub(crate) mod signal;
 mod status;
 #[cfg(test)]
 mod tests;

@@ -100,6 +100,22 @@ fn the_chat_example_goes_on_after_the_other_user_presses_ctrl_c() {
     ada.types("/who\n/lock door\n");
     ada.says("here: ada, bob", LIMIT);
     ada.says("error: not acquired", LIMIT);
+    bob.types("/put old 1\n/where old\n/del old\n/get old\n");
+    bob.says("error: there is no such key", LIMIT);
+    assert!(bob.output().contains(" is on ..") && bob.output().contains("\ndeleted\n"), "{}", bob.output());
+
+    // Neither an option, a ticket nor an address becomes a nick.
+    let start = |name: &str, argument: &str| {
+        let mut command = lab.command(0, &example);
+        command.arg(argument).env("XDG_RUNTIME_DIR", lab.file(&format!("run-{name}")));
+        Process::spawn(command, &lab.file(name))
+    };
+    let mut host = start("host", "--lan");
+    let invitation = host.says("this ticket: rt1", LIMIT);
+    let mut guest = start("guest", invitation.rsplit(' ').next().unwrap());
+    guest.says("here: guest, guest", LIMIT);
+    guest.signal(Signal::TERM);
+    assert!(guest.ended(LIMIT).success() && !start("lost", "127.0.0.1:7400").ended(LIMIT).success());
 
     bob.signal(Signal::INT);
     assert!(bob.ended(LIMIT).success(), "{}", bob.output());

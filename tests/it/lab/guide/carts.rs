@@ -28,7 +28,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     match &std::env::args().collect::<Vec<_>>()[1..] {
         [verb, host, ..] if verb == "serve" => {
             let server = pool.serve(move |shard| keep_carts(client.clone(), shard));
-            server.count(12).name(host).until(tokio::signal::ctrl_c()).await?;
+            server.count(12).name(host).until(roundtable::shutdown_signal()).await?;
         }
         [verb, customer, item, ..] if verb == "add" => {
             let cart = pool.request(customer, item.as_str()).await?;
