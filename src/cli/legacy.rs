@@ -123,7 +123,7 @@ pub(super) fn apply_join_variable(target: &mut Target) {
         "--server or ROUNDTABLE_SERVER"
     } else if !running_here(target.runtime_dir.as_deref(), &target.swarm).is_empty() {
         "the node on this machine; set ROUNDTABLE_SERVER for another"
-    } else if !matches!(logins::fallback(&target.swarm), Ok(None)) {
+    } else if !matches!(logins::fallback(target), Ok(None)) {
         "the swarm of `roundtable login`; set ROUNDTABLE_SERVER for another"
     } else {
         target.server = addresses;

@@ -57,7 +57,8 @@ impl From<RedeemError> for Failure {
             RedeemError::WrongCode | RedeemError::TooManyGuesses => (Exit::Failed, ""),
             RedeemError::NotFound { .. } => (
                 Exit::Unreachable,
-                "; a node that has joined before needs no code: run `roundtable up` alone",
+                "\nfirewalls must admit TCP port 7400, and UDP port 5353 for multicast DNS\n\
+                 a node that has joined before needs no code: leave --join out",
             ),
             _ => (Exit::Unreachable, ""),
         };

@@ -13,11 +13,12 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use super::Client;
+use super::{Client, Target};
 use crate::machine::directories::kept_swarm;
-use crate::machine::state;
-use crate::options::given::write_private;
+use crate::machine::service::Record;
+use crate::machine::state::{self, write_private};
 use crate::output::exit::{Code, Failure};
+use crate::output::render::note;
 use roundtable_client::net::Ticket;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::hidden::Hidden;
@@ -213,8 +214,21 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 /// The login that a command for this swarm uses while no node runs on this machine.
-pub(crate) fn fallback(swarm: &str) -> Result<Option<Ticket>, Failure> {
-    Logins::read()?.fallback(swarm, || kept_swarm(swarm))
+pub(crate) fn fallback(target: &Target) -> Result<Option<Ticket>, Failure> {
+    let of_service =
+        target.service()?.filter(|service| service.end.is_none()).and_then(|service| service.swarm);
+    Logins::read()?.fallback(&target.swarm, || of_service.or_else(|| kept_swarm(&target.swarm)))
+}
+
+/// Lets commands mean the swarm of a new service, also while its node is down. Says so if they used a login.
+pub(crate) fn give_way(service: &Record) -> io::Result<()> {
+    let logins = state::directory().map(Logins::sound).unwrap_or_default();
+    let Some(login) = logins.meant(&service.name).next().filter(|it| logins.current.as_ref() == Some(it))
+    else {
+        return Ok(());
+    };
+    note(&format!("commands now use the service's node instead of your login to {}", described(login)));
+    logins.make_current(login, &Choice { login: id(login), ..Choice::default() })
 }
 
 /// Adds the addresses of new members to the saved login, because all nodes that it knew at first may go. A failure is

@@ -4,11 +4,15 @@ pub(super) mod code;
 pub(super) mod logins;
 pub(super) mod select;
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use clap::Args;
 
+use crate::machine::service::Record;
 use crate::machine::state;
 use crate::options::given::given;
 use crate::options::variables::bare;
@@ -19,7 +23,7 @@ use logins::Logins;
 pub(super) use roundtable_client::client::Client;
 use roundtable_client::client::{Error, LockError};
 use roundtable_client::connection::rendezvous::{running_here, swarms_here};
-use roundtable_client::net::{Secret, Ticket, canonical};
+use roundtable_client::net::{Secret, SecretError, Ticket, canonical};
 use roundtable_client::report::units::parse_positive_duration;
 use roundtable_core::access::Rights;
 use roundtable_core::hidden::Hidden;
@@ -27,7 +31,7 @@ use roundtable_core::id::NodeId;
 use roundtable_node::{ConnectError, Connection, ConnectionBuilder, StartError};
 
 /// The environment variable that holds a secret itself.
-const SECRET_VARIABLE: &str = "ROUNDTABLE_SECRET";
+pub(super) const SECRET_VARIABLE: &str = "ROUNDTABLE_SECRET";
 /// The longest file with a ticket, also in UTF-16.
 const MAX_TICKET_BYTES: usize = 16 << 10;
 
@@ -107,6 +111,13 @@ pub(super) struct Target {
     pub(super) runtime_dir: Option<PathBuf>,
 }
 
+impl Target {
+    /// The record of this machine's service for the swarm, if it has one.
+    pub(super) fn service(&self) -> Result<Option<Record>, Failure> {
+        Record::find(&self.swarm, self.runtime_dir.as_deref())
+    }
+}
+
 /// A connection to a swarm; closed on drop.
 #[derive(Debug)]
 pub(super) struct Session {
@@ -129,6 +140,12 @@ impl Session {
 
 /// Connects to the given servers, otherwise to the nodes of this machine, otherwise to the swarm of `login`.
 pub(super) async fn connect(target: &Target) -> Result<Session, Failure> {
+    if target.server.iter().all(|Hidden(server)| bare(server).is_empty())
+        && let Ok(Some(service)) = target.service()
+        && !matches!(logins::fallback(target), Ok(Some(_)))
+    {
+        service.wait_for_node(target.timeout).await?;
+    }
     let (connection, login) = choose(target)?;
     // The user may mean the node here, and not know that it is down.
     if let Some(ticket) = login.as_ref().filter(|_| state::has_node()) {
@@ -159,11 +176,7 @@ fn choose(target: &Target) -> Result<(ConnectionBuilder, Option<Ticket>), Failur
     }
     let (directory, secret) = (target.runtime_dir.as_deref(), secret(target)?);
     let login = if servers.is_empty() {
-        if running_here(directory, &target.swarm).is_empty() {
-            logins::fallback(&target.swarm)?
-        } else {
-            None
-        }
+        if running_here(directory, &target.swarm).is_empty() { logins::fallback(target)? } else { None }
     } else if secret.is_none() && !servers.iter().any(|Hidden(server)| Ticket::looks_like(server)) {
         // A node of that swarm on this machine gives more rights. The server may need no login, even a damaged one.
         let runs_here = |login: &Ticket| {
@@ -195,11 +208,7 @@ fn choose(target: &Target) -> Result<(ConnectionBuilder, Option<Ticket>), Failur
 /// The secret from the file, otherwise from the environment.
 pub(super) fn secret(target: &Target) -> Result<Option<Secret>, Failure> {
     let read = match &target.secret_file {
-        Some(file) => Secret::from_file(file).or_else(|error| {
-            // A pipe can be read only once.
-            let text = file.is_file().then(|| roundtable_core::text::from_file(file, MAX_TICKET_BYTES));
-            text.and_then(Result::ok).and_then(|text| secret_in(&text)).ok_or(error)
-        }),
+        Some(file) => secret_of_file(file),
         None => match std::env::var(SECRET_VARIABLE) {
             Ok(text) if !bare(&text).is_empty() => {
                 secret_in(bare(&text)).map_or_else(|| bare(&text).parse(), Ok)
@@ -211,6 +220,23 @@ pub(super) fn secret(target: &Target) -> Result<Option<Secret>, Failure> {
         Ok(secret) => Ok(Some(secret)),
         Err(error) => Err(Failure::new(Code::Usage, format!("the secret: {error}"))),
     }
+}
+
+/// Reads a file with a secret or a ticket. A pipe can be read only once, so its secret is remembered.
+fn secret_of_file(path: &Path) -> Result<Secret, SecretError> {
+    static READ: Mutex<BTreeMap<PathBuf, Secret>> = Mutex::new(BTreeMap::new());
+    let mut read = roundtable_core::sync::lock(&READ);
+    if let Some(secret) = read.get(path).filter(|_| !path.is_file()) {
+        return Ok(secret.clone());
+    }
+    let text =
+        roundtable_core::text::from_file(path, MAX_TICKET_BYTES).map_err(|source| match source.kind() {
+            io::ErrorKind::FileTooLarge => SecretError::Malformed,
+            _ => SecretError::File { path: path.display().to_string(), source },
+        })?;
+    let secret = secret_in(&text).map_or_else(|| text.parse(), Ok)?;
+    read.insert(path.to_owned(), secret.clone());
+    Ok(secret)
 }
 
 /// The secret in a ticket of members. After a change of the secret, users have it only in this form.

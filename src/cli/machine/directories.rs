@@ -50,6 +50,8 @@ pub(crate) struct DirectoryRequest {
     pub(crate) is_weightless: bool,
     /// This machine, if it has an id.
     pub(crate) machine: Option<String>,
+    /// The directory of this machine's service, which may be between two starts.
+    pub(crate) reserved: Option<PathBuf>,
 }
 
 /// A directory as it was found.
@@ -171,7 +173,9 @@ impl Candidates {
 
     /// `last` is the highest number in use.
     fn new(path: PathBuf, last: u32, mut directories: Vec<Directory>, request: &DirectoryRequest) -> Self {
-        directories.retain(|directory| request.fits(directory));
+        directories.retain(|directory| {
+            request.fits(directory) && request.reserved.as_ref() != Some(&directory.path)
+        });
         // The nodes that stopped last have the newest data.
         let is_of_kind =
             |directory: &Directory| directory.is_weightless().unwrap_or(false) == request.is_weightless;
@@ -210,6 +214,14 @@ impl Candidates {
     /// Whether the node will begin with nothing.
     pub(crate) fn is_new(&self) -> bool {
         self.fitting.front().is_none_or(Directory::is_blank) && self.of_other_kind.is_empty()
+    }
+
+    /// The swarm of the best directory that no node uses, if its node held data.
+    pub(crate) fn swarm_of_unused_data(&self) -> Option<SwarmId> {
+        let is_used = |it: &Directory| {
+            File::open(it.path.join(LOCK_FILE)).is_ok_and(|lock| lock.try_lock_shared().is_err())
+        };
+        self.fitting.iter().find(|it| !is_used(it)).filter(|it| it.is_weightless() != Some(true))?.swarm()
     }
 
     /// The best directory. Call it again if another node uses that one.

@@ -3,6 +3,7 @@
 pub(super) mod directories;
 pub(super) mod paced;
 pub(super) mod partial;
+pub(super) mod service;
 pub(super) mod signals;
 pub(super) mod state;
 

@@ -20,6 +20,12 @@ impl Signals {
         Ok(Self { streams: [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?], hangup })
     }
 
+    /// Lets SIGHUP have no effect from now on.
+    pub(crate) fn ignore_hangup(&mut self) {
+        // Tokio's handler stays.
+        self.hangup = None;
+    }
+
     /// Waits for the next one.
     pub(crate) async fn next(&mut self) -> Signal {
         let [interrupt, terminate] = &mut self.streams;

@@ -1,8 +1,13 @@
 //! The directory in which this program keeps a user's data.
 
 use std::fs;
+use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+
+use crate::output::exit::Failure;
+use roundtable_core::hidden::Hidden;
+use roundtable_core::private;
 
 /// The state directory of this user; `None` if there is no home directory.
 ///
@@ -42,4 +47,56 @@ fn nodes_in(directory: &Path) -> impl Iterator<Item = PathBuf> {
     entries
         .filter(|entry| entry.file_name().as_encoded_bytes().iter().all(u8::is_ascii_digit))
         .map(|entry| entry.path())
+}
+
+/// Keeps root out of the data of another user, whose node could not read root's files. The system keeps other users out.
+/// `None`: the default directories.
+pub(crate) fn check_owner(data_dir: Option<&Path>) -> Result<(), Failure> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    let paths: Vec<PathBuf> = match data_dir {
+        Some(path) => vec![path.to_owned()],
+        None => directory().iter().flat_map(|state| nodes_in(state)).collect(),
+    };
+    // Each start replaces this file. An empty directory, such as a volume, may belong to anyone.
+    let owners = paths.iter().filter_map(|path| Some((path.join("swarm").metadata().ok()?.uid(), path)));
+    match owners.min() {
+        Some((user, path)) if user != 0 && owner_of_new_files(path).ok() != Some(user) => {
+            Err(Failure::other(format!(
+                "not started: {} has the data of the user {user}, who could no longer use it; run this command as that \
+             user, or give another --data-dir",
+                path.display()
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Some file systems, such as NFS, show root's own files as those of another user.
+fn owner_of_new_files(directory: &Path) -> io::Result<u32> {
+    let path = directory.join(format!("owner-{:016x}", rand::random::<u64>()));
+    let file = private::file().create_new(true).open(&path)?;
+    fs::remove_file(path)?;
+    Ok(file.metadata()?.uid())
+}
+
+/// Writes a secret into a file that only its owner can read. Replaces the file if there is one.
+pub(crate) fn write_private(path: &Path, secret: &Hidden<String>) -> io::Result<()> {
+    let mut unfinished = path.as_os_str().to_owned();
+    unfinished.push(format!(".{:016x}", rand::random::<u64>()));
+    let unfinished = Path::new(&unfinished);
+    let written = create_private(unfinished, secret).and_then(|()| fs::rename(unfinished, path));
+    if written.is_err() {
+        // It may not exist.
+        drop(fs::remove_file(unfinished));
+    }
+    written
+}
+
+/// An existing file could be open in another program, so it must be new.
+fn create_private(path: &Path, secret: &Hidden<String>) -> io::Result<()> {
+    let mut file = private::file().create_new(true).open(path)?;
+    writeln!(file, "{}", secret.0)?;
+    file.sync_all()
 }

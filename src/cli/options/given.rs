@@ -1,7 +1,7 @@
 //! Addresses and tickets that a user gives: typed, in a file (`@FILE`), or on standard input (`-`). A ticket on the
 //! command line would be visible in the list of processes and in the shell's history.
 
-use std::io::{self, Write as _};
+use std::io;
 use std::path::Path;
 use std::sync::OnceLock;
 
@@ -10,7 +10,7 @@ use crate::output::exit::{Code, Failure};
 use roundtable_client::invite;
 use roundtable_client::net::Ticket;
 use roundtable_core::hidden::Hidden;
-use roundtable_core::{private, text};
+use roundtable_core::text;
 
 /// Longest file with addresses and tickets, in bytes.
 const MAX_FILE_BYTES: usize = 64 * 1024;
@@ -71,31 +71,12 @@ fn first_line() -> Result<Hidden<String>, Failure> {
     }
 }
 
-/// Writes a secret into a file that only its owner can read. Replaces the file if there is one.
-pub(crate) fn write_private(path: &Path, secret: &Hidden<String>) -> io::Result<()> {
-    let mut unfinished = path.as_os_str().to_owned();
-    unfinished.push(format!(".{:016x}", rand::random::<u64>()));
-    let unfinished = Path::new(&unfinished);
-    let written = create_private(unfinished, secret).and_then(|()| std::fs::rename(unfinished, path));
-    if written.is_err() {
-        // It may not exist.
-        drop(std::fs::remove_file(unfinished));
-    }
-    written
-}
-
-/// An existing file could be open in another program, so it must be new.
-fn create_private(path: &Path, secret: &Hidden<String>) -> io::Result<()> {
-    let mut file = private::file().create_new(true).open(path)?;
-    writeln!(file, "{}", secret.0)?;
-    file.sync_all()
-}
-
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
+    use crate::machine::state::write_private;
 
     fn texts(typed: &[&str]) -> Result<Vec<String>, Failure> {
         let typed: Vec<_> = typed.iter().map(|&text| Hidden(text.to_owned())).collect();

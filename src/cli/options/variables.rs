@@ -26,6 +26,7 @@ const OTHERS: &[&str] = &[
     "MEMBER_NAME",
     "MEMBER_HOST",
     "MEMBER_LABELS",
+    "SERVICE_DIR",
     "STARTED_IN_BACKGROUND",
 ];
 /// What 0.1.1 has instead of `ROUNDTABLE_NAME`. It wins if both are set.

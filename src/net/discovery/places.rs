@@ -52,7 +52,8 @@ impl Places {
                 (vec![temporary.join(&name)], inherited.into_iter().chain([in_session]).collect())
             }
         };
-        others.extend([Path::new("/tmp").join(name), OF_SERVICE.into()]);
+        // A service of root also registers below `/run`, for processes that have a `/tmp` of their own.
+        others.extend([Path::new("/tmp").join(&name), Path::new("/run").join(name), OF_SERVICE.into()]);
         others.retain(|other| !own.contains(other));
         Self { own, others }
     }

@@ -126,7 +126,7 @@ impl Reader {
         self.presses_ctrl_c(nodes[2]);
     }
 
-    /// Machines 0 to 2 get a service and reboot, and machine 3 gets a login.
+    /// Machines 0 to 2 get a service, and machine 3 gets a login.
     fn network(&mut self) -> Option<()> {
         let [first, invite, join] = self.text.block("sh").lines().collect::<Vec<_>>()[..] else {
             panic!("three commands")
@@ -135,7 +135,6 @@ impl Reader {
         let inviter = self.opens(0, invite, "within ten minutes");
         self.installs(1, &self.invited(inviter, 0, join))?;
         assert!(self.types(1, "roundtable put invited yes").starts_with("version"));
-        self.text.reads("add `--lan` to each `up` below");
         let login = self.text.reads("roundtable login 4-violin-harbor");
         let second_inviter = self.opens(0, "roundtable invite", "within ten minutes");
         self.types(3, &self.invited(second_inviter, 0, login));
@@ -143,23 +142,21 @@ impl Reader {
         let by_address = self.text.block("sh");
         self.installs(2, &self.invited(inviter, 1, by_address))?;
         self.waits_until_any_node_may_stop(2);
-
-        for (host, systemd) in self.services.iter().enumerate() {
-            systemd.reboot(&self.lab, host);
-        }
-        self.waits_until_any_node_may_stop(0);
-        assert_eq!(self.types(3, "roundtable get invited").trim(), "yes");
         Some(())
     }
 
     fn script(&mut self) {
         let offer = self.text.reads("roundtable up --program 'sum=cksum {}'");
-        self.opens(1, &format!("{offer} --lan"), "joined the swarm");
+        for host in 0..3 {
+            let terminal = self.opens(host, offer, "joined the swarm");
+            self.terminals[terminal].says("roundtable service install OPTIONS", LIMIT);
+        }
         let run = self.text.reads("ls /bin/*sh | roundtable job run sum --input -");
-        within(LIMIT, "the new node is on the ring, and so gets work", || {
+        within(LIMIT, "the new nodes are members without data", || {
             let view =
                 serde_json::from_str::<Value>(&self.types(0, "roundtable members --format json")).ok()?;
-            (view["members"].as_array()?.iter().filter(|it| it["on_ring"] == true).count() == 4).then_some(())
+            let is_new = |it: &&Value| it["state"] == "alive" && it["weight"] == 0;
+            (view["members"].as_array()?.iter().filter(is_new).count() == 3).then_some(())
         });
         let sums = self.types(0, "ls /bin/*sh | xargs cksum");
         let said = self.types(0, run);
@@ -169,13 +166,16 @@ impl Reader {
 
     fn other_languages(&mut self) {
         let redis = self.text.reads("roundtable up --redis");
-        let redis = self.opens(2, &format!("{redis} --lan"), "joined the swarm");
+        let beside_login = self.opens(3, redis, "created the swarm");
+        self.terminals[beside_login].says("and not your login", LIMIT);
+        self.presses_ctrl_c(beside_login);
+        let redis = self.opens(2, redis, "joined the swarm");
         if has("redis-cli") {
             assert_eq!(self.types(2, "redis-cli get menu").trim(), "soup");
         }
         self.presses_ctrl_c(redis);
         let http = self.text.reads("roundtable up --http");
-        self.opens(2, &format!("{http} --lan"), "back in the swarm");
+        self.opens(2, http, "joined the swarm");
     }
 
     fn rust(&mut self) {
@@ -206,6 +206,26 @@ impl Reader {
             }
         }
     }
+
+    /// Nothing that ran in a terminal was needed: the three services have all keys.
+    fn ends_every_terminal_and_reboots(&mut self) {
+        self.types(0, r#"seq 200 | sed 's/.*/{"key":"k&","value":"&"}/' | roundtable import -"#);
+        for terminal in self.terminals.iter_mut().rev() {
+            if terminal.try_ended().is_none() {
+                terminal.signal(Signal::INT);
+                terminal.ended(LIMIT);
+            }
+        }
+        self.services.iter().for_each(Systemd::cut_power);
+        for (host, systemd) in self.services.iter().enumerate() {
+            systemd.boot(&self.lab, host, "back in the swarm");
+        }
+        self.waits_until_any_node_may_stop(0);
+        for host in 0..4 {
+            let read = "exec 2>/dev/null; roundtable scan k --count; roundtable get menu; roundtable get invoices/last";
+            assert_eq!(self.types(host, read), "200\nsoup1204");
+        }
+    }
 }
 
 impl Drop for Reader {
@@ -232,6 +252,7 @@ fn readme_works_from_top_to_bottom() {
     reader.rust();
     reader.text.has_no_more_blocks();
     reader.chat_on_three_machines();
+    reader.ends_every_terminal_and_reboots();
 }
 
 /// Not a test by itself: the program of [`readme_works_from_top_to_bottom`].

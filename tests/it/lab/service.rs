@@ -2,29 +2,38 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use rustix::process::Signal;
+
 use super::network::address;
-use super::process::Detached;
+use super::process::{Detached, Process};
 use super::{LIMIT, Lab, Said, binary, within};
 use crate::machine::has;
 use crate::skip::skip;
 
+/// The unit of a user, in the home directory.
+const UNIT: &str = ".config/systemd/user/roundtable-node.service";
 /// Stands for `systemctl` and `loginctl`. It notes each call, and runs a unit's command without the caller's settings.
 const STAND_IN: &str = r#"#!/bin/sh
 here=$(dirname "$0"); units=/etc/systemd/system
 echo "$(basename "$0") $*" >>"$here/calls"
 [ ! -e "$here/absent" ] || { echo "System has not been booted with systemd" >&2; exit 1; }
 [ "$1" != --user ] || { shift; units=$HOME/.config/systemd/user; }
-runs() { grep -qs '^State:.[^Z]' "/proc/$(cat "$here/pid")/status"; }
+runs() { [ -e "$here/pid" ] && grep -qs '^State:.[^Z]' "/proc/$(cat "$here/pid")/status"; }
+start() {
+    ! runs || return 0
+    line=$(sed -n 's/^ExecStart=//p' "$units/$1"); variables=$(sed -n 's/^Environment=//p' "$units/$1" | tr '\n' ' ')
+    cd "/$(sed -n 's/^WorkingDirectory=.//p' "$units/$1")"
+    env -i HOME="$HOME" XDG_RUNTIME_DIR="$HOME/run" sh -c "exec env $variables $line" >>"$here/journal" 2>&1 </dev/null &
+    echo $! >"$here/pid"
+}
 case $1 in
-enable)
-    line=$(sed -n 's/^ExecStart=//p' "$units/$3")
-    cd "/$(sed -n 's/^WorkingDirectory=.//p' "$units/$3")"
-    env -i HOME="$HOME" XDG_RUNTIME_DIR="$HOME/run" sh -c "exec $line" >>"$here/journal" 2>&1 </dev/null &
-    echo $! >"$here/pid" ;;
-disable) kill "$(cat "$here/pid")"; while runs; do sleep 0.1; done; rm "$here/pid" ;;
+enable) [ "$2" != --now ] || start "$3" ;;
+start) start "$2" ;;
+disable | stop) ! runs || kill "$(cat "$here/pid")"; while runs; do sleep 0.1; done; rm -f "$here/pid" ;;
 daemon-reload) ! rm "$here/starting" 2>/dev/null ;;
 is-active) runs ;;
 is-enabled) [ -e "$here/package" ] ;;
@@ -85,18 +94,29 @@ impl Systemd {
         self.run(lab, host, "--mount", &format!("mount --bind system /etc/systemd/system\n{typed}"))
     }
 
-    /// Cuts the power, and starts the user's unit as the next boot does.
-    pub(super) fn reboot(&self, lab: &Lab, host: usize) {
+    /// The user types commands that must succeed. Returns their output.
+    fn done(&self, lab: &Lab, host: usize, typed: &str) -> String {
+        let said = self.types(lab, host, typed);
+        assert_eq!(said.code, Some(0), "$ {typed}\n{said:?}\n{}", self.read("systemd/journal"));
+        said.out
+    }
+
+    /// The user types a command that must fail for this reason.
+    fn refused(&self, lab: &Lab, typed: &str, why: &str) {
+        let said = self.types(lab, 0, &format!("{typed} 2>&1"));
+        assert!(said.code != Some(0) && said.out.contains(why), "$ {typed}\n{said:?}");
+    }
+
+    pub(super) fn cut_power(&self) {
         self.node.kill();
         within(LIMIT, "the node has ended", || (!self.node.runs()).then_some(()));
+    }
+
+    /// Starts the user's unit as a boot does, and waits until its node says this.
+    pub(super) fn boot(&self, lab: &Lab, host: usize, until: &str) {
         fs::write(self.home.join("systemd/journal"), "").unwrap();
-        assert_eq!(
-            self.types(lab, host, "systemctl --user enable --now roundtable-node.service").code,
-            Some(0)
-        );
-        within(LIMIT, "the node is back", || {
-            self.read("systemd/journal").contains("back in the swarm").then_some(())
-        });
+        self.done(lab, host, "systemctl --user start roundtable-node.service");
+        within(LIMIT, until, || self.read("systemd/journal").contains(until).then_some(()));
     }
 
     fn read(&self, path: &str) -> String {
@@ -118,7 +138,6 @@ impl Systemd {
 #[test]
 #[ignore = "slow"]
 fn a_service_joins_by_a_code_once_and_is_back_after_a_reboot() {
-    const UNIT: &str = ".config/systemd/user/roundtable-node.service";
     let Some(mut lab) = Lab::bridge(2) else { return };
     let Some(systemd) = Systemd::new(&lab, 1) else { return };
     lab.up_with(0, &["--lan", "--partitions", "4"]);
@@ -145,7 +164,7 @@ fn a_service_joins_by_a_code_once_and_is_back_after_a_reboot() {
         "{said:?}"
     );
     assert!(
-        unit.contains(" --zone=rack/1 ")
+        unit.contains(" --zone=rack/1\n")
             && ![&code, " rt1", "=rt1", "--new"].iter().any(|it| unit.contains(it)),
         "{unit}"
     );
@@ -153,12 +172,15 @@ fn a_service_joins_by_a_code_once_and_is_back_after_a_reboot() {
     let ticket = systemd.home.join(".local/state/roundtable/roundtable-node.service/ticket-1");
     assert_eq!(ticket.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     systemd.verify(UNIT);
-    assert!(systemd.types(&lab, 1, "roundtable service install").err.contains("`roundtable service remove`"));
+    let pid = systemd.node.pid();
+    systemd.done(&lab, 1, "roundtable service install");
+    assert_eq!((systemd.read(UNIT), systemd.node.pid()), (unit, pid), "the same options need no restart");
 
     within(LIMIT, "the node has data", || {
         (lab.json(0, &["where", "greeting"])?["replicas"].as_array()?.len() == 2).then_some(())
     });
-    systemd.reboot(&lab, 1);
+    systemd.cut_power();
+    systemd.boot(&lab, 1, "back in the swarm");
     within(LIMIT, "it serves", || {
         (systemd.types(&lab, 1, "roundtable get greeting").out == "hello").then_some(())
     });
@@ -201,10 +223,131 @@ fn the_service_of_root_leaves_other_units_alone_and_shows_no_secret() {
         systemd.home.join("my data/swarm").exists() && !systemd.read("systemd/calls").contains("loginctl")
     );
     let said = systemd.root_types(&lab, 0, "roundtable stop");
-    assert!(
-        said.code == Some(0) && said.err.contains("`systemctl start roundtable-node.service`"),
-        "{said:?}"
+    assert!(said.code == Some(0) && said.err.contains("`roundtable service restart`"), "{said:?}");
+}
+
+/// A machine without a network, whose user has typed these commands and written a key.
+fn machine_after(typed: &str) -> Option<(Lab, Systemd)> {
+    let lab = Lab::machine_without_network()?;
+    let systemd = Systemd::new(&lab, 0)?;
+    systemd.done(&lab, 0, &format!("{typed}\nroundtable put greeting hello --timeout 60s"));
+    Some((lab, systemd))
+}
+
+const GET: &str = "roundtable get greeting --timeout 60s";
+
+#[test]
+fn a_boot_waits_for_the_disk_and_a_node_that_has_left_stays_down() {
+    let Some((lab, systemd)) =
+        machine_after("roundtable service install --partitions 1 --data-dir disk/data")
+    else {
+        return;
+    };
+    systemd.cut_power();
+    fs::rename(systemd.home.join("disk"), systemd.home.join("unmounted")).unwrap();
+    systemd.boot(&lab, 0, "waits for its data");
+    for command in ["get greeting", "service status", "service install --redis", "up"] {
+        systemd.refused(&lab, &format!("roundtable {command} --timeout 100ms"), "mount its disk");
+    }
+    assert!(!systemd.home.join("disk").exists());
+    assert_eq!(systemd.done(&lab, 0, &format!("mv unmounted disk; {GET}")), "hello");
+
+    systemd.done(&lab, 0, "roundtable leave --discard-data");
+    within(LIMIT, "the node has ended", || (!systemd.node.runs()).then_some(()));
+    systemd.boot(&lab, 0, "has left its swarm, and stays down");
+    systemd.refused(&lab, GET, "service install --new");
+    systemd.done(&lab, 0, "roundtable service install --new");
+    assert_eq!(systemd.types(&lab, 0, GET).code, Some(3));
+}
+
+#[test]
+fn a_service_keeps_its_options_and_its_secret_until_they_are_named() {
+    let secret = "5a".repeat(32);
+    let install = format!(
+        "ln -s /bin/cat cat; echo {secret} | XDG_CONFIG_HOME=$HOME/dotfiles roundtable service install --partitions 1 \
+         --name kitchen --zone a --program copy=./cat --secret-file /dev/stdin"
     );
+    let Some((lab, systemd)) = machine_after(&install) else { return };
+    systemd.done(&lab, 0, "cd systemd; roundtable service install --redis --unset zone");
+    let unit = systemd.read(UNIT);
+    let options = " --name=kitchen --partitions=1 --program=copy=./cat --redis=127.0.0.1 --secret-file=";
+    assert!(unit.contains(options) && !unit.contains("--zone"), "{unit}");
+    for (options, why) in [
+        ("--new", "the service runs in its swarm"),
+        ("--join 4-violin-harbor", "already"),
+        ("--lan --open", "already"),
+        ("--data-dir empty", "without its data"),
+        ("--in-memory", "without its data"),
+        ("--unset reddis", "the name of an option"),
+        ("--redis-password-file missing", "with its old options again"),
+    ] {
+        systemd.refused(&lab, &format!("roundtable service install {options}"), why);
+        assert_eq!(systemd.read(UNIT), unit);
+    }
+    systemd.done(&lab, 0, "roundtable service restart");
+    assert_eq!(
+        systemd.done(&lab, 0, &format!("ROUNDTABLE_SECRET={secret} {GET} --server 127.0.0.1:7400")),
+        "hello"
+    );
+    assert!(systemd.done(&lab, 0, "roundtable service status").contains(options));
+}
+
+#[test]
+fn a_released_unit_starts_and_can_be_amended() {
+    let released = format!(
+        "mkdir -p .config/systemd/user; cat >{UNIT} <<END\n\
+         # Written by \\`roundtable service install\\`. \\`roundtable service remove\\` removes it.\n\
+         [Service]\nExecStart=$(command -v roundtable) up --partitions=1 --data-dir=$HOME/data\nEND\n\
+         systemctl --user start roundtable-node.service"
+    );
+    let Some((lab, systemd)) = machine_after(&released) else { return };
+    systemd.done(&lab, 0, "roundtable service install --name kitchen");
+    let unit = systemd.read(UNIT);
+    assert!(unit.contains("/data --name=kitchen --partitions=1") && unit.contains("Type=notify"), "{unit}");
+    assert_eq!(systemd.done(&lab, 0, GET), "hello");
+}
+
+/// The package's unit only sets variables.
+#[test]
+fn a_service_in_memory_tells_systemd_how_it_is_and_creates_only_one_swarm() {
+    let Some(lab) = Lab::machine_without_network() else { return };
+    fs::create_dir(lab.file("service")).unwrap();
+    let start = |name: &str| {
+        let path = lab.file(&format!("{name}.socket"));
+        let (systemd, mut up) = (UnixDatagram::bind(&path).unwrap(), lab.roundtable(0));
+        up.env("NOTIFY_SOCKET", path).env("ROUNDTABLE_SERVICE_DIR", lab.file("service"));
+        up.args(["up", "--in-memory", "--lan", "--no-mdns", "--partitions", "1"]);
+        let (node, mut heard, mut message) = (Process::spawn(up, &lab.file(name)), String::new(), [0; 4096]);
+        systemd.set_read_timeout(Some(LIMIT)).unwrap();
+        while !(heard.contains("READY=1") && heard.contains("STATUS=")) {
+            let length = systemd.recv(&mut message).unwrap();
+            heard += &String::from_utf8_lossy(&message[..length]);
+        }
+        node
+    };
+    let mut first = start("first");
+    first.says("created the swarm", LIMIT);
+    first.signal(Signal::HUP);
+    lab.put(0, "greeting", "hello");
+    assert!(!first.output().contains("leaving"), "{}", first.output());
+    first.kill();
+
+    // The boot goes on, although the other members are off.
+    let mut second = start("second");
+    second.says("waiting for a member of the swarm", LIMIT);
+    assert!(!second.output().contains("created"), "{}", second.output());
+}
+
+#[test]
+fn root_leaves_the_data_of_another_user_alone() {
+    let Some(lab) = Lab::machine_without_network() else { return };
+    let data = lab.file("theirs");
+    fs::create_dir(&data).unwrap();
+    fs::write(data.join("swarm"), "").unwrap();
+    std::os::unix::fs::chown(data.join("swarm"), Some(1234), None).unwrap();
+    let said = lab.cli(0, &["up", "--data-dir", data.to_str().unwrap()]);
+    assert!(said.code == Some(1) && said.err.contains("the user 1234"), "{said:?}");
+    assert_eq!(fs::read_dir(data).unwrap().count(), 1);
 }
 
 #[test]

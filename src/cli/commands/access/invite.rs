@@ -63,10 +63,13 @@ impl Command for Invite {
         let ticket = session.client.ask(node, JoinTicket).await?.0;
         let addresses = remote_addresses(&ticket);
         if addresses.is_empty() {
-            note(
-                "this node listens on this machine only: no other machine can use the code; `roundtable up --lan` starts one \
-                 that others reach",
-            );
+            let cure = match target.service() {
+                Ok(Some(service)) => service.how_to_set("--lan"),
+                _ => "`roundtable up --lan` starts one that others reach".to_owned(),
+            };
+            note(&format!(
+                "this node listens on this machine only: no other machine can use the code; {cure}"
+            ));
         }
         if let Ok(view) = session.client.view().await
             && let Some(warning) = cannot_serve(

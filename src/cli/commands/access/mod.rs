@@ -19,7 +19,7 @@ pub(crate) use ticket::Ticket;
 
 use crate::connect::Client;
 use crate::connect::logins::with_members;
-use crate::options::given::write_private;
+use crate::machine::state::write_private;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use roundtable_client::client::{AccessChanged, Error, Rights};

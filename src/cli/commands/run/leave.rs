@@ -7,6 +7,7 @@ use clap::Args;
 use crate::commands::Command;
 use crate::connect::select::{chosen, failure_of, no_answer};
 use crate::connect::{Session, Target, connect};
+use crate::machine::service::End;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::Output;
@@ -92,7 +93,7 @@ impl Command for Leave {
         }
         output.answer(|| format!("{} has left", name(node)), || EventJson::Left.json_about(node))?;
         if session.local_nodes().contains(&node) {
-            super::service::note_restart(&target.swarm);
+            super::service::note_restart(target, Some(End::Left));
         }
         Ok(())
     }

@@ -69,7 +69,7 @@ impl Command for Stop {
             || EventJson::Stopped.json_about(node),
         )?;
         if session.local_nodes().contains(&node) {
-            super::service::note_restart(&target.swarm);
+            super::service::note_restart(target, None);
         }
         Ok(())
     }

@@ -63,6 +63,9 @@ pub(super) async fn check(target: &Target) -> Vec<Finding> {
     let connection = match builder.connect_noting(&mut cause).await {
         Ok(connection) => connection,
         Err(error @ ConnectError::NoNode { .. }) => {
+            if let Ok(Some(service)) = target.service() {
+                return vec![Finding::problem("swarm", error.to_string(), service.advice())];
+            }
             let fix =
                 "`roundtable up` starts one; to check the way to a node elsewhere, give --server ADDRESS";
             return vec![Finding::note("swarm", error.to_string(), fix)];

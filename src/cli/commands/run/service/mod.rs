@@ -1,32 +1,26 @@
 //! `service`: lets systemd start a node at boot.
-//!
-//! `install` does once what must not happen at each boot: it redeems a code, sets old data aside, and chooses the
-//! directory. Tickets and secrets go into files that only the user can read, because everybody can read a unit.
 
+mod install;
+mod options;
 mod systemd;
-mod unit;
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
 use clap::{ArgMatches, Args, Subcommand};
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::up::{Up, word};
 use crate::commands::Command;
-use crate::connect::{Target, secret};
-use crate::machine::state;
-use crate::options::given::write_private;
+use crate::connect::Target;
+use crate::machine::service::{self, End, Record, unit};
 use crate::output::event::EventJson;
-use crate::output::exit::Failure;
+use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
+use install::Install;
 use roundtable_client::connection::rendezvous::swarms_here;
-use roundtable_client::net::Ticket;
-use roundtable_core::hidden::Hidden;
-use roundtable_core::private;
-use roundtable_node::{DEFAULT_SWARM, KeptNode};
+use roundtable_node::DEFAULT_SWARM;
 use systemd::Manager;
 
 /// How long `install` waits for the node to be in a swarm. With `--expect`, that may take until the last machine is set up.
@@ -41,7 +35,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 #[command(after_help = "\
 Examples:
   roundtable service install --lan                    on the first machine
-  roundtable service install --join 4-violin-harbor   on each other one")]
+  roundtable service install --join 4-violin-harbor   on each other one
+  roundtable service install --redis                  add an option
+  roundtable service install --unset redis            take it back")]
 pub(crate) struct Service {
     #[command(subcommand)]
     action: Action,
@@ -53,8 +49,15 @@ enum Action {
     #[command(mut_arg("background", |option| option.hide(true)), after_help = "\
 The node runs as your user, also while you are logged out. As root, you install a system service instead. If you have \
 stopped a node, the service continues with its data. A code and --new take effect now, not at each boot, and the unit \
-holds no code and no secret. To change options, remove the service and install it again.")]
-    Install(Box<Up>),
+holds no code and no secret. The service keeps a copy of the secret, and reads all other files at each start.
+
+Run it again to change options, which restarts the node. Options that you don't name stay. A repeatable option \
+replaces all its earlier values.")]
+    Install(Box<Install>),
+    /// Show the service's swarm and options, and what its node waits for; exit code 6 unless it runs in its swarm
+    Status,
+    /// Stop the service's node if it runs, and start it
+    Restart,
     /// Stop the service and remove it; the node's data stays
     Remove,
 }
@@ -65,19 +68,49 @@ impl Command for Service {
             (Action::Install(_), Some((_, matches))) if matches.get_flag("background") => {
                 Err("a service runs in the background anyway: leave --background out".to_owned())
             }
-            (Action::Install(up), Some((_, matches))) => up.check(matches),
+            (Action::Install(install), Some((_, matches))) => install.up.check(matches),
             _ => Ok(()),
         }
     }
 
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         Manager::check_systemd()?;
-        let service = NodeService::of(&target.swarm)?;
+        let manager = Manager::of_this_user();
+        if matches!(self.action, Action::Install(_)) {
+            prepare(manager, &target.swarm)
+                .await
+                .map_err(|why| Failure::other(format!("not installed: {why}")))?;
+        }
+        let service = NodeService::of(manager, target)?;
         match self.action {
-            Action::Install(up) => service.install(*up, target, output).await,
+            Action::Install(install) => install.run(&service, target, output).await,
+            Action::Status => service.status(output),
+            Action::Restart => service.restart(output).await,
             Action::Remove => service.remove(output),
         }
     }
+}
+
+/// Gets the manager ready to run a service from the boot on.
+async fn prepare(manager: Manager, swarm: &str) -> Result<(), String> {
+    let is_of_package = || manager.control(&["is-enabled", "--quiet", unit::OF_PACKAGE]).is_ok();
+    if manager.is_of_machine && swarm == DEFAULT_SWARM && is_of_package() {
+        return Err(format!(
+            "the package's {} starts a node already; its options are in /etc/default/roundtable",
+            unit::OF_PACKAGE
+        ));
+    }
+    manager.linger()?;
+    // Without a session, as under `sudo -u`, lingering has only now begun to start the user's manager.
+    let until = Instant::now() + MANAGER_LIMIT;
+    while let Err(why) = manager.control(&["daemon-reload"]) {
+        if manager.is_of_machine || Instant::now() >= until {
+            return Err(why);
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    let units = manager.units().ok_or("HOME is not set")?;
+    fs::create_dir_all(&units).map_err(|error| format!("{}: {error}", units.display()))
 }
 
 /// The service of this user for one swarm, installed or not.
@@ -85,20 +118,19 @@ struct NodeService {
     manager: Manager,
     name: String,
     unit: PathBuf,
-    /// The directory with its ticket and its secret.
-    secrets: PathBuf,
-    /// The command that removes it.
-    remove: String,
+    /// The directory with its record, its ticket and its secret.
+    directory: PathBuf,
 }
 
 impl NodeService {
-    fn of(swarm: &str) -> Result<Self, Failure> {
-        let (manager, name) = (Manager::of_this_user(), unit::name(swarm));
+    fn of(manager: Manager, target: &Target) -> Result<Self, Failure> {
+        // A code may have led the default service into the swarm of this name.
+        let found = target.service().ok().flatten();
+        let swarm = found.as_ref().map_or(&*target.swarm, |it| it.option("swarm").unwrap_or(DEFAULT_SWARM));
         let homeless = || Failure::other("nothing was changed: HOME is not set");
-        let (units, state) = manager.units().zip(state::directory()).ok_or_else(homeless)?;
-        let swarm = if swarm == DEFAULT_SWARM { String::new() } else { format!(" --swarm {swarm}") };
-        let remove = format!("roundtable service remove{swarm}");
-        Ok(Self { manager, unit: units.join(&name), secrets: state.join(&name), name, remove })
+        let (units, directory) = manager.units().zip(service::directory(swarm)).ok_or_else(homeless)?;
+        let name = unit::name(swarm);
+        Ok(Self { manager, unit: units.join(&name), directory, name })
     }
 
     /// Fails if somebody else has written the unit.
@@ -112,139 +144,129 @@ impl NodeService {
         Err(Failure::other(format!("nothing was changed: {}: {why}", self.unit.display())))
     }
 
-    /// Finds, before a code is used up, what would keep the service from running.
-    async fn check(&self, swarm: &str) -> Result<(), String> {
-        let is_of_package = || self.manager.control(&["is-enabled", "--quiet", unit::OF_PACKAGE]).is_ok();
-        if self.manager.is_of_machine && swarm == DEFAULT_SWARM && is_of_package() {
-            return Err(format!(
-                "the package's {} starts a node already; its options are in /etc/default/roundtable",
-                unit::OF_PACKAGE
-            ));
-        }
-        self.manager.linger()?;
-        // Without a session, as under `sudo -u`, lingering has only now begun to start the user's manager.
-        let until = Instant::now() + MANAGER_LIMIT;
-        while let Err(why) = self.manager.control(&["daemon-reload"]) {
-            if self.manager.is_of_machine || Instant::now() >= until {
-                return Err(why);
-            }
-            sleep(POLL_INTERVAL).await;
-        }
-        let units = self.unit.parent().unwrap_or(&self.unit);
-        fs::create_dir_all(units).map_err(|error| format!("{}: {error}", units.display()))
+    fn not_installed(&self) -> Failure {
+        Failure::other(format!(
+            "nothing was changed: there is no {}; another user or --swarm has another, and the package has {}",
+            self.unit.display(),
+            unit::OF_PACKAGE
+        ))
     }
 
-    async fn install(&self, mut up: Up, target: &Target, output: Output) -> Result<(), Failure> {
-        let failure = |why: &dyn std::fmt::Display| Failure::other(format!("not installed: {why}"));
-        if self.is_installed()? {
-            let why =
-                format!("{} exists; `{}` removes it and keeps the data", self.unit.display(), self.remove);
-            return Err(failure(&why));
+    /// `None`: the service is not installed.
+    fn record(&self) -> Result<Option<Record>, Failure> {
+        if !self.is_installed()? {
+            return Ok(None);
         }
-        up.check_for_service(target)?;
-        let (program, for_machine) = (std::env::current_exe()?, self.manager.is_of_machine);
-        let typed = up.line(None)?;
-        // Offered commands are found, and run, as they would be in this shell.
-        let surroundings = if typed.iter().any(|word| word.as_encoded_bytes().starts_with(b"--program=")) {
-            let path = std::env::var_os("PATH").unwrap_or_default();
-            unit::surroundings(&std::env::current_dir()?, &path).map_err(|why| failure(&why))?
-        } else {
-            String::new()
-        };
-        let text = |line: &[OsString], data_dir: Option<&Path>| {
-            unit::text(&program, line, &surroundings, data_dir, for_machine).map_err(|why| failure(&why))
-        };
-        text(&typed, None)?;
-        self.check(&target.swarm).await.map_err(|why| failure(&why))?;
-
-        let join = up.prepare(target, output).await?;
-        let data_dir = up.reserve_directory(target)?;
-        let mut line = up.line(data_dir.as_deref())?;
-        let secret = secret(target)?.filter(|_| target.secret_file.is_none());
-        let hidden = self.hide(&join, secret.map(|secret| Hidden(secret.to_text())).as_ref());
-        line.extend(hidden.map_err(|error| failure(&format!("{}: {error}", self.secrets.display())))?);
-        let text = text(&line, data_dir.as_deref())?;
-        fs::write(&self.unit, &text)
-            .map_err(|error| failure(&format!("{}: {error}", self.unit.display())))?;
-
-        let swarm = swarm_name(&join, data_dir.as_deref()).unwrap_or_else(|| target.swarm.clone());
-        let log = format!("journalctl{} -u {}", self.manager.flag(), self.name);
-        let is_ready = self.start(target, &swarm).await.map_err(|why| {
-            let (unit, remove) = (self.unit.display(), &self.remove);
-            let message =
-                format!("wrote {unit}, but the node doesn't run: {why}; see `{log}`, or run `{remove}`");
-            Failure::other(message).partly()
-        })?;
-        let state = if is_ready { "runs in its swarm" } else { "has no swarm yet, keeps looking" };
-        let whose =
-            if for_machine { "; commands of root find it, other users need `roundtable login`" } else { "" };
-        Ok(output.answer(
-            || {
-                format!(
-                    "wrote {}:\n\n{text}\nthe node {state}, and starts at boot{whose}\nits log: {log}\n`{}` undoes this",
-                    self.unit.display(),
-                    self.remove
-                )
-            },
-            || EventJson::Installed { unit: &self.unit, text: &text, log: &log, ready: is_ready }.json(),
-        )?)
+        let saved = Record::read(&self.directory)?.filter(|record| record.unit.is_some());
+        Ok(saved.or_else(|| Record::of_older_unit(&self.unit)))
     }
 
-    /// Writes tickets and the secret to files, and returns the options for them and for the addresses to join.
-    fn hide(&self, join: &[Hidden<String>], secret: Option<&Hidden<String>>) -> io::Result<Vec<OsString>> {
-        let saved = |name: &str, text| {
-            let path = self.secrets.join(name);
-            private::make_directory(&self.secrets).and_then(|()| write_private(&path, text)).map(|()| path)
-        };
-        let mut options = Vec::new();
-        for (number, text) in (1..).zip(join) {
-            let mut value = OsString::from(&text.0);
-            if Ticket::looks_like(&text.0) {
-                value = OsString::from("@");
-                value.push(saved(&format!("ticket-{number}"), text)?);
-            }
-            options.push(word("join", value));
-        }
-        if let Some(secret) = secret {
-            options.push(word("secret-file", saved("secret", secret)?));
-        }
-        Ok(options)
+    /// The command that shows the node's log.
+    fn log(&self) -> String {
+        format!("journalctl{} -u {}", self.manager.flag(), self.name)
     }
 
-    /// Starts the service, and returns whether its node is in the swarm in time.
-    async fn start(&self, target: &Target, swarm: &str) -> Result<bool, String> {
-        let members = || swarms_here(target.runtime_dir.as_deref(), swarm).len();
-        let (before, until) = (members(), Instant::now() + READY_LIMIT);
+    fn control(&self, verb: &str) -> Result<(), String> {
+        self.manager.control(&[verb, &self.name])
+    }
+
+    /// The line in which the node has last told systemd how it is.
+    fn status_line(&self) -> Option<String> {
+        self.manager.property("StatusText", Some(&self.name))
+    }
+
+    /// Saves a record and the text of its unit, and then [starts](Self::start) the service.
+    async fn start_as(&self, record: &Record, text: &str) -> Result<bool, String> {
+        record.write(&self.directory).map_err(|error| format!("{}: {error}", self.directory.display()))?;
+        let unfinished = self.unit.with_extension("new");
+        fs::write(&unfinished, text)
+            .and_then(|()| fs::File::open(&unfinished)?.sync_all())
+            .and_then(|()| fs::rename(&unfinished, &self.unit))
+            .map_err(|error| format!("{}: {error}", self.unit.display()))?;
         self.manager.control(&["daemon-reload"])?;
-        self.manager.control(&["enable", "--now", &self.name])?;
+        self.control("enable")?;
+        self.start().await
+    }
+
+    /// Starts the service unless it runs, and returns whether its node is in the swarm in time.
+    async fn start(&self) -> Result<bool, String> {
+        // This clears systemd's limit on starts in a row. It fails for a unit that has never run.
+        drop(self.control("reset-failed"));
+        self.control("start").map_err(|why| self.status_line().unwrap_or(why))?;
+        let until = Instant::now() + READY_LIMIT;
         loop {
             sleep(POLL_INTERVAL).await;
-            self.manager
-                .control(&["is-active", "--quiet", &self.name])
-                .map_err(|_| "it has ended".to_owned())?;
-            let is_ready = members() > before;
+            self.control("is-active")
+                .map_err(|_| self.status_line().unwrap_or("the node has ended".to_owned()))?;
+            let is_ready =
+                self.record().map_err(|failure| failure.message)?.is_some_and(|it| is_in_swarm(&it));
             if is_ready || Instant::now() >= until {
                 return Ok(is_ready);
             }
         }
     }
 
+    fn status(&self, output: Output) -> Result<(), Failure> {
+        let record = self.record()?.ok_or_else(|| self.not_installed())?;
+        let (runs, obstacle) = (self.control("is-active").is_ok(), record.obstacle());
+        let is_ready = runs && obstacle.is_none() && is_in_swarm(&record);
+        let health = self.status_line().filter(|_| obstacle.is_none());
+        let state = match obstacle {
+            Some(why) => why,
+            None if runs => state(is_ready).to_owned(),
+            None => format!("the node doesn't run; `{}` starts it", record.command("restart")),
+        };
+        let (swarm, log) = (record.swarm.map(|id| id.to_string()), self.log());
+        let lines = [
+            ("state", Some(state.clone())),
+            ("reported", health.clone()),
+            ("swarm", swarm.as_ref().map(|id| format!("`{}` {id}", record.name))),
+            ("options", Some(record.options.join(" "))),
+            ("unit", Some(self.unit.display().to_string())),
+            ("log", Some(log.clone())),
+        ];
+        let lines = lines.into_iter().filter_map(|(title, text)| Some(format!("{title:<8}  {}", text?)));
+        output.answer(
+            || lines.collect::<Vec<_>>().join("\n"),
+            || {
+                json!({
+                    "ready": is_ready, "state": state, "reported": health, "name": record.name, "swarm": swarm,
+                    "options": record.options, "data_dir": record.directory, "unit": self.unit, "log": log,
+                })
+            },
+        )?;
+        // No message: the state has said why.
+        if is_ready { Ok(()) } else { Err(Failure::new(Code::Unreachable, "")) }
+    }
+
+    async fn restart(&self, output: Output) -> Result<(), Failure> {
+        let refusal = |why| Failure::other(format!("not restarted: {why}"));
+        if let Some(why) = self.record()?.ok_or_else(|| self.not_installed())?.obstacle() {
+            return Err(refusal(why));
+        }
+        self.control("stop").map_err(refusal)?;
+        let failure = |why| {
+            Failure::other(format!("the service's node doesn't run: {why}; see `{}`", self.log())).partly()
+        };
+        let is_ready = self.start().await.map_err(failure)?;
+        Ok(output.answer(|| state(is_ready).to_owned(), || EventJson::Restarted.json())?)
+    }
+
     fn remove(&self, output: Output) -> Result<(), Failure> {
         if !self.is_installed()? {
-            let unit = self.unit.display();
-            return Err(Failure::other(format!(
-                "nothing was changed: there is no {unit}; another user or --swarm has another"
-            )));
+            return Err(self.not_installed());
         }
         let stopped = self.manager.control(&["disable", "--now", &self.name]);
         stopped.map_err(|why| Failure::other(format!("not removed: {why}")))?;
+        // systemd would go on listing a unit that has failed. For other units, this may fail.
+        drop(self.control("reset-failed"));
         let failure = |why: &dyn std::fmt::Display| {
             Failure::other(format!(
                 "the service is stopped and disabled, but not all of it is removed: {why}"
             ))
             .partly()
         };
-        match fs::remove_dir_all(&self.secrets) {
+        match fs::remove_dir_all(&self.directory) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failure(&error)),
             _ => fs::remove_file(&self.unit).map_err(|error| failure(&error))?,
         }
@@ -267,21 +289,26 @@ impl NodeService {
     }
 }
 
-/// Says that a node that has stopped or left comes back, if this user has a service for its swarm.
-pub(crate) fn note_restart(swarm: &str) {
-    let service = NodeService::of(swarm).ok().filter(|service| service.is_installed() == Ok(true));
-    if let Some(NodeService { manager, name, remove, .. }) = service {
-        note(&format!(
-            "your service starts a node again at the next boot, or now with `systemctl{} start {name}`; `{remove}` \
-             removes it",
-            manager.flag()
-        ));
-    }
+fn is_in_swarm(record: &Record) -> bool {
+    let running = swarms_here(record.option("runtime-dir").map(Path::new), &record.name);
+    running.iter().any(|swarm| record.swarm.is_none_or(|ours| ours == *swarm))
 }
 
-/// The name of the node's swarm, if its directory or a ticket has one.
-fn swarm_name(join: &[Hidden<String>], data_dir: Option<&Path>) -> Option<String> {
-    let kept = data_dir.and_then(|path| KeptNode::read(path).ok()).filter(|node| node.swarm.is_some());
-    let of_ticket = || join.iter().find_map(|Hidden(text)| Some(text.parse::<Ticket>().ok()?.name));
-    kept.map(|node| node.swarm_name).or_else(of_ticket)
+fn state(is_ready: bool) -> &'static str {
+    if is_ready { "the node runs in its swarm" } else { "the node has no swarm yet, keeps looking" }
+}
+
+/// Says what becomes of this machine's service, after a node here has stopped or left.
+pub(crate) fn note_restart(target: &Target, end: Option<End>) {
+    let Ok(Some(mut record)) = target.service() else { return };
+    // The node may not have saved its end yet.
+    record.end = record.end.or(end.filter(|_| !record.has_older_unit()));
+    if !is_in_swarm(&record) {
+        note(&record.obstacle().unwrap_or_else(|| {
+            format!(
+                "your service starts its node again at the next boot, or now with `{}`",
+                record.command("restart")
+            )
+        }));
+    }
 }

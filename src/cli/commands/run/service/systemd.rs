@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 
 use rustix::process::getuid;
 
+use crate::machine::service::unit;
 use crate::output::exit::Failure;
 
 const WITHOUT_SYSTEMD: &str = "to start a node at boot, run `roundtable up --background` with your options once, then add \
@@ -30,14 +31,18 @@ impl Manager {
         })
     }
 
-    /// Where it looks for the units of its administrator.
+    /// Where it looks for the units of its administrator. It has not read the variables of the user's shell.
     pub(super) fn units(self) -> Option<PathBuf> {
-        if self.is_of_machine {
-            return Some("/etc/systemd/system".into());
-        }
-        let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-        let config = absolute("XDG_CONFIG_HOME").or_else(|| Some(absolute("HOME")?.join(".config")))?;
-        Some(config.join("systemd/user"))
+        let searched = unit::unquoted(&self.property("UnitPath", None).unwrap_or_default());
+        let of_user = searched.into_iter().map(PathBuf::from).find(|path| path.ends_with("systemd/user"));
+        of_user.filter(|_| !self.is_of_machine).or_else(unit::usual_directory)
+    }
+
+    /// A property of a unit, or of the manager itself; `None` if it is empty or unknown.
+    pub(super) fn property(self, name: &str, unit: Option<&str>) -> Option<String> {
+        let value =
+            run(self.systemctl().args(["show", "--value", &format!("--property={name}")]).args(unit)).ok()?;
+        Some(value.trim().to_owned()).filter(|value| !value.is_empty())
     }
 
     /// What `systemctl` and `journalctl` need to mean this manager, with a space.
@@ -47,12 +52,16 @@ impl Manager {
 
     /// Runs `systemctl`. The error says what it printed.
     pub(super) fn control(self, arguments: &[&str]) -> Result<(), String> {
+        run(self.systemctl().args(arguments)).map(drop)
+    }
+
+    fn systemctl(self) -> Command {
         let mut command = Command::new("systemctl");
         if !self.is_of_machine {
             // After `su` and `sudo -u`, the variable is missing or that of another user.
             command.arg("--user").env("XDG_RUNTIME_DIR", format!("/run/user/{}", getuid().as_raw()));
         }
-        run(command.args(arguments)).map(drop)
+        command
     }
 
     /// Lets the user's manager run from the boot on, without a login.

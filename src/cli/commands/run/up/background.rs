@@ -14,8 +14,8 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::AsyncReadExt as _;
 
-use super::Up;
-use crate::connect::Target;
+use super::{OtherSwarms, Up};
+use crate::connect::{SECRET_VARIABLE, Target, secret};
 use crate::machine::signals::Signals;
 use crate::machine::state;
 use crate::output::event::EventJson;
@@ -39,16 +39,22 @@ pub(crate) async fn start(mut up: Up, target: &Target, output: Output) -> Result
     let (log, path) = open_log().map_err(failure)?;
     let mut lines = BufReader::new(File::open(&path).map_err(failure)?);
     lines.seek(SeekFrom::End(0))?;
-    let join = up.prepare(target, output).await?;
-    let join: Vec<&str> = join.iter().map(|Hidden(text)| text.as_str()).collect();
+    drop(up.open_ports().await?);
+    up.redeem(target).await?;
+    // The node's process comes to the same result, and reports it.
+    up.fit_in(target).await?;
+    up.settle(target, &mut OtherSwarms::default(), output).await?;
+    let join: Vec<&str> = up.join.iter().map(|Hidden(text)| text.as_str()).collect();
     let (ours, theirs) = UnixStream::pair()?;
     ours.set_nonblocking(true)?;
     let (mut ours, mut signals) = (tokio::net::UnixStream::from_std(ours)?, Signals::new()?);
-    // Other users could read a ticket among the arguments.
+    // Other users could read a ticket among the arguments. The secret's file may be a pipe, which is empty now.
     let mut node = Command::new(std::env::current_exe().map_err(failure)?)
         .args(up.line(up.data_dir.as_deref())?)
         .args(up.new.then_some("--new"))
         .envs([("ROUNDTABLE_JOIN", join.join(",").as_str()), (VARIABLE, "1")])
+        .envs(secret(target)?.map(|secret| (SECRET_VARIABLE, secret.to_text())))
+        .env_remove("ROUNDTABLE_SECRET_FILE")
         .stdin(OwnedFd::from(theirs))
         .stdout(log.try_clone()?)
         .stderr(log)

@@ -5,6 +5,7 @@ use std::io;
 
 use serde_json::Value;
 
+use super::notify;
 use crate::output::event::EventJson;
 use crate::output::exit::unlisted;
 use crate::output::render::Output;
@@ -31,11 +32,20 @@ impl EventPrinter {
         Self { swarm: swarm.to_owned(), is_on_network, stopped: Cell::new(None) }
     }
 
-    /// Prints an event.
+    /// Prints an event, and tells systemd if it changes the node's state.
     pub(crate) fn print(&self, event: &NodeEvent, output: Output) -> io::Result<()> {
         if let NodeEvent::MemberStopped { node } = event {
             self.stopped.set(Some(*node));
             return Ok(());
+        }
+        match event {
+            NodeEvent::Looking
+            | NodeEvent::Expecting { .. }
+            | NodeEvent::Created(_)
+            | NodeEvent::Joined(_)
+            | NodeEvent::Resumed(_) => notify::status(&self.text(event)),
+            NodeEvent::Draining { .. } => notify::still_leaving(),
+            _ => {}
         }
         let printed = output.answer(|| self.text(event), || self.json(event));
         self.stopped.set(None);

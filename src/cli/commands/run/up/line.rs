@@ -3,18 +3,31 @@
 use std::any::TypeId;
 use std::ffi::{OsStr, OsString};
 use std::io;
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
 
 use super::Up;
-use crate::connect::Global;
+use crate::commands::Command as _;
+use crate::connect::{Global, Target};
 use roundtable_core::hidden::Hidden;
 
 /// Options that are not passed on as they were given.
-const SETTLED: [&str; 10] =
-    ["join", "new", "background", "lan", "open", "port", "in_memory", "data_dir", "server", "format"];
+const SETTLED: [&str; 11] = [
+    "join",
+    "new",
+    "background",
+    "lan",
+    "open",
+    "port",
+    "in_memory",
+    "data_dir",
+    "server",
+    "format",
+    "secret_file",
+];
 
 /// All options as they were typed, or set by variables. It adds none of its own.
 #[derive(Debug)]
@@ -55,6 +68,11 @@ impl Given {
         let values = matches.get_raw(id).into_iter().flatten();
         values
             .map(|value| {
+                if is_path && Path::new(value).metadata().is_ok_and(|it| it.file_type().is_fifo()) {
+                    return Err(io::Error::other(format!(
+                        "--{long} is a pipe, but the node reads it later: give a file"
+                    )));
+                }
                 Ok(if is_path { word(long, std::path::absolute(value)?) } else { word(long, value) })
             })
             .collect()
@@ -62,24 +80,43 @@ impl Given {
 }
 
 /// `--long=value`
-pub(crate) fn word(long: &str, value: impl AsRef<OsStr>) -> OsString {
+fn word(long: &str, value: impl AsRef<OsStr>) -> OsString {
     let mut word = OsString::from(format!("--{long}="));
     word.push(value);
     word
 }
 
 impl Up {
-    /// The arguments of `up` for this node once it is [settled](Up::settle), without `--join` and `--new`.
+    /// All options of `up`, without their variables.
+    pub(crate) fn definition() -> clap::Command {
+        let up = clap::Command::new("up").no_binary_name(true);
+        Global::augment_args(Self::augment_args(up)).mut_args(|option| option.env(None))
+    }
+
+    /// Parses options that [`Up::line`] has written.
+    pub(crate) fn of_line(options: impl Iterator<Item = String>) -> Result<(Self, Target), String> {
+        let text = |error: clap::Error| error.to_string();
+        let matches = Self::definition().try_get_matches_from(options).map_err(text)?;
+        let up = Self::from_arg_matches(&matches).map_err(text)?;
+        up.check(&matches)?;
+        Ok((up, Target::from_arg_matches(&matches).map_err(text)?))
+    }
+
+    /// The arguments of `up` for this node once it is [settled](Up::settle), without `--join`, `--new` and the secret.
     pub(crate) fn line(&self, data_dir: Option<&Path>) -> io::Result<Vec<OsString>> {
         let mut line = vec![OsString::from("up")];
-        let definition = Global::augment_args(Self::augment_args(clap::Command::new("up")));
+        let definition = Self::definition();
         let options = definition.get_arguments();
         for option in options.filter(|option| !SETTLED.contains(&option.get_id().as_str())) {
             line.extend(self.given.words(option)?);
         }
         // A variable may be overridden where a typed option is refused.
         let in_memory = self.in_memory && data_dir.is_none();
-        let flags = [("--lan", self.lan), ("--open", self.open), ("--in-memory", in_memory)];
+        let flags = [
+            ("--lan", self.lan && self.listen.is_empty()),
+            ("--open", self.open),
+            ("--in-memory", in_memory),
+        ];
         line.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.into()));
         line.extend(self.port.filter(|_| self.listen.is_empty()).map(|port| word("port", port.to_string())));
         line.extend(data_dir.map(std::path::absolute).transpose()?.map(|path| word("data-dir", path)));
@@ -94,12 +131,11 @@ mod tests {
 
     #[test]
     fn the_line_has_all_options_but_those_that_work_once() {
-        let typed =
-            "--join 4-violin-harbor --new --lan --no-mdns --redis --announce a,b --secret-file key --port 1";
+        let typed = "--join 4-violin-harbor --new --lan --no-mdns --redis --announce a,b --secret-file s --tls-key key --port 1";
         let line = parsed::<Up>(typed).unwrap().line(Some(Path::new("/d"))).unwrap();
         let key = std::env::current_dir().unwrap().join("key");
         let expected = format!(
-            "up --no-mdns --announce=a --announce=b --redis=127.0.0.1 --secret-file={} --lan --port=1 --data-dir=/d",
+            "up --no-mdns --announce=a --announce=b --redis=127.0.0.1 --tls-key={} --lan --port=1 --data-dir=/d",
             key.display()
         );
         assert_eq!(line.join(" ".as_ref()), OsString::from(expected));

@@ -3,10 +3,13 @@
 //! Ctrl-C (or SIGTERM, SIGHUP) stops the node, which keeps its data: other nodes take over what it leads. A node in
 //! memory leaves instead: it moves its data to other nodes, and a second Ctrl-C ends the process at once.
 
+mod as_service;
 pub(crate) mod background;
+mod beside;
 pub(crate) mod events;
 pub(crate) mod line;
 pub(crate) mod nearby;
+mod notify;
 pub(crate) mod quorum;
 mod screen;
 mod storage;
@@ -19,7 +22,7 @@ use std::time::Duration;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 use futures::FutureExt as _;
-use futures::future::join;
+use futures::future::{join, join3};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
@@ -29,9 +32,9 @@ use crate::commands::Command;
 use crate::commands::operate::policy::{note_other_count, parse_count};
 use crate::connect::code::{has_code, mistyped, redeemed};
 use crate::connect::{Target, secret};
-use crate::machine::directories::{Candidates, DirectoryRequest};
+use crate::machine::directories::{Candidates, DirectoryRequest, LOCK_FILE};
 use crate::machine::signals::Signals;
-use crate::machine::{host_name, parse_name};
+use crate::machine::{host_name, parse_name, state};
 use crate::options::cache::PortCache;
 use crate::options::given::given;
 use crate::options::http::{Http, introduce as introduce_http};
@@ -42,11 +45,11 @@ use crate::output::exit::{Code, Failure};
 use crate::output::outlet::{Stream, draw};
 use crate::output::progress::bar;
 use crate::output::render::{Output, note};
+use as_service::OwnService;
 use events::EventPrinter;
-pub(crate) use line::word;
 use nearby::OtherSwarms;
 use roundtable_client::connection::rendezvous::{running_beside, running_here, swarms_here};
-use roundtable_client::net::{AddressError, Interfaces, Ticket, canonical, is_loopback};
+use roundtable_client::net::{AddressError, Interfaces, Secret, Ticket, canonical, is_loopback};
 use roundtable_client::report::json::merged;
 use roundtable_client::report::may_stop::{MayStop, Obstacle};
 use roundtable_client::report::units::{parse_bytes, parse_duration};
@@ -81,7 +84,8 @@ Who can join depends on where the node listens:
 The node keeps its data in a directory of its own below $XDG_STATE_HOME/roundtable, or else \
 ~/.local/state/roundtable. Ctrl-C stops the node. The next `up` continues with that data, in the same swarm and on the \
 same addresses. To remove a node for good, use `roundtable leave`. `roundtable service install` takes the same \
-options, and starts the node at each boot.
+options, and starts the node at each boot. Beside that service, `up` holds no data unless you give --weight or \
+--data-dir.
 
 With --in-memory, Ctrl-C moves the node's data to other nodes, then ends it; a second Ctrl-C ends it at \
 once (exit code 130).")]
@@ -99,7 +103,7 @@ pub(crate) struct Up {
         hide_env_values = true,
         value_delimiter = ','
     )]
-    join: Vec<Hidden<String>>,
+    pub(super) join: Vec<Hidden<String>>,
     /// With --lan or --join: create a swarm only when N new nodes have found each other. Choose more than half of your
     /// nodes, so that they create only one swarm
     #[arg(long, value_name = "N", env = "ROUNDTABLE_EXPECT", hide_env_values = true)]
@@ -134,13 +138,13 @@ pub(crate) struct Up {
     port: Option<u16>,
     /// Keep the data in this directory instead of one below the user's state directory
     #[arg(long, value_name = "DIR", env = "ROUNDTABLE_DATA_DIR", hide_env_values = true)]
-    data_dir: Option<PathBuf>,
+    pub(super) data_dir: Option<PathBuf>,
     /// Keep nothing on disk, for a cache or a test: data is lost when the last node stops
     #[arg(long, env = "ROUNDTABLE_IN_MEMORY", hide_env_values = true)]
-    in_memory: bool,
+    pub(super) in_memory: bool,
     /// Start without the data of earlier nodes: their directories are renamed, not deleted
     #[arg(long)]
-    new: bool,
+    pub(super) new: bool,
     /// Run the node in the background, and return when it is in a swarm; `roundtable stop` ends it
     #[arg(long)]
     background: bool,
@@ -197,6 +201,15 @@ pub(crate) struct Up {
     /// No other node can have this one's secret.
     #[arg(skip)]
     is_alone: bool,
+    /// This machine has a swarm already, so the node must not create one.
+    #[arg(skip)]
+    pub(super) only_joins: bool,
+    /// The service whose node this is.
+    #[arg(skip)]
+    service: Option<OwnService>,
+    /// The data directory of the service beside this node.
+    #[arg(skip)]
+    directory_of_service: Option<PathBuf>,
 }
 
 fn parse_announced(text: &str) -> Result<String, AddressError> {
@@ -268,18 +281,39 @@ impl Command for Up {
         Ok(())
     }
 
-    async fn run(mut self, target: &Target, output: Output) -> Result<(), Failure> {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        self.check_owner()?;
         if self.background {
             return background::start(self, target, output).await;
         }
+        let ended = self.run_node(target, output).await;
+        notify::status(ended.as_ref().map_or_else(|failure| &*failure.message, |()| "stopped"));
+        ended
+    }
+}
+
+impl Up {
+    async fn run_node(mut self, target: &Target, output: Output) -> Result<(), Failure> {
         background::leave_terminal()?;
+        let service = OwnService::wait(self.data_dir.as_deref()).await?;
+        self.service = service.inspect(|service| service.restrict(&mut self));
         wait_for_addresses(&self.listen).await;
         // Open the ports first: that may fail, and an invitation's code can be used only once.
         let mut ports = self.open_ports().await?;
         let mut others = OtherSwarms::default();
+        self.redeem(target).await?;
+        if self.service.is_none()
+            && let Some(text) = self.fit_in(target).await?
+        {
+            note(&text);
+        }
         let reach = self.settle(target, &mut others, output).await?;
         output.detach()?;
         let mut signals = Signals::new()?;
+        if self.service.is_some() {
+            // A service has no terminal to lose, and systemd would not start it again.
+            signals.ignore_hangup();
+        }
         let (mut node, storage) = self.start(target, reach.clone(), &mut signals).await?;
         loop {
             let id = node.id();
@@ -345,7 +379,7 @@ impl Up {
             ));
         }
         introduce(&node, &storage, output)?;
-        if self.weight == Some(0) && node.swarm().is_none() {
+        if self.weight == Some(0) && node.swarm().is_none() && !self.only_joins {
             note("with --weight 0 this node creates no swarm: it waits for a node that holds data");
         }
         if let [other, ..] = running_beside(target.runtime_dir.as_deref(), node.swarm_name(), node.id())[..] {
@@ -368,19 +402,25 @@ impl Up {
         let mut screen = Screen::new(node.client().erased(), output);
         let notes = join(note_other_count(&node, self.replicas), warn_if_out_of_reach(&node));
         let mut notes = std::pin::pin!(notes.fuse());
-        let mut ready = std::pin::pin!(background::report_ready(&node).fuse());
+        let ready = join3(
+            as_service::register_outside_tmp(&node, target),
+            background::report_ready(&node),
+            notify::report_ready(&node),
+        );
+        let mut ready = Box::pin(ready.fuse());
         let echo = |pool| node.client().shards(pool).serve(crate::commands::look::bench::echo).into_future();
         let mut echo: JoinSet<_> = self.echo.iter().map(echo).collect();
         loop {
             tokio::select! {
                             Some(Ok(Err(error))) = echo.join_next() => return Err(error.into()),
-                            () = &mut ready => {}
+                            _ = &mut ready => {}
                             verdict = screen.next() => print_verdict(&verdict, &node, &storage, output).await?,
                             ((), ()) = &mut notes => {}
                             refusal = others.next() => others.print(refusal, &printer, output)?,
                             event = events.recv() => match event {
                                 Ok(event) if others.ask(&printer.swarm, &event) => {}
                                 Ok(event) => {
+                                    self.service.iter().for_each(|service| service.note(&node, &event));
                                     printer.print(&event, output)?;
                                     match event {
                                         NodeEvent::Created(_)
@@ -389,6 +429,7 @@ impl Up {
                                         | NodeEvent::StorageFull | NodeEvent::StorageNotFull | NodeEvent::StorageHangs | NodeEvent::StorageAnswers
             | NodeEvent::Member { .. } => screen.note_change(),
                                         NodeEvent::Left | NodeEvent::Stopping => {
+                                            drop(ready);
                                             stop(redis.take(), http.take()).await;
                                             stop_node(&node, &storage).await;
                                             return Ok(Ending::Asked);
@@ -416,7 +457,7 @@ impl Up {
                             _ = signals.next() => break,
                         }
         }
-        drop(screen);
+        drop((screen, ready));
         stop(redis, http).await;
 
         if storage == Storage::Memory {
@@ -443,6 +484,7 @@ async fn print_verdict(
         _ => quorum::Cure::default(),
     };
     let text = || storage.advice(&cure).unwrap_or_else(|| verdict.text());
+    notify::status(&text());
     output.answer(text, || {
         merged(verdict.json(), EventJson::AnyOneNode { nodes_to_start: cure.to_start }.json())
     })?;
@@ -499,6 +541,22 @@ async fn leave(
 }
 
 impl Up {
+    /// Reads what `--join` names, and exchanges a code for its ticket.
+    async fn redeem(&mut self, target: &Target) -> Result<(), Failure> {
+        self.lan &= self.listen.is_empty();
+        // A missing command must not use up a code.
+        self.offers.offers()?;
+        let typed = given(&self.join)?;
+        let by_code = has_code(&typed);
+        if by_code {
+            self.check_for_code(target)?;
+        }
+        self.join = redeemed(typed).await?;
+        // The other machine has shown the code of an open swarm: nobody has to confirm that.
+        self.open |= by_code && !addresses(&self.join)?.1;
+        Ok(())
+    }
+
     /// Decides which swarm the node joins, if any, and where it listens; `None`: as at its last start.
     async fn settle(
         &mut self,
@@ -506,26 +564,15 @@ impl Up {
         others: &mut OtherSwarms,
         output: Output,
     ) -> Result<Option<Reach>, Failure> {
-        self.lan &= self.listen.is_empty();
-        // A missing command must not use up a code.
-        self.offers.offers()?;
-        let typed = given(&self.join)?;
-        let mut by_code = has_code(&typed);
-        if by_code {
-            self.check_for_code(target)?;
-        }
-        self.join = redeemed(typed).await?;
-        if self.begins_alone(target)? {
+        if !self.only_joins && self.begins_alone(target)? {
             if self.expect.is_some_and(|nodes| nodes.get() > 1) {
                 return Err(Failure::new(Code::Usage, EXPECTS_STRANGERS));
             }
             self.join.extend(others.choose(&target.swarm, output).await?);
             self.is_alone = self.join.is_empty();
-            by_code = !self.is_alone;
+            self.open |= !self.is_alone && !addresses(&self.join)?.1;
         }
         let (addresses, with_secret) = addresses(&self.join)?;
-        // The other machine has shown the code of an open swarm: nobody has to confirm that.
-        self.open |= by_code && !with_secret;
         let reach = self.reach(&addresses);
         let on_network = reach.as_ref().is_some_and(|reach| *reach != Reach::ThisMachine);
         if on_network && !self.join.is_empty() && !self.open && !with_secret && secret(target)?.is_none() {
@@ -537,19 +584,27 @@ impl Up {
         Ok(reach)
     }
 
-    /// Does what needs the user, for a node that another process will run. Returns the tickets and addresses to join.
-    pub(crate) async fn prepare(
+    /// Does what needs the user, for a node that a service will run.
+    pub(crate) async fn settle_for_service(
         &mut self,
         target: &Target,
         output: Output,
-    ) -> Result<Vec<Hidden<String>>, Failure> {
-        drop(self.open_ports().await?);
-        self.settle(target, &mut OtherSwarms::default(), output).await?;
-        Ok(self.join.clone())
+    ) -> Result<(), Failure> {
+        self.redeem(target).await?;
+        self.settle(target, &mut OtherSwarms::default(), output).await.map(drop)
+    }
+
+    /// Refuses the data of another user.
+    pub(crate) fn check_owner(&self) -> Result<(), Failure> {
+        if self.in_memory && self.data_dir.is_none() {
+            return Ok(());
+        }
+        state::check_owner(self.data_dir.as_deref())
     }
 
     /// Refuses to make a service of a node that runs: the service would be a second node beside it.
-    pub(crate) fn check_for_service(&self, target: &Target) -> Result<(), Failure> {
+    pub(crate) async fn check_for_service(&self, target: &Target) -> Result<(), Failure> {
+        drop(self.open_ports().await?);
         if let Some(path) = &self.data_dir {
             return check_directory(path);
         }
@@ -566,12 +621,23 @@ impl Up {
     /// Chooses the data directory of a service, and creates it; `None`: the node runs in memory.
     pub(crate) fn reserve_directory(&self, target: &Target) -> Result<Option<PathBuf>, Failure> {
         if self.data_dir.is_some() || self.in_memory {
+            self.data_dir
+                .as_deref()
+                .filter(|path| !path.join(LOCK_FILE).exists())
+                .map(check_directory)
+                .transpose()?;
             return Ok(self.data_dir.as_deref().map(std::path::absolute).transpose()?);
         }
         let request = self.request(target)?;
         let (mut candidates, _) =
             self.candidates(&request, !request.join.is_empty() && self.expect.is_none())?;
         let path = candidates.next().ok_or_else(|| Failure::other(NO_DIRECTORY))?;
+        if candidates.missing_nodes(&request).is_some() {
+            return Err(Failure::other(
+                "not installed: the swarm here had several nodes on this machine, and one of them can't serve alone; \
+                 --new sets their data aside; to keep it, start them all, and let all but one `roundtable leave`",
+            ));
+        }
         check_directory(&path).map(|()| Some(path))
     }
 
@@ -619,7 +685,13 @@ impl Up {
         let node = self.builder(target, reach)?;
         if let Some(directory) = &self.data_dir {
             self.wait_for_kept_addresses(directory, signals).await?;
-            return Ok((start_in(node, directory).await?, Storage::Directory(directory.clone())));
+            let storage = match &self.service {
+                Some(service) => {
+                    Storage::Service { path: directory.clone(), restart: service.record.command("restart") }
+                }
+                None => Storage::Directory(directory.clone()),
+            };
+            return Ok((start_in(node, directory).await?, storage));
         }
         if self.in_memory {
             return Ok((node.start().await?, Storage::Memory));
@@ -726,11 +798,26 @@ impl Up {
         }
     }
 
+    /// The tickets behind `--join`.
+    pub(crate) fn tickets(&self) -> Result<Vec<Ticket>, StartError> {
+        let tickets = self.join.iter().filter(|Hidden(text)| Ticket::looks_like(text));
+        Ok(tickets.map(|Hidden(text)| text.parse::<Ticket>()).collect::<Result<_, _>>()?)
+    }
+
+    /// The secret that the options name, by itself or in a ticket.
+    fn given_secret(&self, target: &Target) -> Result<Option<Secret>, Failure> {
+        Ok(secret(target)?.or(self.tickets()?.into_iter().find_map(|ticket| ticket.secret)))
+    }
+
+    /// The latest secret of a service's swarm, for a node that has it on no disk.
+    fn recorded_secret(&self, target: &Target) -> Result<Option<Secret>, Failure> {
+        let Some(OwnService { record, .. }) = &self.service else { return Ok(None) };
+        let is_needed = record.swarm_on_disk().is_none() && !self.leads_away_from(record, target)?;
+        Ok(record.secret().filter(|_| is_needed))
+    }
+
     fn request(&self, target: &Target) -> Result<DirectoryRequest, Failure> {
-        let join = self.join.clone();
-        let tickets = join.iter().filter(|Hidden(text)| Ticket::looks_like(text));
-        let tickets: Vec<Ticket> =
-            tickets.map(|Hidden(text)| text.parse()).collect::<Result<_, _>>().map_err(StartError::from)?;
+        let (join, tickets) = (self.join.clone(), self.tickets()?);
         let (directory, swarm) = (target.runtime_dir.as_deref(), &target.swarm);
         let (running, running_in) = if join.is_empty() {
             (running_here(directory, swarm), swarms_here(directory, swarm))
@@ -747,6 +834,7 @@ impl Up {
             lan: self.lan,
             is_weightless: self.weight == Some(0),
             machine: machine_id(),
+            reserved: self.directory_of_service.clone(),
         })
     }
 
@@ -766,7 +854,10 @@ impl Up {
         if self.is_alone {
             node = node.discovery_window(Duration::ZERO);
         }
-        if let Some(secret) = secret(target)? {
+        if self.only_joins {
+            node = node.only_joining();
+        }
+        if let Some(secret) = self.recorded_secret(target)?.or(secret(target)?) {
             node = node.secret(secret);
         }
         if let Some(port) = self.port {
@@ -822,9 +913,11 @@ async fn wait_for_addresses(listen: &[String]) {
     let mut told = None;
     while let Some(ip) = Interfaces::lacking(listen) {
         if told.replace(ip) != Some(ip) {
-            note(&format!(
+            let text = format!(
                 "waiting for the address {ip}, which no interface of this machine has yet; --listen names another"
-            ));
+            );
+            note(&text);
+            notify::waiting(&text);
         }
         sleep(ADDRESS_INTERVAL).await;
     }

@@ -16,6 +16,8 @@ pub(super) enum Storage {
     Memory,
     /// In the `--data-dir`.
     Directory(PathBuf),
+    /// In the directory of a service, which the command `restart` starts.
+    Service { path: PathBuf, restart: String },
     /// In its own directory below the user's state directory.
     Default {
         path: PathBuf,
@@ -28,13 +30,15 @@ impl Storage {
     pub(super) fn path(&self) -> Option<&Path> {
         match self {
             Self::Memory => None,
-            Self::Directory(path) | Self::Default { path, .. } => Some(path),
+            Self::Directory(path) | Self::Service { path, .. } | Self::Default { path, .. } => Some(path),
         }
     }
 
     pub(super) fn how_to_continue(&self) -> String {
         match self {
-            Self::Default { up, .. } => format!("`{up}` continues with it"),
+            Self::Default { up, .. } | Self::Service { restart: up, .. } => {
+                format!("`{up}` continues with it")
+            }
             _ => "start it again with the same --data-dir".to_owned(),
         }
     }

@@ -1,19 +1,45 @@
-//! The text of the systemd unit. Pure.
+//! The name, place and text of the systemd unit.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use super::{Record, VARIABLE};
 use roundtable_node::DEFAULT_SWARM;
 
 /// The first line of our units. No other file is replaced or removed.
-pub(super) const MARK: &str =
+pub(crate) const MARK: &str =
     "# Written by `roundtable service install`. `roundtable service remove` removes it.";
 /// The unit of the package, which has another name than all of ours.
-pub(super) const OF_PACKAGE: &str = "roundtable.service";
+pub(crate) const OF_PACKAGE: &str = "roundtable.service";
+
+/// How systemd supervises the node.
+///
+/// - Reading a large directory may take long. The node itself ends the start before it waits for anything else.
+/// - With this pause, systemd never gives up: an address may come late. Wrong usage doesn't heal.
+/// - By default, systemd takes SIGHUP for a clean end. It can end the node only early in its start.
+/// - The node outlives an offered command that runs out of memory, and ends those commands itself.
+const SUPERVISION: &str = "\
+Type=notify
+TimeoutStartSec=infinity
+Restart=on-failure
+RestartSec=5
+RestartPreventExitStatus=2
+RestartForceExitStatus=SIGHUP
+OOMPolicy=continue
+KillMode=mixed
+";
+
+/// Where systemd looks for this user's units, unless it was told otherwise.
+pub(crate) fn usual_directory() -> Option<PathBuf> {
+    if rustix::process::getuid().is_root() {
+        return Some("/etc/systemd/system".into());
+    }
+    Some(std::env::home_dir()?.join(".config/systemd/user"))
+}
 
 /// The name of the unit for a swarm.
-pub(super) fn name(swarm: &str) -> String {
+pub(crate) fn name(swarm: &str) -> String {
     let mut name = "roundtable-node".to_owned();
     if swarm != DEFAULT_SWARM {
         name.push('-');
@@ -30,43 +56,47 @@ pub(super) fn name(swarm: &str) -> String {
 }
 
 /// The lines that give a service this working directory and this `PATH`.
-pub(super) fn surroundings(directory: &Path, path: &OsStr) -> Result<String, String> {
+pub(crate) fn surroundings(directory: &Path, path: &OsStr) -> Result<String, String> {
     // systemd takes no quotes there, and trims the line.
     let is_plain = |text: &&str| !text.contains(char::is_control) && !text.ends_with([' ', '\\']);
     let plain = directory.to_str().filter(is_plain);
     let plain = plain.ok_or_else(|| format!("systemd can't run commands in {}", directory.display()))?;
-    let mut variable = OsString::from("PATH=");
-    variable.push(path);
-    Ok(format!("WorkingDirectory={}\nEnvironment={}\n", plain.replace('%', "%%"), quoted(&variable)?))
+    Ok(format!("WorkingDirectory={}\n{}", plain.replace('%', "%%"), environment("PATH", path)?))
 }
 
-/// The unit that runs a program with these arguments, for the machine or for a user.
-pub(super) fn text(
+/// The line that sets a variable.
+fn environment(name: &str, value: &OsStr) -> Result<String, String> {
+    let mut variable = OsString::from(format!("{name}="));
+    variable.push(value);
+    Ok(format!("Environment={}\n", quoted(&variable)?))
+}
+
+/// The unit for the record in a `directory`, for the machine or for a user.
+pub(crate) fn text(
     program: &Path,
-    arguments: &[OsString],
-    surroundings: &str,
-    data_dir: Option<&Path>,
+    record: &Record,
+    directory: &Path,
     for_machine: bool,
 ) -> Result<String, String> {
     // systemd takes no escapes there.
     if program.to_string_lossy().contains(|c: char| c.is_control() || "\"'\\$".contains(c)) {
         return Err(format!("systemd can't run a program at {}: move it to a plain path", program.display()));
     }
-    let words = std::iter::once(program.as_os_str()).chain(arguments.iter().map(OsString::as_os_str));
+    let words = [program.as_os_str(), "up".as_ref()].into_iter().chain(record.options.iter().map(OsStr::new));
     let words: Vec<String> = words.map(quoted).collect::<Result<_, _>>()?;
     let command = words.join(" ").replace('$', "$$");
     let (mut needs, mut target) = (String::new(), "default.target");
     if for_machine {
         needs += "Wants=network-online.target\nAfter=network-online.target\n";
-        if let Some(data_dir) = data_dir {
+        if let Some(data_dir) = &record.directory {
             let _ = writeln!(needs, "RequiresMountsFor={}", quoted(data_dir.as_os_str())?);
         }
         target = "multi-user.target";
     }
-    // With this pause, systemd never gives up: an address or a disk may come late. Wrong usage doesn't heal.
+    let (surroundings, variable) = (&record.surroundings, environment(VARIABLE, directory.as_os_str())?);
     Ok(format!(
         "{MARK}\n[Unit]\nDescription=Roundtable node\n{needs}\n\
-         [Service]\n{surroundings}ExecStart={command}\nRestart=on-failure\nRestartSec=5\nRestartPreventExitStatus=2\n\n\
+         [Service]\n{surroundings}{variable}ExecStart={command}\n{SUPERVISION}\n\
          [Install]\nWantedBy={target}\n"
     ))
 }
@@ -82,14 +112,32 @@ fn quoted(word: &OsStr) -> Result<String, String> {
     Ok(format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace('%', "%%")))
 }
 
+/// The words of a line that has systemd's double quotes.
+pub(crate) fn unquoted(line: &str) -> Vec<String> {
+    let (mut words, mut word, mut is_quoted) = (Vec::new(), None::<String>, false);
+    let mut chars = line.chars();
+    while let Some(c) = chars.next() {
+        match c {
+            '"' => is_quoted = !is_quoted,
+            ' ' if !is_quoted => words.extend(word.take()),
+            '\\' => word.get_or_insert_default().extend(chars.next()),
+            c => word.get_or_insert_default().push(c),
+        }
+    }
+    words.extend(word);
+    words
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn text_of_the_user_stays_one_argument() {
-        let unit =
-            |argument: &str| text(Path::new("/my bin/rt"), &["up".into(), argument.into()], "", None, false);
+        let unit = |argument: &str| {
+            let record = Record { options: vec![argument.into()], ..Record::default() };
+            text(Path::new("/my bin/rt"), &record, Path::new("/s"), false)
+        };
         let written = unit(r#"--swarm=a "b" ; 5% $HOME \"#).unwrap();
         let expected = r#"ExecStart="/my bin/rt" up "--swarm=a \"b\" ; 5%% $$HOME \\""#;
         assert!(written.lines().any(|line| line == expected), "{written}");
@@ -101,6 +149,13 @@ mod tests {
         let lines = |directory: &str| surroundings(Path::new(directory), "/my bin:/$5%".as_ref());
         assert_eq!(lines("/a 5%").unwrap(), "WorkingDirectory=/a 5%%\nEnvironment=\"PATH=/my bin:/$5%%\"\n");
         assert!(["/a\nUser=root", "/a ", "/a\\"].map(lines).iter().all(Result::is_err));
+    }
+
+    #[test]
+    fn the_unit_of_the_package_is_supervised_alike() {
+        let unit = include_str!("../../../../examples/deploy/roundtable.service");
+        assert!(unit.contains(SUPERVISION));
+        assert!(unit.contains(&environment(VARIABLE, super::super::OF_PACKAGE.as_ref()).unwrap()));
     }
 
     #[test]

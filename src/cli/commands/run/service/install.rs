@@ -1,0 +1,289 @@
+//! `service install`: creates or amends the record, derives the unit from it, and starts the node.
+//!
+//! It does once what must not happen at each boot: it redeems a code, sets old data aside, and chooses the directory. An
+//! amendment never changes the node's swarm without `--new`, and is undone if the node doesn't start with it.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use clap::Args;
+
+use super::{NodeService, options};
+use crate::commands::run::up::Up;
+use crate::connect::code::has_code;
+use crate::connect::{Target, logins, secret};
+use crate::machine::service::{End, Record, unit};
+use crate::machine::state::{self, write_private};
+use crate::options::given::given;
+use crate::output::event::EventJson;
+use crate::output::exit::{Code, Failure};
+use crate::output::render::{Output, note};
+use roundtable_client::connection::rendezvous::swarms_here;
+use roundtable_client::net::Ticket;
+use roundtable_core::hidden::Hidden;
+use roundtable_core::private;
+use roundtable_node::{KeptNode, Reach};
+
+// No doc comment: clap would show it as the command's description.
+#[derive(Debug, Args)]
+pub(super) struct Install {
+    #[command(flatten)]
+    pub(super) up: Up,
+    /// Take back an option that the service has, such as `redis`; repeatable
+    #[arg(long, value_name = "OPTION", value_delimiter = ',', allow_hyphen_values = true, value_parser = parse_option)]
+    unset: Vec<String>,
+}
+
+fn parse_option(text: &str) -> Result<String, &'static str> {
+    let name = text.trim_start_matches('-');
+    let is_known = Up::definition().get_arguments().any(|option| option.get_long() == Some(name));
+    is_known.then(|| name.to_owned()).ok_or("give the name of an option of `up`, without a value")
+}
+
+fn refusal(why: impl std::fmt::Display) -> Failure {
+    Failure::other(format!("not installed: {why}"))
+}
+
+/// The node that the service is to run.
+struct Plan {
+    up: Up,
+    target: Target,
+    /// So far it has only the options of offered commands that stay. This shell may not find those commands.
+    record: Record,
+    /// The service has no node to continue: it is new, or is to forget its swarm.
+    begins: bool,
+}
+
+impl Install {
+    pub(super) async fn run(
+        self,
+        service: &NodeService,
+        target: &Target,
+        output: Output,
+    ) -> Result<(), Failure> {
+        let old = service.record()?;
+        let plan = self.plan(old.as_ref(), target)?;
+        let old_text = old.as_ref().map(|_| fs::read_to_string(&service.unit)).transpose()?;
+        let (begins, own_program) = (plan.begins, std::env::current_exe()?);
+        // Cargo marks the directories that `cargo clean` removes.
+        let is_copied = own_program.ancestors().any(|directory| directory.join("CACHEDIR.TAG").exists());
+        let program = if is_copied { service.directory.join("roundtable") } else { own_program.clone() };
+        let text = |record: &Record| {
+            unit::text(&program, record, &service.directory, service.manager.is_of_machine).map_err(refusal)
+        };
+        // Find what a unit can't hold before a code is used up.
+        text(&Record { options: words(&plan.up, plan.up.data_dir.as_deref())?, ..Record::default() })?;
+        plan.up.check_owner()?;
+        let at = |error| refusal(format!("{}: {error}", service.directory.display()));
+        private::make_directory(&service.directory).map_err(at)?;
+        if is_copied {
+            copy_program(&own_program, &program).map_err(at)?;
+        }
+        if begins && old.is_some() {
+            note("stopping the service, which is to begin as a new node");
+            service.control("stop").map_err(refusal)?;
+        }
+        let record =
+            Record { unit: Some(service.unit.clone()), ..plan.settle(&service.directory, output).await? };
+        let text = text(&record)?;
+        if !begins && (old_text.as_ref() != Some(&text) || record.swarm.is_none()) {
+            service.control("stop").map_err(refusal)?;
+        }
+        let is_ready = match service.start_as(&record, &text).await {
+            Ok(is_ready) => is_ready,
+            Err(why) => return Err(undo(service, &why, old.zip(old_text).filter(|_| !begins)).await),
+        };
+        if begins {
+            logins::give_way(&record)?;
+        }
+        for word in old.iter().flat_map(|old| &old.options).filter(|word| !record.options.contains(word)) {
+            note(&format!("the service no longer has {word}"));
+        }
+        let copied =
+            if is_copied { "it runs a copy of this program, which `cargo clean` leaves alone\n" } else { "" };
+        let whose = if service.manager.is_of_machine {
+            "; commands of root find it, other users need `roundtable login`"
+        } else {
+            ""
+        };
+        let (unit, log, state) = (&service.unit, &service.log(), super::state(is_ready));
+        Ok(output.answer(
+            || {
+                format!(
+                    "wrote {}:\n\n{text}\n{copied}{state}, and starts at boot{whose}\nits log: {log}\n`{}` undoes this",
+                    unit.display(),
+                    record.command("remove")
+                )
+            },
+            || EventJson::Installed { unit, text: &text, log, ready: is_ready }.json(),
+        )?)
+    }
+
+    /// Combines the typed options with the saved ones, and changes nothing.
+    fn plan(self, old: Option<&Record>, target: &Target) -> Result<Plan, Failure> {
+        let Self { up: mut typed, unset } = self;
+        typed.join = given(&typed.join)?;
+        let begins = old.is_none_or(|old| {
+            typed.new || (!typed.join.is_empty() && (old.swarm.is_none() || old.end == Some(End::Left)))
+        });
+        let old = old.cloned().unwrap_or_default();
+        let is_ticket = |Hidden(text): &Hidden<String>| Ticket::looks_like(text);
+        let brings_ticket = has_code(&typed.join) || typed.join.iter().any(is_ticket);
+        let brings_secret = secret(target)?.is_some();
+
+        let line = words(&typed, typed.data_dir.as_deref())?;
+        let mut names: Vec<&str> = line.iter().map(|word| options::name(word)).collect();
+        names.extend((brings_secret || brings_ticket).then_some("secret-file"));
+        let unset: Vec<&str> = unset.iter().map(String::as_str).collect();
+        let usage = |why| Failure::new(Code::Usage, format!("not installed: {why}"));
+        let mut kept = options::kept(&old.options, &names, &unset).map_err(usage)?;
+        let has_default_directory =
+            old.directory.as_deref().and_then(Path::parent) == state::directory().as_deref();
+        kept.retain(|word| match options::name(word) {
+            // A ticket has the secret, so new addresses don't replace it.
+            "join" if word.starts_with("--join=@") => !typed.new && !brings_ticket,
+            "join" => !typed.new && typed.join.is_empty(),
+            "data-dir" => !(begins && has_default_directory),
+            _ => true,
+        });
+        // Without its --join, the node would listen only on loopback.
+        let mut all = kept.iter().chain(&line).map(|word| options::name(word));
+        if typed.new && old.reach == Reach::Lan && !all.any(|name| name == "lan" || name == "listen") {
+            kept.push("--lan".to_owned());
+        }
+        let mut record = if begins { Record::default() } else { old.clone() };
+        record.options = kept.extract_if(.., |word| options::name(word) == "program").collect();
+        record.surroundings = if names.contains(&"program") {
+            let path = std::env::var_os("PATH").unwrap_or_default();
+            unit::surroundings(&std::env::current_dir()?, &path).map_err(refusal)?
+        } else if record.options.is_empty() {
+            String::new()
+        } else {
+            old.surroundings.clone()
+        };
+        let join = typed.join.iter().map(|Hidden(text)| format!("--join={text}"));
+        let (mut up, mut merged) = Up::of_line(kept.into_iter().chain(line).chain(join)).map_err(usage)?;
+        (up.new, up.only_joins) = (typed.new, record.swarm.is_some());
+        merged.secret_file = merged.secret_file.or(target.secret_file.clone());
+        let mut plan = Plan { up, target: merged, record, begins };
+        if begins {
+            plan.check_beginning(&old)?;
+        } else {
+            plan.check_amendment(&typed, target)?;
+        }
+        Ok(plan)
+    }
+}
+
+impl Plan {
+    fn check_beginning(&self, old: &Record) -> Result<(), Failure> {
+        let running = swarms_here(old.option("runtime-dir").map(Path::new), &old.name);
+        if old.end.is_none() && old.swarm.is_some_and(|swarm| running.contains(&swarm)) {
+            return Err(refusal(
+                "the service runs in its swarm; to change its options, leave --new out; to begin with nothing, first \
+                 run `roundtable leave` or `roundtable stop`",
+            ));
+        }
+        match &self.up.data_dir {
+            Some(path) if self.up.new && KeptNode::read(path).is_ok_and(|node| node.swarm.is_some()) => {
+                Err(refusal(format!(
+                    "{} has data: move that directory away, or add `--unset data-dir`",
+                    path.display()
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that the service goes on as the same node, in the same swarm.
+    fn check_amendment(&mut self, typed: &Up, target: &Target) -> Result<(), Failure> {
+        let (record, directory) = (&mut self.record, &self.up.data_dir);
+        let moves = record.directory != *directory || (directory.is_none() && !self.up.in_memory);
+        if let Some(why) = record.obstacle().filter(|_| !moves || record.end.is_some()) {
+            return Err(refusal(why));
+        }
+        record.directory.clone_from(directory);
+        let Some(swarm) = record.swarm else { return Ok(()) };
+        if moves && record.swarm_on_disk() != Some(swarm) {
+            return Err(refusal(
+                "the node would be without its data; to move it, run `roundtable stop`, move the directory, and give \
+                 --data-dir; to begin with nothing, run `roundtable service remove` first",
+            ));
+        }
+        if has_code(&typed.join) || typed.leads_away_from(record, target)? {
+            return Err(refusal(format!(
+                "the service is in the swarm {swarm} already; for another swarm, run `roundtable leave` or \
+                 `roundtable stop`, then add --new"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Redeems a code, chooses the directory, and completes the record. Tickets and the secret go into private files in
+    /// `directory`, because all users can read a unit.
+    async fn settle(self, directory: &Path, output: Output) -> Result<Record, Failure> {
+        let Self { mut up, target, mut record, begins } = self;
+        if begins {
+            up.check_for_service(&target).await?;
+        }
+        up.settle_for_service(&target, output).await?;
+        if record.swarm.is_none() {
+            record.directory = up.reserve_directory(&target)?;
+            record.name.clone_from(up.tickets()?.first().map_or(&target.swarm, |ticket| &ticket.name));
+            record.learn_from_directory();
+        }
+        let saved = |name: &str, text: &Hidden<String>| {
+            let path = directory.join(name);
+            write_private(&path, text).map_err(|error| refusal(format!("{}: {error}", path.display())))?;
+            Ok::<PathBuf, Failure>(path)
+        };
+        record.options.extend(words(&up, record.directory.as_deref())?);
+        for (number, text) in (1..).zip(&up.join) {
+            record.options.push(if Ticket::looks_like(&text.0) {
+                format!("--join=@{}", saved(&format!("ticket-{number}"), text)?.display())
+            } else {
+                format!("--join={}", text.0)
+            });
+        }
+        if let Some(secret) = secret(&target)? {
+            let path = saved("secret", &Hidden(secret.to_text()))?;
+            record.options.push(format!("--secret-file={}", path.display()));
+        }
+        // The same options give the same unit, which needs no restart.
+        record.options.sort_by(|one, other| options::name(one).cmp(options::name(other)));
+        Ok(record)
+    }
+}
+
+/// The failure of a node that did not start. Goes back to the `old` record and unit first.
+async fn undo(service: &NodeService, why: &str, old: Option<(Record, String)>) -> Failure {
+    let log = service.log();
+    if let Some((record, text)) = old
+        && service.control("stop").is_ok()
+        && service.start_as(&record, &text).await.is_ok()
+    {
+        return refusal(format!("{why}; the service runs with its old options again; see `{log}`"));
+    }
+    Failure::other(format!(
+        "the service's node doesn't run: {why}; see `{log}`, then install or remove the service"
+    ))
+    .partly()
+}
+
+/// The options of a node as text.
+fn words(up: &Up, data_dir: Option<&Path>) -> Result<Vec<String>, Failure> {
+    let words = up.line(data_dir).map_err(refusal)?.into_iter().skip(1).map(std::ffi::OsString::into_string);
+    words
+        .collect::<Result<_, _>>()
+        .map_err(|word| refusal(format!("a unit holds only UTF-8: {}", word.display())))
+}
+
+/// Replaces the service's copy of the program, which may be running.
+fn copy_program(from: &Path, to: &Path) -> io::Result<()> {
+    let unfinished = to.with_extension(format!("{:016x}", rand::random::<u64>()));
+    let copy = |_| fs::copy(from, &unfinished).and_then(|_| fs::File::open(&unfinished)?.sync_all());
+    let copied = fs::hard_link(from, &unfinished).or_else(copy).and_then(|()| fs::rename(&unfinished, to));
+    // The name is left after a failure, and if both names were links to one file.
+    drop(fs::remove_file(&unfinished));
+    copied
+}

@@ -1,0 +1,141 @@
+//! `up` as the node of a service.
+//!
+//! **A boot never creates a second swarm**, which would grant the locks of the first. Once the record names a swarm, the
+//! node only resumes or joins. It waits while its disk is missing, and stays down after it has left or was expelled.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::{Up, notify};
+use crate::connect::Target;
+use crate::machine::service::{End, Record, VARIABLE};
+use crate::output::exit::{Code, Failure};
+use crate::output::render::note;
+use roundtable_client::connection::rendezvous::{Registered, Rendezvous};
+use roundtable_client::net::Ticket;
+use roundtable_core::hidden::Hidden;
+use roundtable_node::{Node, NodeEvent, Reach, machine_id};
+
+/// Pause between two looks at the disk, or at the node's registration.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The name of root's runtime directory.
+const OF_ROOT: &str = "roundtable-0";
+
+/// The service that has started this process.
+#[derive(Debug)]
+pub(super) struct OwnService {
+    directory: PathBuf,
+    /// As it was at the start.
+    pub(super) record: Record,
+}
+
+impl OwnService {
+    /// Waits until the service's node may start. `None`: no service has started this process.
+    pub(super) async fn wait(data_dir: Option<&Path>) -> Result<Option<Self>, Failure> {
+        let Some(directory) = std::env::var_os(VARIABLE).filter(|it| !it.is_empty()).map(PathBuf::from)
+        else {
+            return Ok(None);
+        };
+        let mut told = String::new();
+        loop {
+            let why = if directory.exists() {
+                let mut record = Record::read(&directory)?.unwrap_or_default();
+                record.directory = data_dir.map(std::path::absolute).transpose()?;
+                match record.obstacle() {
+                    None => return Ok(Some(Self { directory, record })),
+                    // After this exit code, systemd doesn't try again.
+                    Some(why) if record.end.is_some() => return Err(Failure::new(Code::Usage, why)),
+                    Some(why) => why,
+                }
+            } else {
+                format!("the service's node waits for {}, which says what its swarm is", directory.display())
+            };
+            if why != told {
+                note(&why);
+                notify::waiting(&why);
+                told = why;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Keeps the node from creating a swarm, if it has had one.
+    pub(super) fn restrict(&self, up: &mut Up) {
+        let record = &self.record;
+        // A swarm in memory ends with its nodes. `--expect`, or a swarm of one machine, can tell that none is left.
+        let may_replace =
+            record.directory.is_none() && (up.expect.is_some() || record.reach == Reach::ThisMachine);
+        let Some(swarm) = record.swarm.filter(|_| !may_replace) else { return };
+        up.only_joins = true;
+        if record.swarm_on_disk().is_none() {
+            note(&format!(
+                "waiting for a member of the swarm {swarm}; if none is left, {}",
+                record.how_to_begin("")
+            ));
+        }
+    }
+
+    /// Saves what an event means for the next boot.
+    pub(super) fn note(&self, node: &Node, event: &NodeEvent) {
+        let end = match event {
+            NodeEvent::Left => Some(End::Left),
+            NodeEvent::Expelled => Some(End::Expelled),
+            NodeEvent::Created(_)
+            | NodeEvent::Joined(_)
+            | NodeEvent::Resumed(_)
+            | NodeEvent::SecretChanged => None,
+            _ => return,
+        };
+        let saved = Record::read(&self.directory).ok().flatten();
+        let old = saved.as_ref().unwrap_or(&self.record);
+        let secret = node.ticket().parse::<Ticket>().ok().and_then(|ticket| ticket.secret);
+        let swarm = match event {
+            NodeEvent::Created(swarm) | NodeEvent::Joined(swarm) | NodeEvent::Resumed(swarm) => Some(*swarm),
+            _ => old.swarm,
+        };
+        let record = Record {
+            directory: self.record.directory.clone(),
+            name: node.swarm_name().to_owned(),
+            swarm,
+            secret: secret.map(|secret| Hidden(secret.to_text())),
+            reach: node.reach().clone(),
+            machine: machine_id(),
+            end,
+            ..old.clone()
+        };
+        if saved.as_ref() != Some(&record)
+            && let Err(error) = record.write(&self.directory)
+        {
+            note(&format!(
+                "WARNING: the next boot won't know of this: {}: {error}",
+                self.directory.display()
+            ));
+        }
+    }
+}
+
+/// Keeps a copy of the registration of root's service in `/run`, for units with `PrivateTmp`. Released clients need the
+/// original in `/tmp`.
+pub(super) async fn register_outside_tmp(node: &Node, target: &Target) {
+    let is_set = |name| std::env::var_os(name).is_some();
+    if !is_set(VARIABLE)
+        || is_set("XDG_RUNTIME_DIR")
+        || target.runtime_dir.is_some()
+        || !rustix::process::getuid().is_root()
+    {
+        return;
+    }
+    let open = |parent: &Path| Rendezvous::open(Some(parent.join(OF_ROOT)));
+    let (Ok(usual), Ok(outside)) = (open(&std::env::temp_dir()), open(Path::new("/run"))) else { return };
+    let (id, mut copy) = (node.id().to_string(), None::<Registered>);
+    loop {
+        // After a failure, the next round tries again.
+        match (usual.nodes(node.swarm_name()).into_iter().find(|it| it.node == id), &mut copy) {
+            (Some(original), Some(copy)) => drop(copy.update(|it| *it = original)),
+            (original, _) => copy = original.and_then(|it| outside.register(it).ok()),
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,57 @@
+//! Tells systemd how the node is, as `sd_notify(3)` describes. Without systemd, these functions do nothing.
+
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::time::Duration;
+
+use roundtable_node::Node;
+
+/// How long a node without a swarm holds up the units that start after it. It covers the search before a creation.
+const SEARCH_LIMIT: Duration = Duration::from_secs(3);
+/// How long a leaving node may take for its next replica, before systemd kills it.
+const MOVE_LIMIT: Duration = Duration::from_secs(90);
+/// How long a message may wait for room in systemd's queue.
+const SEND_LIMIT: Duration = Duration::from_secs(1);
+
+/// Lets `systemctl status` show the first line of this text.
+pub(super) fn status(text: &str) {
+    send(&format!("STATUS={}", text.split(char::is_control).next().unwrap_or_default()));
+}
+
+/// Says what the node waits for, and lets the boot go on meanwhile.
+pub(super) fn waiting(text: &str) {
+    status(text);
+    send("READY=1");
+}
+
+/// Ends the start when the node is in its swarm. It never waits for a quorum: the other machines may be off.
+pub(super) async fn report_ready(node: &Node) {
+    if tokio::time::timeout(SEARCH_LIMIT, node.in_swarm()).await != Ok(None) {
+        send("READY=1");
+    }
+}
+
+/// Asks for more time to stop, because the node is moving its data to other nodes.
+pub(super) fn still_leaving() {
+    send(&format!("EXTEND_TIMEOUT_USEC={}", MOVE_LIMIT.as_micros()));
+}
+
+fn send(message: &str) {
+    let Some(name) = std::env::var_os("NOTIFY_SOCKET") else { return };
+    let sent = UnixDatagram::unbound().and_then(|socket| {
+        socket.set_write_timeout(Some(SEND_LIMIT))?;
+        socket.send_to_addr(message.as_bytes(), &address(&name)?)
+    });
+    if let Err(error) = sent {
+        roundtable_core::log::debug!(%error, "systemd was not told how the node is");
+    }
+}
+
+fn address(name: &OsStr) -> io::Result<SocketAddr> {
+    #[cfg(target_os = "linux")]
+    if let Some(name) = name.as_encoded_bytes().strip_prefix(b"@") {
+        return <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name);
+    }
+    SocketAddr::from_pathname(name)
+}

@@ -1,0 +1,224 @@
+//! The saved record of this machine's node: the one that systemd starts at boot.
+//!
+//! `service install` writes the options into the record, and derives the unit from it. The running node adds its swarm,
+//! and why it has ended for good. All other commands only read it. The record is outside the data directory, so it
+//! still names the swarm while the disk is missing.
+
+mod older;
+pub(crate) mod unit;
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io};
+
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use super::directories::LOCK_FILE;
+use super::state;
+use crate::output::exit::{Code, Failure};
+use roundtable_client::connection::rendezvous::{RegisteredStage, Rendezvous};
+use roundtable_client::net::Secret;
+use roundtable_core::hidden::Hidden;
+use roundtable_core::id::SwarmId;
+use roundtable_node::{DEFAULT_SWARM, KeptNode, Reach, machine_id};
+
+/// The variable by which a unit tells its node where the record is.
+pub(crate) const VARIABLE: &str = "ROUNDTABLE_SERVICE_DIR";
+/// The record, in the directory of its service.
+const FILE: &str = "record.json";
+/// The directory of the package's service.
+const OF_PACKAGE: &str = "/var/lib/roundtable-service";
+/// Pause between two looks for a node that is starting.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// What is known of a service's node, whether it runs or not.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Record {
+    /// The unit that `service install` wrote; `None`: the package's, which has its options in variables.
+    pub(crate) unit: Option<PathBuf>,
+    /// The options of `up`, each as `--name` or `--name=value`.
+    pub(crate) options: Vec<String>,
+    /// The lines of the unit that give offered commands their directory and `PATH`.
+    pub(crate) surroundings: String,
+    /// The data directory; `None`: the node runs in memory.
+    pub(crate) directory: Option<PathBuf>,
+    /// The name of the swarm.
+    pub(crate) name: String,
+    /// `None`: the node has never been in a swarm, so it may still create one.
+    pub(crate) swarm: Option<SwarmId>,
+    pub(crate) secret: Option<Hidden<String>>,
+    pub(crate) reach: Reach,
+    /// Several machines may share a home directory.
+    pub(crate) machine: Option<String>,
+    pub(crate) end: Option<End>,
+}
+
+/// Why a node stays down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum End {
+    Left,
+    Expelled,
+}
+
+/// The directory with the record, the tickets and the secret of this user's service for a `--swarm`.
+pub(crate) fn directory(swarm: &str) -> Option<PathBuf> {
+    Some(state::directory()?.join(unit::name(swarm)))
+}
+
+impl Record {
+    /// The service that a command with this `--swarm` and `--runtime-dir` means.
+    pub(crate) fn find(swarm: &str, runtime_dir: Option<&Path>) -> Result<Option<Self>, Failure> {
+        let runtime_dir = runtime_dir.map(std::path::absolute).transpose()?;
+        let is_meant = |record: &Self| {
+            record.name == swarm
+                && record.option("runtime-dir").map(Path::new) == runtime_dir.as_deref()
+                && record.unit.as_deref().is_none_or(Path::exists)
+                && record.machine.clone().zip(machine_id()).is_none_or(|(theirs, ours)| theirs == ours)
+        };
+        // A code may have led the default service into a swarm with another name.
+        for name in std::iter::once(swarm).chain((swarm != DEFAULT_SWARM).then_some(DEFAULT_SWARM)) {
+            let saved = directory(name).filter(|it| is_ours(it)).map_or(Ok(None), |it| Self::read(&it))?;
+            let record =
+                saved.or_else(|| Self::of_older_unit(&unit::usual_directory()?.join(unit::name(name))));
+            if let Some(record) = record.filter(is_meant) {
+                return Ok(Some(record));
+            }
+        }
+        let of_package = Path::new(OF_PACKAGE);
+        Ok(if is_ours(of_package) { Self::read(of_package)?.filter(is_meant) } else { None })
+    }
+
+    /// Reads the record in the directory of a service.
+    pub(crate) fn read(directory: &Path) -> Result<Option<Self>, Failure> {
+        let path = directory.join(FILE);
+        match fs::read(&path).and_then(|json| Ok(serde_json::from_slice(&json)?)) {
+            Ok(record) => Ok(Some(record)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(Failure::other(format!(
+                "nothing was changed: cannot read {}: {error}; delete it, and install the service again",
+                path.display()
+            ))),
+        }
+    }
+
+    /// Replaces the record in the directory of a service, durably.
+    pub(crate) fn write(&self, directory: &Path) -> io::Result<()> {
+        state::write_private(&directory.join(FILE), &Hidden(serde_json::to_string_pretty(self)?))?;
+        fs::File::open(directory)?.sync_all()
+    }
+
+    /// The first value of an option.
+    pub(crate) fn option(&self, name: &str) -> Option<&str> {
+        self.options.iter().find_map(|word| word.strip_prefix("--")?.strip_prefix(name)?.strip_prefix('='))
+    }
+
+    pub(crate) fn secret(&self) -> Option<Secret> {
+        self.secret.as_ref()?.0.parse().ok()
+    }
+
+    /// Takes over the swarm that the data directory has, if any.
+    pub(crate) fn learn_from_directory(&mut self) {
+        if let Some(kept) = self.kept().filter(|kept| kept.swarm.is_some()) {
+            (self.swarm, self.name, self.machine) = (kept.swarm, kept.swarm_name, kept.machine);
+            self.secret = kept.secret.map(|secret| Hidden(secret.to_text()));
+        }
+    }
+
+    fn kept(&self) -> Option<KeptNode> {
+        KeptNode::read(self.directory.as_ref()?).ok()
+    }
+
+    /// The swarm whose data is in the directory now.
+    pub(crate) fn swarm_on_disk(&self) -> Option<SwarmId> {
+        self.kept()?.swarm
+    }
+
+    /// Why the node must not start now, and what to do.
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        let anew = self.how_to_begin(" --join CODE");
+        if let Some(end) = self.end {
+            let what = match end {
+                End::Left => "has left",
+                End::Expelled => "was expelled from",
+            };
+            return Some(format!(
+                "the service's node {what} its swarm, and stays down; to join as a new node, {anew}"
+            ));
+        }
+        // `service install` creates the directory, but the package's node creates its own.
+        let path = self.directory.as_ref().filter(|_| self.swarm.is_some() || self.unit.is_some())?;
+        let found = match self.swarm_on_disk() {
+            Some(other) if self.swarm.is_some_and(|ours| ours != other) => {
+                format!("has another swarm, {other}")
+            }
+            // A node between two swarms has a directory without data. Only a missing disk also lacks the lock file.
+            None if !path.join(LOCK_FILE).exists() => "is empty or missing".to_owned(),
+            _ => return None,
+        };
+        Some(format!(
+            "the service's node waits for its data: {} {found}; mount its disk; if the data is lost, {anew}",
+            path.display()
+        ))
+    }
+
+    /// What to tell a user who misses the node.
+    pub(crate) fn advice(&self) -> String {
+        self.obstacle().unwrap_or_else(|| {
+            format!("`{}` shows why, and `{}` starts it", self.command("status"), self.command("restart"))
+        })
+    }
+
+    /// The command that does `status` or `restart` for this service.
+    pub(crate) fn command(&self, action: &str) -> String {
+        match (&self.unit, self.option("swarm")) {
+            (None, _) => format!("sudo systemctl {action} roundtable"),
+            (_, Some(swarm)) => format!("roundtable service {action} --swarm {swarm}"),
+            (_, None) => format!("roundtable service {action}"),
+        }
+    }
+
+    /// How to give the service these options.
+    pub(crate) fn how_to_set(&self, options: &str) -> String {
+        match self.unit {
+            Some(_) => format!("run `{} {options}`", self.command("install")),
+            None => "set the variables in /etc/default/roundtable".to_owned(),
+        }
+    }
+
+    /// How to let the service forget its swarm. `more`: further options, after a space.
+    pub(crate) fn how_to_begin(&self, more: &str) -> String {
+        match self.unit {
+            Some(_) => self.how_to_set(&format!("--new{more}")),
+            None => format!("delete {OF_PACKAGE}/{FILE}, and restart the service without old data"),
+        }
+    }
+
+    /// Waits until commands find a node on this machine: systemd may be starting the service, or be about to.
+    pub(crate) async fn wait_for_node(&self, limit: Duration) -> Result<(), Failure> {
+        let (here, began) =
+            (Rendezvous::open(self.option("runtime-dir").map(PathBuf::from))?, Instant::now());
+        loop {
+            let mut nodes = here.nodes(&self.name).into_iter().filter(|node| !node.addresses.is_empty());
+            // A program that started before the service may have created a swarm of its own.
+            let swarm = self.swarm.filter(|_| self.end.is_none()).map(RegisteredStage::Member);
+            if nodes.any(|node| !node.is_transient || swarm.is_none_or(|swarm| node.stage == swarm)) {
+                return Ok(());
+            }
+            if self.end.is_some() || began.elapsed() >= limit {
+                let (name, advice) = (&self.name, self.advice());
+                let why =
+                    format!("no node of the swarm `{name}` runs on this machine for this user: {advice}");
+                return Err(Failure::new(Code::Unreachable, why));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+fn is_ours(directory: &Path) -> bool {
+    directory.metadata().is_ok_and(|it| it.uid() == rustix::process::geteuid().as_raw())
+}
