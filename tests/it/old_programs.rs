@@ -79,6 +79,24 @@ mod sort_file_acdeed99;
 #[rustfmt::skip]
 #[path = "../released/acdeed99/word_count.rs"]
 mod word_count_acdeed99;
+#[rustfmt::skip]
+#[path = "../released/afd3fe5c/chat.rs"]
+mod chat_afd3fe5c;
+#[rustfmt::skip]
+#[path = "../released/afd3fe5c/embed.rs"]
+mod embed_afd3fe5c;
+#[rustfmt::skip]
+#[path = "../released/afd3fe5c/features.rs"]
+mod features_afd3fe5c;
+#[rustfmt::skip]
+#[path = "../released/afd3fe5c/interface.rs"]
+mod interface_afd3fe5c;
+#[rustfmt::skip]
+#[path = "../released/afd3fe5c/peer.rs"]
+mod peer_afd3fe5c;
+#[rustfmt::skip]
+#[path = "../released/afd3fe5c/shards.rs"]
+mod shards_afd3fe5c;
 
 async fn ship(builder: VisitorBuilder) -> Result<Option<PlaceView>, Box<dyn std::error::Error>> {
     let visitor: Visitor = builder.connect().await?;
