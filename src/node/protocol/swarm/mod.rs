@@ -306,10 +306,10 @@ impl JoinedSwarm {
     }
 
     pub(crate) fn link_down(&mut self, node: NodeId, now: Timestamp) {
-        self.peers.link_down(node, self.stops.others.contains(&node), now);
+        self.stops_link_down(node, now);
+        self.peers.link_down(node, now);
         self.watch_links();
         self.leaders.link_down(node);
-        self.stops_link_down(node, now);
         self.membership.link_down(node, now);
         self.driver.link_down(node, now);
     }

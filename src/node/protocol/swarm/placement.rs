@@ -300,7 +300,7 @@ impl JoinedSwarm {
         let mut targets = self.with_room(wanted, group);
         let stays = |node| {
             self.peers.is_linked(node)
-                && !self.stops.others.contains(&node)
+                && !self.peers.is_stopping(node)
                 // A node with a full disk can store nothing, and must not lead.
                 && progress(node).is_none_or(|replica| !replica.full && !replica.too_large)
                 && self.has_level(node)

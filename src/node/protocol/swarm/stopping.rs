@@ -26,16 +26,13 @@ use roundtable_core::wire::Message;
 /// to give up a vote, since the other voter can't take that.
 const LEADERSHIP_LIMIT: Duration = Duration::from_secs(2);
 
-/// Which nodes are about to stop, or have.
+/// This node's stop, and that of the other one of two voters.
 #[derive(Debug, Default)]
 pub(super) struct Stops {
     /// Since when this node is about to stop: it hands over its leaderships, and takes no part in placement.
     pub(super) since: Option<Timestamp>,
     /// Whether it has waited long enough for others to take over its leaderships.
     is_overdue: bool,
-    /// Members that are about to stop.
-    // Invariant: all of them are linked.
-    pub(super) others: BTreeSet<NodeId>,
     /// Members that have said that they go on without this node's vote.
     // Invariant: all of them are linked.
     released_by: BTreeSet<NodeId>,
@@ -46,7 +43,7 @@ pub(super) struct Stops {
 
 impl Stops {
     pub(super) fn check_invariants(&self, peers: &Peers) -> Checked {
-        ensure!(self.others.iter().chain(&self.released_by).all(|node| peers.is_linked(*node)));
+        ensure!(self.released_by.iter().all(|node| peers.is_linked(*node)));
         ensure!(self.partner.is_none_or(|partner| !peers.is_linked(partner)));
         Ok(())
     }
@@ -61,20 +58,17 @@ impl JoinedSwarm {
             }
         }
         self.stops.is_overdue = now.since(*self.stops.since.get_or_insert(now)) >= LEADERSHIP_LIMIT;
-        self.driver.hand_over(&self.stops.others, now);
+        self.driver.hand_over(&self.peers.stopping(), now);
         self.reconcile_soon(now + STEP_INTERVAL);
     }
 
     /// Whether this node has no leadership and no vote that another node could take over.
     pub(crate) fn has_handed_over(&self) -> bool {
         let could_lead = |replica: &ReplicaProgress| {
-            !self.stops.is_overdue
-                && replica.voter
-                && replica.live
-                && !self.stops.others.contains(&replica.node)
+            !self.stops.is_overdue && replica.voter && replica.live && !self.peers.is_stopping(replica.node)
         };
         let goes_on = |node: NodeId| {
-            self.peers.is_linked(node) && !self.stops.others.contains(&node) && self.may_go_on(node, self.me)
+            self.peers.is_linked(node) && !self.peers.is_stopping(node) && self.may_go_on(node, self.me)
         };
         let is_held_up = |group: GroupStatus| match group.voters[..] {
             _ if group.role == Role::Leader && group.progress.iter().any(could_lead) => true,
@@ -92,10 +86,8 @@ impl JoinedSwarm {
 
     /// A linked member is about to stop.
     pub(crate) fn other_stopping(&mut self, node: NodeId, now: Timestamp) {
-        if self.peers.is_linked(node) {
-            self.stops.others.insert(node);
-            self.reconcile_soon(now + STEP_INTERVAL);
-        }
+        self.peers.note_stopping(node);
+        self.reconcile_soon(now + STEP_INTERVAL);
     }
 
     /// A linked member goes on without this node's vote.
@@ -114,7 +106,7 @@ impl JoinedSwarm {
 
     pub(super) fn stops_link_down(&mut self, node: NodeId, now: Timestamp) {
         self.stops.released_by.remove(&node);
-        if self.stops.others.remove(&node) {
+        if self.peers.is_stopping(node) {
             self.reconcile_soon(now);
         }
     }
@@ -122,7 +114,7 @@ impl JoinedSwarm {
     /// The voter that the leader of this group should demote, because it is about to stop.
     pub(super) fn stepping_down(&self, group: &GroupStatus) -> Option<NodeId> {
         self.other_of_two(group)
-            .filter(|node| self.stops.others.contains(node) && self.may_go_on(self.me, *node))
+            .filter(|node| self.peers.is_stopping(*node) && self.may_go_on(self.me, *node))
     }
 
     /// The other voter, if this node is one of exactly two.
@@ -159,7 +151,7 @@ impl JoinedSwarm {
     /// Lets a member stop once no group needs its vote, and reports it when this node is left as the only voter.
     pub(super) fn follow_stops(&mut self) {
         let groups: Vec<GroupStatus> = self.groups().filter(|group| group.voters.len() <= 2).collect();
-        for node in &self.stops.others {
+        for node in &self.peers.stopping() {
             // A joint configuration needs its outgoing voters until it has ended.
             let is_outgoing =
                 |group: &GroupStatus| group.outgoing.contains(node) && !planted(Mutation::OutgoingVoterStops);

@@ -9,7 +9,7 @@
 //! would, so it gets the lead only as the owner.
 
 use super::record::SAMPLES;
-use super::{FAR_MS, Peers};
+use super::{FAR_MS, FEW_SAMPLES, Peers};
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::wire::{Handicap, LinkQuality};
@@ -42,7 +42,7 @@ impl Peers {
     /// Why this node should lead rather than another voter.
     pub(super) fn handicap(&self, node: NodeId, voters: &[NodeId]) -> Option<Handicap> {
         let (ours, theirs) = (self.reach(self.me, voters), self.reach(node, voters));
-        let is_far = self.samples(node) >= SAMPLES / 4
+        let is_far = self.samples(node) >= FEW_SAMPLES
             && u32::from(theirs.distance_ms) > u32::from(ours.distance_ms) * 3 / 2 + u32::from(FAR_MS);
         match (ours.is_unsteady, theirs.is_unsteady) {
             _ if planted(Mutation::OwnerAlwaysLeads) => None,

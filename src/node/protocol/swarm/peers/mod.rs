@@ -1,5 +1,5 @@
-//! One first-hand record for each peer: whether it is linked, how far away it is, and how often its link has stalled or
-//! broken. `choice` chooses leaders by these records.
+//! One first-hand record for each peer: whether it is linked or about to stop, how far away it is, and how often its link
+//! has stalled or broken. `choice` chooses leaders by these records.
 //!
 //! **Method.** Nodes that share a partition are *fellows*. With each of Raft's heartbeats, one of two fellows pings the
 //! other: a leader in the packet that it sends anyway, and of two followers the one with the lower id. A late answer is a
@@ -8,6 +8,7 @@
 mod choice;
 mod record;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use record::{FaultHistory, RoundTrips, SAMPLES};
@@ -26,6 +27,8 @@ const BUSY_STALL: Duration = Duration::from_millis(750);
 const BUSY_FOR: Duration = Duration::from_secs(2);
 /// Shorter round trips count as no distance.
 const NEAR: Duration = Duration::from_millis(10);
+/// The round trips of a new link that give a first idea of its distance.
+const FEW_SAMPLES: usize = 4;
 /// Up to this round trip, no voter is far.
 const FAR_MS: u16 = 20;
 /// Interval between the pings of a link that are only for reports.
@@ -65,6 +68,8 @@ struct Peer {
 struct PeerLink {
     round_trips: RoundTrips,
     pinged_at: Timestamp,
+    /// Whether the peer has announced a stop.
+    is_stopping: bool,
     /// What the peer has told of its own links.
     poor_links: PoorLinks,
     /// What the network was last told: see [`Peers::watch`].
@@ -94,6 +99,21 @@ impl Peers {
     /// The linked members, by id.
     pub(super) fn linked(&self) -> impl Iterator<Item = NodeId> {
         self.records.iter().filter(|(_, peer)| peer.link.is_some()).map(|(node, _)| *node)
+    }
+
+    pub(super) fn is_stopping(&self, node: NodeId) -> bool {
+        self.link(node).is_some_and(|link| link.is_stopping)
+    }
+
+    /// The linked members that are about to stop.
+    pub(super) fn stopping(&self) -> BTreeSet<NodeId> {
+        self.linked().filter(|node| self.is_stopping(*node)).collect()
+    }
+
+    pub(super) fn note_stopping(&mut self, node: NodeId) {
+        if let Some(Peer { link: Some(link), .. }) = self.records.get_mut(&node) {
+            link.is_stopping = true;
+        }
     }
 
     /// Whether the link with a fellow is down, or either end finds it unsteady.
@@ -133,10 +153,9 @@ impl Peers {
     }
 
     /// The end of a link is a break, unless the peer has announced a stop or is no fellow.
-    pub(super) fn link_down(&mut self, node: NodeId, was_announced: bool, now: Timestamp) {
+    pub(super) fn link_down(&mut self, node: NodeId, now: Timestamp) {
         if let Some(peer) = self.records.get_mut(&node)
-            && peer.link.take().is_some()
-            && !was_announced
+            && peer.link.take().is_some_and(|link| !link.is_stopping)
             && self.fellows.contains_key(&node)
         {
             peer.history.note_break(now);
@@ -188,6 +207,7 @@ impl Peers {
             let link = self.between(self.me, *node);
             let is_in_doubt = self.samples(*node) < SAMPLES || link.is_unsteady || link.distance_ms > FAR_MS;
             self.fellows.get(node).is_some_and(|pings| *pings || is_in_doubt)
+                || self.samples(*node) < FEW_SAMPLES
                 || self.link(*node).is_some_and(|link| now.since(link.pinged_at) >= RARE_PINGS)
         };
         for node in self.linked().filter(is_due).collect::<Vec<_>>() {
