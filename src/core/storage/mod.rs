@@ -20,6 +20,7 @@ mod blocks;
 mod data_error;
 mod dir;
 mod disk;
+mod end;
 mod format;
 mod index;
 mod reader;

@@ -21,6 +21,7 @@ use std::fmt;
 
 use bytes::{Bytes, BytesMut};
 
+use super::end::LogEnd;
 use super::format::{
     self, ALIGN_BYTES, Data, End, LogRecord, LoggedWrite, RecordKind, ReplicaOutline, Summary,
 };
@@ -82,6 +83,13 @@ pub enum Finding {
         /// The partition.
         partition: PartitionId,
     },
+    /// The log is shorter than it was at the last start or orderly stop.
+    Short {
+        /// Number of lost data records.
+        lost: u64,
+    },
+    /// The file that says how far the log goes is missing or damaged, so no replica is proven intact.
+    EndUnknown,
 }
 
 impl Finding {
@@ -102,6 +110,12 @@ impl fmt::Display for Finding {
             }
             Self::Debris { segment, offset } => {
                 write!(f, "log segment {segment}: invalid bytes at {offset}; no data is missing")
+            }
+            Self::Short { lost } => {
+                write!(f, "the log has lost its end, as after an interrupted copy; records lost: {lost}")
+            }
+            Self::EndUnknown => {
+                write!(f, "the file `end` is missing or damaged, so the log may be incomplete")
             }
             Self::Missing { segment } => write!(f, "log segment {segment} is missing or unreadable"),
             Self::Unreadable { file, offset } => write!(f, "{file}: the disk cannot read it at {offset}"),
@@ -334,6 +348,24 @@ impl Replay {
         self.index.summary = summary.clone();
         self.doubt.clear();
         self.table = ReplicaList::Known;
+    }
+
+    /// Call after the last segment: whatever the log lacks up to its recorded end is damage, and no torn write.
+    pub(super) fn reach(&mut self, end: &LogEnd) {
+        if let Some(read) = self.expected.filter(|read| *read < end.sequence) {
+            self.findings.pop_if(|finding| matches!(finding, Finding::Torn { .. }));
+            self.findings.push(Finding::Short { lost: end.sequence - read });
+            self.expected = Some(end.sequence);
+            self.summary(&end.summary);
+        }
+    }
+
+    /// Call after the last segment if the recorded end is lost.
+    pub(super) fn doubt_end(&mut self) {
+        self.doubt = self.stored.replicas.keys().copied().collect();
+        if !self.doubt.is_empty() {
+            self.findings.push(Finding::EndUnknown);
+        }
     }
 
     /// Finishes the log, and marks the replicas that cannot be proven intact.

@@ -14,6 +14,7 @@ use super::segment::WriteError;
 use super::writer::{Batch, LogWriter, OpenedLog};
 use super::{DataDir, Progress, Recovered, StoreConfig, StoreError, StoreStats};
 use crate::id::{PartitionId, SwarmId};
+use crate::level::Level;
 use crate::replication::{LargeSnapshot, Write};
 use crate::sync::lock;
 use crate::vec_map::VecMap;
@@ -195,8 +196,10 @@ impl Store {
         mut progress: impl FnMut(Progress),
     ) -> Result<(Self, Recovered), StoreError> {
         let path = dir.swarm_path(swarm);
+        // Below that level, an older program may have written the log.
+        let needs_end = dir.level().is_ok_and(|level| level >= Level::FIVE);
         let OpenedLog { writer, stored, findings, full } =
-            LogWriter::open(dir.disk(), &path, config.clone(), rand::random(), &mut progress)?;
+            LogWriter::open(dir.disk(), &path, config.clone(), rand::random(), needs_end, &mut progress)?;
         let shared = Arc::new(StoreCore {
             state: Mutex::new(StoreState {
                 stats: writer.stats(),
@@ -597,7 +600,7 @@ impl WriterThread {
         if self.shared.state().phase == StorePhase::Abandoned {
             return Ok(());
         }
-        match self.writer.write_proof() {
+        match self.writer.write_proof().and_then(|()| self.writer.save_end()) {
             // All submitted batches are on disk; only the proof of it is missing.
             Ok(()) | Err(WriteError::Full(_)) => Ok(()),
             Err(WriteError::Failed(error)) => Err(error),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::dir::{self, FileError, TEMP_SUFFIX};
 use super::disk::{BLOCK_BYTES, Disk, is_full};
+use super::end::LogEnd;
 use super::format::{self, Data, End, LoggedWrite, RecordKind, SnapshotFile, StateDescription, Summary};
 use super::index::SegmentIndex;
 use super::reader::{FileReader, STATE_SUFFIX};
@@ -46,6 +47,8 @@ pub(super) struct LogWriter {
     recycled: Option<u64>,
     /// Number of the next data record.
     sequence: u64,
+    /// That number in the [`LogEnd`] on disk, if there is one.
+    saved_end: Option<u64>,
     buffer: Vec<u8>,
     /// Bytes of records since the last summary.
     since_summary: u64,
@@ -85,12 +88,14 @@ pub(super) struct OpenedLog {
 }
 
 impl LogWriter {
-    /// Reads the existing log, makes its end durable, and continues it.
+    /// Reads the existing log, makes its end durable, and continues it. With `needs_end`, a log without a
+    /// [`LogEnd`] is damaged.
     pub(super) fn open(
         disk: &Arc<dyn Disk>,
         path: &Path,
         config: StoreConfig,
         new_log: u64,
+        needs_end: bool,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<OpenedLog, StoreError> {
         let io = |source| StoreError::Io { path: path.to_owned(), source };
@@ -119,6 +124,12 @@ impl LogWriter {
                 segments.extend(last.replace((segment, read)).map(|(segment, _)| segment));
             }
         }
+        let end = LogEnd::load(&**disk, path, log)?;
+        match &end {
+            Some(end) => replay.reach(end),
+            None if needs_end => replay.doubt_end(),
+            None => {}
+        }
         if last.is_some() || begun {
             replay.finish().map_err(|Forgotten| {
                 report(&replay.findings);
@@ -139,6 +150,7 @@ impl LogWriter {
         let mut writer = Self {
             current: current.map_err(io)?,
             sequence: replay.next_sequence().unwrap_or(1),
+            saved_end: end.map(|end| end.sequence),
             index: replay.index,
             disk: Arc::clone(disk),
             path: path.to_owned(),
@@ -193,7 +205,21 @@ impl LogWriter {
                 self.recycled = Some(self.disk.open(&self.path.join(name))?.size()?);
             }
         }
-        Ok(full)
+        match self.save_end() {
+            Err(WriteError::Failed(error)) => Err(error),
+            // `maintain` tries again if there is no earlier file.
+            Ok(()) | Err(WriteError::Full(_)) => Ok(full),
+        }
+    }
+
+    /// Records outside the log how far it goes.
+    pub(super) fn save_end(&mut self) -> Result<(), WriteError> {
+        if self.saved_end != Some(self.sequence) {
+            LogEnd { sequence: self.sequence, summary: self.index.summary.clone() }
+                .save(&*self.disk, &self.path)?;
+            self.saved_end = Some(self.sequence);
+        }
+        Ok(())
     }
 
     /// Writes the batches as one record. When it returns, they are on disk.
@@ -393,6 +419,9 @@ impl LogWriter {
     pub(super) fn maintain(&mut self) -> Result<bool, WriteError> {
         self.remove_obsolete()?;
         self.remove_old_segments()?;
+        if self.saved_end.is_none() {
+            self.save_end()?;
+        }
         self.fill()
     }
 

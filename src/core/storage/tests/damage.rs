@@ -221,3 +221,47 @@ async fn a_lost_log_id_is_restored() {
         assert_eq!(recovered.stored, expect(&[append(0, 1, 1)]));
     }
 }
+
+/// Opens the store, writes a record for each write, and closes it in order.
+async fn write_and_close(dir: &DataDir, writes: &[Write]) {
+    let (store, _) = open(dir);
+    for (batch, write) in (1..).zip(writes) {
+        store.submit(batch, vec![write.clone()]).unwrap();
+        persisted(&store, batch).await;
+    }
+    store.close().await.unwrap();
+}
+
+fn damaged(recovered: &Recovered) -> Vec<u32> {
+    recovered.stored.replicas.iter().filter(|(_, it)| it.damaged).map(|(partition, _)| partition.0).collect()
+}
+
+#[tokio::test]
+async fn a_log_that_was_closed_in_order_cannot_shrink_unnoticed() {
+    // The log ends after or within a record. The rest is cut off, or zeros.
+    for (within, is_zeroed) in [(8, false), (40, false), (8, true), (40, true)] {
+        let (disk, dir) = in_memory();
+        write_and_close(&dir, &[append(0, 1, 1), append(1, 1, 1), append(1, 2, 1), append(2, 1, 1)]).await;
+        disk.tamper(&last_segment(&disk), |bytes| {
+            let at = ends(bytes)[2] + within - 1;
+            if is_zeroed { bytes[at..].fill(0) } else { bytes.truncate(at) }
+        });
+        let (_, recovered) = open(&dir);
+        assert_eq!(recovered.findings[0], Finding::Short { lost: 2 });
+        assert_eq!(damaged(&recovered), [1, 2]);
+        assert_eq!(recovered.stored.replicas[&PartitionId(1)].entries, [entry(1)]);
+        assert_eq!(open(&dir).1.stored, recovered.stored, "the next start knows it too");
+    }
+}
+
+#[tokio::test]
+async fn only_a_log_that_an_older_program_may_have_written_needs_no_recorded_end() {
+    use crate::level::Level;
+    for (level, expected) in [(Level::FOUR, &[][..]), (Level::FIVE, &[0])] {
+        let (disk, dir) = in_memory();
+        dir.set_level(level).unwrap();
+        write_and_close(&dir, &[append(0, 1, 1)]).await;
+        dir.disk().remove(&last_segment(&disk).with_file_name("end")).unwrap();
+        assert_eq!(damaged(&open(&dir).1), expected);
+    }
+}

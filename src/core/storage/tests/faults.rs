@@ -155,7 +155,7 @@ fn open(disk: &MemoryDisk) -> Result<OpenedLog, StoreError> {
 
 fn open_with(disk: &MemoryDisk, config: StoreConfig) -> Result<OpenedLog, StoreError> {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    LogWriter::open(&disk, &home(), config, LOG, &mut |_| {})
+    LogWriter::open(&disk, &home(), config, LOG, false, &mut |_| {})
 }
 
 /// After any number of power cuts, the store has everything that was reported, perhaps the interrupted write, and

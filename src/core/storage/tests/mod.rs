@@ -162,7 +162,7 @@ fn the_check_of_invariants_finds_a_record_beyond_the_allocated_blocks() {
     finds(Mutation::AllocationNotAdvanced, || {
         let (_disk, dir) = in_memory();
         // Not a whole store: a fault is planted on one thread. Opening writes a summary.
-        writer::LogWriter::open(dir.disk(), &dir.swarm_path(SWARM), small(), 1, &mut |_| {}).unwrap();
+        writer::LogWriter::open(dir.disk(), &dir.swarm_path(SWARM), small(), 1, false, &mut |_| {}).unwrap();
     });
 }
 
@@ -227,7 +227,7 @@ async fn the_log_is_cut_when_snapshots_cover_it_and_its_files_are_reused() {
     assert!(longest < 4 * 16 * 1024, "{longest}");
     assert!(store.stats().bytes_written > 3 * longest, "{:?} {longest}", store.stats());
     let files = std::fs::read_dir(home.path().join(SWARM.to_string())).unwrap().count();
-    assert!(files <= 4 + 2 + 2, "{files} files");
+    assert!(files <= 4 + 2 + 3, "{files} files");
     drop(store);
     let (_store, recovered) = open(&dir);
     assert_eq!(recovered.findings, []);
