@@ -123,7 +123,12 @@ fn replacement(
     unwanted_voters.truncate(voters.len().saturating_sub(targets.len()));
     unwanted_voters.truncate(safe_removals(group, &voters, &unwanted_voters, targets, linked));
     let remaining = voters.len() - unwanted_voters.len();
-    if (remaining == 2 || remaining == 4 && targets.len() == 4)
+    // A leader that is no target goes with the next step, so it doesn't stand in for the voter that is away.
+    let goes_next = !targets.contains(&me)
+        && remaining == targets.len() + 1
+        && group.lost.is_empty()
+        && targets.iter().all(|node| linked(*node));
+    if (remaining == 2 || matches!(targets.len(), 2 | 4) && (goes_next || remaining == targets.len()))
         && let Some(kept) = unwanted_voters.iter().position(|node| group.away.contains(node))
     {
         unwanted_voters.remove(kept);
@@ -266,6 +271,15 @@ mod tests {
         // Node 2 leaves.
         assert_eq!(step(&without_3(&[(4, true)]), &[1, 4], &[3]), replace(&[4], &[2]));
         assert_eq!(step(&without_3(&[]), &[1], &[3]), replace(&[], &[3, 2]));
+    }
+
+    #[test]
+    fn a_leader_that_is_about_to_go_does_not_replace_a_voter_that_may_return() {
+        let group = GroupView { away: nodes(&[3]), ..group(&[1, 2, 3, 4, 5], &[]) };
+        assert_eq!(
+            step(&group, &[2, 4], &[3]),
+            Some(PlacementStep::Replace { promote: vec![], remove: nodes(&[5]) })
+        );
     }
 
     #[test]
