@@ -14,6 +14,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::clock::MAX_UNLOGGED_AT_STOP;
 use super::{Group, GroupContext};
 use crate::codec::{self, DecodeError};
 use crate::id::{NodeId, ReplicaId};
@@ -267,6 +268,10 @@ impl Group {
         stopping: &BTreeSet<NodeId>,
         cx: &mut GroupContext,
     ) -> bool {
+        if self.log_running_time(MAX_UNLOGGED_AT_STOP, cx) {
+            // A transfer would refuse that entry. The node calls again.
+            return false;
+        }
         let mut candidates: Vec<(bool, Reverse<u64>, ReplicaId)> = self
             .roster
             .replicas

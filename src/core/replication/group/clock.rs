@@ -21,7 +21,9 @@ use crate::time::Timestamp;
 /// When a client reads a home's clock, the leader logs the time if the log is further behind than this. A home decides
 /// only transactions that expire within minutes of its time, and after a restart of all replicas that time comes from
 /// the log.
-const MAX_UNLOGGED: Duration = Duration::from_secs(10);
+pub(super) const MAX_UNLOGGED: Duration = Duration::from_secs(10);
+/// How far the log may be behind at an orderly stop, if the time off is ignored.
+pub(super) const MAX_UNLOGGED_AT_STOP: Duration = Duration::from_millis(500);
 /// A leader counts time as partition time until this many half heartbeats after a quorum responded. More than
 /// two, or partition time would lag in every pause between two heartbeats.
 const QUORUM_HALF_BEATS: u32 = 3;
@@ -149,6 +151,22 @@ impl Group {
         let is_valid =
             before.is_ok_and(|term| term == self.reported_time.term) && !planted(Mutation::IdleTimeForgotten);
         self.machine.time().max(if is_valid { self.reported_time.time } else { PartitionTime(0) })
+    }
+
+    /// Without the wall clock, a restart of all replicas continues from the last entry. So the leader logs the time if
+    /// something can expire, and the log is more than `most` behind. Returns whether it has proposed that.
+    pub(super) fn log_running_time(&mut self, most: Duration, cx: &mut GroupContext) -> bool {
+        let is_due = cx.ignores_time_off
+            && self.machine.next_due().is_some()
+            && self.proposals_paused(cx).is_none()
+            && self.lead.as_ref().is_some_and(|lead| {
+                !lead.advancing
+                    && Duration::from_millis(lead.clock.stamp.0.saturating_sub(self.machine.time().0)) > most
+            });
+        if is_due {
+            self.advance(cx);
+        }
+        is_due
     }
 
     /// A client is about to begin a transaction at this time.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::blocked_clients::BlockedClients;
-use super::clock::LeaderClock;
+use super::clock::{LeaderClock, MAX_UNLOGGED};
 use super::dates::EpochTracker;
 use super::followers::Followers;
 use super::leases::{ClientWrite, LeaseTable};
@@ -147,6 +147,7 @@ impl Group {
         self.serve_leases(cx);
         self.end_promises(cx);
         self.propose_advance(cx);
+        self.log_running_time(MAX_UNLOGGED, cx);
         self.note_epoch(cx);
         let joint = !self.voting.outgoing.is_empty();
         let pending_conf = self.raw.raft.has_pending_conf();

@@ -304,6 +304,25 @@ fn a_single_node_trusts_its_clock_unless_it_is_told_to_ignore_the_time_off() {
 }
 
 #[test]
+fn a_node_that_ignores_the_time_off_still_counts_the_time_in_which_it_ran() {
+    for (is_orderly, least) in [(true, 34_000), (false, 25_000)] {
+        let (mut sim, nodes) = with_clocks(&[0]);
+        sim.driver(nodes[0]).ignore_time_off();
+        sim.run(ms(15_000));
+        if is_orderly {
+            let now = sim.now;
+            sim.driver(nodes[0]).hand_over(&[].into(), now);
+            sim.settle(nodes[0]);
+            sim.run(ms(100));
+        }
+        switch_off(&mut sim, &nodes, ms(200_000), &[0]);
+        sim.driver(nodes[0]).ignore_time_off();
+        let age = age(&mut sim, b"key");
+        assert!((ms(least)..ms(36_000)).contains(&age), "{age:?}");
+    }
+}
+
+#[test]
 fn clocks_that_are_set_while_a_leader_runs_delete_nothing() {
     let (mut sim, nodes) = with_clocks(&[0; 3]);
     set_clocks(&mut sim, &nodes, &[DAY_MS; 3]);
