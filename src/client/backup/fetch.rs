@@ -2,7 +2,8 @@
 //!
 //! The leader of each partition creates an export, a consistent snapshot, and keeps it for a while. The client fetches
 //! it in pieces, verifies that each can be restored, and writes it at once. If the export expires or its node stops
-//! before the last piece, that partition starts again.
+//! before the last piece, that partition starts again. Small partitions are fetched in batches, so that a distant
+//! client needs few round trips.
 //!
 //! Meanwhile the client follows the log of each partition that it has begun, and writes that too. In the end, a short
 //! key lease on all partitions gives an index in each log, such that the swarm had exactly that state at one moment.
@@ -10,6 +11,7 @@
 //!
 //! The two halves of a partition that is split start again. The file names partitions by their ids, as their logs do.
 
+use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
 
@@ -32,7 +34,7 @@ use roundtable_core::state_machine::{Answer, LogPage, Operation, Query, Verified
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Refusal, Request, Response, Rpc, RpcError};
+use roundtable_core::wire::{MAX_PIECE_BYTES, Refusal, Request, Response, Rpc, RpcError};
 
 /// Exports of one partition to try before the backup fails.
 const MAX_TRIES: u32 = 5;
@@ -40,8 +42,14 @@ const MAX_TRIES: u32 = 5;
 const PIECE_PAUSE: Duration = Duration::from_millis(50);
 /// Pause between two readings of all logs, unless a reading takes longer.
 const LOG_PAUSE: Duration = Duration::from_millis(250);
-/// Logs that are read at the same time.
-const CONCURRENT_LOGS: usize = 8;
+/// The most partitions in one batch of requests. Each may bring a piece or a page, of about 1 MiB.
+const MAX_BATCH: usize = 64;
+/// The bytes that a batch should bring, judged by the batch before it.
+const BATCH_BYTES: u64 = 4 * 1024 * 1024;
+/// The fewest logs in a batch, so that the backup keeps up with writers.
+const MIN_LOG_BATCH: usize = 8;
+/// Exports that are fetched at the same time: as many as one node keeps.
+const CONCURRENT_EXPORTS: usize = 8;
 /// Tries to find a moment, and the pause in which writers catch up after each. The first usually succeeds.
 const MAX_MOMENTS: u32 = 20;
 const MOMENT_PAUSE: Duration = Duration::from_millis(200);
@@ -172,6 +180,7 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
         has_logs: level > Level::ONE,
         partitions: places.into_iter().map(|place| (place, Partition::default())).collect(),
         logs_due: client.now() + LOG_PAUSE,
+        log_batch: MIN_LOG_BATCH,
         progress,
     };
     if let depth @ 1.. = view.division().depth() {
@@ -218,7 +227,7 @@ async fn survey(
     };
     let parts =
         move |place: PartitionRef| async move { place.in_parts(level).await.map_err(failed_at(place)) };
-    let mut parts = try_join_all(CONCURRENT_LOGS, places.into_iter().map(parts)).await?;
+    let mut parts = try_join_all(MAX_BATCH, places.into_iter().map(parts)).await?;
     if planted(Mutation::BackupIgnoresSplit) {
         for halves in &mut parts {
             halves.truncate(1);
@@ -226,6 +235,11 @@ async fn survey(
     }
     let (places, levels): (Vec<_>, Vec<_>) = parts.into_iter().flatten().unzip();
     Ok((places, levels.into_iter().min().unwrap_or_default()))
+}
+
+/// How many partitions a batch should have, if each brings this many bytes.
+fn batch_size(bytes: u64) -> usize {
+    usize::try_from(BATCH_BYTES / bytes.max(1)).unwrap_or(MAX_BATCH).clamp(1, MAX_BATCH)
 }
 
 fn failed_at(place: PartitionRef) -> impl Fn(Error) -> BackupError + Copy {
@@ -239,6 +253,8 @@ struct BackupFetch<'a, W, P> {
     has_logs: bool,
     partitions: VecMap<PartitionRef, Partition>,
     logs_due: Timestamp,
+    /// How many logs the next batch reads.
+    log_batch: usize,
     progress: P,
 }
 
@@ -255,8 +271,9 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
     async fn all(&mut self) -> Result<BackupMethod, BackupError> {
         self.report();
         loop {
-            while let Some(place) = self.incomplete() {
-                self.copy(place).await?;
+            let mut most = 1;
+            while let batch @ [_, ..] = &self.next_batch(most)[..] {
+                most = batch_size(self.copy(batch).await?);
             }
             if !self.has_logs {
                 return Ok(BackupMethod::Snapshots);
@@ -290,30 +307,58 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
         Ok(())
     }
 
-    fn incomplete(&self) -> Option<PartitionRef> {
+    /// At most so many of the partitions that the file lacks.
+    fn next_batch(&self, most: usize) -> Vec<PartitionRef> {
         let lacks = |partition: &Partition| {
             partition.snapshot.is_none() || (self.has_logs && partition.log.is_none())
         };
-        self.partitions.iter().find(|(_, partition)| lacks(partition)).map(|(place, _)| *place)
+        let mut lacking = self.partitions.iter().filter(|(_, partition)| lacks(partition)).peekable();
+        // A file without logs needs its partitions in order. A second try has the link and the node to itself.
+        let is_alone = !self.has_logs || lacking.peek().is_some_and(|(_, partition)| partition.tries > 0);
+        let batch = lacking.filter(|(_, partition)| is_alone || partition.tries == 0);
+        batch.take(if is_alone { 1 } else { most }).map(|(place, _)| *place).collect()
     }
 
-    /// One try to add the snapshot of a partition to the file.
-    async fn copy(&mut self, place: PartitionRef) -> Result<(), BackupError> {
-        let (client, failed, tries) =
-            (self.logs.client.clone(), failed_at(place), self.partitions[&place].tries);
-        if tries == MAX_TRIES {
-            return Err(failed(Error::TimedOut));
-        }
-        if tries > 0 {
-            self.writer.begin_again(place.span.id()).await?;
-        }
-        // Before the export, so that no command is missed.
-        let log = if self.has_logs { self.logs.read(place, None, true).await? } else { None };
-        self.partitions.insert(place, Partition { snapshot: None, log, tries: tries + 1 });
-        let Some(mut download) = export(&client, place, self.has_logs).await.map_err(failed)? else {
-            return Ok(());
+    /// One try to add the snapshots of these partitions to the file. Returns the bytes of the largest.
+    async fn copy(&mut self, places: &[PartitionRef]) -> Result<u64, BackupError> {
+        let (logs, has_logs, is_alone) = (&self.logs, self.has_logs, places.len() == 1);
+        let prepare = move |place| async move {
+            // Before the export, so that no command is missed.
+            let log = if has_logs { logs.read(place, None, true).await? } else { None };
+            advance_time(&logs.client, place).await.map_err(failed_at(place))?;
+            Ok::<_, BackupError>((place, log))
         };
-        while let Some(piece) = download.next(&client).await.map_err(failed)? {
+        for (place, log) in try_join_all(MAX_BATCH, places.iter().copied().map(prepare)).await? {
+            let tries = self.partitions[&place].tries;
+            if tries == MAX_TRIES {
+                return Err(failed_at(place)(Error::TimedOut));
+            }
+            if tries > 0 {
+                self.writer.begin_again(place.span.id()).await?;
+            }
+            self.partitions.insert(place, Partition { snapshot: None, log, tries: tries + 1 });
+        }
+        let ahead = if is_alone { 0 } else { MAX_PIECE_BYTES as u64 };
+        let begin = move |place| async move { (place, export(&logs.client, place, has_logs, ahead).await) };
+        let mut largest = 0;
+        for (place, begun) in join_all(CONCURRENT_EXPORTS, places.iter().copied().map(begin)).await {
+            match begun {
+                Ok(Some(download)) => largest = largest.max(self.write_snapshot(place, download).await?),
+                Err(error) if is_alone => return Err(failed_at(place)(error)),
+                // The batch may have been too much for the link or the node.
+                Ok(None) | Err(_) => largest = BATCH_BYTES,
+            }
+        }
+        Ok(largest)
+    }
+
+    /// Writes an export to the file as it arrives. Returns its bytes.
+    async fn write_snapshot(
+        &mut self,
+        place: PartitionRef,
+        mut download: Download,
+    ) -> Result<u64, BackupError> {
+        while let Some(piece) = download.next(&self.logs.client).await.map_err(failed_at(place))? {
             self.writer.piece(place.span.id(), piece).await?;
             self.report();
             self.keep_up().await?;
@@ -324,7 +369,7 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
             self.partitions.entry(place).or_default().snapshot = Some(snapshot);
             self.report();
         }
-        Ok(())
+        Ok(download.offset)
     }
 
     fn report(&mut self) {
@@ -366,8 +411,10 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
         };
         let mut has_more = false;
         // In batches: the deadline of a request must not run out while the file is slow.
-        for batch in reads.chunks(CONCURRENT_LOGS) {
-            for (place, page) in join_all(CONCURRENT_LOGS, batch.iter().copied().map(read)).await {
+        while !reads.is_empty() {
+            let pages = join_all(MAX_BATCH, reads.drain(..self.log_batch.min(reads.len())).map(read));
+            self.log_batch = MAX_BATCH;
+            for (place, page) in pages.await {
                 let (partition, log) = (place.span.id(), &mut self.partitions.entry(place).or_default().log);
                 // A split counts as a gap, so that it doesn't interrupt the copy of another partition.
                 let page = page.or_else(|error| match error {
@@ -378,6 +425,7 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
                 *log = page?.filter(|page| Some(page.generation) == generation);
                 let Some(log) = log.as_mut().filter(|log| !log.commands.is_empty()) else { continue };
                 has_more |= log.more;
+                self.log_batch = batch_size(log.commands.len() as u64).clamp(MIN_LOG_BATCH, self.log_batch);
                 let commands = std::mem::take(&mut log.commands);
                 if let Some(cutter) = &mut cutter {
                     cutter.note(partition, &commands).map_err(|_| unexpected())?;
@@ -457,10 +505,7 @@ impl Logs {
     /// Lets the leaders forget this reader.
     async fn release(&self, places: Vec<PartitionRef>) {
         let logs = Self { client: self.client.with_deadline(RELEASE_TIMEOUT), ..*self };
-        drop(
-            try_join_all(CONCURRENT_LOGS, places.into_iter().map(|place| logs.read(place, None, false)))
-                .await,
-        );
+        drop(try_join_all(MAX_BATCH, places.into_iter().map(|place| logs.read(place, None, false))).await);
     }
 }
 
@@ -469,30 +514,63 @@ pub(super) struct Download {
     node: NodeId,
     export: u64,
     offset: u64,
+    /// Pieces that are fetched, and not taken yet.
+    pieces: VecDeque<Vec<u8>>,
+    has_ended: bool,
     pub(super) verifying: Verifying,
 }
 
 impl Download {
     pub(super) fn new(node: NodeId, export: u64) -> Self {
-        Self { node, export, offset: 0, verifying: Verifying::default() }
+        Self {
+            node,
+            export,
+            offset: 0,
+            pieces: VecDeque::new(),
+            has_ended: false,
+            verifying: Verifying::default(),
+        }
     }
 
     /// The next piece. `None`: the export has ended, is gone, or is not valid.
     pub(super) async fn next(&mut self, client: &Client) -> Result<Option<Vec<u8>>, Error> {
-        let piece = piece(client, self.node, self.export, self.offset).await?.unwrap_or_default();
-        self.offset += piece.len() as u64;
-        Ok((!piece.is_empty() && self.verifying.push(&piece).is_ok()).then_some(piece))
+        if self.pieces.is_empty() {
+            self.fetch_to(self.offset + 1, client).await?;
+        }
+        Ok(self.pieces.pop_front())
+    }
+
+    /// Fetches pieces up to this offset, or to the end.
+    async fn fetch_to(&mut self, offset: u64, client: &Client) -> Result<(), Error> {
+        while !self.has_ended && self.offset < offset {
+            let piece = piece(client, self.node, self.export, self.offset).await?.unwrap_or_default();
+            self.offset += piece.len() as u64;
+            self.has_ended = piece.is_empty() || self.verifying.push(&piece).is_err();
+            self.pieces.extend((!self.has_ended).then_some(piece));
+        }
+        Ok(())
     }
 }
 
-/// Creates an export. `None`: other backups use the node's capacity for exports.
-async fn export(client: &Client, place: PartitionRef, is_whole: bool) -> Result<Option<Download>, Error> {
-    // Changes nothing, but advances the partition's time, which stands still without writes: the export counts the
-    // remaining times to live by it.
+/// Advances the partition's time, which stands still without writes: an export counts the remaining times to live by it.
+async fn advance_time(client: &Client, place: PartitionRef) -> Result<(), Error> {
     let operation = Operation::RaiseVersions { above: Version(0) };
-    Call::new(client, Action::WritePartition { place, operation }).run().await?;
+    Call::new(client, Action::WritePartition { place, operation }).run().await.map(drop)
+}
+
+/// Creates an export, and fetches `ahead` bytes of it. `None`: other exports use the node's capacity.
+async fn export(
+    client: &Client,
+    place: PartitionRef,
+    is_whole: bool,
+    ahead: u64,
+) -> Result<Option<Download>, Error> {
     match Call::new(client, Action::Export { place, is_whole }).run().await {
-        Ok(CallOutcome::Exported { node, export }) => Ok(Some(Download::new(node, export))),
+        Ok(CallOutcome::Exported { node, export }) => {
+            let mut download = Download::new(node, export);
+            download.fetch_to(ahead, client).await?;
+            Ok(Some(download))
+        }
         Ok(_) => Err(unexpected()),
         Err(Error::Overloaded) => Ok(None),
         Err(error) => Err(error),

@@ -1,10 +1,15 @@
 //! Lists of what has a name, such as locks and datasets: partition by partition, page by page.
 
-use futures::{Stream, StreamExt, TryStreamExt, stream};
+use futures::future::OptionFuture;
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
 
 use super::map::ReadPage;
 use crate::handle::{Client, Error};
+use roundtable_core::future::join_all;
 use roundtable_core::state_machine::Query;
+
+/// Partitions whose first pages are read at the same time.
+const CONCURRENT_PARTITIONS: usize = 16;
 
 impl Client {
     /// Streams the entries of all partitions, in the order of their names within each. This is not a snapshot. The
@@ -16,21 +21,29 @@ impl Client {
     ) -> impl Stream<Item = Result<(Vec<u8>, T), Error>> + Send + use<T> {
         let client = self.clone();
         stream::once(async move {
-            let pages = client.known_view().await?.places().map(move |place| {
+            let places: Vec<_> = client.known_view().await?.places().collect();
+            let page = move |place, after: Vec<u8>| {
                 let client = client.clone();
-                let pages = stream::try_unfold(Some(Vec::new()), move |after| {
-                    let client = client.clone();
-                    async move {
-                        let Some(after) = after else { return Ok::<_, Error>(None) };
-                        let (entries, more) =
-                            client.read_page(place, &after, &query(after.clone()), read).await?;
-                        let next = entries.last().filter(|_| more).map(|(last, _)| last.clone());
-                        Ok(Some((entries, next)))
-                    }
-                });
-                Ok::<_, Error>(pages.map_ok(|page| stream::iter(page).map(Ok)).try_flatten())
+                async move {
+                    let (entries, more) =
+                        client.read_page(place, &after, &query(after.clone()), read).await?;
+                    let next = entries.last().filter(|_| more).map(|(last, _)| (place, last.clone()));
+                    Ok::<_, Error>((entries, next))
+                }
+            };
+            // Whole batches: the deadline of a request must not run out while the caller is slow.
+            let first_page = page.clone();
+            let batches = stream::iter(places).chunks(CONCURRENT_PARTITIONS).then(move |batch| {
+                join_all(batch.len(), batch.into_iter().map(|place| first_page(place, Vec::new())))
             });
-            Ok::<_, Error>(stream::iter(pages).try_flatten())
+            let partitions = batches.flat_map(stream::iter).map_ok(move |(first, next)| {
+                let page = page.clone();
+                let rest = stream::try_unfold(next, move |next| {
+                    OptionFuture::from(next.map(|(place, after)| page(place, after))).map(Option::transpose)
+                });
+                stream::iter([Ok(first)]).chain(rest).map_ok(|page| stream::iter(page).map(Ok)).try_flatten()
+            });
+            Ok::<_, Error>(partitions.try_flatten())
         })
         .try_flatten()
     }

@@ -94,3 +94,19 @@ fn a_follower_that_was_away_gets_each_entry_once() {
         scenario.assert_copies(nodes[2], 6 * VALUES, "from the log");
     });
 }
+
+#[test]
+fn a_distant_backup_of_small_partitions_takes_few_round_trips() {
+    let mut scenario = Scenario::new(0);
+    scenario.world.setting.partitions = 128;
+    scenario.start_durable();
+    scenario.run(Duration::from_secs(5));
+    scenario.world.network.conditions.latency_us = (25_000, 25_001);
+    let began = scenario.now();
+    let summary = scenario.run_client(Duration::from_secs(5), |client| async move {
+        client.put("key", "value").await.unwrap();
+        client.backup(&mut Vec::new(), |_| {}).await.unwrap()
+    });
+    assert_eq!((summary.partitions, summary.keys, summary.one_moment), (128, 1, true));
+    assert!(scenario.now().since(began) > Duration::from_secs(1), "the client is not distant");
+}
