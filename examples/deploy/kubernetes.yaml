@@ -38,7 +38,7 @@ spec:
   replicas: 3
   # No node is ready without a quorum, so none may wait for another to start.
   podManagementPolicy: Parallel
-  # A node that is back catches up before the next one stops.
+  # A node is ready when the next one may stop. This gives its clients time to come back.
   minReadySeconds: 10
   selector:
     matchLabels: { app: roundtable }

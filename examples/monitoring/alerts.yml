@@ -26,6 +26,13 @@ groups:
           summary: "{{ $labels.instance }} lost data on its disk"
           description: "{{ $value }} replicas are not rebuilt yet. `roundtable recover` shows what is left."
 
+      - alert: RoundtableReplicasDiffer
+        expr: roundtable_partitions_differing > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The replicas of {{ $value }} partitions of {{ $labels.instance }} differ"
+          description: "Writes may be lost. Replace no node yet: `roundtable verify` shows which differ, and what to do."
+
       - alert: RoundtableDiskFull
         expr: roundtable_disk_full == 1
         for: 1m

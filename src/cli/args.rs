@@ -72,6 +72,7 @@ const COMMANDS: &[(&str, &[Entry])] = &[
             command::<operate::backup::Backup>("backup"),
             command::<operate::restore::Restore>("restore"),
             command::<operate::recover::Recover>("recover"),
+            command::<operate::verify::Verify>("verify"),
             command::<look::doctor::Doctor>("doctor"),
         ],
     ),

@@ -181,6 +181,10 @@ impl Node {
             stop: parts.signals.stop.clone(),
         };
         tasks.spawn(boxed(worker.run()));
+        let client = new_client(parts.rpc.clone()).into();
+        let ready = boxed(share::note_readiness(client, parts.rpc.me, parts.signals.swarm.subscribe()));
+        let ready = parts.signals.stop.clone().run_until_cancelled_owned(ready);
+        tasks.spawn(boxed(async { ready.await.unwrap_or_default() }));
         let twins = boxed(twins::watch(parts.rpc.clone(), parts.swarm.clone(), parts.has_mdns));
         let dial_back = boxed(runtime::dial_back::watch(parts.rpc.clone(), Arc::clone(&parts.signals)));
         for check in [twins, dial_back] {

@@ -5,11 +5,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::Node;
+use roundtable_client::client::Client;
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::may_stop::MayStop;
+use roundtable_client::report::ready::readiness;
+use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::ring::Ring;
 use roundtable_core::wire::{NodeStatus, SwarmView};
 
@@ -58,6 +62,18 @@ impl Node {
             biased;
             () = self.left() => false,
             () = looks => true,
+        }
+    }
+}
+
+/// Ends the node's start in each swarm as soon as it is ready, even if no probe asks. Otherwise a later first probe would
+/// blame it for another node that is down.
+pub(super) async fn note_readiness(client: Client, me: NodeId, mut swarm: watch::Receiver<Option<SwarmId>>) {
+    while swarm.wait_for(Option::is_some).await.is_ok() {
+        sleep(MAX_PAUSE).await;
+        let Ok(status) = client.status(me).await else { continue };
+        if readiness(&client, &status).await.is_ok() && swarm.changed().await.is_err() {
+            return;
         }
     }
 }

@@ -119,8 +119,12 @@ pub struct Header {
 }
 
 impl Header {
+    pub fn new(swarm: SwarmId, name: &str, partitions: u32) -> Self {
+        Self { swarm, name: name.to_owned(), partitions }
+    }
+
     pub(super) fn of(view: &SwarmView) -> Self {
-        Self { swarm: view.swarm, name: view.name.clone(), partitions: view.partitions }
+        Self::new(view.swarm, &view.name, view.partitions)
     }
 }
 

@@ -24,3 +24,4 @@ pub(crate) use file::{Section, Writer};
 pub use reader::{BackupReader, Index};
 pub(crate) use restore::{end_restore, restore_keys};
 pub(crate) use stale::fetch_copies;
+pub use stale::{LocalCopy, write_copies};

@@ -13,10 +13,11 @@ use crate::handle::{Client, Error};
 use crate::routing::map::Map;
 use roundtable_core::future::join_all;
 use roundtable_core::gossip::MemberState;
-use roundtable_core::id::NodeId;
+use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::replication::ReplicaCopy;
 use roundtable_core::ring::{Division, Span};
-use roundtable_core::wire::{ExportCopy, ListCopies};
+use roundtable_core::state_machine::Frozen;
+use roundtable_core::wire::{ExportCopy, ListCopies, MAX_PIECE_BYTES};
 
 /// Members that are asked at the same time.
 const CONCURRENT_MEMBERS: usize = 64;
@@ -69,6 +70,36 @@ pub(crate) async fn fetch_copies<'a, W: AsyncWrite + Unpin + Send>(
     Ok((writer, summary, datasets))
 }
 
+/// A replica's state in this process.
+#[derive(Debug)]
+pub struct LocalCopy {
+    pub partition: PartitionId,
+    /// The number by which users know the partition.
+    pub number: PartitionId,
+    pub state: Frozen,
+}
+
+/// Writes a whole stale backup that has only these copies.
+pub async fn write_copies<W: AsyncWrite + Unpin>(
+    file: &mut W,
+    header: &Header,
+    mut copies: Vec<LocalCopy>,
+) -> std::io::Result<()> {
+    let mut writer = Writer::begin(file, header, FORMAT).await?;
+    let mut contents = BackupContents::new(BackupMethod::Stale);
+    contents.missing = (0..header.partitions).map(PartitionId).collect();
+    copies.sort_by_key(|copy| copy.number);
+    for LocalCopy { partition, number, mut state } in copies {
+        while !state.is_finished() {
+            writer.piece(partition, state.next_piece(MAX_PIECE_BYTES)).await?;
+        }
+        contents.order.push(partition);
+        contents.missing.retain(|missing| *missing != number);
+    }
+    writer.section(&Section::Contents(contents)).await?;
+    writer.end().await.map(drop)
+}
+
 /// The copies of all members that answer. One that is taken for dead may only be cut off from the others.
 async fn survey(client: &Client, view: &Map) -> Result<Copies, Error> {
     let members =
@@ -116,7 +147,6 @@ fn choose(division: Division, copies: &Copies) -> Vec<(Span, Option<(NodeId, Rep
 #[test]
 fn each_part_of_the_ring_gets_its_freshest_copy() {
     use crate::handle::testing::node;
-    use roundtable_core::id::PartitionId;
 
     let copy = |id, depth, last| ReplicaCopy {
         partition: PartitionId(id),

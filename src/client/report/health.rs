@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::differences::Differences;
 use super::layout::Layout;
-use super::may_stop::{MayStop, MayStopJson, one_or_two, statuses};
+use super::may_stop::{MayStop, MayStopJson, Obstacle, one_or_two, statuses};
 use super::view::name;
 use super::{room, units};
 use crate::client::Client;
@@ -44,12 +45,25 @@ impl Health {
     /// Asks all members that are alive.
     pub async fn look(client: &Client, view: &SwarmView) -> Self {
         let (statuses, layout) = tokio::join!(statuses(client, view), Layout::look(client, view));
-        Self::judge(view, &statuses, &layout)
+        Self::judge_with(view, &statuses, &layout, &Differences::look(client, &statuses).await)
     }
 
     /// Combines what a node knows of the swarm with the statuses of its members.
     pub fn judge(view: &SwarmView, statuses: &[NodeStatus], layout: &Layout) -> Self {
-        let node = MayStop::judge(view, statuses, layout.replicas);
+        Self::judge_with(view, statuses, layout, &Differences::default())
+    }
+
+    /// Like [`judge`](Self::judge). While replicas differ, no node may stop: it may have the only right copy.
+    pub fn judge_with(
+        view: &SwarmView,
+        statuses: &[NodeStatus],
+        layout: &Layout,
+        differences: &Differences,
+    ) -> Self {
+        let mut node = MayStop::judge(view, statuses, layout.replicas);
+        if node.at_once() > 0 && differences.count() > 0 {
+            node = MayStop::Needed(Obstacle::Differing(differences.count()));
+        }
         let reports = Reports { view, statuses, layout, node: &node };
         let has_zones = reports.present().any(|node| Domain::Zone.of(node, &layout.hosts).is_some());
         let (machine, zone) =

@@ -1,8 +1,7 @@
 //! Tells how many nodes may stop now: what an operator needs to know before a restart or an upgrade.
 //!
 //! [`MayStop::look`] asks every member for its status; `MayStop::judge` combines the answers, without I/O. A node may
-//! stop if each partition keeps a majority of its voters without it. A voter counts only if it could accept a write
-//! now: it follows the leader, is not far behind, has a disk that works, and is linked with the other voters.
+//! stop if each partition keeps a majority of its voters without it. `votes` says which voters count.
 
 use std::collections::BTreeSet;
 use std::mem::discriminant;
@@ -12,14 +11,13 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::layout::replica_count;
-use super::replicas::Replicas;
 use super::units;
 use super::view::{is_small, missing_text, name};
+use super::votes::{PartitionVotes, SwarmVotes};
 use crate::client::Client;
 use roundtable_core::id::NodeId;
 use roundtable_core::ring::ReplicaCount;
-use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{NodeStatus, PartitionStatus, SwarmState, SwarmView};
+use roundtable_core::wire::{NodeStatus, PartitionStatus, SwarmView};
 
 /// How long a member has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
@@ -60,6 +58,8 @@ pub enum Obstacle {
     OneDisk(String),
     /// There are only this many nodes.
     Few(usize),
+    /// The replicas of this many partitions differ.
+    Differing(usize),
 }
 
 /// The statuses of all present members with data that answer.
@@ -88,9 +88,8 @@ impl MayStop {
 
     /// Combines a node's view of the swarm with the statuses of its members.
     pub(crate) fn judge(view: &SwarmView, statuses: &[NodeStatus], wanted: ReplicaCount) -> Self {
-        let is_member = |status: &&NodeStatus| matches!(status.state, SwarmState::Created { swarm, .. } if swarm == view.swarm);
-        let statuses: VecMap<NodeId, &NodeStatus> =
-            statuses.iter().filter(is_member).map(|status| (status.node, status)).collect();
+        let votes = SwarmVotes::new(view.swarm, statuses);
+        let statuses = &votes.statuses;
         let there: BTreeSet<NodeId> = view.holders().map(|member| member.node).collect();
         let silent: Vec<NodeId> = there.iter().copied().filter(|node| !statuses.contains_key(node)).collect();
         let named = |nodes: &[NodeId]| {
@@ -106,41 +105,27 @@ impl MayStop {
             return Self::Unknown(named(&silent));
         }
 
-        let (held, none) = (Replicas::by_partition(statuses.values().copied()), Replicas::default());
         let (mut without_quorum, mut short, mut copying, mut too_large, mut few) = (0, 0, 0, 0, 0);
         let (mut missing, mut too_small, mut unlinked) = (BTreeSet::new(), BTreeSet::new(), None);
         let mut one_may_stop = wanted.minority() > 1;
         for partition in NodeStatus::partitions(view.partitions, statuses.values().copied()) {
-            let replicas = held.get(&partition).unwrap_or(&none);
-            let Some(latest) = replicas.leader() else {
+            let Some(PartitionVotes { leader: latest, quorum, present, absent, behind, unlinked: pairs }) =
+                votes.of(partition)
+            else {
                 without_quorum += 1;
                 continue;
             };
-            let serves = |node: NodeId| {
-                let is_full = || statuses[&node].storage.as_ref().is_some_and(|storage| storage.full);
-                replicas.on(node).is_some_and(|replica| !replica.damaged && replica.has_quorum && !is_full())
-            };
-            let quorum = latest.quorum();
-            let (present, absent): (Vec<NodeId>, Vec<NodeId>) =
-                quorum.voters().partition(|node| serves(*node));
-            let mut pairs = present.iter().flat_map(|one| present.iter().map(move |other| [*one, *other]));
-            let is_apart = |[one, other]: &[NodeId; 2]| one != other && !statuses[one].links.contains(other);
-            unlinked = unlinked.or_else(|| pairs.find(is_apart));
-            // If the leader stopped now, a follower would go by the voters that it knows.
-            let is_behind = |replica: &&PartitionStatus| {
-                needs_snapshot(replica, latest) || replica.quorum().margin(serves) < quorum.margin(serves)
-            };
-            let behind = present.iter().filter_map(|node| replicas.on(*node)).filter(is_behind).count();
+            unlinked = unlinked.or(pairs.first().copied());
             // Voters beyond the wanted ones are about to go.
             let may_fail = quorum.tolerated().min(wanted.minority());
-            one_may_stop &= absent.len() + behind < may_fail;
+            one_may_stop &= absent.len() + behind.len() < may_fail;
             if (!absent.is_empty() || present.len() < wanted.get()) && !latest.too_large_for.is_empty() {
                 too_large += 1;
                 too_small.extend(&latest.too_large_for);
             } else if !absent.is_empty() {
                 short += 1;
                 missing.extend(absent);
-            } else if behind > 0 {
+            } else if !behind.is_empty() {
                 copying += 1;
             } else if may_fail == wanted.minority() {
                 // The partition has all its replicas.
@@ -233,7 +218,7 @@ impl MayStop {
             }
             Self::Needed(Obstacle::OneDisk(_)) => "writes are on one disk until the other is back".to_owned(),
             Self::Needed(Obstacle::Unlinked(_)) => "two nodes have no link with each other".to_owned(),
-            Self::Needed(why @ Obstacle::Few(_)) => why.text(),
+            Self::Needed(why @ (Obstacle::Few(_) | Obstacle::Differing(_))) => why.text(),
             Self::Unknown(_) => "not every node answers".to_owned(),
         };
         format!("do not stop a node now: {why}")
@@ -271,12 +256,6 @@ fn stopped_beside<'a>(status: &'a NodeStatus, view: &SwarmView) -> Option<&'a [N
     (are_away && serves_all && status.storage.is_some()).then_some(learners)
 }
 
-/// Whether a replica lacks more than its leader's log has. Both must say so: they were asked at different moments, and
-/// the leader's `lag` may be that of a learner.
-fn needs_snapshot(replica: &PartitionStatus, leader: &PartitionStatus) -> bool {
-    leader.lag.min(leader.last.0.saturating_sub(replica.last.0)) > leader.log_entries
-}
-
 impl Obstacle {
     fn text(&self) -> String {
         match self {
@@ -299,6 +278,7 @@ impl Obstacle {
                 units::partitions(*count)
             ),
             Self::OneDisk(nodes) => format!("writes are on one disk until {nodes} is back"),
+            Self::Differing(count) => format!("the replicas of {} differ", units::partitions(*count)),
             Self::Few(1) => "there is only one; with 3, any one may stop".to_owned(),
             Self::Few(count) => format!("there are only {count}; with 3, any one may stop"),
         }

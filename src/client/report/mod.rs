@@ -1,5 +1,6 @@
 //! What people and programs read about a swarm: words, numbers with units, and JSON, for `cli` and `http`.
 
+pub mod differences;
 pub mod health;
 pub mod inbound;
 pub mod json;
@@ -11,6 +12,7 @@ pub mod missing;
 pub mod names;
 pub mod peers;
 pub mod plural;
+pub mod ready;
 pub mod replicas;
 pub mod rivals;
 mod room;
@@ -19,3 +21,4 @@ pub mod steps;
 pub mod testing;
 pub mod units;
 pub mod view;
+pub mod votes;

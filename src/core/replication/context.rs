@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use rand::rngs::StdRng;
 
 use super::caches::CacheTable;
+use super::digests::Digests;
 use super::durable::{LargeSnapshot, Write};
 use super::group::{FullDisk, Group, WallClock};
 use super::listings::Listings;
@@ -52,6 +53,7 @@ pub(super) struct GroupContext {
     /// The wall clocks of this node and of linked ones: see `group::dates`.
     pub(super) wall_clocks: VecMap<NodeId, WallClock>,
     pub(super) ignores_time_off: bool,
+    pub(super) digests: Digests,
     /// The highest version or token that is known from any partition: see `group::numbers`.
     pub(super) issued: Version,
     /// Whether the disk is full: see `group::disk_full`.
@@ -95,6 +97,7 @@ impl GroupContext {
             clock_floor: 0,
             wall_clocks: VecMap::new(),
             ignores_time_off: false,
+            digests: Digests::default(),
             issued: Version(0),
             full_disk: None,
             memory: NodeMemory::new(),

@@ -1,4 +1,4 @@
-//! How fresh a replica is, for a backup without a quorum.
+//! How fresh a replica is, for a backup without a quorum, and whether it equals another.
 
 use serde::{Deserialize, Serialize};
 
@@ -29,4 +29,13 @@ impl ReplicaCopy {
     pub fn freshness(self, span: Span) -> (u64, u8, bool, (u64, u64)) {
         (self.generation, self.depth, span.before(self.depth).id() == self.partition, self.last)
     }
+}
+
+/// A replica's state in brief. Replicas that have applied the same entries have the same digest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct StateDigest {
+    /// The checksum of its snapshot.
+    pub checksum: [u8; 20],
+    pub keys: u64,
 }

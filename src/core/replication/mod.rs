@@ -36,6 +36,8 @@ mod context;
 mod convert;
 mod copy;
 #[cfg(feature = "member")]
+mod digests;
+#[cfg(feature = "member")]
 mod driver;
 mod durable;
 #[cfg(feature = "member")]
@@ -58,7 +60,7 @@ mod snapshot;
 mod tests;
 
 pub use config::DriverConfig;
-pub use copy::ReplicaCopy;
+pub use copy::{ReplicaCopy, StateDigest};
 #[cfg(feature = "member")]
 pub use driver::Driver;
 pub use durable::{Gap, HardState, LargeSnapshot, Stored, StoredReplica, StoredSnapshot, Write};
@@ -156,6 +158,14 @@ pub enum Output {
         partition: PartitionId,
         /// Index of the entry.
         index: u64,
+    },
+    /// A replica gives way to a recovery of its partition, which may lack some of its writes. Keep this state before the
+    /// next [`Output::Persist`], which deletes the replica.
+    Superseded {
+        /// The partition.
+        partition: PartitionId,
+        /// The replica's state, with its whole log applied.
+        state: Frozen,
     },
 }
 

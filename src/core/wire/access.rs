@@ -83,6 +83,8 @@ impl Rights {
                 NodeRequest::View(_)
                 | NodeRequest::Routes(_)
                 | NodeRequest::GetPolicy(_)
+                | NodeRequest::GetStartPhase(_)
+                | NodeRequest::GetVerification(_)
                 | NodeRequest::Status(_)
                 | NodeRequest::Metrics(_)
                 | NodeRequest::ListPeers(_)

@@ -681,6 +681,15 @@ pub enum Message {
         /// The member.
         node: NodeId,
     },
+    /// Compares the replicas of a partition.
+    Verify {
+        /// Members of other swarms ignore the message.
+        swarm: SwarmId,
+        /// The partition.
+        partition: PartitionId,
+        /// The content.
+        step: super::VerifyStep,
+    },
 }
 
 /// Checksums of the leaders and hosts that a member knows. Two members compare them to find out whether they differ.
@@ -806,7 +815,9 @@ impl Message {
             | Self::Spare { .. }
             | Self::CallBack { .. } => Level::TWO,
             Self::OtherSwarm { .. } | Self::GoesOn { .. } | Self::Policy { .. } => Level::THREE,
-            Self::Ping { .. } | Self::Profiles { .. } | Self::PortClosed { .. } => Level::FIVE,
+            Self::Ping { .. } | Self::Profiles { .. } | Self::PortClosed { .. } | Self::Verify { .. } => {
+                Level::FIVE
+            }
         }
     }
 
@@ -832,6 +843,7 @@ impl Message {
             | Self::PortClosed { .. }
             | Self::CallBack { .. }
             | Self::Policy { .. }
+            | Self::Verify { .. }
             | Self::GoesOn { .. } => 0,
         }
     }

@@ -14,6 +14,7 @@
 
 mod kept;
 mod protocol_6;
+mod superseded;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fs;
@@ -32,7 +33,8 @@ use tokio_util::task::TaskTracker;
 pub use kept::KeptNode;
 pub(super) use kept::LastStart;
 
-use crate::protocol::{HeldData, RememberedMember, Resume};
+use crate::protocol::{HeldData, MemberNotes, RememberedMember, Resume};
+use roundtable_client::backup::{Header, LocalCopy};
 use roundtable_client::net::{Identity, Secret};
 use roundtable_core::access::AccessList;
 use roundtable_core::codec::{DecodeError, decode, encode};
@@ -46,6 +48,7 @@ use roundtable_core::storage::{
 };
 use roundtable_core::sync::lock;
 use roundtable_core::wire::StorageStatus;
+use superseded::SupersededCopies;
 
 /// The identity file: 32 secret bytes, or empty if the next start must create a new identity.
 const IDENTITY_FILE: &str = "node";
@@ -55,6 +58,8 @@ pub(super) const BLOCKS: &str = "blocks";
 const SWARM_FILE: &str = "swarm";
 /// The hosts of the members, with their swarm. A node also works without this file.
 const HOSTS_FILE: &str = "hosts";
+/// The [`MemberNotes`], with their swarm. A node also works without this file.
+const NOTES_FILE: &str = "notes";
 /// How far the swarm has grown, with its id; none if it hasn't. A node also works without this file.
 const GROWTH_FILE: &str = "growth";
 /// The placement policy, with its swarm; none while it is blank. Without this file, a node learns it from the others.
@@ -82,6 +87,8 @@ pub(super) struct Data {
     store: Option<Store>,
     /// Batches that did not fit into the store's queue.
     backlog: VecDeque<(u64, Vec<Write>)>,
+    /// No batch is written until these are saved.
+    superseded: SupersededCopies,
     /// Partitions of which the store needs a snapshot.
     wanted: BTreeSet<PartitionId>,
     /// Whether the disk was last reported as full.
@@ -95,6 +102,7 @@ pub(super) struct Data {
     unsaved: bool,
     /// Written with the swarm file.
     hosts: Hosts,
+    notes: MemberNotes,
     growth: Growth,
     policy: PlacementPolicy,
     /// While the access list is not on the disk: cancelled when it is.
@@ -200,6 +208,8 @@ impl Data {
             owner: Owner::default(),
             unsaved: false,
             hosts: Hosts::new(),
+            notes: MemberNotes::default(),
+            superseded: SupersededCopies::default(),
             growth: Growth::default(),
             policy: PlacementPolicy::default(),
             access_saved: None,
@@ -233,10 +243,12 @@ impl Data {
         }
         let partitions = PartitionCount::new(file.partitions).map_err(|_| data.odd(SWARM_FILE))?;
         data.hosts = data.load_of(file.swarm, HOSTS_FILE).unwrap_or_default();
+        data.notes = data.load_of(file.swarm, NOTES_FILE).unwrap_or_default();
         data.growth = data.load_of(file.swarm, GROWTH_FILE).unwrap_or_default();
         data.policy = data.load_of(file.swarm, POLICY_FILE).unwrap_or_default();
         if data.policy.has_removed(identity.node_id()) && recovered.stored.replicas.is_empty() {
             identity = data.new_identity()?;
+            data.notes.is_joining = true;
         }
         let swarm = PreviousSwarm {
             name: file.name.clone(),
@@ -251,6 +263,7 @@ impl Data {
                 incarnation: file.starts * INCARNATIONS_PER_START,
                 members: file.members.clone(),
                 hosts: data.hosts.clone(),
+                notes: data.notes.clone(),
                 stored: recovered.stored,
                 findings: recovered.findings.iter().map(Finding::to_string).collect(),
             },
@@ -477,6 +490,7 @@ impl Data {
         if left {
             self.dir.forget(IDENTITY_FILE)?;
             self.dir.forget(HOSTS_FILE)?;
+            self.dir.forget(NOTES_FILE)?;
             self.dir.forget(GROWTH_FILE)?;
             self.dir.forget(POLICY_FILE)?;
         }
@@ -484,11 +498,11 @@ impl Data {
     }
 
     /// Persists the members to look for after a restart, in the background.
-    pub(super) fn remember(&mut self, members: Vec<RememberedMember>, hosts: Hosts) {
+    pub(super) fn remember(&mut self, members: Vec<RememberedMember>, hosts: Hosts, notes: MemberNotes) {
         if let Some(file) = &mut self.swarm
-            && (file.members != members || self.hosts != hosts)
+            && (file.members != members || self.hosts != hosts || self.notes != notes)
         {
-            (file.members, self.hosts) = (members, hosts);
+            (file.members, self.hosts, self.notes) = (members, hosts, notes);
             self.unsaved = true;
             self.save_soon();
         }
@@ -534,6 +548,7 @@ impl Data {
             self.unsaved = false;
             let (owner, id) = (Arc::clone(&self.owner), file.swarm);
             let (hosts, file) = (encode(&(file.swarm, &self.hosts)), file.encode());
+            let notes = encode(&(id, &self.notes));
             // A tuple drops in order: the lock ends before the token does.
             let held = (self.dir.clone(), self.holding.token());
             let growth = (self.growth > Growth::default()).then(|| encode(&(id, self.growth)));
@@ -548,6 +563,7 @@ impl Data {
                 dir.save(SWARM_FILE, &file)?;
                 policy.map_or(Ok(()), |policy| dir.save(POLICY_FILE, &policy))?;
                 dir.save(HOSTS_FILE, &hosts)?;
+                dir.save(NOTES_FILE, &notes)?;
                 growth.map_or(Ok(()), |growth| dir.save(GROWTH_FILE, &growth))
             });
         }
@@ -597,8 +613,17 @@ impl Data {
         }
     }
 
+    /// Saves a replica that a recovery has replaced, ahead of the next batch.
+    pub(super) fn keep_superseded(&mut self, copy: LocalCopy) {
+        self.superseded.add(copy);
+    }
+
     fn submit(&mut self) {
-        let Some(store) = &self.store else { return };
+        if let Some(file) = &self.swarm {
+            let partitions = file.partitions << self.growth.depth();
+            self.superseded.start(self.dir.path(), || Header::new(file.swarm, &file.name, partitions));
+        }
+        let Some(store) = self.store.as_ref().filter(|_| self.superseded.are_saved()) else { return };
         while let Some((batch, writes)) = self.backlog.pop_front() {
             match store.submit(batch, writes) {
                 Ok(()) => {}
@@ -646,6 +671,10 @@ impl Data {
                         return Event::Failed(Arc::new(io::Error::other(error)));
                     }
                 }
+                Some(saved) = self.superseded.next_saved() => match saved {
+                    Ok(()) => self.submit(),
+                    Err(error) => return Event::Failed(Arc::new(error)),
+                },
                 () = save_again => self.save_soon(),
             }
         }

@@ -98,6 +98,7 @@ async fn a_pending_save_does_not_bring_back_the_previous_swarm() {
             data.remember(
                 vec![RememberedMember { node, weight: 1, addresses: vec!["x".repeat(1 << 20)] }],
                 Hosts::new(),
+                MemberNotes::default(),
             );
             let unfinished = home.path().join(format!("{SWARM_FILE}.tmp"));
             while !unfinished.exists() && !data.saving.is_empty() {

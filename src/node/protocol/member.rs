@@ -10,7 +10,8 @@ use roundtable_core::ring::{Growth, PlacementPolicy, PolicyChange};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{
     Description, Diagnosis, ExportCopy, MAX_SHOWN_MEMBERS, Member, MemberList, MemoryStatus, NodeMetrics,
-    NodeName, NodeStatus, PeerView, Refusal, ReplicaCopies, StorageStatus, SwarmState, SwarmView,
+    NodeName, NodeStatus, PeerView, Refusal, ReplicaCopies, StartPhase, StorageStatus, SwarmState, SwarmView,
+    Verification,
 };
 
 impl Member for Core {
@@ -159,6 +160,30 @@ impl Member for Core {
         match &self.stage {
             Stage::Serving(swarm) if !swarm.is_undecided() => Ok(swarm.member_list(now)),
             _ => Err(Refusal::NotServing),
+        }
+    }
+
+    fn start_phase(&self) -> Result<StartPhase, Refusal> {
+        match &self.stage {
+            Stage::Serving(swarm) => Ok(swarm.start_phase()),
+            Stage::Searching(_) | Stage::Left => Err(Refusal::NotServing),
+        }
+    }
+
+    fn note_ready(&mut self) {
+        if let Some(swarm) = self.serving() {
+            swarm.note_ready();
+        }
+    }
+
+    fn verify(&mut self, now: Timestamp) -> Result<(), Refusal> {
+        self.serving().ok_or(Refusal::NotServing)?.verify(now)
+    }
+
+    fn verification(&self) -> Verification {
+        match &self.stage {
+            Stage::Serving(swarm) => swarm.verification(),
+            Stage::Searching(_) | Stage::Left => Verification::default(),
         }
     }
 

@@ -25,7 +25,7 @@ pub use event::{MemberChange, NodeEvent};
 pub(super) use other_swarms::SealPurpose;
 pub(super) use search::Creation;
 pub(super) use seeds::Seeds;
-pub(super) use swarm::{RememberedMember, TakesData};
+pub(super) use swarm::{MemberNotes, RememberedMember, TakesData};
 pub(super) use warnings::WarningLimiter;
 
 use member_waits::MemberWaits;
@@ -117,6 +117,7 @@ pub(super) struct Resume {
     pub(super) incarnation: u64,
     pub(super) members: Vec<RememberedMember>,
     pub(super) hosts: Hosts,
+    pub(super) notes: MemberNotes,
     pub(super) stored: Stored,
     /// Problems found on the disk, as text.
     pub(super) findings: Vec<String>,
@@ -147,7 +148,9 @@ pub(super) enum Output {
     /// Persist that the node is no longer in the swarm. If it `left`, drop its identity as well.
     Abandon { left: bool, holds: HeldData },
     /// Persist these members, to look for them after a restart.
-    Remember { members: Vec<RememberedMember>, hosts: Hosts },
+    Remember { members: Vec<RememberedMember>, hosts: Hosts, notes: MemberNotes },
+    /// Keep this copy of a partition, which a recovery has replaced, before any later [`Output::Persist`].
+    SetAside(Box<roundtable_client::backup::LocalCopy>),
     /// Persist how far the swarm has grown. Nothing waits for that: the replicas and the other members know it, too.
     Grown(Growth),
     /// Persist the placement policy. Nothing waits for that: the other members know it, too.
@@ -294,6 +297,7 @@ impl Core {
             incarnation,
             members,
             hosts,
+            notes,
             stored,
             findings,
         } = resume;
@@ -302,7 +306,7 @@ impl Core {
         for finding in findings {
             self.outputs.push_back(Output::Event(NodeEvent::StorageFinding { finding }));
         }
-        swarm.resume_hosts(hosts);
+        swarm.resume_hosts(hosts, notes);
         swarm.choose_weight(TakesData::Always, self.config.weight, now);
         swarm.resume(members, growth, stored, now);
         swarm.hear_policy(&policy, now);
@@ -448,6 +452,9 @@ impl Core {
             Message::Stopping { swarm: id } if id == swarm.id() => {
                 swarm.hear_stop(from);
                 swarm.other_stopping(from, now);
+            }
+            Message::Verify { swarm: id, partition, step } if id == swarm.id() => {
+                swarm.hear_verify(from, partition, step);
             }
             Message::GoesOn { swarm: id } if id == swarm.id() => swarm.released_by(from),
             _ => {}

@@ -37,6 +37,7 @@ use super::pace::DiskPace;
 use super::rpc::NodeRpc;
 use crate::protocol::{Core, NodeEvent, Output, SealPurpose};
 use access::AccessTasks;
+use roundtable_client::backup::LocalCopy;
 use roundtable_client::net::{Batching, Net, NetEvent, Ticket, stand_back};
 use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
@@ -528,6 +529,7 @@ impl Runtime {
                         Err(error) => return Err(error.to_string()),
                     }
                 }
+                Output::SetAside(copy) => set_aside(self.data.as_mut(), *copy),
                 Output::Left => self.report_left(),
                 Output::Begin { .. }
                 | Output::Abandon { .. }
@@ -714,6 +716,16 @@ async fn next_disk_event(data: &mut Option<Data>) -> storage::Event {
     }
 }
 
+fn set_aside(data: Option<&mut Data>, copy: LocalCopy) {
+    if let Some(data) = data {
+        return data.keep_superseded(copy);
+    }
+    roundtable_core::log::warn!(
+        partition = %copy.number,
+        "the partition was recovered from another copy; this node has no disk, and drops its own with any newer writes"
+    );
+}
+
 /// Persists an output. An error says why that failed.
 fn keep(data: &mut Data, name: &str, net: &Net, output: Output) -> Result<(), String> {
     let result = match output {
@@ -721,8 +733,8 @@ fn keep(data: &mut Data, name: &str, net: &Net, output: Output) -> Result<(), St
             data.begin(name, net.access_list().as_deref(), swarm, partitions, level)
         }
         Output::Abandon { left, holds } => data.abandon(left, holds),
-        Output::Remember { members, hosts } => {
-            data.remember(members, hosts);
+        Output::Remember { members, hosts, notes } => {
+            data.remember(members, hosts, notes);
             Ok(())
         }
         Output::SavePolicy(policy) => {

@@ -13,7 +13,7 @@ use rand::rngs::StdRng;
 
 use super::invariants::{disk_stops_nothing, within_level};
 use super::world::{Event, World};
-use crate::protocol::{Output, RememberedMember, Resume};
+use crate::protocol::{MemberNotes, Output, RememberedMember, Resume};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
 use roundtable_core::replication::{HardState, LargeSnapshot, Stored, StoredSnapshot, Write};
@@ -50,6 +50,7 @@ pub(super) struct Disk {
     swarm: Option<SwarmFile>,
     pub(super) level: Level,
     hosts: Hosts,
+    notes: MemberNotes,
     growth: Growth,
     policy: PlacementPolicy,
     stored: Stored,
@@ -210,6 +211,7 @@ impl Disk {
             incarnation: (self.starts + 1) * INCARNATIONS_PER_START,
             members: swarm.members.clone(),
             hosts: self.hosts.clone(),
+            notes: self.notes.clone(),
             stored: self.stored.clone(),
             findings: Vec::new(),
         })
@@ -239,8 +241,8 @@ impl World {
                 machine.pace.begin();
                 disk.abandon();
             }
-            Output::Remember { members, hosts } => {
-                disk.hosts = hosts;
+            Output::Remember { members, hosts, notes } => {
+                (disk.hosts, disk.notes) = (hosts, notes);
                 disk.remember(members);
             }
             // A crash may come before it is written, and nothing must depend on it.

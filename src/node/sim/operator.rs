@@ -1,14 +1,17 @@
-//! An operator who runs `roundtable recover --force --abandon-lost`, with the code of the real command.
+//! An operator who waits for `/readyz`, or runs `roundtable recover --force --abandon-lost`, with the real code of both.
 //!
-//! **Property.** One run is enough: afterwards every partition serves.
+//! **Property.** One recovery is enough: afterwards every partition serves.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::invariants::Violation;
 use super::run::{Failure, Simulation};
 use roundtable_client::client::Client;
 use roundtable_client::recovery::{Action, Findings, Progress, Recovery, RecoveryError};
+use roundtable_client::report::ready::{Unready, readiness, status_after_elections};
 use roundtable_core::future::boxed;
+use roundtable_core::id::NodeId;
 
 const PROPERTY: &str = "one recovery brings every partition back";
 
@@ -28,6 +31,18 @@ pub(crate) async fn recover(client: Client) -> Result<Findings, Violation> {
         return Ok(found);
     }
     Err(Violation::new(PROPERTY, format!("found: {found:?}\nrefused: {refusals:?}\nleft: {left:?}")))
+}
+
+/// One probe of a node.
+pub(crate) async fn probe(client: Client, node: NodeId) -> Result<(), Unready> {
+    readiness(&client, &status_after_elections(&client, node).await?).await
+}
+
+/// Probes a node until it is ready, far more often than a deployment does.
+pub(crate) async fn await_ready(client: Client, node: NodeId) {
+    while probe(client.clone(), node).await.is_err() {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
 }
 
 impl Simulation {

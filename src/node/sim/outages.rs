@@ -7,14 +7,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::calls::{Ask, Done};
 use super::invariants::Violation;
 use super::machine::Spot;
+use super::operator::await_ready;
 use super::run::{CONVERGED, Failure, Simulation};
 use roundtable_client::report::health::{DomainVerdict, Health};
+use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
 use roundtable_core::ring::{Domain, ReplicaCount};
 use roundtable_core::state_machine::{Answer, Operation, Query, Reply};
@@ -59,8 +62,25 @@ impl Simulation {
         }
         if durable && (has_zones || matches!(sizes, [2, 2, 2] | [3, 3, 3])) {
             self.take_turns(if has_zones { Domain::Zone } else { Domain::Machine })?;
+        } else if sizes.len() >= 3 && self.world.rng.random_bool(0.3) {
+            self.replace_in_turn(durable)?;
         }
         Ok(())
+    }
+
+    /// An operator replaces nodes by empty ones, each as soon as the one before is ready.
+    fn replace_in_turn(&mut self, durable: bool) -> Result<(), Failure> {
+        for node in self.world.up().into_iter().take(self.world.replicas.get()) {
+            self.world.count("replacements in turn");
+            self.world.crash(node, true);
+            let Some(machine) = self.world.machines.get_mut(&node) else { continue };
+            machine.is_gone = true;
+            let spot = machine.spot;
+            let successor = self.world.start_at(Some(spot), durable, true);
+            let client = self.library.client(&mut self.world);
+            self.run_task(boxed(await_ready(client, successor).map(Ok)))?;
+        }
+        self.goes_on("the nodes that were replaced")
     }
 
     pub(super) fn any_node(&mut self) -> NodeId {

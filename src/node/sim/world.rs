@@ -829,6 +829,7 @@ impl World {
                     }
                 }
                 Output::CloseIfUnused { node: peer } => self.close_if_unused(node, peer),
+                Output::SetAside(_) => self.count("copies set aside"),
                 Output::Begin { .. }
                 | Output::Abandon { .. }
                 | Output::Remember { .. }

@@ -17,6 +17,7 @@ mod redeployment;
 mod secrets;
 mod starts;
 mod upgrades;
+mod verify;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::protocol::TakesData;
-use roundtable_core::wire::Member as _;
+use crate::sim::operator::{await_ready, probe};
+use roundtable_client::report::ready::Unready;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -29,6 +30,10 @@ impl Scenario {
     /// Whether `Node::healthy` returns there.
     fn is_healthy(&self, node: NodeId) -> bool {
         self.world.health(node).is_some_and(|health| health.node.at_once() > 0)
+    }
+
+    fn probe(&mut self, node: NodeId) -> Result<(), Unready> {
+        self.run_client(10 * SECOND, |client| probe(client, node))
     }
 
     fn is_on_ring(&self, seen_by: NodeId, node: NodeId) -> bool {
@@ -100,11 +105,57 @@ fn nodes_on_disks_restart_as_soon_as_the_last_one_is_ready() {
             scenario.stop(node);
             scenario.write_keys(&others, &round.to_string());
             scenario.resume(node);
-            scenario.run_until(10 * SECOND, "it is ready", |it| {
-                let status = it.core(node).status(it.now());
-                status.replicas.iter().all(|replica| replica.has_quorum) && status.without_vote() == 0
-            });
+            scenario.run_client(10 * SECOND, |client| await_ready(client, node));
         }
         scenario.read_keys(&nodes, &(count - 1).to_string());
+    }
+}
+
+#[test]
+fn nodes_are_replaced_by_empty_ones_as_soon_as_the_last_one_is_ready() {
+    for (seed, (count, is_durable)) in (0..).zip([(3, true), (3, false), (5, true), (2, true)]) {
+        let mut scenario = Scenario::new(seed);
+        scenario.world.setting.replace_after = 3 * SECOND;
+        let nodes: Vec<NodeId> = (0..count).map(|_| scenario.world.start(is_durable, false)).collect();
+        for node in &nodes {
+            scenario.run_client(20 * SECOND, |client| await_ready(client, *node));
+        }
+        scenario.write_keys(&nodes, "value");
+        for node in nodes {
+            if is_durable {
+                scenario.stop(node);
+            }
+            scenario.kill(node);
+            let successor = scenario.world.start(is_durable, true);
+            scenario.run_client(30 * SECOND, |client| await_ready(client, successor));
+        }
+        scenario.read_keys(&scenario.world.up(), "value");
+    }
+}
+
+#[test]
+fn only_a_new_node_with_data_waits_for_another_that_is_down() {
+    let mut scenario = Scenario::new(0);
+    let nodes = scenario.on_disks(4);
+    for node in &nodes {
+        scenario.run_client(10 * SECOND, |client| await_ready(client, *node));
+    }
+    scenario.kill(nodes[0]);
+    for _ in 0..20 {
+        scenario.run(SECOND / 50);
+        assert_eq!(scenario.probe(nodes[1]), Ok(()), "during the elections");
+    }
+    let (new, visitor) = (scenario.world.start(true, true), scenario.world.start_visitor());
+    for _ in 0..2 {
+        scenario.run(8 * SECOND);
+        for node in [nodes[1], nodes[2], visitor] {
+            assert_eq!(scenario.probe(node), Ok(()));
+        }
+        assert!(matches!(scenario.probe(new), Err(Unready::Missing(..))));
+        // A restart changes neither answer.
+        for node in [new, nodes[1]] {
+            scenario.world.crash(node, false);
+            scenario.resume(node);
+        }
     }
 }

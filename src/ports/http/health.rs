@@ -4,6 +4,7 @@ use hyper::StatusCode;
 
 use super::response::{Answer, TEXT, whole};
 use roundtable_client::client::{Client, Error};
+use roundtable_client::report::ready::{readiness, status_after_elections};
 use roundtable_client::report::rivals::{diagnose, objection};
 use roundtable_client::report::units::partitions;
 use roundtable_core::wire::{Describe, NodeStatus, Rpc, SwarmState};
@@ -21,9 +22,9 @@ pub(super) async fn live(client: &Client) -> Answer {
 pub(super) async fn ready(client: &Client) -> Answer {
     let missing = |error: Error| error.to_string();
     answer(match client.rpc().home() {
-        Some(node) => match client.status(node).await.map_err(missing) {
+        Some(node) => match status_after_elections(client, node).await.map_err(missing) {
             Ok(status) if disk_hangs(client, &status).await => Err("the disk of the node hangs".to_owned()),
-            Ok(status) => objection(&diagnose(client, node).await).map_or_else(|| readiness(&status), Err),
+            Ok(status) => member_readiness(client, &status).await,
             Err(why) => Err(why),
         },
         None => client.view().await.map(|_| "a node of the swarm answers".to_owned()).map_err(missing),
@@ -44,8 +45,11 @@ fn answer(verdict: Result<String, String>) -> Answer {
     whole(status, TEXT, why + "\n")
 }
 
-/// Whether a node serves its part of the swarm; both with the reason.
-fn readiness(status: &NodeStatus) -> Result<String, String> {
+/// Whether a member should get requests; both with the reason.
+async fn member_readiness(client: &Client, status: &NodeStatus) -> Result<String, String> {
+    if let Some(why) = objection(&diagnose(client, status.node).await) {
+        return Err(why);
+    }
     match status.state {
         _ if status.leaving => return Err("the node is leaving the swarm".to_owned()),
         SwarmState::Created { .. } => {}
@@ -54,43 +58,6 @@ fn readiness(status: &NodeStatus) -> Result<String, String> {
             return Err("the node is looking for other nodes".to_owned());
         }
     }
-    // A damaged replica is rebuilt from the others, which serve meanwhile.
-    let silent = status.replicas.iter().filter(|replica| !replica.has_quorum && !replica.damaged).count();
-    match (silent, status.without_vote()) {
-        (0, 0) => Ok(format!("the node serves {}", partitions(status.replicas.len()))),
-        // Until it votes, a rolling restart must not stop the next node.
-        (0, count) => Err(format!("the node has no vote yet in {}", partitions(count))),
-        _ => Err(format!("no quorum for {} of this node: other nodes are missing", partitions(silent))),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use roundtable_client::report::testing::{joint_replica, replica, status};
-    use roundtable_core::wire::PartitionStatus;
-
-    #[test]
-    fn a_node_is_ready_while_it_serves_all_that_it_has() {
-        let led = PartitionStatus { has_quorum: true, ..replica(0, &[1, 2, 3], (9, 1)) };
-        let mut node = status(1, vec![led, PartitionStatus { damaged: true, ..replica(1, &[1], (9, 1)) }]);
-        assert_eq!(readiness(&node).as_deref(), Ok("the node serves 2 partitions"));
-        node.replicas.push(replica(2, &[1, 2, 3], (9, 1)));
-        assert!(readiness(&node).unwrap_err().contains("no quorum for 1 partition "));
-        node.replicas.pop();
-        node.leaving = true;
-        assert!(readiness(&node).unwrap_err().contains("leaving"));
-        let joining = NodeStatus { state: SwarmState::Searching { joining: true }, ..status(1, Vec::new()) };
-        assert!(readiness(&joining).unwrap_err().contains("joining"));
-    }
-
-    #[test]
-    fn a_node_is_ready_only_once_it_votes_wherever_it_has_data() {
-        let with = |replica| readiness(&status(1, vec![PartitionStatus { has_quorum: true, ..replica }]));
-        for waiting in [replica(0, &[2], (9, 1)), joint_replica(0, &[2], &[1, 2, 3], (9, 1))] {
-            assert_eq!(with(waiting), Err("the node has no vote yet in 1 partition".to_owned()));
-        }
-        assert!(with(joint_replica(0, &[1, 2], &[1, 2, 3], (9, 1))).is_ok());
-        assert!(with(replica(0, &[], (0, 0))).is_ok(), "it serves while it receives another partition");
-    }
+    readiness(client, status).await.map_err(|why| why.to_string())?;
+    Ok(format!("the node serves {}", partitions(status.replicas.len())))
 }

@@ -123,6 +123,17 @@ pub(super) fn of_pool(name: &[u8], owners: &[Option<Owner>], members: &[PoolMemb
     page.0
 }
 
+/// The metric of the comparisons of replicas.
+pub(super) fn of_differences(count: usize) -> String {
+    let mut page = MetricsText::default();
+    page.gauge(
+        "roundtable_partitions_differing",
+        "Partitions held here whose replicas were found to differ.",
+        count,
+    );
+    page.0
+}
+
 /// The metrics of a node alone.
 pub(super) fn of_node(metrics: &NodeMetrics, cache: CacheStats) -> String {
     let mut page = MetricsText::default();

@@ -11,12 +11,14 @@ use crate::connect::select::{failure_of, member_named, nearest};
 use crate::connect::{Target, connect};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::Output;
+use roundtable_client::report::differences::Differences;
 use roundtable_client::report::health::Health;
 use roundtable_client::report::json::ids;
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::may_stop::{MayStop, Obstacle, statuses};
 use roundtable_client::report::missing::QuorumLoss;
-use roundtable_client::report::plural::{counted, some_of};
+use roundtable_client::report::plural::counted;
+use roundtable_client::report::ready::{Unready, readiness, status_after_elections};
 use roundtable_client::report::units;
 use roundtable_client::report::view::{memory_text, missing_json, missing_text, name};
 use roundtable_client::report::{names, rivals};
@@ -27,9 +29,9 @@ use roundtable_core::wire::{MemberView, MemoryStatus, NodeStatus, StorageStatus,
 /// Show the state of a node
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Exit code 0: the node serves. Exit code 5: one of the node's replicas has no quorum, or does not vote yet. Exit code \
-6: the node has no swarm or does not answer. Exit code 1: the node is in a second swarm, or runs on a copy of another \
-node's data directory.")]
+Exit code 0: the node serves. Exit code 5: one of the node's replicas has no quorum, or the node has started and \
+the next one must not stop yet. Exit code 6: the node has no swarm or does not answer. Exit code 1: the node is in a \
+second swarm, or runs on a copy of another node's data directory.")]
 pub(crate) struct Status {
     /// The node's name, or the end of its id; by default the nearest node
     #[arg(env = "ROUNDTABLE_NODE", hide_env_values = true)]
@@ -46,10 +48,13 @@ impl Command for Status {
             names::learn(client).await;
             nearest(&session)?
         };
-        let status = client.status(node).await.map_err(|error| failure_of(&session, node, error))?;
+        let status =
+            status_after_elections(client, node).await.map_err(|error| failure_of(&session, node, error))?;
         let diagnosis = rivals::diagnose(client, node).await;
-        let served =
-            rivals::objection(&diagnosis).map_or_else(|| verdict(&status), |why| Err(Failure::other(why)));
+        let served = match rivals::objection(&diagnosis) {
+            Some(why) => Err(Failure::other(why)),
+            None => readiness(client, &status).await.map_err(Failure::from),
+        };
         let has_swarm = matches!(status.state, SwarmState::Created { .. });
         let text = |members: &[MemberView], disk_hangs| {
             status_text(&status, &served, members, disk_hangs) + &rivals::lines(&diagnosis, has_swarm)
@@ -63,7 +68,8 @@ impl Command for Status {
             return served;
         };
         let (statuses, layout) = tokio::join!(statuses(client, &view), Layout::look(client, &view));
-        let health = Health::judge(&view, &statuses, &layout);
+        let differences = Differences::look(client, &statuses).await;
+        let health = Health::judge_with(&view, &statuses, &layout, &differences);
         let loss = QuorumLoss {
             members: &view.members,
             statuses: &statuses,
@@ -74,8 +80,15 @@ impl Command for Status {
             || matches!(health.node, MayStop::Needed(Obstacle::NoQuorum(_)));
         let advice = if is_out { loss.advice() + "\n" } else { String::new() };
         output.answer(
-            || format!("{}\n{advice}{}", text(&view.members, layout.disk_hangs), health.text()),
-            || health.beside(json(&view.members, layout.disk_hangs)),
+            || {
+                format!(
+                    "{}{}\n{advice}{}",
+                    text(&view.members, layout.disk_hangs),
+                    differences.warning(),
+                    health.text()
+                )
+            },
+            || differences.beside(health.beside(json(&view.members, layout.disk_hangs))),
         )?;
         served
     }
@@ -358,21 +371,11 @@ fn status_json(status: &NodeStatus, serves: bool, members: &[MemberView], disk_h
     }))
 }
 
-/// Whether the node serves: the exit code of `status`.
-fn verdict(status: &NodeStatus) -> Result<(), Failure> {
-    match status.state {
-        SwarmState::Created { .. } => {}
-        SwarmState::Searching { .. } | SwarmState::Client => {
-            return Err(Failure::new(Code::Unreachable, "the node has no swarm yet"));
-        }
+impl From<Unready> for Failure {
+    fn from(why: Unready) -> Self {
+        let is_reached = !matches!(why, Unready::NoSwarm | Unready::Silent(_));
+        Self::new(if is_reached { Code::NoQuorum } else { Code::Unreachable }, why.to_string())
     }
-    let (count, lack) = match (totals(status).without_quorum, status.without_vote()) {
-        (0, 0) => return Ok(()),
-        (0, count) => (count, "no vote yet"),
-        (count, _) => (count, "no quorum"),
-    };
-    let replicas = some_of(count, status.replicas.len(), "replica", ["has", "have"]);
-    Err(Failure::new(Code::NoQuorum, format!("{replicas} {lack}")))
 }
 
 #[cfg(test)]
@@ -382,6 +385,10 @@ mod tests {
     use roundtable_core::gossip::MemberState;
     use roundtable_core::id::SwarmId;
     use roundtable_core::wire::{MemoryStatus, PartitionStatus};
+
+    fn verdict(status: &NodeStatus) -> Result<(), Failure> {
+        Ok(roundtable_client::report::ready::serves(status)?)
+    }
 
     #[test]
     fn status_says_by_its_code_whether_the_node_serves() {
@@ -396,8 +403,6 @@ mod tests {
         assert_eq!(verdict(&status).expect_err("no quorum").code, Code::NoQuorum);
         assert!(status_text(&status, &verdict(&status), &[], false).contains("1 of 1 replica has no quorum"));
         assert_eq!(status_json(&status, false, &[], false)["keys"], 3);
-        status.replicas = vec![PartitionStatus { has_quorum: true, ..replica(0, &[2], (9, 1)) }];
-        assert_eq!(verdict(&status), Err(Failure::new(Code::NoQuorum, "1 of 1 replica has no vote yet")));
     }
 
     #[test]

@@ -7,3 +7,4 @@ pub(crate) mod recover;
 pub(crate) mod restore;
 pub(crate) mod transfer;
 pub(crate) mod upgrade;
+pub(crate) mod verify;

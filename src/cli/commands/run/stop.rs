@@ -3,15 +3,23 @@
 use std::time::Duration;
 
 use clap::Args;
+use tokio::time::Instant;
 
 use crate::commands::Command;
 use crate::connect::select::{chosen, failure_of, no_answer};
 use crate::connect::{Target, connect};
 use crate::output::event::EventJson;
-use crate::output::exit::Failure;
-use crate::output::render::Output;
-use roundtable_client::client::Error;
+use crate::output::exit::{Code, Failure};
+use crate::output::render::{Output, note};
+use roundtable_client::client::{Client, Error};
+use roundtable_client::report::differences::Differences;
+use roundtable_client::report::may_stop::statuses;
+use roundtable_client::report::units::{self, parse_duration};
 use roundtable_client::report::view::name;
+use roundtable_client::report::votes::SwarmVotes;
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_core::wire::{Describe, SwarmState};
 
 /// Interval between checks of the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -27,6 +35,10 @@ for good, use `leave`. A node that runs with --in-memory can't stop, only leave.
 pub(crate) struct Stop {
     /// The node's name, or the end of its id; by default the only node on this machine
     node: Option<String>,
+    /// First wait until the swarm goes on without the node. After this time [default: 10m], exit with 5 and leave the
+    /// node running
+    #[arg(long, value_name = "TIME", num_args = 0..=1, require_equals = true, default_missing_value = "10m", value_parser = parse_duration)]
+    when_safe: Option<Duration>,
 }
 
 impl Command for Stop {
@@ -36,14 +48,32 @@ impl Command for Stop {
         let client = &session.client;
         let node = chosen(&session, self.node.as_deref(), "stop").await?;
         let before = client.status(node).await.map_err(|error| failure_of(&session, node, error))?;
+        let needed_in = match self.when_safe {
+            // The node refuses to stop.
+            _ if before.storage.is_none() => None,
+            Some(limit) => wait_until_safe(client, node, limit).await.map(|()| Some(0))?,
+            None if matches!(before.state, SwarmState::Created { .. }) => lost_without(client, node).await,
+            None => Some(0),
+        };
         match client.stop(node).await {
             Err(Error::Unknown) => return Err(no_answer()),
             stopping => stopping?,
         }
         output.answer(
             || format!("{} is stopping: other nodes take over what it leads", name(node)),
-            || EventJson::Stopping.json_about(node),
+            || {
+                let mut event = EventJson::Stopping.json_about(node);
+                event["needed_in_partitions"] = needed_in.into();
+                event
+            },
         )?;
+        if let Some(count @ 1..) = needed_in {
+            note(&format!(
+                "the swarm needs {}: until it is back, there is no quorum in {}; `stop --when-safe` would have waited",
+                name(node),
+                units::partitions(count)
+            ));
+        }
         let soon = client.with_deadline(ANSWER_LIMIT);
         loop {
             match soon.status(node).await {
@@ -72,5 +102,47 @@ impl Command for Stop {
             super::service::note_restart(target, None);
         }
         Ok(())
+    }
+}
+
+/// Whether the swarm lets one of two voters give up its vote when it stops.
+async fn hands_over(client: &Client, node: NodeId) -> bool {
+    client.ask(node, Describe).await.is_ok_and(|it| it.facts.level >= Level::THREE)
+}
+
+/// How many partitions lose their quorum with the node; `None`: not known.
+async fn lost_without(client: &Client, node: NodeId) -> Option<usize> {
+    let view = client.view_of(node).await.ok()?;
+    let (statuses, hands_over) = tokio::join!(statuses(client, &view), hands_over(client, node));
+    Some(SwarmVotes::new(view.swarm, &statuses).lost_without(node, hands_over))
+}
+
+async fn wait_until_safe(client: &Client, node: NodeId, limit: Duration) -> Result<(), Failure> {
+    let (began, mut has_told) = (Instant::now(), false);
+    let refusal = |why: &str| Failure::new(Code::NoQuorum, format!("{} was not stopped: {why}", name(node)));
+    loop {
+        let (view, own) = tokio::try_join!(client.view_of(node), client.status(node))?;
+        if view.members.iter().all(|member| member.node == node || !member.holds_data()) {
+            return Err(refusal("no other member holds data; start one, or leave out --when-safe"));
+        }
+        let (mut statuses, hands_over) = tokio::join!(statuses(client, &view), hands_over(client, node));
+        if statuses.iter().all(|status| status.node != node) {
+            statuses.push(own);
+        }
+        if Differences::look(client, &statuses).await.count() > 0 {
+            return Err(refusal("replicas differ; `roundtable verify` shows which, and what to do"));
+        }
+        let count @ 1.. = SwarmVotes::new(view.swarm, &statuses).at_risk_without(node, hands_over) else {
+            return Ok(());
+        };
+        let why =
+            format!("the swarm needs it in {}; `roundtable members` shows why", units::partitions(count));
+        if began.elapsed() >= limit {
+            return Err(refusal(&why));
+        }
+        if !std::mem::replace(&mut has_told, true) {
+            note(&format!("waiting to stop {}: {why}", name(node)));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,12 +1,57 @@
-//! What this node's replicas hold by themselves, for a backup without a quorum.
+//! What this node's replicas hold by themselves: for a backup without a quorum, for comparisons, and before a recovery
+//! replaces them.
 
 use super::Driver;
-use crate::id::PartitionId;
-use crate::replication::ReplicaCopy;
+use crate::id::{PartitionId, ReplicaId};
+use crate::replication::message::{Body, GroupMessage};
+use crate::replication::{ReplicaCopy, StateDigest};
 use crate::ring::Span;
 use crate::state_machine::StateMachine;
 
+/// A recovery raises replica ids by more than this. Within a generation, they rise by one for each new replica.
+const GENERATION_GAP: u64 = 1 << 20;
+
 impl Driver {
+    /// Asks for the digest of a replica's state at `index`. `false`: it has no state, or is past that index.
+    #[doc(hidden)]
+    pub fn want_digest(&mut self, partition: PartitionId, index: u64) -> bool {
+        let Some(group) = self.groups.get(partition) else { return false };
+        let status = group.status(&self.cx);
+        // Keys may expire ahead of a committed entry.
+        let Some(state) = group.machine().filter(|_| status.committed <= index) else { return false };
+        self.cx.digests.want(partition, index);
+        self.cx.digests.note_applied(partition, status.applied, state);
+        true
+    }
+
+    /// Whether [`Driver::work_on_digests`] has something to do.
+    #[doc(hidden)]
+    pub fn has_digest_work(&self) -> bool {
+        self.cx.digests.has_work()
+    }
+
+    /// Works for about a millisecond. Returns a digest that this has completed, with its partition and index.
+    #[doc(hidden)]
+    pub fn work_on_digests(&mut self) -> Option<(PartitionId, u64, StateDigest)> {
+        self.cx.digests.work()
+    }
+
+    /// The replica with data that a message from a later generation of its group may delete, and its state.
+    pub(super) fn superseded_by(&self, message: &GroupMessage) -> Option<(ReplicaId, StateMachine)> {
+        let damaged = self.damaged.get(&message.partition);
+        if message.body != Body::Retired && damaged.is_none() {
+            return None;
+        }
+        let replica = self
+            .replica_of(message.partition)
+            .filter(|it| message.from.0.saturating_sub(it.0) > GENERATION_GAP)?;
+        let state = match damaged {
+            Some(damaged) => damaged.freshest_state()?,
+            None => self.groups.get(message.partition)?.freshest_state(),
+        };
+        (!state.is_empty()).then_some((replica, state))
+    }
+
     /// All replicas that have a state, also damaged ones.
     #[doc(hidden)]
     pub fn copies(&self) -> Vec<ReplicaCopy> {

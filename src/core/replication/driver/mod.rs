@@ -511,7 +511,13 @@ impl Driver {
             return;
         }
         for message in messages {
+            let (partition, superseded) = (message.partition, self.superseded_by(&message));
             self.receive_one(from, message);
+            if let Some((replica, state)) = superseded
+                && self.replica_of(partition) != Some(replica)
+            {
+                self.cx.outputs.push_back(Output::Superseded { partition, state: state.export() });
+            }
         }
     }
 

@@ -345,6 +345,7 @@ impl Group {
             #[cfg(any(test, feature = "testing"))]
             self.report_to_simulator(&entry, cx);
             self.raw.mut_store().set_applied(index, term);
+            cx.digests.note_applied(self.partition, index, &self.machine);
             self.answer(index, term, reply.as_ref(), cx);
             if self.must_delete {
                 return;

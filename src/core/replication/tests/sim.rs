@@ -390,6 +390,7 @@ impl Sim {
                 Output::ReplicaCreated { .. } => self.count("created"),
                 Output::ReplicaRemoved { .. } => self.count("removed"),
                 Output::LeaderChanged { .. } => self.count("leader changes"),
+                Output::Superseded { .. } => self.count("superseded"),
                 Output::Unreadable { .. } => self.count("unreadable"),
                 Output::Transactions { .. } => self.count("transactions"),
                 Output::MemoryFull(_) => self.count("memory full or not"),

@@ -106,6 +106,7 @@ fn describe(output: &Output, says: &mut Vec<String>) {
         Output::TooLarge { node, .. } => says.push(format!("reports that {} lacks the memory", name(*node))),
         Output::Grows { depth } => says.push(format!("learns of the growth to depth {depth}")),
         Output::Transactions { .. } => says.push("has locked keys or decided".to_owned()),
+        Output::Superseded { .. } => says.push("sets its copy aside".to_owned()),
         Output::Unreadable { index, .. } => says.push(format!("cannot read entry {index}")),
     }
 }

@@ -137,6 +137,14 @@ impl Frozen {
         piece
     }
 
+    /// Encodes about `bytes` more, and keeps only the checksum. Returns that when the snapshot ends.
+    #[cfg(feature = "member")]
+    pub(crate) fn digest_more(&mut self, bytes: usize) -> Option<[u8; 20]> {
+        self.buffer.clear();
+        while self.buffer.len() < bytes && self.encode_more() {}
+        self.buffer.last_chunk().copied().filter(|_| self.hash.is_none())
+    }
+
     /// Whether the last piece was taken.
     pub fn is_finished(&self) -> bool {
         self.hash.is_none() && self.buffer.is_empty()

@@ -13,12 +13,14 @@ mod metrics;
 mod names;
 mod peers;
 mod policy;
+mod ready;
 mod recover;
 mod redis;
 mod status;
 mod stop;
 mod ticket;
 mod upgrade;
+mod verify;
 mod view;
 
 use std::net::SocketAddr;
@@ -34,9 +36,11 @@ pub use metrics::{
 };
 pub use names::{MemberNames, NodeName};
 pub use peers::{Handicap, LinkQuality, MAX_POOR_LINKS, PeerReport, PeerView, Ping};
+pub use ready::StartPhase;
 pub use redis::RedisPorts;
 pub use status::{MemoryStatus, NodeStatus, PartitionStatus, StorageStatus};
 pub use upgrade::{Description, Facts};
+pub use verify::{ReplicaDigests, Verification, VerifyStep};
 pub use view::{MAX_SHOWN_MEMBERS, MemberView, SwarmView};
 
 use super::{Refusal, Request, Response};
@@ -146,6 +150,30 @@ pub trait Member {
     /// If the node has no swarm.
     fn members(&self, _now: Timestamp) -> Result<MemberList, Refusal> {
         Err(Refusal::NotServing)
+    }
+
+    /// How far the node has come since its start.
+    ///
+    /// # Errors
+    /// If the node has no swarm.
+    fn start_phase(&self) -> Result<StartPhase, Refusal> {
+        Err(Refusal::NotServing)
+    }
+
+    /// The node was found ready.
+    fn note_ready(&mut self) {}
+
+    /// Starts to compare the replicas of the partitions that the node leads.
+    ///
+    /// # Errors
+    /// If the swarm lacks the level for it.
+    fn verify(&mut self, _now: Timestamp) -> Result<(), Refusal> {
+        Err(Refusal::NotServing)
+    }
+
+    /// What the node knows from comparisons of replicas.
+    fn verification(&self) -> Verification {
+        Verification::default()
     }
 
     /// The members that have a name.
@@ -311,4 +339,12 @@ requests! {
     members::ListMembers,
     /// Whether the node can dial a member.
     members::DialBack,
+    /// Whether the node has been ready since its start.
+    ready::GetStartPhase,
+    /// The node was found ready.
+    ready::NoteReady,
+    /// Compare the replicas of the partitions that the node leads.
+    verify::Verify,
+    /// The results of such comparisons.
+    verify::GetVerification,
 }

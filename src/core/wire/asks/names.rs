@@ -47,7 +47,7 @@ impl From<NodeName> for String {
     }
 }
 
-/// Ask for the names of the members, as far as the node has heard them since its start.
+/// Ask for the names of the members, as far as the node knows them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Names;
 

@@ -10,13 +10,13 @@
 
 use std::collections::BTreeSet;
 
-use super::JoinedSwarm;
+use super::{JoinedSwarm, MemberNotes};
 use crate::protocol::Output;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::level::Level;
 use roundtable_core::ring::{Domain, Host, Hosts};
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{MAX_SHOWN_MEMBERS, Message, NodeName};
+use roundtable_core::wire::{MAX_SHOWN_MEMBERS, Message, NodeName, StartPhase};
 
 /// Where the other members run, and their names.
 #[derive(Debug, Default)]
@@ -28,14 +28,16 @@ pub(super) struct KnownHosts {
 }
 
 impl JoinedSwarm {
-    /// Continues with the hosts that this node knew before it restarted.
-    pub(crate) fn resume_hosts(&mut self, mut hosts: Hosts) {
+    /// Continues with what this node knew about the members before it restarted.
+    pub(crate) fn resume_hosts(&mut self, mut hosts: Hosts, notes: MemberNotes) {
         if let Some(before) = hosts.remove(&self.me) {
             let host = &mut self.facts.host;
             host.previous_machine =
                 if before.machine == host.machine { before.previous_machine } else { before.machine };
         }
         self.hosts.of = hosts;
+        self.hosts.names = notes.names.into_iter().collect();
+        self.start_phase = if notes.is_joining { StartPhase::Joining } else { StartPhase::Returning };
         self.placement.is_stale = true;
     }
 
@@ -45,7 +47,7 @@ impl JoinedSwarm {
         if node == self.me || !has_room || self.host_of(node) == Some((&host, name.as_ref())) {
             return;
         }
-        self.placement.is_stale |= self.hosts.of.get(&node) != Some(&host);
+        self.placement.is_stale = true;
         self.profiles.note_run(node, host.start);
         self.hosts.of.insert(node, host);
         match name {
@@ -72,7 +74,7 @@ impl JoinedSwarm {
     /// A member has passed on what it knows.
     pub(crate) fn hear_hosts(&mut self, hosts: Vec<(NodeId, Host, Option<NodeName>)>) {
         for (node, host, name) in hosts {
-            // Names are not kept on the disk.
+            // An older program keeps no names on its disk.
             let is_newer = |(known, known_name): (&Host, Option<&NodeName>)| {
                 (known.start, known_name.is_some()) < (host.start, name.is_some())
                     && !self.peers.is_linked(node)

@@ -30,6 +30,7 @@ mod stopping;
 mod successors;
 mod transactions;
 mod upgrade;
+mod verify;
 mod weight;
 
 use std::collections::VecDeque;
@@ -40,7 +41,7 @@ use rand::{Rng, SeedableRng};
 
 pub(super) use leaving::{LastCopies, LeaveProgress};
 pub(super) use older::Translation;
-pub(crate) use placement::RememberedMember;
+pub(crate) use placement::{MemberNotes, RememberedMember};
 pub(crate) use weight::TakesData;
 
 use super::{CoreConfig, HeldData, NodeEvent, Output, WarningLimiter};
@@ -55,6 +56,7 @@ use news::PendingNews;
 use peers::Peers;
 use placement::{ReplicaPlacement, SETTLE, STEP_INTERVAL};
 use profiles::Profiles;
+use roundtable_client::backup::LocalCopy;
 use roundtable_core::gossip::{Me, MemberState, Membership, MembershipConfig};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId, Version};
 use roundtable_core::invariant::Checked;
@@ -65,11 +67,12 @@ use roundtable_core::replication::{
 use roundtable_core::ring::{Division, DomainName, Growth, Host, PartitionCount, PlacementPolicy};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Facts, MemoryStatus, Message, Ping, Response};
+use roundtable_core::wire::{Facts, MemoryStatus, Message, Ping, Response, StartPhase};
 use routing::WaitDeadlines;
 use stopping::Stops;
 use successors::Successors;
 use transactions::Transactions;
+use verify::Verifier;
 use weight::Undecided;
 
 /// Exports may use this fraction (1/16) of the node's memory limit.
@@ -115,6 +118,8 @@ pub(crate) struct JoinedSwarm {
     exports: Exports,
     transactions: Transactions,
     stops: Stops,
+    start_phase: StartPhase,
+    verifier: Verifier,
     /// `None`: this node has chosen its weight.
     undecided: Option<Undecided>,
     /// The number of dataset blocks on this node.
@@ -205,6 +210,8 @@ impl JoinedSwarm {
             exports,
             transactions: Transactions::default(),
             stops: Stops::default(),
+            start_phase: StartPhase::Joining,
+            verifier: Verifier::new(me, id, now),
             undecided: None,
             blocks: 0,
             older_clients_until: Timestamp::ZERO,
@@ -217,6 +224,17 @@ impl JoinedSwarm {
     /// Creates the swarm, with this node as its first member.
     pub(crate) fn create(&mut self, now: Timestamp) {
         self.driver.create_at(self.level(), self.base(), now);
+        self.start_phase = StartPhase::Started;
+    }
+
+    pub(crate) fn start_phase(&self) -> StartPhase {
+        self.start_phase
+    }
+
+    pub(crate) fn note_ready(&mut self) {
+        // That a node has joined is saved with the members.
+        self.placement.is_stale |= self.start_phase == StartPhase::Joining;
+        self.start_phase = StartPhase::Started;
     }
 
     /// Resumes the swarm after a restart.
@@ -362,6 +380,10 @@ impl JoinedSwarm {
             self.respond(request_id, Response::Unchanged);
         }
         self.exports.expire(now);
+        if self.verifier.is_round_due(now) {
+            // During an upgrade, the round stays due.
+            let _ = self.verify(now);
+        }
         if self.placement.reconcile_at <= now {
             self.forget_replaced();
             self.place_again(now);
@@ -382,7 +404,8 @@ impl JoinedSwarm {
 
     pub(crate) fn next_deadline(&self) -> Timestamp {
         let driver = self.driver.next_deadline();
-        let due = self.waits.next_due().min(self.exports.next_due());
+        let due =
+            self.waits.next_due().min(self.exports.next_due()).min(self.verifier.next_due(&self.driver));
         let due = due.min(self.transactions.next_due()).min(self.news.next_due());
         let due = self.undecided.as_ref().and_then(|it| it.waits_until).map_or(due, |until| due.min(until));
         let due = if self.placement.is_stale && self.is_sparse() {
@@ -403,6 +426,7 @@ impl JoinedSwarm {
         while self.advance_transactions(now) {
             self.drain_driver(now);
         }
+        self.verifier.poll(&mut self.driver, &mut self.outputs, now);
         self.finish_growth(now);
         self.tell_leads();
         self.tell_news(now);
@@ -547,7 +571,17 @@ impl JoinedSwarm {
                          cannot read; it keeps its data and serves nothing until then"
                     );
                 }
-                replication::Output::ReplicaCreated { .. } | replication::Output::ReplicaRemoved { .. } => {
+                replication::Output::Superseded { partition, state } => {
+                    let number = self.number_of(partition);
+                    self.outputs.push_back(Output::SetAside(Box::new(LocalCopy {
+                        partition,
+                        number,
+                        state,
+                    })));
+                }
+                replication::Output::ReplicaCreated { partition }
+                | replication::Output::ReplicaRemoved { partition } => {
+                    self.verifier.forget(partition);
                     self.reconcile_soon(now + STEP_INTERVAL);
                 }
             }

@@ -17,7 +17,7 @@ use roundtable_core::replication::{self, GroupStatus, Role};
 use roundtable_core::ring::{Hosts, PartitionCount, ReplicaCount, Ring};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Message, PeerView};
+use roundtable_core::wire::{Message, NodeName, PeerView, StartPhase};
 
 /// How long the groups wait for another change of the ring before they move.
 pub(super) const SETTLE: Duration = Duration::from_millis(200);
@@ -40,6 +40,14 @@ pub(crate) struct RememberedMember {
     pub(crate) node: NodeId,
     pub(crate) weight: u32,
     pub(crate) addresses: Vec<String>,
+}
+
+/// What else a node remembers about the members, itself included.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MemberNotes {
+    pub(super) names: Vec<(NodeId, NodeName)>,
+    /// This node has never been ready in its swarm.
+    pub(crate) is_joining: bool,
 }
 
 /// The ring, what it was built from, and when to look at it again.
@@ -119,8 +127,16 @@ impl JoinedSwarm {
             self.choose_links_again();
             if self.durable {
                 let members = self.to_remember();
-                self.outputs
-                    .push_back(Output::Remember { members, hosts: self.of_holders(self.told_hosts()) });
+                let name = |it: &RememberedMember| Some((it.node, self.hosts.names.get(&it.node)?.clone()));
+                let notes = MemberNotes {
+                    names: members.iter().filter_map(name).collect(),
+                    is_joining: self.start_phase == StartPhase::Joining,
+                };
+                self.outputs.push_back(Output::Remember {
+                    members,
+                    notes,
+                    hosts: self.of_holders(self.told_hosts()),
+                });
             }
         }
     }

@@ -1,5 +1,5 @@
 //! **Property.** Replicas of a partition that have applied the same commands are equal, whether they applied them one
-//! by one or were restored from a snapshot.
+//! by one or were restored from a snapshot. And no comparison of digests says otherwise.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +14,9 @@ pub(in crate::sim) fn check(world: &mut World) -> Result<(), Violation> {
         BTreeMap::new();
     for (node, machine) in &mut world.machines {
         let Some(swarm) = machine.core.as_mut().and_then(|core| core.serving()) else { continue };
+        if let Some(found) = swarm.verification().differing.first() {
+            return Err(Violation::new("replicas agree", format!("{node:?} has found {found:?}")));
+        }
         for partition in partitions.iter().copied() {
             let driver = swarm.driver();
             let Some(applied) = driver.group(partition).map(|group| group.applied) else { continue };

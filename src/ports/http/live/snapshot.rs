@@ -224,6 +224,9 @@ fn sentence(
                 missing.map_or_else(|| format!("see {nodes}"), |missing| format!("{missing} is missing"));
             ("care", format!("Working, but do not stop another node: {why}"))
         }
+        MayStop::Needed(Obstacle::Differing(count)) => {
+            ("bad", format!("The replicas of {} differ", partitions(count)))
+        }
         MayStop::Unasked => ("care", MayStop::Unasked.text()),
         MayStop::Unknown(nodes) => {
             let missing = missing.unwrap_or(nodes);

@@ -10,6 +10,7 @@ mod home;
 mod loss;
 mod many;
 mod one_of_three;
+mod operator;
 mod peers;
 mod recipes;
 mod recover;

@@ -15,6 +15,7 @@ use crate::connect::{Target, connect};
 use crate::output::exit::Failure;
 use crate::output::render::{Output, Table};
 use roundtable_client::client::UpgradeStatus;
+use roundtable_client::report::differences::Differences;
 use roundtable_client::report::health::Health;
 use roundtable_client::report::json::ids;
 use roundtable_client::report::layout::Layout;
@@ -96,11 +97,12 @@ impl Command for Members {
         let (statuses, layout) =
             tokio::join!(statuses(&session.client, &view), Layout::look(&session.client, &view));
         confirm_leaders(&mut view, &statuses);
-        let health = Health::judge(&view, &statuses, &layout);
-        let (upgrade, peers) = tokio::join!(
+        let (upgrade, peers, differences) = tokio::join!(
             session.client.upgrade_of(&view, &statuses),
-            PeerHealth::look(&session.client, &view, &statuses)
+            PeerHealth::look(&session.client, &view, &statuses),
+            Differences::look(&session.client, &statuses)
         );
+        let health = Health::judge_with(&view, &statuses, &layout, &differences);
         let diagnosis = rivals::diagnose(&session.client, view.node).await;
         output.answer(
             || {
@@ -108,13 +110,16 @@ impl Command for Members {
                 let notes = unlinked_text(&view, &statuses)
                     + &peers.lines(&view)
                     + &crowded_text(&view)
-                    + &rivals::lines(&diagnosis, true);
+                    + &rivals::lines(&diagnosis, true)
+                    + &differences.warning();
                 format!("{listing}{notes}\n{}", health.text())
             },
             || {
                 rivals::beside(
                     &diagnosis,
-                    health.beside(members_json(&view, &shown, &statuses, &upgrade, &layout, &peers)),
+                    differences.beside(
+                        health.beside(members_json(&view, &shown, &statuses, &upgrade, &layout, &peers)),
+                    ),
                 )
             },
         )?;

@@ -10,6 +10,7 @@ use roundtable_client::report::replicas::Replicas;
 use roundtable_client::report::rivals::diagnose;
 use roundtable_client::report::units;
 use roundtable_client::report::view::is_small;
+use roundtable_client::report::votes::SwarmVotes;
 use roundtable_core::id::NodeId;
 use roundtable_core::replication::Quorum;
 use roundtable_core::wire::NodeStatus;
@@ -44,7 +45,7 @@ pub(crate) async fn cure(node: &Node) -> Cure {
 
 /// What the other nodes can't do while this one is stopped; `None`: they have a quorum without it.
 pub(crate) async fn loss_without(node: &Node) -> Option<String> {
-    let lost = lost_without(node.id(), &ask(node).await);
+    let lost = SwarmVotes::new(node.swarm()?, &ask(node).await).lost_without(node.id(), false);
     (lost > 0).then(|| {
         format!(
             "until it is back, the other nodes have no quorum in {}: they refuse reads and writes there; to remove a \
@@ -81,54 +82,27 @@ fn missing(statuses: &[NodeStatus]) -> usize {
     stuck.map(|quorum| absent.len() - quorum.tolerated()).max().unwrap_or(0)
 }
 
-fn lost_without(node: NodeId, statuses: &[NodeStatus]) -> usize {
-    // A node that has a link is there, even if it is too busy to answer.
-    let linked = statuses.iter().filter(|status| status.node == node).flat_map(|status| &status.links);
-    let answered = statuses.iter().map(|status| &status.node);
-    let others: BTreeSet<NodeId> = linked.chain(answered).copied().filter(|other| *other != node).collect();
-    let partitions = Replicas::by_partition(statuses);
-    // Without other voters, there is nothing to warn about.
-    if !partitions.values().any(|replicas| replicas.quorum().voters().any(|voter| others.contains(&voter))) {
-        return 0;
-    }
-    let served = partitions.values().filter(|replicas| replicas.is_served());
-    served.filter(|replicas| !replicas.quorum().is_met_by(|voter| others.contains(&voter))).count()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_client::report::testing::{node, replica, status};
-    use roundtable_core::wire::PartitionStatus;
+    use roundtable_client::report::testing::{replica, status};
 
     /// The statuses of running nodes. Each partition is given by its voters.
-    fn running(nodes: &[u8], partitions: &[&[u8]], has_quorum: bool) -> Vec<NodeStatus> {
+    fn running(nodes: &[u8], partitions: &[&[u8]]) -> Vec<NodeStatus> {
         let replicas = |number: u8| {
             let held = (0..).zip(partitions).filter(|(_, voters)| voters.contains(&number));
-            held.map(|(partition, voters)| PartitionStatus {
-                has_quorum,
-                ..replica(partition, voters, (9, 1))
-            })
-            .collect()
+            held.map(|(partition, voters)| replica(partition, voters, (9, 1))).collect()
         };
         nodes.iter().map(|number| status(*number, replicas(*number))).collect()
     }
 
     #[test]
     fn any_nodes_of_the_advised_number_are_enough() {
-        assert_eq!(missing(&running(&[1], &[&[1, 2, 3]], false)), 1);
-        assert_eq!(missing(&running(&[1], &[&[1, 2]], false)), 1);
-        assert_eq!(missing(&running(&[1, 2], &[&[1, 2, 3]], false)), 0);
+        assert_eq!(missing(&running(&[1], &[&[1, 2, 3]])), 1);
+        assert_eq!(missing(&running(&[1], &[&[1, 2]])), 1);
+        assert_eq!(missing(&running(&[1, 2], &[&[1, 2, 3]])), 0);
         // If only nodes 2 and 3 start, the second partition still has no quorum.
-        assert_eq!(missing(&running(&[1], &[&[1, 2, 3], &[1, 4, 5]], false)), 3);
+        assert_eq!(missing(&running(&[1], &[&[1, 2, 3], &[1, 4, 5]])), 3);
         assert_eq!(missing(&[]), 0);
-    }
-
-    #[test]
-    fn a_node_is_needed_if_others_have_no_quorum_without_it() {
-        assert_eq!(lost_without(node(1), &running(&[1, 2, 3], &[&[1, 2, 3]], true)), 0);
-        assert_eq!(lost_without(node(1), &running(&[1, 2], &[&[1, 2, 3], &[1, 2]], true)), 2);
-        assert_eq!(lost_without(node(1), &running(&[1, 2], &[&[1, 2, 3]], false)), 0);
-        assert_eq!(lost_without(node(1), &running(&[1], &[&[1]], true)), 0);
     }
 }

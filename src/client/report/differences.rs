@@ -1,0 +1,118 @@
+//! Replicas that differ: what the nodes have found, and a comparison on demand.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::plural::counted;
+use super::units;
+use super::view::name;
+use crate::client::{Client, Error};
+use roundtable_core::future::join_all;
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::replication::StateDigest;
+use roundtable_core::vec_map::VecMap;
+use roundtable_core::wire::{GetVerification, NodeStatus, ReplicaDigests, SwarmView, Verify};
+
+/// How long a member has to say what it knows.
+const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+/// Members that are asked at the same time.
+const CONCURRENT_MEMBERS: usize = 64;
+/// Pause between two looks at a comparison.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Rounds of a comparison on demand. One round misses a partition whose leader changes.
+const MAX_ROUNDS: usize = 3;
+
+/// The partitions whose replicas differ.
+#[derive(Debug, Default)]
+pub struct Differences(VecMap<PartitionId, ReplicaDigests>);
+
+impl Differences {
+    /// Asks the members that have given these statuses what they have found. An older program has found nothing.
+    pub async fn look(client: &Client, statuses: &[NodeStatus]) -> Self {
+        let client = &client.with_deadline(ANSWER_LIMIT);
+        let answers =
+            join_all(CONCURRENT_MEMBERS, statuses.iter().map(|it| client.ask(it.node, GetVerification)));
+        Self(answers.await.into_iter().flatten().flat_map(|answer| answer.differing).collect())
+    }
+
+    /// Lets the leaders compare all replicas now. Also returns the partitions of which not all voters were compared.
+    pub async fn find(client: &Client, view: &SwarmView) -> Result<(Self, Vec<PartitionId>), Error> {
+        let round = move |node| async move {
+            client.ask(node, Verify).await?;
+            loop {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                let answer = client.ask(node, GetVerification).await?;
+                if !answer.is_running {
+                    return Ok(answer);
+                }
+            }
+        };
+        let (mut found, mut equal, mut open) = (Self::default(), BTreeSet::new(), Vec::new());
+        let nodes: Vec<NodeId> = view.holders().map(|member| member.node).collect();
+        for _ in 0..MAX_ROUNDS {
+            let before = open.len();
+            for answer in join_all(CONCURRENT_MEMBERS, nodes.iter().copied().map(round)).await {
+                match answer {
+                    Ok(answer) => {
+                        equal.extend(answer.equal);
+                        found.0.extend(answer.differing);
+                    }
+                    Err(Error::Unreachable | Error::TimedOut | Error::NotServing) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            // A voter may have answered before it heard that an earlier difference is gone.
+            found.0.retain(|partition, _| !equal.contains(partition));
+            let all = (0..view.partitions).map(PartitionId);
+            open = all.filter(|it| !equal.contains(it) && !found.0.contains_key(it)).collect();
+            if open.is_empty() || open.len() == before {
+                break;
+            }
+        }
+        Ok((found, open))
+    }
+
+    pub fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    /// A warning after a line break, if any replicas differ.
+    pub fn warning(&self) -> String {
+        if self.0.is_empty() {
+            return String::new();
+        }
+        format!(
+            "\nWARNING: the replicas of {} differ, so writes may be lost; `roundtable verify` shows which, and what to do",
+            units::partitions(self.count())
+        )
+    }
+
+    /// A line for each partition.
+    pub fn lines(&self) -> impl Iterator<Item = String> {
+        self.0.iter().map(|(partition, ReplicaDigests(digests))| {
+            let text = |(node, digest): &(NodeId, StateDigest)| {
+                format!("{} has {} ({})", name(*node), counted(digest.keys, "key"), short(digest))
+            };
+            let mut replicas: Vec<_> = digests.iter().map(text).collect();
+            replicas.sort();
+            format!("partition {partition}: {}", replicas.join(", "))
+        })
+    }
+
+    /// Adds the differences to a JSON report.
+    pub fn beside(&self, mut report: Value) -> Value {
+        let replica = |(node, it): &(NodeId, StateDigest)| json!({"node": node.to_string(), "keys": it.keys, "digest": short(it)});
+        let partitions = self.0.iter().map(|(partition, digests)| {
+            json!({"partition": partition, "replicas": digests.0.iter().map(replica).collect::<Value>()})
+        });
+        report["differing"] = partitions.collect();
+        report
+    }
+}
+
+/// Enough of a digest to see which replicas agree.
+fn short(digest: &StateDigest) -> String {
+    format!("{:08x}", u32::from_be_bytes(std::array::from_fn(|at| digest.checksum[at])))
+}

@@ -1,0 +1,169 @@
+//! Tells whether a node is ready, for `/readyz` and `status`.
+//!
+//! **Problem.** A deployment stops the next node as soon as the last one is ready. A node can't tell that by itself: with
+//! an empty disk, all of its replicas are fine.
+//!
+//! **Rule.** After its start, a node is first ready when the leaders count its vote wherever it should have one. A new
+//! node may replace one that is gone, so it also waits until every partition survives the loss of another voter. From
+//! then on it is ready while its replicas have a quorum: one failure must not take all nodes out of service.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::layout::Layout;
+use super::may_stop::statuses;
+use super::plural::some_of;
+use super::view::{is_small, missing_text};
+use super::votes::SwarmVotes;
+use super::{names, units};
+use crate::client::{Client, Error};
+use roundtable_core::gossip::MemberState;
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::ring::DEFAULT_REPLICAS;
+use roundtable_core::wire::{GetStartPhase, NodeStatus, NoteReady, StartPhase, SwarmState, SwarmView};
+
+/// How long a probe waits for an election, and the pause between its looks.
+const ELECTION_LIMIT: Duration = Duration::from_secs(1);
+const ELECTION_PAUSE: Duration = Duration::from_millis(100);
+
+/// Why a node is not ready.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Unready {
+    #[error("the node has no swarm yet")]
+    NoSwarm,
+    #[error("{} no quorum", some_of(*.count, *.of, "replica", ["has", "have"]))]
+    NoQuorum { count: usize, of: usize },
+    #[error("the node has no vote yet in {}", units::partitions(*.0))]
+    NoVote(usize),
+    #[error("the node is new, and waits for the replicas of {}", units::partitions(*.0))]
+    Copying(usize),
+    /// So many partitions count on these absent voters (as text).
+    #[error(
+        "the node is new, and waits for the replicas of {} on {}; `roundtable remove` takes out a node that is gone for good",
+        units::partitions(*.0),
+        .1
+    )]
+    Missing(usize, String),
+    #[error("the node does not answer: {0}")]
+    Silent(#[from] Error),
+}
+
+/// The status of a node. If its replicas reach enough voters and only lack leaders, waits briefly for those: the failure
+/// of another node must not fail a probe.
+pub async fn status_after_elections(client: &Client, node: NodeId) -> Result<NodeStatus, Error> {
+    let until = client.now() + ELECTION_LIMIT;
+    loop {
+        let status = client.status(node).await?;
+        let is_reached = |voter| voter == node || status.links.contains(&voter);
+        let may_serve = status
+            .replicas
+            .iter()
+            .all(|it| it.has_quorum || it.is_sound() && it.quorum().is_met_by(is_reached));
+        if !may_serve || status.replicas.iter().all(|it| it.has_quorum) || client.now() >= until {
+            return Ok(status);
+        }
+        tokio::time::sleep(ELECTION_PAUSE).await;
+    }
+}
+
+/// Whether the node that has given this status is ready.
+pub async fn readiness(client: &Client, status: &NodeStatus) -> Result<(), Unready> {
+    serves(status)?;
+    let node = status.node;
+    let phase = match client.ask(node, GetStartPhase).await {
+        Ok(StartPhase::Started) => return Ok(()),
+        // It runs an older program, or is reached through one.
+        Err(Error::Unfinished | Error::Refused(_)) => StartPhase::Returning,
+        phase => phase?,
+    };
+    let view = client.view_of(node).await?;
+    if view.holders().any(|member| member.node == node) && !status.leaving {
+        look_at_start(client, view, status, phase).await?;
+    }
+    // Before the caller stops the next node. If this client lacks the right, the node finds out by itself.
+    drop(client.ask(node, NoteReady).await);
+    Ok(())
+}
+
+/// The part of readiness that holds at any time.
+pub fn serves(status: &NodeStatus) -> Result<(), Unready> {
+    if !matches!(status.state, SwarmState::Created { .. }) {
+        return Err(Unready::NoSwarm);
+    }
+    match status.replicas.iter().filter(|replica| !replica.has_quorum).count() {
+        0 => Ok(()),
+        count => Err(Unready::NoQuorum { count, of: status.replicas.len() }),
+    }
+}
+
+async fn look_at_start(
+    client: &Client,
+    mut view: SwarmView,
+    own: &NodeStatus,
+    phase: StartPhase,
+) -> Result<(), Unready> {
+    if let count @ 1.. = own.without_vote() {
+        return Err(Unready::NoVote(count));
+    }
+    let ring = Layout::look(client, &view).await.ring(&view).ok_or(Unready::NoSwarm)?;
+    // A node that is not on the ring yet may get any partition.
+    let is_given =
+        |it: &PartitionId| !ring.members().contains(&own.node) || ring.replicas(*it).contains(&own.node);
+    let given: BTreeSet<PartitionId> = ring.partitions().iter().filter(is_given).collect();
+    let lacks_member = view
+        .members
+        .iter()
+        .any(|it| it.holds_data() && matches!(it.state, MemberState::Suspect | MemberState::Dead));
+    // All members of a large swarm may start at once, so each asks all others only if it may be a replacement.
+    let checks_all = phase == StartPhase::Joining && (is_small(&view) || lacks_member);
+    if !checks_all && !is_small(&view) {
+        let leaders = given.iter().filter_map(|it| *view.leaders.get(it.0 as usize)?);
+        let asked: BTreeSet<NodeId> = leaders.chain(own.replicas.iter().filter_map(|it| it.leader)).collect();
+        view.members.retain(|member| member.node == own.node || asked.contains(&member.node));
+    }
+    let (statuses, ()) = tokio::join!(biased; statuses(client, &view), names::learn(client));
+    let votes = SwarmVotes::new(view.swarm, &statuses);
+    if checks_all {
+        survives_another_loss(&view, &votes)?;
+    }
+    let is_here = |node| own.links.contains(&node) || votes.statuses.contains_key(&node);
+    // A full disk takes no replica, and is no reason to send clients elsewhere.
+    let is_full = own.storage.as_ref().is_some_and(|disk| disk.full);
+    let lacks_vote = |partition: &PartitionId| match votes.of(*partition) {
+        None => given.contains(partition) && own.replicas.iter().all(|it| it.partition != *partition),
+        Some(it) if is_full || it.leader.too_large_for.contains(&own.node) => false,
+        Some(it) if it.quorum.votes(own.node) => !it.quorum.has_firm_vote(own.node) || !it.counts(own.node),
+        // A group that waits for an absent voter may stay away from its place on the ring.
+        Some(it) => {
+            it.quorum.learners().contains(&own.node)
+                || given.contains(partition) && it.quorum.voters().all(is_here)
+        }
+    };
+    match NodeStatus::partitions(view.partitions, &statuses).into_iter().filter(lacks_vote).count() {
+        0 => Ok(()),
+        count => Err(Unready::NoVote(count)),
+    }
+}
+
+/// Whether every partition has a leader, and goes on without any one voter if there are enough members with room.
+fn survives_another_loss(view: &SwarmView, votes: &SwarmVotes<'_>) -> Result<(), Unready> {
+    let (holders, mut weak, mut missing) = (view.holders().count(), 0, BTreeSet::new());
+    for partition in NodeStatus::partitions(view.partitions, votes.statuses.values().copied()) {
+        let Some(votes) = votes.of(partition) else {
+            weak += 1;
+            continue;
+        };
+        let has_room = holders >= DEFAULT_REPLICAS + votes.leader.too_large_for.len();
+        if has_room && !votes.quorum.voters().all(|voter| votes.survives(voter)) {
+            weak += 1;
+            missing.extend(votes.absent);
+        }
+    }
+    missing.retain(|node| !votes.statuses.contains_key(node));
+    let named = units::first_few(missing.iter().map(|node| missing_text(*node, &view.members)));
+    match weak {
+        0 => Ok(()),
+        _ if named.is_empty() => Err(Unready::Copying(weak)),
+        _ => Err(Unready::Missing(weak, named.join(", "))),
+    }
+}

@@ -1,0 +1,85 @@
+//! Comparisons of replicas.
+
+use super::*;
+use crate::sim::operator;
+use roundtable_client::report::differences::Differences;
+use roundtable_client::report::health::Health;
+use roundtable_core::state_machine::{Command, StateMachine};
+use roundtable_core::wire::Member as _;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// How many partitions differ, and how many were not compared.
+async fn verify(client: Client) -> (usize, usize) {
+    let (differences, open) = Differences::find(&client, &client.view().await.unwrap()).await.unwrap();
+    (differences.count(), open.len())
+}
+
+#[test]
+fn equal_replicas_are_compared_without_a_write_and_beside_writers() {
+    let mut scenario = Scenario::new(0);
+    let nodes = scenario.on_disks(3);
+    scenario.write_keys(&nodes, "value");
+    scenario.run(2 * SECOND);
+    let ends = |it: &Scenario| it.core(nodes[0]).replicas().iter().map(|it| it.last).collect::<Vec<_>>();
+    let before = ends(&scenario);
+    assert_eq!(scenario.run_client(SECOND, verify), (0, 0));
+    assert_eq!(ends(&scenario), before);
+
+    let beside_writers = |client: Client| async move {
+        let write = |key: String| {
+            let client = client.clone();
+            async move { while client.put(key.clone(), "new").await.is_ok() {} }
+        };
+        tokio::select! {
+            biased;
+            _ = futures::future::join_all(keys(24).map(write)) => panic!("a write has failed"),
+            found = verify(client.clone()) => found,
+        }
+    };
+    assert_eq!(scenario.run_client(SECOND, beside_writers), (0, 0));
+
+    scenario.kill(nodes[2]);
+    scenario.run(8 * SECOND);
+    assert_eq!(scenario.run_client(SECOND, verify), (0, PARTITIONS as usize));
+}
+
+#[test]
+fn a_replica_that_differs_is_found_unasked_and_a_recovery_mends_it() {
+    let mut scenario = Scenario::new(0);
+    let nodes = scenario.on_disks(3);
+    scenario.put(&nodes, "key", "right");
+    scenario.run(SECOND);
+    scenario.stop(nodes[2]);
+    // Into its snapshot, because the simulator compares the entries that replicas apply.
+    let replica = scenario.world.stored(nodes[2]).replicas.get_mut(&partition_of("key")).unwrap();
+    let snapshot = replica.state.as_mut().unwrap();
+    let mut state = StateMachine::restore(&snapshot.data).unwrap();
+    let operation = Operation::Put { key: "stray".into(), value: Vec::new(), ttl_ms: None };
+    state.apply(snapshot.index, Command { time: state.time(), origin: None, operation });
+    snapshot.data = state.snapshot();
+    scenario.resume(nodes[2]);
+
+    let all_know = |it: &Scenario, count| {
+        nodes.iter().all(|node| it.core(*node).verification().differing.len() == count)
+    };
+    scenario.run_until(310 * SECOND, "all know of it", |it| all_know(it, 1));
+    assert_eq!(scenario.run_client(SECOND, verify), (1, 0));
+    let health = scenario.run_client(SECOND, |client| async move {
+        Health::look(&client, &client.view().await.unwrap()).await
+    });
+    assert_eq!(health.text(), "do not stop a node now: the replicas of 1 partition differ");
+
+    for node in &nodes[1..] {
+        scenario.stop(*node);
+    }
+    scenario.run_client(60 * SECOND, operator::recover).unwrap();
+    for node in &nodes[1..] {
+        scenario.resume(*node);
+    }
+    scenario.run(5 * SECOND);
+    scenario.settle();
+    assert_eq!(scenario.world.counts["copies set aside"], 2);
+    assert_eq!(scenario.run_client(SECOND, verify), (0, 0));
+    assert!(all_know(&scenario, 0));
+}
