@@ -49,7 +49,7 @@ const BATCH_BYTES: u64 = 4 * 1024 * 1024;
 /// The fewest logs in a batch, so that the backup keeps up with writers.
 const MIN_LOG_BATCH: usize = 8;
 /// Exports that are fetched at the same time: as many as one node keeps.
-const CONCURRENT_EXPORTS: usize = 8;
+pub(super) const CONCURRENT_EXPORTS: usize = 8;
 /// Tries to find a moment, and the pause in which writers catch up after each. The first usually succeeds.
 const MAX_MOMENTS: u32 = 20;
 const MOMENT_PAUSE: Duration = Duration::from_millis(200);
@@ -238,7 +238,7 @@ async fn survey(
 }
 
 /// How many partitions a batch should have, if each brings this many bytes.
-fn batch_size(bytes: u64) -> usize {
+pub(super) fn batch_size(bytes: u64) -> usize {
     usize::try_from(BATCH_BYTES / bytes.max(1)).unwrap_or(MAX_BATCH).clamp(1, MAX_BATCH)
 }
 
@@ -513,10 +513,10 @@ impl Logs {
 pub(super) struct Download {
     node: NodeId,
     export: u64,
-    offset: u64,
+    pub(super) offset: u64,
     /// Pieces that are fetched, and not taken yet.
     pieces: VecDeque<Vec<u8>>,
-    has_ended: bool,
+    pub(super) has_ended: bool,
     pub(super) verifying: Verifying,
 }
 
@@ -541,7 +541,7 @@ impl Download {
     }
 
     /// Fetches pieces up to this offset, or to the end.
-    async fn fetch_to(&mut self, offset: u64, client: &Client) -> Result<(), Error> {
+    pub(super) async fn fetch_to(&mut self, offset: u64, client: &Client) -> Result<(), Error> {
         while !self.has_ended && self.offset < offset {
             let piece = piece(client, self.node, self.export, self.offset).await?.unwrap_or_default();
             self.offset += piece.len() as u64;

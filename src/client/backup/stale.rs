@@ -4,10 +4,11 @@
 //! transaction.
 
 use std::cmp::Reverse;
+use std::collections::VecDeque;
 
 use tokio::io::AsyncWrite;
 
-use super::fetch::{BackupError, BackupProgress, BackupSummary, Download};
+use super::fetch::{BackupError, BackupProgress, BackupSummary, CONCURRENT_EXPORTS, Download, batch_size};
 use super::file::{BackupContents, BackupMethod, FORMAT, Header, Section, Writer};
 use crate::handle::{Client, Error};
 use crate::routing::map::Map;
@@ -39,18 +40,34 @@ pub(crate) async fn fetch_copies<'a, W: AsyncWrite + Unpin + Send>(
         (BackupContents::new(BackupMethod::Stale), Vec::new(), Vec::new());
     let of = u32::try_from(chosen.len()).unwrap_or(u32::MAX);
     let mut done = BackupProgress { of, ..BackupProgress::default() };
+    let mut found = Vec::new();
     for (span, copy) in chosen {
-        let Some((node, copy)) = copy else {
-            contents.missing.push(span.before(view.division().depth()).number());
-            continue;
-        };
+        match copy {
+            Some((node, copy)) => found.push((span, node, copy.partition)),
+            None => contents.missing.push(span.before(view.division().depth()).number()),
+        }
+    }
+    let swarm = view.swarm;
+    let begin = move |(span, node, from): (Span, NodeId, PartitionId)| async move {
+        let request = ExportCopy { swarm, partition: span.id(), depth: span.depth(), from };
+        let mut download = Download::new(node, client.ask(node, request).await?);
+        download.fetch_to(MAX_PIECE_BYTES as u64, client).await.map(|()| download)
+    };
+    let mut ahead: VecDeque<Result<Download, Error>> = VecDeque::new();
+    for (at, source @ (span, ..)) in found.iter().copied().enumerate() {
         // An older copy must not silently take the place of this one. The next backup chooses anew.
         let failed = |error| BackupError::Partition { partition: span.number(), error };
-        let request =
-            ExportCopy { swarm: view.swarm, partition: span.id(), depth: span.depth(), from: copy.partition };
-        let mut download = Download::new(node, client.ask(node, request).await.map_err(failed)?);
+        let mut download = match ahead.pop_front() {
+            Some(Ok(download)) if download.has_ended => download,
+            // The node may have dropped an export that had to wait.
+            _ => begin(source).await.map_err(failed)?,
+        };
         while let Some(piece) = download.next(client).await.map_err(failed)? {
             writer.piece(span.id(), piece).await?;
+        }
+        if ahead.is_empty() && download.offset < MAX_PIECE_BYTES as u64 {
+            let batch = found[at + 1..].iter().copied().take(batch_size(download.offset));
+            ahead = join_all(CONCURRENT_EXPORTS, batch.map(begin)).await.into();
         }
         datasets.extend(download.verifying.datasets());
         let snapshot = download.verifying.finish().map_err(|_| failed(Error::Unreachable))?;
