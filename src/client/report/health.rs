@@ -61,7 +61,7 @@ impl Health {
         differences: &Differences,
     ) -> Self {
         let mut node = MayStop::judge(view, statuses, layout.replicas);
-        if node.at_once() > 0 && differences.count() > 0 {
+        if differences.count() > 0 && !matches!(node, MayStop::Needed(Obstacle::NoQuorum(_))) {
             node = MayStop::Needed(Obstacle::Differing(differences.count()));
         }
         let reports = Reports { view, statuses, layout, node: &node };

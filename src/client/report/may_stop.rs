@@ -462,6 +462,10 @@ mod tests {
         assert_eq!(judge(&behind), MayStop::Any(1), "node 3 was asked earlier");
         behind.1[0].replicas[0].lag = 491;
         assert_eq!(judge(&behind), MayStop::Needed(Obstacle::Copying(1)));
+        let mut forked = healthy();
+        (forked.1[0].replicas[0].lag, forked.1[0].replicas[0].last) = (1, (10, 2));
+        forked.1[1].replicas[0].last = (10, 2);
+        assert_eq!(judge(&forked), MayStop::Needed(Obstacle::Copying(1)));
         let mut apart = healthy();
         apart.1[1].links.retain(|other| *other != node(3));
         let text = judge(&apart).text();

@@ -72,7 +72,9 @@ impl<'a> SwarmVotes<'a> {
             pairs.filter(|[one, other]| one != other && !self.statuses[one].links.contains(other)).collect();
         // If the leader stopped now, a follower would go by the voters that it knows.
         let is_behind = |replica: &PartitionStatus| {
-            needs_snapshot(replica, leader) || replica.quorum().margin(serves) < quorum.margin(serves)
+            needs_snapshot(replica, leader)
+                || lacks_term(replica, leader)
+                || replica.quorum().margin(serves) < quorum.margin(serves)
         };
         let behind =
             present.iter().copied().filter(|node| replicas.on(*node).is_some_and(is_behind)).collect();
@@ -128,6 +130,11 @@ impl<'a> SwarmVotes<'a> {
 /// the leader's `lag` may be that of a learner.
 fn needs_snapshot(replica: &PartitionStatus, leader: &PartitionStatus) -> bool {
     leader.lag.min(leader.last.0.saturating_sub(replica.last.0)) > leader.log_entries
+}
+
+/// Whether a replica follows a leader, but has taken none of its entries. One whose log has forked never will.
+fn lacks_term(replica: &PartitionStatus, leader: &PartitionStatus) -> bool {
+    replica.term == leader.term && replica.last.1 < leader.last.1 && leader.lag > 0
 }
 
 #[cfg(test)]

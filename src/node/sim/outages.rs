@@ -71,7 +71,7 @@ impl Simulation {
     /// An operator replaces nodes by empty ones, each as soon as the one before is ready.
     fn replace_in_turn(&mut self, durable: bool) -> Result<(), Failure> {
         for node in self.world.up().into_iter().take(self.world.replicas.get()) {
-            self.world.count("replacements in turn");
+            self.world.count("outages for a replacement");
             self.world.crash(node, true);
             let Some(machine) = self.world.machines.get_mut(&node) else { continue };
             machine.is_gone = true;

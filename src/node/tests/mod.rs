@@ -54,6 +54,8 @@ struct Scenario {
     responses: BTreeMap<CallId, Option<Response>>,
     next_call: u64,
     writes: u64,
+    /// The test has broken an assumption of Raft, so the simulator's checks fail.
+    expects_violations: bool,
 }
 
 impl Scenario {
@@ -67,7 +69,15 @@ impl Scenario {
         };
         let world = World::new(seed, setting);
         let library = Library::new(world.now);
-        Self { seed, world, library, responses: BTreeMap::new(), next_call: FIRST_CALL, writes: 0 }
+        Self {
+            seed,
+            world,
+            library,
+            responses: BTreeMap::new(),
+            next_call: FIRST_CALL,
+            writes: 0,
+            expects_violations: false,
+        }
     }
 
     // -- verbs --
@@ -206,6 +216,7 @@ impl Scenario {
     /// Runs the next event, unless it is after `until`.
     fn step(&mut self, until: Timestamp) -> bool {
         let outcome = self.world.step(until);
+        self.world.violation.take_if(|_| self.expects_violations);
         assert_eq!(self.world.violation, None, "seed {}", self.seed);
         match outcome {
             Some(StepOutcome::Answer(id, response)) if id.0 < FIRST_CALL => {

@@ -83,3 +83,35 @@ fn a_replica_that_differs_is_found_unasked_and_a_recovery_mends_it() {
     assert_eq!(scenario.run_client(SECOND, verify), (0, 0));
     assert!(all_know(&scenario, 0));
 }
+
+#[test]
+fn a_voter_with_entries_that_the_others_have_lost_is_found() {
+    // The new log is shorter than the old one, or longer.
+    for later_writes in [0, 20] {
+        let mut scenario = Scenario::new(0);
+        let nodes = scenario.on_disks(3);
+        scenario.put(&nodes, "key", "early");
+        scenario.run(SECOND);
+        let old_copies = [1, 2].map(|at| (nodes[at], scenario.world.stored(nodes[at]).clone()));
+        for _ in 0..10 {
+            scenario.put(&nodes, "key", "lost");
+        }
+        scenario.run(SECOND);
+        scenario.expects_violations = true;
+        scenario.cut(&nodes[..1], &nodes[1..]);
+        for node in &nodes[1..] {
+            scenario.world.crash(*node, false);
+        }
+        for (node, copy) in old_copies {
+            *scenario.world.stored(node) = copy;
+            scenario.resume(node);
+        }
+        scenario.run(5 * SECOND);
+        for _ in 0..later_writes {
+            scenario.put(&nodes[1..], "key", "later");
+        }
+        scenario.world.heal();
+        scenario.run(5 * SECOND);
+        assert_eq!(scenario.run_client(SECOND, verify), (1, 0));
+    }
+}

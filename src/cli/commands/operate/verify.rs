@@ -17,7 +17,7 @@ Choose the node whose copy is right: the majority may have lost writes. Then, wh
   1. Stop the other nodes that are named above. In a swarm of two, kill the other, so that it keeps its vote.
   2. Run `roundtable recover --force --partition N` for those partitions.
   3. Start the nodes again. They set their copies aside, and their logs say where.
-  4. Run `roundtable verify` again.";
+  4. When they are ready, run `roundtable verify` again.";
 
 /// Check that the replicas of each partition are equal
 #[derive(Debug, Args)]

@@ -24,6 +24,12 @@ impl Driver {
         true
     }
 
+    /// The term of an entry, if this node's replica has it in its log.
+    #[doc(hidden)]
+    pub fn term_at(&self, partition: PartitionId, index: u64) -> Option<u64> {
+        self.groups.get(partition)?.term_at(index)
+    }
+
     /// Whether [`Driver::work_on_digests`] has something to do.
     #[doc(hidden)]
     pub fn has_digest_work(&self) -> bool {

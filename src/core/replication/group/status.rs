@@ -54,6 +54,11 @@ impl Group {
         )
     }
 
+    /// The term of an entry; `None`: the log doesn't have it.
+    pub(in crate::replication) fn term_at(&self, index: u64) -> Option<u64> {
+        self.raw.raft.raft_log.term(index).ok().filter(|term| *term > 0)
+    }
+
     fn nodes_of(&self, ids: &[u64]) -> Vec<NodeId> {
         ids.iter().filter_map(|id| self.node_of(ReplicaId(*id))).collect()
     }

@@ -68,6 +68,8 @@ impl ReplicaDigests {
 pub enum VerifyStep {
     /// The leader wants the digest at this index.
     Ask(u64),
+    /// The voter's first reply: the index and the term of its last applied entry.
+    Applied(u64, u64),
     /// The voter's digest at this index; `None`: it can't compute that.
     Answer(u64, Option<StateDigest>),
     /// The leader has these digests: those of all voters, or some that differ.

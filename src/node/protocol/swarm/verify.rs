@@ -7,6 +7,9 @@
 //! later entries, so each voter can still take its state at exactly that index. Nothing is written, and no write waits.
 //! The leader tells the voters the result, so it outlasts a change of leaders. A node compares one partition at a time.
 //!
+//! A voter that has applied an entry which the leader lacks has *forked*, and never reaches that index. The leader takes
+//! the digest of the state at which it is stuck.
+//!
 //! A difference is only reported. The majority may be the side that has lost writes, so a person must choose.
 
 use std::collections::VecDeque;
@@ -38,6 +41,8 @@ pub(super) struct Verifier {
     /// The partitions that this round has yet to look at, and those that it has found equal.
     waiting: Vec<PartitionId>,
     equal: Vec<PartitionId>,
+    /// The voters that have missed a time limit in this round. It goes on without them.
+    silent: Vec<NodeId>,
     current: Option<Comparison>,
     // Invariant: this node has a replica of each.
     differing: VecMap<PartitionId, ReplicaDigests>,
@@ -47,9 +52,9 @@ pub(super) struct Verifier {
 #[derive(Debug)]
 struct Comparison {
     partition: PartitionId,
-    index: u64,
     voters: Vec<NodeId>,
-    awaited: Vec<NodeId>,
+    /// The voters that have yet to answer, each with the index that it was asked for.
+    awaited: VecMap<NodeId, u64>,
     digests: ReplicaDigests,
     until: Timestamp,
 }
@@ -63,6 +68,7 @@ impl Verifier {
             next_slice: now,
             waiting: Vec::new(),
             equal: Vec::new(),
+            silent: Vec::new(),
             current: None,
             differing: VecMap::new(),
             outbox: VecDeque::new(),
@@ -72,6 +78,7 @@ impl Verifier {
     /// Begins a round, in place of one that is under way.
     pub(super) fn begin_round(&mut self, driver: &Driver, now: Timestamp) {
         self.next_round = now + ROUND_INTERVAL;
+        self.silent.clear();
         (self.waiting, self.equal, self.current) = (driver.replicas().collect(), Vec::new(), None);
     }
 
@@ -97,18 +104,29 @@ impl Verifier {
         driver: &mut Driver,
     ) {
         let is_leader = driver.leader(partition) == Some(from);
+        let current =
+            self.current.as_mut().filter(|it| it.partition == partition && it.awaited.contains_key(&from));
         match step {
             VerifyStep::Ask(index) => {
+                if let Some(group) = driver.group(partition).filter(|_| is_leader)
+                    && let Some(term) = driver.term_at(partition, group.applied)
+                {
+                    self.outbox.push_back((from, partition, VerifyStep::Applied(group.applied, term)));
+                }
                 if !(is_leader && driver.want_digest(partition, index)) {
                     self.outbox.push_back((from, partition, VerifyStep::Answer(index, None)));
                 }
             }
+            VerifyStep::Applied(index, term) => {
+                let has_forked = driver.group(partition).is_some_and(|group| group.last.0 < index)
+                    || driver.term_at(partition, index).is_some_and(|ours| ours != term);
+                if has_forked && current.is_some_and(|it| it.awaited.insert(from, index) != Some(index)) {
+                    self.outbox.push_back((from, partition, VerifyStep::Ask(index)));
+                }
+            }
             VerifyStep::Answer(index, digest) => {
-                if let Some(current) = &mut self.current
-                    && (current.partition, current.index) == (partition, index)
-                    && current.awaited.contains(&from)
-                {
-                    current.awaited.retain(|node| *node != from);
+                if let Some(current) = current.filter(|it| it.awaited[&from] == index) {
+                    current.awaited.remove(&from);
                     current.digests.0.extend(digest.map(|digest| (from, digest)));
                 }
             }
@@ -155,6 +173,7 @@ impl Verifier {
                     });
                 }
             } else if let Some(comparison) = self.current.take_if(is_over) {
+                self.silent.extend(comparison.awaited.keys().filter(|_| comparison.until <= now));
                 self.conclude(comparison);
             } else if let Some(partition) = self.waiting.pop_if(|_| self.current.is_none()) {
                 self.ask(partition, driver, now);
@@ -171,11 +190,12 @@ impl Verifier {
         };
         let others =
             group.progress.iter().filter(|it| group.voters.contains(&it.node) && it.live && !it.full);
-        let (index, awaited) = (group.last.0, others.map(|it| it.node).chain([self.me]).collect::<Vec<_>>());
-        self.outbox.extend(awaited.iter().map(|node| (*node, partition, VerifyStep::Ask(index))));
+        let asked = others.map(|it| it.node).chain([self.me]).filter(|node| !self.silent.contains(node));
+        let awaited: VecMap<_, _> = asked.map(|node| (node, group.last.0)).collect();
+        self.outbox.extend(awaited.iter().map(|(node, index)| (*node, partition, VerifyStep::Ask(*index))));
         let until = now + ANSWER_LIMIT + Duration::from_micros(group.bytes as u64);
         let digests = ReplicaDigests::default();
-        self.current = Some(Comparison { partition, index, voters: group.voters, awaited, digests, until });
+        self.current = Some(Comparison { partition, voters: group.voters, awaited, digests, until });
     }
 
     fn conclude(&mut self, Comparison { partition, voters, digests, .. }: Comparison) {
