@@ -1,7 +1,6 @@
 //! A file that gets its name only when it is complete. It takes the place, the mode and the owner of the file that
 //! the name or its link means. A pipe or a device is written as it is.
 
-use std::ffi::OsString;
 use std::fs::{File, Metadata, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,8 +9,11 @@ use tokio::io::AsyncWriteExt as _;
 
 use roundtable_core::future::spawn_blocking;
 
-/// Suffix of the file's name until the file is complete.
-const PARTIAL: &str = ".partial";
+/// Suffix of the file's name until the file is complete. The next writer takes such a file over, so no file of a user
+/// may have this name.
+const PARTIAL: &str = ".roundtable.partial";
+/// Longest name of a file, in bytes.
+const MAX_NAME_BYTES: usize = 255;
 /// Most links in a row, as in Linux.
 const MAX_LINKS: usize = 40;
 
@@ -61,11 +63,15 @@ impl Partial {
         Ok(Self { file, path, whole, replaced, finished: false })
     }
 
-    /// Fails if the partial file of `whole` cannot be created, and changes nothing. It opens no stream, whose reader
-    /// would end, and no existing file, which may be an input.
+    /// Fails if `whole` cannot be written, and changes nothing. It opens no stream, whose reader would end.
     pub(crate) fn check(whole: &Path) -> io::Result<()> {
-        let is_new = followed(whole).is_some_and(|whole| !partial_of(&whole).exists());
-        if is_new && !is_stream(whole) { Self::create(whole).map(drop) } else { Ok(()) }
+        if whole.is_dir() || whole.as_os_str().as_encoded_bytes().ends_with(b"/") {
+            return Err(io::ErrorKind::IsADirectory.into());
+        } else if !is_stream(whole) {
+            // A full disk still takes an empty file.
+            rustix::io::write(&Self::create(whole)?.file, b"\n")?;
+        }
+        Ok(())
     }
 
     /// [`create`](Self::create), on another thread.
@@ -143,9 +149,9 @@ impl Drop for Partial {
 }
 
 fn partial_of(whole: &Path) -> PathBuf {
-    let mut name = OsString::from(whole);
-    name.push(PARTIAL);
-    name.into()
+    let name = whole.file_name().unwrap_or_default().to_string_lossy();
+    let end = name.floor_char_boundary(MAX_NAME_BYTES - PARTIAL.len());
+    whole.with_file_name(format!("{}{PARTIAL}", &name[..end]))
 }
 
 /// Whether a path is no ordinary file but a pipe, a device or an open file: its bytes pass only once.
@@ -232,7 +238,7 @@ mod tests {
         use std::os::unix::fs::PermissionsExt as _;
         let directory = tempfile::tempdir().expect("a directory");
         let whole = directory.path().join("file");
-        std::fs::write(directory.path().join("file.partial"), "left behind").expect("written");
+        std::fs::write(partial_of(&whole), "left behind").expect("written");
         for _ in 0..2 {
             Partial::create_private(&whole).expect("created").finish().await.expect("finished");
             assert_eq!(std::fs::metadata(&whole).expect("it is there").permissions().mode() & 0o777, PRIVATE);
@@ -240,10 +246,21 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_users_partial_file_stays() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let theirs = directory.path().join("y.partial");
+        std::fs::write(&theirs, "half a run").expect("written");
+        for name in ["y".to_owned(), "é".repeat(127)] {
+            Partial::create(&directory.path().join(name)).expect("created").finish().await.expect("finished");
+        }
+        assert_eq!(std::fs::read(theirs).expect("it is there"), b"half a run");
+    }
+
+    #[tokio::test]
     async fn a_file_has_its_name_only_when_it_is_whole() {
         let directory = tempfile::tempdir().expect("a directory");
         let whole = directory.path().join("file");
-        let partial = directory.path().join("file.partial");
+        let partial = partial_of(&whole);
         let names = || std::fs::read_dir(directory.path()).expect("it is there").count();
 
         // A failed write leaves no partial file, and the old file stays.

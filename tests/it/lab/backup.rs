@@ -50,7 +50,7 @@ fn an_interrupted_backup_does_not_replace_the_one_before() {
     lab.up(0, &[]);
     lab.ready(0);
     lab.fill_up();
-    let (file, partial) = (lab.file("all.backup"), lab.file("all.backup.partial"));
+    let (file, partial) = (lab.file("all.backup"), lab.file("all.backup.roundtable.partial"));
     let make = || lab.cli(0, &["backup", file.to_str().expect("a name")]);
     assert_eq!(make().code, Some(0));
 

@@ -30,7 +30,7 @@ Examples:
 
 Saves keys with their remaining time to live and their fencing tokens, datasets, and Redis scripts. Locks and tickets \
 are not saved. The file has the keys as they were at one moment; `export --from` reads it. Only you can read the file. \
-It is written as FILE.partial and renamed when it is complete and on disk. --timeout applies to each step.")]
+It is written as FILE.roundtable.partial and renamed when it is complete and on disk. --timeout applies to each step.")]
 pub(crate) struct Backup {
     /// The file to write; `-` is standard output
     file: PathBuf,
