@@ -1,13 +1,15 @@
 //! `register`: keeps a key for as long as this process, or its command, runs.
 
 use std::ffi::OsString;
+use std::io;
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use clap::Args;
-use rustix::process::{Pid, Signal, kill_process};
-use tokio::process::Child;
+use rustix::process::Signal;
 
-use super::hold::{cannot_run, held_terminal, passed_on};
+use super::hold::{GRACE_SHARE, ProcessGroup, passed_on};
 use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::machine::signals::Signals;
@@ -26,8 +28,9 @@ Examples:
   roundtable watch --prefix web/        shows servers as they come and go
 
 Sets the key, even if it exists, and deletes it on Ctrl-C or SIGTERM, or when the command exits. If this process is \
-killed, the key expires with its lease. If the key expires during an outage, the command keeps running, and the key is \
-set again afterwards, unless another client has written it. The exit code is that of the command.")]
+killed, the command ends, and the key expires with its lease. If the key expires during an outage, the command keeps \
+running, and the key is set again afterwards, unless another client has written it. The exit code is that of the \
+command.")]
 pub(crate) struct Register {
     /// The key, up to 4 KiB
     key: Key,
@@ -48,7 +51,7 @@ impl Command for Register {
         let session = connect(target).await?;
         let mut signals = Signals::new()?;
         let registration = session.client.register(self.key.0, value).lease(self.lease).await?;
-        let Some((program, arguments)) = self.command.split_first() else {
+        if self.command.is_empty() {
             let version = registration.version();
             let ended = async {
                 written(version, output)?;
@@ -59,21 +62,33 @@ impl Command for Register {
                 }
             };
             return keep(registration, ended).await?;
-        };
-        let mut child = match tokio::process::Command::new(program).args(arguments).spawn() {
-            Ok(child) => child,
+        }
+        let mut group = match ProcessGroup::start(
+            &self.command,
+            None,
+            None,
+            self.lease,
+            self.lease / GRACE_SHARE,
+            output,
+        ) {
+            Ok(group) => group,
             Err(error) => {
                 release(registration).await;
-                return Err(cannot_run(program, &error));
+                return Err(Failure::other(format!("the command was not run: {error}")));
             }
         };
-        // The key goes as soon as the command is asked to end, so that no new clients come. SIGHUP often means "reload".
-        let ending = async { while pass_signal(&mut child, &mut signals).await == Some(Signal::HUP) {} };
-        if let Err(failure) = keep(registration, ending).await {
-            note(&format!("roundtable: {}; the command goes on without its key", failure.text()));
+        // The key goes as soon as the command is asked to end, so that no new clients come.
+        let mut ended =
+            keep(registration, attend(&mut group, &mut signals)).await.unwrap_or_else(|failure| {
+                note(&format!("roundtable: {}; the command goes on without its key", failure.text()));
+                Ok(None)
+            })?;
+        loop {
+            match ended {
+                Some(status) => return passed_on(status),
+                None => ended = attend(&mut group, &mut signals).await?,
+            }
         }
-        while pass_signal(&mut child, &mut signals).await.is_some() {}
-        passed_on(child.wait().await?)
     }
 }
 
@@ -106,16 +121,23 @@ async fn release(registration: Registration) {
     }
 }
 
-/// Passes the next signal on to the command. `None`: the command has exited.
-async fn pass_signal(child: &mut Child, signals: &mut Signals) -> Option<Signal> {
-    let signal = tokio::select! {
-        _ = child.wait() => return None,
-        signal = signals.next() => signal,
-    };
-    // A terminal sends Ctrl-C to the command, too.
-    if signal != Signal::INT || held_terminal().is_none() {
-        // An error means that it has just exited.
-        let _ = kill_process(Pid::from_raw(child.id()?.cast_signed())?, signal);
+/// Waits until the command exits. `None`: it was asked to end before that.
+async fn attend(group: &mut ProcessGroup, signals: &mut Signals) -> io::Result<Option<ExitStatus>> {
+    loop {
+        tokio::select! {
+            signal = signals.next() => if signal == Signal::HUP {
+                // It often means "reload", and would kill the workers of a server.
+                group.signal_leader(signal);
+            } else {
+                group.signal(signal);
+                return Ok(None);
+            },
+            ended = group.attend(None) => if let Some(status) = ended? {
+                if status.signal() == Some(Signal::HUP.as_raw()) {
+                    group.signal(Signal::HUP);
+                }
+                return Ok(Some(status));
+            },
+        }
     }
-    Some(signal)
 }

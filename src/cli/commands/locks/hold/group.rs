@@ -1,4 +1,4 @@
-//! A command that runs under a lock, in a process group of its own.
+//! A command that runs under a lock or a registered key, in a process group of its own.
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, IsTerminal as _};
@@ -7,7 +7,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, kill_current_process_group, kill_process_group, waitid,
+    Pid, Signal, WaitId, WaitIdOptions, kill_current_process_group, kill_process, kill_process_group, waitid,
 };
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{self, SignalKind};
@@ -28,7 +28,7 @@ const END_CHECK: Duration = Duration::from_millis(10);
 
 /// The command and its children.
 #[derive(Debug)]
-pub(super) struct ProcessGroup {
+pub(crate) struct ProcessGroup {
     child: Child,
     id: Pid,
     mark: String,
@@ -43,11 +43,12 @@ pub(super) struct ProcessGroup {
 }
 
 impl ProcessGroup {
-    /// The command of a shard gets its number, and no input: several run at once.
-    pub(super) fn start(
+    /// The command of a shard gets its number, and no input: several run at once. A command without a lock has no
+    /// deadline, and gets the terminal only when it needs it, so that this process sees Ctrl-C.
+    pub(crate) fn start(
         command: &[OsString],
         shard: Option<u32>,
-        guard: &LockGuard,
+        guard: Option<&LockGuard>,
         lease: Duration,
         grace: Duration,
         output: Output,
@@ -58,25 +59,31 @@ impl ProcessGroup {
         if let Some(shard) = shard {
             gate.env("ROUNDTABLE_SHARD", shard.to_string()).stdin(Stdio::null());
         }
-        let child = Command::from(gate)
-            .env("ROUNDTABLE_LOCK_TOKEN", guard.token().to_string())
-            .env("ROUNDTABLE_LOCK_NAME", OsStr::from_bytes(guard.name()))
-            .kill_on_drop(true)
-            .spawn()?;
+        if let Some(guard) = guard {
+            gate.env("ROUNDTABLE_LOCK_TOKEN", guard.token().to_string());
+            gate.env("ROUNDTABLE_LOCK_NAME", OsStr::from_bytes(guard.name()));
+        }
+        let child = Command::from(gate).kill_on_drop(true).spawn()?;
         let id = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(io::ErrorKind::NotFound)?;
-        let wants_terminal = shard.is_none() && io::stdin().is_terminal();
+        let wants_terminal = guard.is_some() && shard.is_none() && io::stdin().is_terminal();
         Ok(Self { child, id, mark, lease, grace, watchdog: None, changes, is_stopped: false, wants_terminal })
     }
 
-    pub(super) fn signal(&self, signal: Signal) {
+    /// Signals the command, but not its children.
+    pub(crate) fn signal_leader(&self, signal: Signal) {
+        // An error means that it has just exited.
+        let _ = kill_process(self.id, signal);
+    }
+
+    pub(crate) fn signal(&self, signal: Signal) {
         // An error means that the group has ended already.
         let _ = kill_process_group(self.id, signal);
     }
 
     /// Does the next thing that the command or its watchdog needs. Returns the command's status, if it has ended. Can be
     /// cancelled. After an error, the command is killed.
-    pub(super) async fn attend(&mut self, guard: &LockGuard) -> io::Result<Option<ExitStatus>> {
-        let pause = (self.lease / REPORTS_PER_LEASE).min(guard.remaining() / 2);
+    pub(crate) async fn attend(&mut self, guard: Option<&LockGuard>) -> io::Result<Option<ExitStatus>> {
+        let pause = (self.lease / REPORTS_PER_LEASE).min(guard.map_or(self.lease, LockGuard::remaining) / 2);
         tokio::select! {
             status = self.child.wait() => return status.map(Some),
             _ = self.changes.recv() => {}
@@ -93,7 +100,7 @@ impl ProcessGroup {
         self.report(guard).inspect_err(|_| Family::of(self.id, &self.mark).kill())?;
         match stop {
             Some(signal @ (Signal::TSTP | Signal::TTIN | Signal::TTOU)) => self.follow(signal),
-            _ if self.is_stopped && guard.is_held() => {
+            _ if self.is_stopped && guard.is_none_or(LockGuard::is_held) => {
                 if self.wants_terminal {
                     terminal::lend(self.id);
                 }
@@ -106,10 +113,12 @@ impl ProcessGroup {
     }
 
     /// Tells the watchdog until when the lock is held; starts one if none works.
-    fn report(&mut self, guard: &LockGuard) -> io::Result<()> {
+    fn report(&mut self, guard: Option<&LockGuard>) -> io::Result<()> {
         // This process ends the command when the lock is lost. The watchdog acts only if it has not.
-        let (lost, margin) = (Clock.now() + guard.remaining(), self.lease / GRACE_SHARE);
-        let deadlines = Deadlines { terminate: lost + margin / 2, kill: lost + margin };
+        let after_loss =
+            |margin| guard.map_or(Timestamp::NEVER, |guard| Clock.now() + guard.remaining() + margin);
+        let margin = self.lease / GRACE_SHARE;
+        let deadlines = Deadlines { terminate: after_loss(margin / 2), kill: after_loss(margin) };
         if self.watchdog.as_mut().is_none_or(|watchdog| watchdog.tell(deadlines).is_err()) {
             self.watchdog = Some(Watchdog::start(self.id, &self.mark, self.grace, deadlines)?);
         }
@@ -138,7 +147,7 @@ impl ProcessGroup {
             let mut family = Family::of(self.id, &self.mark);
             family.terminate();
             while self.child.try_wait()?.is_none() || !family.is_gone() {
-                self.report(guard)?;
+                self.report(Some(guard))?;
                 tokio::time::sleep(END_CHECK).await;
             }
         }

@@ -20,8 +20,8 @@ use std::time::Duration;
 use clap::Args;
 pub(crate) use {
     family::Family,
+    group::ProcessGroup,
     shard::{ShardCommand, cannot_start, has_failed},
-    terminal::held_terminal,
     watchdog::{helper, run_helper},
 };
 
@@ -37,7 +37,7 @@ const SEND_TIME: Duration = Duration::from_millis(100);
 /// A wait that takes longer is explained on a terminal.
 const SILENT_WAIT: Duration = Duration::from_millis(300);
 /// The default grace time is the lease divided by this: half of the lease that is left when the lock is lost.
-const GRACE_SHARE: u32 = 20;
+pub(super) const GRACE_SHARE: u32 = 20;
 /// A shell's exit codes for a command that cannot be run, and for one that does not exist.
 const CANNOT_RUN: u8 = 126;
 const COMMAND_NOT_FOUND: u8 = 127;
@@ -133,14 +133,14 @@ impl Hold {
         output: Output,
     ) -> Result<(), Failure> {
         let grace = self.grace.unwrap_or(self.lease / GRACE_SHARE);
-        let mut group = group::ProcessGroup::start(&self.command, None, guard, self.lease, grace, output)
+        let mut group = ProcessGroup::start(&self.command, None, Some(guard), self.lease, grace, output)
             .map_err(|error| Failure::other(format!("the command was not run: {error}")))?;
         loop {
             tokio::select! {
                 biased;
                 () = guard.lost() => break,
                 signal = signals.next() => group.signal(signal),
-                ended = group.attend(guard) => if let Some(status) = ended? {
+                ended = group.attend(Some(guard)) => if let Some(status) = ended? {
                     return passed_on(status);
                 },
             }
@@ -170,7 +170,7 @@ fn ended() -> Failure {
     Failure::new(Code::LockLost, "the lock was lost while the command ran; the command was ended")
 }
 
-pub(crate) fn cannot_run(program: &OsStr, error: &io::Error) -> Failure {
+fn cannot_run(program: &OsStr, error: &io::Error) -> Failure {
     let code = if error.kind() == io::ErrorKind::NotFound { COMMAND_NOT_FOUND } else { CANNOT_RUN };
     Failure::new(Code::Command(code), format!("`{}`: {error}", program.to_string_lossy()))
 }

@@ -40,14 +40,14 @@ impl ShardCommand {
         cancelled: impl Future<Output = ()>,
     ) -> io::Result<Option<ExitStatus>> {
         let mut group =
-            ProcessGroup::start(&self.words, Some(shard), lock, self.lease, self.grace, self.output)?;
+            ProcessGroup::start(&self.words, Some(shard), Some(lock), self.lease, self.grace, self.output)?;
         let attending = async {
             let mut closing = std::pin::pin!(closing);
             loop {
                 tokio::select! {
                     biased;
                     () = &mut closing => return group.ask_to_end(lock).await.map(|it| it.filter(|it| has_failed(*it))),
-                    status = group.attend(lock) => if let Some(status) = status? {
+                    status = group.attend(Some(lock)) => if let Some(status) = status? {
                         return Ok(Some(status));
                     },
                 }

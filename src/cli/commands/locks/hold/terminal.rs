@@ -15,7 +15,7 @@ pub(super) fn own_group() -> Option<Pid> {
 }
 
 /// The terminal, if this process is its foreground.
-pub(crate) fn held_terminal() -> Option<File> {
+fn held_terminal() -> Option<File> {
     let (terminal, group) = (File::open(TERMINAL).ok()?, own_group()?);
     (tcgetpgrp(&terminal) == Ok(group)).then_some(terminal)
 }
