@@ -12,7 +12,9 @@ use roundtable::compute::Limits;
 use roundtable::id::JobId;
 use roundtable::jobs::{Launcher, Offer, Offers};
 use roundtable::net::Role;
-use roundtable::wire::{Callers, Refusal, Request, Response, Rpc, WorkError, WorkRequest, WorkResponse};
+use roundtable::wire::{
+    Callers, CommandCall, Refusal, Request, Response, Rpc, WorkError, WorkRequest, WorkResponse,
+};
 use roundtable_core::future::{Boxed, boxed};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use serde_json::Value;
@@ -59,7 +61,7 @@ impl Desk {
         let mut command = Command::new(env!("CARGO_BIN_EXE_roundtable"));
         without_settings(&mut command).current_dir(self.0.path()).env("A_TOKEN", "secret");
         command.args(["--runtime-dir", "run", "--timeout", "60s"]).args(line.split_whitespace());
-        command.stdin(Stdio::null());
+        command.env("XDG_STATE_HOME", self.0.path().join("state")).stdin(Stdio::null());
         command
     }
 
@@ -191,6 +193,10 @@ async fn no_command_runs_if_its_results_cannot_be_saved() {
         1,
         "none/left.txt: No such file",
     );
+    desk.says("job run work -i list.txt --output run", 1, "run: is a directory");
+    desk.says("job run work -i list.txt --journal list.txt", 1, "File exists");
+    desk.says("job run work -i list.txt --journal list.txt --resume", 4, "not the journal of a job");
+    desk.says("job run work -i list.txt --journal same -o run/../same", 2, "a file of its own");
     desk.says("job run ./work -i list.txt", 1, "offer it on each machine");
     assert!(!desk.0.path().join("ran").exists());
 }
@@ -217,7 +223,6 @@ async fn a_caller_decides_nothing_but_the_record() {
     let up = "up --in-memory --no-mdns --listen /ip4/127.0.0.1/tcp/0";
     elsewhere.says(&format!("{up} --open --program copy=cat"), 2, "an open swarm takes no commands");
     elsewhere.says(&format!("{up} --program grep=cat"), 2, "registered twice");
-    elsewhere.says(&format!("{up} --program it=./none"), 2, "is no executable file");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -273,14 +278,26 @@ async fn the_node_checks_the_rights_whatever_a_request_claims() {
         for name in ["admins", "writers"] {
             for caller in [Callers::Admins, Callers::Writers] {
                 let (record, limits) = (Bytes::new(), Limits::default());
-                let request =
-                    WorkRequest::Run { job: JobId(1), name: name.to_owned(), record, limits, caller };
-                let request = Request::Work { swarm: node.swarm().unwrap(), request };
-                match Rpc::call(&net, node.id(), request, Duration::from_secs(60)).await.unwrap() {
-                    Response::Work(WorkResponse::Ran(_)) => ran.push(name),
-                    Response::Refused(Refusal::Denied(_))
-                    | Response::Work(WorkResponse::Failed(WorkError::Refused(_))) => {}
-                    other => panic!("{other:?}"),
+                let (job, offer) = (JobId(1), name.to_owned());
+                let call = CommandCall {
+                    job,
+                    name: offer.clone(),
+                    record: record.clone(),
+                    cells: None,
+                    limits,
+                    caller,
+                };
+                for request in [
+                    WorkRequest::Run { job, name: offer, record, limits, caller },
+                    WorkRequest::Execute(call),
+                ] {
+                    let request = Request::Work { swarm: node.swarm().unwrap(), request };
+                    match Rpc::call(&net, node.id(), request, Duration::from_secs(60)).await.unwrap() {
+                        Response::Work(WorkResponse::Ran(_) | WorkResponse::Executed(_)) => ran.push(name),
+                        Response::Refused(Refusal::Denied(_))
+                        | Response::Work(WorkResponse::Failed(WorkError::Refused(_))) => {}
+                        other => panic!("{other:?}"),
+                    }
                 }
             }
         }
@@ -296,8 +313,13 @@ async fn a_command_and_its_children_end_with_their_task() {
     desk.script("hang", &format!("{FAMILY}wait"));
     let _node = desk.up("node", "", &["leave=./leave {}", "hang=./hang {}"]).await;
     desk.save("list.txt", "left");
-    assert_eq!(desk.typed("job run leave -i list.txt").0, 0);
+    desk.says("job run leave -i list.txt", 0, "a background process still had the output open");
     all_end(&desk.family("left").await).await;
+
+    desk.script("leave", &format!("exec >/dev/null 2>&1; trap '' TERM; {FAMILY}"));
+    desk.save("list.txt", "deaf");
+    assert_eq!(desk.typed("job run leave -i list.txt").0, 0);
+    all_end(&desk.family("deaf").await).await;
 
     desk.save("list.txt", "late");
     desk.says("job run hang -i list.txt --task-time 500ms", 1, "took longer than 500 ms");
@@ -308,6 +330,120 @@ async fn a_command_and_its_children_end_with_their_task() {
     let ids = desk.family("interrupted").await;
     kill_process(Pid::from_child(&job.0), Signal::INT).unwrap();
     assert_eq!(job.0.wait().unwrap().code(), Some(130));
+    all_end(&ids).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_goes_on_from_its_journal_whatever_has_ended_it() {
+    let desk = Desk(machine());
+    let step = "until [ -e go$1 ]; do sleep 0.1; done; echo $1 >> ran; [ ! -e bad$1 ] && echo $1";
+    desk.script("step", step);
+    let _node = desk.up("node", "--program-slots 1", &["step=./step {}"]).await;
+    let all = "1\n2\n3\n4\n5\n";
+    desk.save("list", all);
+    for (done, signal, resume) in
+        [(1, Signal::INT, ""), (2, Signal::TERM, "--resume"), (3, Signal::KILL, "--resume")]
+    {
+        let mut job = desk.command(&format!("job run step -i list --task-time 1h {resume}"));
+        let mut job = desk.begin(job.stderr(fs::File::create(desk.0.path().join("said")).unwrap()), "out");
+        desk.save(&format!("go{done}"), "");
+        until("the results so far are printed", || desk.file("out") == all[..2 * done]).await;
+        kill_process(Pid::from_child(&job.0), signal).unwrap();
+        assert!(!job.0.wait().unwrap().success());
+        let said = desk.file("said");
+        assert!(signal == Signal::KILL || said.contains(&format!("{done} of 5 commands ran")), "{said}");
+    }
+    desk.save("other", "1\n2\n3\n4\n6\n");
+    desk.says("job run step -i other --resume", 4, "no unfinished job");
+    for file in ["bad4", "go4", "go5"] {
+        desk.save(file, "");
+    }
+    desk.says("job run step -i list --resume -o whole", 1, "4 of 5 commands ran to the end, and 1 failed");
+    assert!(!desk.0.path().join("whole").exists());
+    desk.says("job run step -i list --resume --keep-going", 10, "--resume");
+
+    let journals = || fs::read_dir(desk.0.path().join("state/roundtable/jobs")).unwrap().flatten();
+    let journal = fs::read_to_string(journals().next().unwrap().path()).unwrap();
+    assert!(journal.contains(r#"{"record":3,"exit_code":1,"machine":""#), "{journal}");
+    desk.script("step", &step.replace("bad", "worse"));
+    desk.says("job run step -i list --resume", 4, "has changed");
+    desk.save("ran", "");
+    assert_eq!(desk.typed("job run step -i list --resume --force -o whole").0, 0);
+    assert_eq!((&*desk.file("whole"), &*desk.file("ran"), journals().count()), (all, "4\n", 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn output_and_errors_arrive_as_they_were_printed() {
+    let desk = Desk(machine());
+    desk.script("bytes", r#"printf "$1\n\000"; printf "odd $1\033\n" >&2"#);
+    // The filter takes longer than a background process may.
+    desk.save("filter", "exec > >(sleep 3; sort); echo z$1; echo $1");
+    let _node = desk.up("node", "--program-slots 2", &["bytes=./bytes {}", "filter=bash filter {}"]).await;
+    desk.save("list", "a\nb\n");
+    let (code, out, error) = desk.typed("job run bytes -i list");
+    assert_eq!((code, &*out), (0, "a\n\0b\n\0"));
+    assert!(error.contains("odd a\\u{1b}\n") && error.contains("odd b"), "{error}");
+    assert_eq!(desk.typed("job run bytes -i list -o dataset:bytes").0, 0);
+    assert_eq!(desk.typed("dataset get bytes -").1, out);
+    assert_eq!(desk.typed("job run filter -i list").1, "a\nza\nb\nzb\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cells_of_a_table_are_arguments() {
+    let desk = Desk(machine());
+    let _node = desk.up("node", "", &["quote=printf [%s] {2} {1}"]).await;
+    desk.save("a.csv", "\u{feff}n;note\r\n1;\"a;\"\"b\"\"\"\r\n\r\n2;\"c\nd\"\r\n3;\r\n4\r\n5;-x\r\n");
+    let (code, out, error) = desk.typed("job run quote -i a.csv --header --keep-going");
+    assert_eq!((code, &*out), (10, "[a;\"b\"][1]\n[c\nd][2]\n[][3]\n"));
+    assert!(error.contains("it has no cell 2") && error.contains("read as an option"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_pass_a_machine_that_lacks_its_script_or_is_busy() {
+    let desk = Desk(machine());
+    desk.script("hang", &format!("{FAMILY}wait"));
+    let _oak = desk.up("oak", "--name oak --program-slots 1", &["it=cat", "hang=./hang {}"]).await;
+    let _elm = desk.up("elm", "--name elm --program-slots 1", &["it=./late"]).await;
+    let offers = || desk.typed("job offers").1;
+    until("both are listed", || offers().lines().filter(|line| line.starts_with("it")).count() == 2).await;
+    assert!(offers().contains("`./late` is no executable file"));
+    desk.save("list", "a\nb\nc\nd\ne\nf\n");
+    let (code, out, error) = desk.typed("job run it -i list");
+    assert_eq!((code, out), (0, desk.file("list")));
+    assert!(error.contains("roundtable: elm..") && error.contains("fails where others succeed"), "{error}");
+
+    desk.script("late", "cat");
+    desk.save("one", "ids");
+    let _long = desk.begin(&mut desk.command("job run hang -i one --task-time 1h"), "out");
+    desk.family("ids").await;
+    let _short = desk.begin(&mut desk.command("job run it -i list"), "short");
+    until("the idle machine has run all", || desk.file("short") == desk.file("list")).await;
+    assert!(offers().contains("1 of 1"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_cleans_up_when_its_job_or_its_node_ends() {
+    let desk = Desk(machine());
+    desk.script("tidy", &format!("trap 'echo tidy; rm $1' TERM; {FAMILY}wait"));
+    let node = desk.up("node", "", &["tidy=./tidy {}"]).await;
+    desk.save("list", "ids");
+    for ends_node in [false, true] {
+        let job = desk.begin(&mut desk.command("job run tidy -i list --task-time 1h"), "out");
+        let ids = desk.family("ids").await;
+        kill_process(Pid::from_child(if ends_node { &node.0 } else { &job.0 }), Signal::TERM).unwrap();
+        all_end(&ids).await;
+        assert_eq!(desk.file("ids"), "", "{ends_node}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_of_register_ends_with_it() {
+    let desk = Desk(machine());
+    desk.script("hang", &format!("{FAMILY}wait"));
+    let _node = desk.up("node", "", &[]).await;
+    let register = desk.begin(&mut desk.command("register web/1 here -- ./hang ids"), "out");
+    let ids = desk.family("ids").await;
+    drop(register);
     all_end(&ids).await;
 }
 

@@ -12,11 +12,12 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::marker::PhantomData;
 use std::num::NonZeroU32;
+use std::sync::Arc;
 
 use data_encoding::HEXLOWER;
 use serde_bytes::ByteBuf;
 
-use super::commands::{CommandJob, Spool};
+use super::commands::{CommandInput, CommandJob, Journal};
 use super::coordinator::{self, JobFailure, REST};
 use super::map_reduce::{JobSource, MapReduce, Reduced, Slicing, job_progress, summary};
 use super::plan::{GivenUp, Plan};
@@ -263,7 +264,7 @@ impl<R: Rpc> Client<R> {
     /// have it. `roundtable::docs::usage` lists the built-in programs.
     ///
     /// The name may be that of a command that members offer (`roundtable up --program`). The command then runs for each
-    /// record, and again if its member is lost. Each line that it prints is a record of the output.
+    /// record, and again if its member is lost or may be broken. Each line that it prints is a record of the output.
     pub fn job(&self, program: &str) -> Job<R> {
         let named = |ProgramName { name, version }| ProgramRef::Named { name, version };
         self.new_job(program.parse().map(named))
@@ -413,6 +414,22 @@ impl<R: Rpc> Job<R> {
         result
     }
 
+    /// The job for a caller that keeps the journal itself; `None`: the program is no command.
+    #[doc(hidden)]
+    pub async fn command(&self) -> Result<Option<CommandJob>, JobError> {
+        let (spec, program) = (&self.spec, self.spec.program.clone()?);
+        if is_built_in(&program) || matches!(program, ProgramRef::Uploaded { .. }) {
+            return Ok(None);
+        }
+        spec.check()?;
+        let transfer = BlockTransfer::new(spec.client.clone()).await?;
+        coordinator::check_rights(&spec.client).await?;
+        match spec.describe(&transfer, program).await? {
+            Found::Command(capacities) => spec.command(transfer, capacities).map(Some),
+            Found::Program(_) => Ok(None),
+        }
+    }
+
     /// Tells the nodes to stop the job and delete what they keep for it.
     pub async fn cancel(&self) {
         self.spec.cancel().await;
@@ -426,7 +443,7 @@ enum Made {
     /// The result of each range, in order.
     Ranges(Vec<Reduced>),
     /// What a command has printed.
-    Printed(Box<Spool>),
+    Printed(Journal),
 }
 
 /// The records, the summary, and the format of the output.
@@ -457,8 +474,8 @@ impl JobSpec {
         let (made, mut summary, format) = self.carry_out(Some(&name), progress).await?;
         let ranges = match made {
             Made::Ranges(ranges) => ranges,
-            Made::Printed(mut spool) => {
-                summary.output = Some(self.write(&mut spool, name, format).await?);
+            Made::Printed(journal) => {
+                summary.output = Some(self.write(&journal, name, format).await?);
                 return Ok(summary);
             }
         };
@@ -482,13 +499,13 @@ impl JobSpec {
     /// Writes the lines that a command has printed to a dataset.
     async fn write(
         &self,
-        spool: &mut Spool,
+        journal: &Journal,
         name: Vec<u8>,
         format: Format,
     ) -> Result<DatasetSummary, JobError> {
         let mut writer = self.client.dataset(name).create(format).await?;
         for number in 0.. {
-            let Some(output) = spool.get(number).await.map_err(JobError::spool)? else { break };
+            let Some(output) = journal.output(number).await.map_err(JobError::spool)? else { break };
             let mut records = Vec::with_capacity(output.len() + 1);
             Format::Lines.records(&output).for_each(|line| format.append(&mut records, line));
             writer.write(&records).await?;
@@ -506,9 +523,9 @@ impl JobSpec {
                     .flat_map(|range| format.counted(&range.told, range.records))
                     .map(<[u8]>::to_vec),
             ),
-            Made::Printed(mut spool) => {
+            Made::Printed(journal) => {
                 for number in 0.. {
-                    let Some(output) = spool.get(number).await.map_err(JobError::spool)? else { break };
+                    let Some(output) = journal.output(number).await.map_err(JobError::spool)? else { break };
                     records.extend(Format::Lines.records(&output).map(<[u8]>::to_vec));
                 }
             }
@@ -542,7 +559,8 @@ impl JobSpec {
                         self.map_reduce(&transfer, found, source, output, progress).await
                     }
                     Found::Command(capacities) => {
-                        self.run_command(&transfer, &capacities, source, output.is_some(), progress).await
+                        let job = self.command(Arc::clone(&transfer), capacities)?;
+                        self.run_command(job, source, output.is_some(), progress).await
                     }
                 }
             };
@@ -621,18 +639,12 @@ impl JobSpec {
         }
     }
 
-    async fn run_command(
+    fn command(
         &self,
-        transfer: &BlockTransfer,
-        capacities: &VecMap<NodeId, Capacity>,
-        source: JobSource,
-        has_output: bool,
-        progress: OnProgress<'_>,
-    ) -> Result<Computed, JobError> {
+        transfer: Arc<BlockTransfer>,
+        capacities: VecMap<NodeId, Capacity>,
+    ) -> Result<CommandJob, JobError> {
         let refuse = |why| Err(JobError::Unsupported(why));
-        let JobSource::Dataset(input) = source else {
-            return refuse("a command runs over a dataset or a file, not over keys");
-        };
         if !self.arguments.is_empty() {
             return refuse("a command takes no arguments from its callers: its offer has them all");
         } else if self.per_task.is_some_and(|records| records.get() > 1) {
@@ -640,6 +652,27 @@ impl JobSpec {
         } else if self.limits.time_ms > MAX_COMMAND_TIME_MS {
             return refuse("a command can have at most 24 h for a record");
         }
+        let (client, name) = (self.client.clone(), named_as(&self.program.clone()?));
+        Ok(CommandJob {
+            client,
+            transfer,
+            name,
+            limits: self.limits,
+            keeps_going: self.keeps_going,
+            capacities,
+        })
+    }
+
+    async fn run_command(
+        &self,
+        job: CommandJob,
+        source: JobSource,
+        has_output: bool,
+        progress: OnProgress<'_>,
+    ) -> Result<Computed, JobError> {
+        let JobSource::Dataset(input) = source else {
+            return Err(JobError::Unsupported("a command runs over a dataset or a file, not over keys"));
+        };
         let format =
             self.format.unwrap_or(if input.format == Format::Csv { Format::Lines } else { input.format });
         let max_bytes = if has_output {
@@ -647,15 +680,10 @@ impl JobSpec {
         } else {
             (MAX_TOLD_RANGES * MAX_TOLD_RANGE_BYTES) as u64
         };
-        let mut spool = Spool::create(max_bytes).await.map_err(JobError::spool)?;
-        let (client, name) = (&self.client, named_as(&self.program.clone()?));
-        let Self { id: job, limits, keeps_going, .. } = *self;
-        let job = CommandJob { client, transfer, job, name, limits, keeps_going, input };
-        let mut summary = job.run(capacities, &mut spool, progress).await?;
-        let without =
-            capacities.iter().filter(|(node, it)| it.offered_to.is_none() && !summary.members.contains(node));
-        summary.without = without.map(|(node, _)| *node).collect();
-        Ok((Made::Printed(spool.into()), summary, format))
+        let journal = Journal::temporary(self.id, max_bytes).map_err(JobError::spool)?;
+        let input = CommandInput::of_dataset(Arc::clone(&job.transfer), input);
+        let summary = job.dispatch(input, &journal, None, progress).await?;
+        Ok((Made::Printed(journal), summary, format))
     }
 
     fn check(&self) -> Result<(), JobError> {

@@ -23,6 +23,7 @@ mod tests;
 mod upload;
 mod worker;
 
+pub use commands::{CommandInput, CommandJob, CommandNotice, Journal, offered_commands};
 pub use job::{FailedRecord, Job, JobError, JobProgress, JobStage, JobSummary};
 pub use sort::Rows;
 pub use sort::{Sort, SortError, SortProgress, SortStage, SortSummary};

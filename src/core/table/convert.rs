@@ -9,7 +9,7 @@ use super::key::{self, By, Compare, Part};
 use super::layout::{self, SAMPLED_ROWS};
 use super::restore::{Form, Restorer};
 use super::rows::{Cut, LineEnd, READ_BYTES, Row, Rows, Syntax};
-use super::{InputKind, Keying, Purpose, Reading, Tally, shown};
+use super::{Cells, InputKind, Keying, Purpose, Reading, Tally, shown};
 use crate::dataset::{Format, MAX_RECORD_BYTES};
 use crate::sort::Key;
 use crate::text::{self, Encoding, Reader, TextDecoder};
@@ -94,6 +94,11 @@ impl Converter {
             self.convert(row, &mut Vec::new())?;
         }
         Ok(true)
+    }
+
+    /// How the rows that it has read divide into cells.
+    pub fn cells(&self) -> Cells {
+        Cells(self.form.as_ref().map_or(Syntax::Lines, |form| form.syntax))
     }
 
     /// Whether its records begin with a sort key.

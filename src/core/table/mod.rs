@@ -11,6 +11,7 @@
 //! if its beginning tells all that they need ([`Keying`]).
 
 mod amount;
+mod cells;
 mod charset;
 mod convert;
 mod date;
@@ -25,6 +26,7 @@ mod tests;
 
 use std::str::FromStr;
 
+pub use cells::Cells;
 pub use convert::Converter;
 pub use date::{DateNotation, DateOrder};
 pub use key::{By, Compare};

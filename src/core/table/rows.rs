@@ -25,7 +25,7 @@ pub(super) enum Syntax {
     Separated(u8),
     /// A table with this separator, and with quotes.
     Table(u8),
-    /// A table with tabs in which quotes are text, as databases write it. No node gets it.
+    /// A table with tabs in which quotes are text, as databases write it. No sort sends it to a node.
     Tabs,
 }
 

@@ -105,6 +105,9 @@ impl Rights {
             Request::Channels(ChannelRequest::Publish(message)) => Need::Write(&message.channel),
             Request::Shards { pool, .. } => Need::Write(pool),
             Request::Work { request: WorkRequest::Run { caller: Callers::Admins, .. }, .. } => Need::Admin,
+            Request::Work { request: WorkRequest::Execute(call), .. } if call.caller == Callers::Admins => {
+                Need::Admin
+            }
             Request::Blocks { .. } | Request::Work { .. } => Need::WRITE_ALL,
             Request::Access(request) if matches!(**request, AccessRequest::Merge(_)) => Need::Member,
             Request::Access(_)

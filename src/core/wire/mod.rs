@@ -7,6 +7,7 @@ mod access;
 mod asks;
 mod blocks;
 mod channels;
+mod commands;
 #[cfg(test)]
 mod fuzz;
 #[cfg(test)]
@@ -40,12 +41,14 @@ pub use message::{
 };
 // A glob, so that only one list names each request.
 pub use asks::*;
+pub use commands::{CommandCall, CommandEnd, OfferedCommand};
 pub use node_end::NodeEnd;
 pub use shards::{CallResult, MAX_SHARD_CALLS, ShardCall, ShardMessage, ShardResponse};
 pub use work::{
-    Callers, Capacity, Cut, Destination, InputRef, MAX_BLOCK_SAMPLES, MAX_PART_BYTES, MAX_RANGES, MAX_RUNS,
-    MAX_TASK_BLOCKS, MAX_TASK_FAILURES, MAX_TOLD_KEY_BYTES, MAX_TOLD_RANGE_BYTES, MapInput, ProgramCall,
-    ProgramRef, RANGE_BLOCKS, RunRef, Site, Slice, WorkError, WorkRequest, WorkResponse,
+    Callers, Capacity, Cut, Destination, InputRef, MAX_BLOCK_SAMPLES, MAX_LISTED_OFFERS, MAX_PART_BYTES,
+    MAX_RANGES, MAX_RUNS, MAX_TASK_BLOCKS, MAX_TASK_FAILURES, MAX_TOLD_KEY_BYTES, MAX_TOLD_RANGE_BYTES,
+    MapInput, ProgramCall, ProgramRef, RANGE_BLOCKS, RunRef, Site, Slice, WorkError, WorkRequest,
+    WorkResponse,
 };
 
 use crate::access::AccessList;

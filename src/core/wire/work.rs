@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::{CommandCall, CommandEnd, OfferedCommand};
 use crate::codec::at_most;
 use crate::compute::{Limits, MAX_ARGUMENTS, ProgramError, Shape};
 use crate::dataset::{BlockId, BlockInfo, Format};
@@ -30,6 +31,8 @@ pub const MAX_TOLD_KEY_BYTES: usize = 1024;
 pub const MAX_TOLD_RANGE_BYTES: usize = 2 * 1024 * 1024;
 /// Maximum number of records that fail in one task of a job that keeps going.
 pub const MAX_TASK_FAILURES: usize = 16 * 1024;
+/// Maximum number of commands in a [`WorkResponse::Offers`].
+pub const MAX_LISTED_OFFERS: usize = 1024;
 
 /// A block of a job's input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -347,11 +350,19 @@ pub enum WorkRequest {
         /// Whom the sender belongs to. The node checks that against its rights, and then against the offer.
         caller: Callers,
     },
+    /// As [`WorkRequest::Run`]. Answered by [`WorkResponse::Executed`], or soon by [`WorkResponse::Busy`].
+    Execute(CommandCall),
+    /// Ask which commands the node offers. Answered by [`WorkResponse::Offers`].
+    Offers {
+        /// Only the one with this name.
+        name: Option<String>,
+    },
 }
 
 impl WorkRequest {
     pub(super) fn level(&self) -> Level {
         match self {
+            Self::Execute(_) | Self::Offers { .. } => Level::FIVE,
             Self::Capacity { .. } | Self::Run { .. } | Self::Map { input: MapInput::Slices { .. }, .. } => {
                 Level::FOUR
             }
@@ -474,6 +485,12 @@ pub enum WorkResponse {
     Capacity(Capacity),
     /// The command has succeeded, with this standard output.
     Ran(Bytes),
+    /// The command has ended.
+    Executed(Box<CommandEnd>),
+    /// The command was not run: all slots are in use.
+    Busy,
+    /// The node's commands. At most [`MAX_LISTED_OFFERS`].
+    Offers(#[serde(deserialize_with = "at_most::<_, _, MAX_LISTED_OFFERS>")] Vec<OfferedCommand>),
 }
 
 /// The position at which a program failed.

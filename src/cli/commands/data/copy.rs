@@ -99,6 +99,11 @@ impl Destination {
         }
     }
 
+    /// Lets the reader of standard output see all that was written.
+    pub(crate) async fn flush_stream(&mut self) -> io::Result<()> {
+        if let Self::Stdout(out) | Self::Terminal(out) = self { out.flush().await } else { Ok(()) }
+    }
+
     pub(crate) async fn finish(self) -> Result<Option<DatasetSummary>, Failure> {
         match self {
             Self::Stdout(mut out) | Self::Terminal(mut out) => out.flush().await?,
@@ -114,7 +119,7 @@ impl Destination {
 }
 
 /// Whole lines that cannot control a terminal. They keep their tabs.
-fn visible_lines(bytes: &[u8]) -> String {
+pub(super) fn visible_lines(bytes: &[u8]) -> String {
     let line = |line: &[u8]| {
         let cells = line.strip_suffix(b"\r").unwrap_or(line).split(|byte| *byte == b'\t');
         cells.map(visible).collect::<Vec<_>>().join("\t")

@@ -55,6 +55,43 @@ impl Location {
         printable(self.name())
     }
 
+    /// Fails if it cannot be written, before any work is done for it.
+    pub(crate) async fn check_output(&self, client: &Client) -> Result<(), Failure> {
+        match self {
+            Self::Dataset(name) if client.dataset(name.clone()).info().await?.is_some() => {
+                Err(DatasetError::Exists.into())
+            }
+            Self::File(file) => Destination::check(file),
+            Self::Dataset(_) | Self::Pipe => Ok(()),
+        }
+    }
+
+    /// Opens it for records in this format and encoding.
+    pub(crate) async fn open_output(
+        &self,
+        client: &Client,
+        format: Format,
+        encoding: Encoding,
+    ) -> Result<(Destination, Encoder), Failure> {
+        Ok(match self {
+            Self::Dataset(name) => {
+                let writer = client.dataset(name.clone()).create(format).await?;
+                // Nodes cut a dataset at the line ends of ASCII, and a byte order mark would be a part of its first record.
+                let encoding =
+                    if matches!(encoding, Encoding::CodePage(_)) { encoding } else { Encoding::Plain };
+                (Destination::Dataset(Box::new(writer)), Encoder::new(encoding, false))
+            }
+            Self::File(file) => {
+                let is_packed = file.extension().is_some_and(|ending| ending == "gz");
+                (Destination::file(file).await?, Encoder::new(encoding, is_packed))
+            }
+            Self::Pipe if std::io::IsTerminal::is_terminal(&std::io::stdout()) => {
+                (Destination::Terminal(tokio::io::stdout()), Encoder::default())
+            }
+            Self::Pipe => (Destination::Stdout(tokio::io::stdout()), Encoder::new(encoding, false)),
+        })
+    }
+
     /// Reports the result; on standard error if the output went through standard output.
     pub(crate) fn report(&self, output: Output, text: String, json: Value) -> Result<(), Failure> {
         if *self == Self::Pipe {
@@ -192,13 +229,7 @@ pub(crate) async fn with_datasets<T>(
     output: &Location,
     job: impl AsyncFnOnce(Staged) -> Result<T, Failure>,
 ) -> Result<(T, Option<(DatasetSummary, u64)>), Failure> {
-    match output {
-        Location::Dataset(name) if client.dataset(name.clone()).info().await?.is_some() => {
-            return Err(DatasetError::Exists.into());
-        }
-        Location::File(file) => Destination::check(file)?,
-        Location::Dataset(_) | Location::Pipe => {}
-    }
+    output.check_output(client).await?;
     let (prefix, is_scratch) = (temporary.fresh_prefix(), temporary.is_scratch);
     let temporary = |what| format!("{prefix}{what}").into_bytes();
     // It may not exist. `dataset list` shows what cannot be removed now.
@@ -267,23 +298,8 @@ pub(crate) async fn write_output(
 ) -> Result<Option<(DatasetSummary, u64)>, Failure> {
     let encoding = restorer.as_ref().map_or(encoding, Restorer::encoding);
     let mut restorer = restorer.filter(|restorer| !restorer.changes_nothing());
-    let (to, encoder) = match output {
-        Location::Dataset(name) => {
-            let format = restorer.as_ref().map_or(result.0.format, |restorer| restorer.formats().1);
-            let writer = client.dataset(name.clone()).create(format).await?;
-            // Nodes cut a dataset at the line ends of ASCII, and a byte order mark would be a part of its first record.
-            let encoding = if matches!(encoding, Encoding::CodePage(_)) { encoding } else { Encoding::Plain };
-            (Destination::Dataset(Box::new(writer)), Encoder::new(encoding, false))
-        }
-        Location::File(file) => {
-            let is_packed = file.extension().is_some_and(|ending| ending == "gz");
-            (Destination::file(file).await?, Encoder::new(encoding, is_packed))
-        }
-        Location::Pipe if std::io::IsTerminal::is_terminal(&std::io::stdout()) => {
-            (Destination::Terminal(tokio::io::stdout()), Encoder::default())
-        }
-        Location::Pipe => (Destination::Stdout(tokio::io::stdout()), Encoder::new(encoding, false)),
-    };
+    let format = restorer.as_ref().map_or(result.0.format, |restorer| restorer.formats().1);
+    let (to, encoder) = output.open_output(client, format, encoding).await?;
     let written = deliver(result, to, restorer.as_mut(), encoder).await?;
     if let Some(rows @ 1..) = restorer.as_ref().and_then(|restorer| restorer.escaped) {
         let rows = counted(rows, "record");

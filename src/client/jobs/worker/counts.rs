@@ -30,6 +30,7 @@ impl TaskCounts {
             | WorkRequest::Map { job, .. }
             | WorkRequest::Run { job, .. }
             | WorkRequest::Reduce { job, .. } => Some(*job),
+            WorkRequest::Execute(call) => Some(call.job),
             WorkRequest::End { job } => {
                 jobs.remove(job);
                 None

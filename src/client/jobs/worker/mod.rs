@@ -45,12 +45,12 @@ use crate::client::Client;
 use map::MapPart;
 use memory::{Memory, MemoryShare};
 use merge::MergeRange;
-use offers::RunRecord;
 use reduce::ReduceRange;
 use roundtable_core::future::{boxed, spawn_blocking};
 use roundtable_core::id::{JobId, NodeId, SwarmId};
 use roundtable_core::wire::{
-    Capacity, InputRef, MAX_PART_BYTES, ProgramRef, Refusal, Response, WorkError, WorkRequest, WorkResponse,
+    Capacity, CommandCall, InputRef, MAX_PART_BYTES, ProgramRef, Refusal, Response, WorkError, WorkRequest,
+    WorkResponse,
 };
 use runs::{Opened, RequestedPart, RunFile, Runs};
 use sort::{SortBlocks, Sorted};
@@ -87,6 +87,7 @@ impl Worker {
             slots,
             command_slots,
             commands: Semaphore::new(command_slots as usize),
+            stopping: CancellationToken::new(),
             runs: Arc::new(Runs::new(Arc::clone(blocks.store()))),
             client,
             blocks,
@@ -100,11 +101,11 @@ impl Worker {
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                () = stop.cancelled() => return,
+                () = stop.cancelled() => break,
                 Some(_) = work.join_next(), if !work.is_empty() => {}
                 _ = looks.tick() => service.runs.expire(service.client.now()),
                 assignment = assignments.recv() => {
-                    let Some(Assignment { swarm, request, respond }) = assignment else { return };
+                    let Some(Assignment { swarm, request, respond }) = assignment else { break };
                     if work.len() >= MAX_WORK {
                         respond(Response::Refused(Refusal::Overloaded));
                         continue;
@@ -114,6 +115,10 @@ impl Worker {
                 }
             }
         }
+        drop(assignments);
+        // Commands clean up now. They would die of a closed pipe if their tasks ended first.
+        service.stopping.cancel();
+        drop(service.commands.acquire_many(command_slots).await);
     }
 }
 
@@ -133,6 +138,8 @@ struct Service {
     /// Commands that run at once, for all jobs together.
     command_slots: u32,
     commands: Semaphore,
+    /// Ends all commands.
+    stopping: CancellationToken,
 }
 
 impl Service {
@@ -185,8 +192,10 @@ impl Service {
             }
             WorkRequest::Capacity { program } => Ok(WorkResponse::Capacity(self.capacity(&program))),
             WorkRequest::Run { job, name, record, limits, caller } => {
-                RunRecord { job, name, record, limits, caller }.run(self).await
+                offers::run(self, CommandCall { job, name, record, cells: None, limits, caller }).await
             }
+            WorkRequest::Execute(call) => offers::execute(self, call, offers::SLOT_WAIT).await,
+            WorkRequest::Offers { name } => offers::list(self, name).await,
         };
         Response::Work(result.unwrap_or_else(WorkResponse::Failed))
     }

@@ -4,16 +4,19 @@
 
 use std::fmt::Debug;
 use std::num::NonZeroU32;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio_util::sync::CancellationToken;
 
 use super::Service;
-use roundtable_core::compute::{Limits, ProgramError};
-use roundtable_core::future::Boxed;
-use roundtable_core::id::JobId;
-use roundtable_core::wire::{Callers, Site, WorkError, WorkResponse};
+use roundtable_core::compute::ProgramError;
+use roundtable_core::future::{Boxed, boxed, spawn_blocking};
+use roundtable_core::wire::{
+    Callers, CommandCall, CommandEnd, MAX_LISTED_OFFERS, OfferedCommand, Site, WorkError, WorkResponse,
+};
 
 /// Most tasks of one job that a node runs at once.
 #[doc(hidden)]
@@ -22,6 +25,8 @@ pub const MAX_SLOTS: u32 = 128;
 pub(in crate::jobs) const MAX_PRINTED_BYTES: u64 = 1000 * 1024;
 /// Longest time that a job may allow a command for one record, in milliseconds.
 pub(in crate::jobs) const MAX_COMMAND_TIME_MS: u64 = 24 * 3_600_000;
+/// How long a record waits for a slot. Then its caller may find an idle member, or try here again.
+pub(super) const SLOT_WAIT: Duration = Duration::from_millis(500);
 /// A command ends if the coordinator of its job is silent for so long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(30);
 /// Time between two checks for that.
@@ -33,6 +38,18 @@ pub trait Launcher: Debug + Send + Sync {
     /// Runs the command for a record, and returns its output of at most `output_bytes`. Dropping the future ends the
     /// command and its children. [`WorkError::Program`] blames the record, and any other error this machine.
     fn run(&self, record: Bytes, output_bytes: u64) -> Boxed<'_, Result<Bytes, WorkError>>;
+
+    /// As [`run`](Self::run), with cells and standard error. After `stop`, it lets the command clean up, and returns
+    /// within seconds.
+    fn execute(&self, call: CommandCall, stop: CancellationToken) -> Boxed<'_, CommandEnd> {
+        let running = stop.run_until_cancelled_owned(self.run(call.record, call.limits.output_bytes));
+        boxed(async { running.await.unwrap_or(Err(WorkError::Ended)).into() })
+    }
+
+    /// A number that changes with the command, or why it cannot run now. May block the thread.
+    fn version(&self) -> Result<u32, String> {
+        Ok(0)
+    }
 }
 
 /// A command under a name.
@@ -59,44 +76,75 @@ impl Offers {
     }
 }
 
-/// A record for a command.
-pub(super) struct RunRecord {
-    pub(super) job: JobId,
-    pub(super) name: String,
-    pub(super) record: Bytes,
-    pub(super) limits: Limits,
-    /// The node has checked the sender's rights for this.
-    pub(super) caller: Callers,
+/// Describes the offer with this name, or all.
+pub(super) async fn list(service: &Service, name: Option<String>) -> Result<WorkResponse, WorkError> {
+    let (programs, slots) = (Arc::clone(&service.programs), service.command_slots);
+    let busy = slots - u32::try_from(service.commands.available_permits()).unwrap_or(slots);
+    let describe = move |Offer { name, callers, launcher }: Offer| OfferedCommand {
+        name,
+        callers,
+        slots,
+        busy,
+        version: launcher.version(),
+    };
+    let listing = spawn_blocking(move || {
+        let offers =
+            programs.offers.all.iter().filter(|it| name.as_ref().is_none_or(|name| it.name == *name));
+        WorkResponse::Offers(offers.take(MAX_LISTED_OFFERS).cloned().map(describe).collect())
+    });
+    listing.await.map_err(|_| WorkError::Ended)
 }
 
-impl RunRecord {
-    pub(super) async fn run(self, service: &Service) -> Result<WorkResponse, WorkError> {
-        let Self { job, name, record, limits, caller } = self;
-        let offer = service.programs.offers.find(&name).ok_or(WorkError::NoProgram)?;
-        if (offer.callers, caller) == (Callers::Admins, Callers::Writers) {
-            return Err(WorkError::Refused("the command needs admin rights".to_owned()));
-        }
-        if limits.time_ms > MAX_COMMAND_TIME_MS {
-            return Err(WorkError::Limit);
-        }
-        let opened = service.open(job)?;
-        let running = async {
-            let _slot = service.commands.acquire().await.map_err(|_| WorkError::Ended)?;
-            let command = offer.launcher.run(record, limits.output_bytes.min(MAX_PRINTED_BYTES));
-            let error = ProgramError::OutOfTime { limit_ms: limits.time_ms };
-            let ended = tokio::time::timeout(Duration::from_millis(limits.time_ms), command).await;
-            ended.unwrap_or(Err(WorkError::Program { site: Site::Start, error }))
-        };
-        let abandoned = async {
-            while service.runs.idle(job, service.client.now()) < ABANDONED_AFTER {
-                tokio::time::sleep(LOOK_INTERVAL).await;
-            }
-        };
-        tokio::select! {
-            biased;
-            () = opened.ended.cancelled() => Err(WorkError::Ended),
-            printed = running => printed.map(WorkResponse::Ran),
-            () = abandoned => Err(WorkError::Ended),
-        }
+/// As [`execute`], for a caller of level 4. It waits for a slot, and takes only the output.
+pub(super) async fn run(service: &Service, call: CommandCall) -> Result<WorkResponse, WorkError> {
+    match execute(service, call, Duration::MAX).await? {
+        WorkResponse::Executed(end) => end.into_output().map(WorkResponse::Ran),
+        _ => Err(WorkError::Ended),
     }
+}
+
+/// Runs a command for a record, if a slot is free within `slot_wait`.
+pub(super) async fn execute(
+    service: &Service,
+    mut call: CommandCall,
+    slot_wait: Duration,
+) -> Result<WorkResponse, WorkError> {
+    let offer = service.programs.offers.find(&call.name).ok_or(WorkError::NoProgram)?;
+    let (job, limit_ms) = (call.job, call.limits.time_ms);
+    if (offer.callers, call.caller) == (Callers::Admins, Callers::Writers) {
+        return Err(WorkError::Refused("the command needs admin rights".to_owned()));
+    } else if limit_ms > MAX_COMMAND_TIME_MS {
+        return Err(WorkError::Limit);
+    }
+    call.limits.output_bytes = call.limits.output_bytes.min(MAX_PRINTED_BYTES);
+    let opened = service.open(job)?;
+    let abandoned = async {
+        while service.runs.idle(job, service.client.now()) < ABANDONED_AFTER {
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
+    };
+    let mut unwanted =
+        pin!(service.stopping.run_until_cancelled(opened.ended.run_until_cancelled(abandoned)));
+    let _slot = tokio::select! {
+        biased;
+        _ = &mut unwanted => return Err(WorkError::Ended),
+        slot = service.commands.acquire() => slot,
+        () = tokio::time::sleep(slot_wait) => return Ok(WorkResponse::Busy),
+    };
+    let (start, stop) = (service.client.now(), CancellationToken::new());
+    let mut running = offer.launcher.execute(call, stop.clone());
+    let late = WorkError::Program { site: Site::Start, error: ProgramError::OutOfTime { limit_ms } };
+    let ended = tokio::select! {
+        biased;
+        end = &mut running => Ok(end),
+        _ = unwanted => Err(WorkError::Ended),
+        () = tokio::time::sleep(Duration::from_millis(limit_ms)) => Err(late),
+    };
+    stop.cancel();
+    let end = match ended {
+        Ok(end) => end,
+        Err(why) => CommandEnd { failure: Some(why), ..running.await },
+    };
+    let time_ms = u64::try_from(service.client.now().since(start).as_millis()).unwrap_or(u64::MAX);
+    Ok(WorkResponse::Executed(Box::new(CommandEnd { time_ms, ..end })))
 }

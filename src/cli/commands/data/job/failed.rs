@@ -43,7 +43,10 @@ pub(super) async fn save(summary: &JobSummary, file: Option<&Path>, form: InputF
     };
     let place = match saved.await {
         Ok(_) if summary.failed.is_empty() => return Ok(()),
-        Ok(_) => format!("to run them again, give --input {}", Path::new(".").join(&file).display()),
+        Ok(_) => {
+            let resume = if summary.is_command { "--resume, or " } else { "" };
+            format!("to run them again, give {resume}--input {}", Path::new(".").join(&file).display())
+        }
         Err(failure) => format!("their list was not saved: {}", failure.message),
     };
     let (failed, all) = (units::count(summary.failed.len() as u64), counted(summary.input_records, "record"));

@@ -1,7 +1,9 @@
 //! `job`: programs that run where the data is.
 
 mod builtin;
+mod command;
 mod failed;
+mod offers;
 mod run;
 
 use clap::{Args, Subcommand};
@@ -20,13 +22,15 @@ pub(crate) struct Job {
 
 #[derive(Debug, Subcommand)]
 enum Sub {
-    Run(run::Run),
+    Run(Box<run::Run>),
+    Offers(offers::Offers),
 }
 
 impl Command for Job {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         match self.command {
             Sub::Run(run) => run.run(target, output).await,
+            Sub::Offers(offers) => offers.run(target, output).await,
         }
     }
 }

@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use indicatif::{HumanDuration, ProgressBar};
+use indicatif::ProgressBar;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::builtin::Call;
+use super::command::{CommandOptions, CommandRun};
 use super::failed::{self, InputForm};
 use crate::commands::Command;
 use crate::commands::data::copy::{Destination, interrupted, summary_json};
@@ -33,7 +34,7 @@ use roundtable_core::compute::{Limits, MAX_COMPONENT_BYTES, ProgramName};
 use roundtable_core::dataset::Format;
 use roundtable_core::text::Encoding;
 
-/// They have replicas: a job may take hours, and a command should not run twice.
+/// They have replicas: a job may take hours.
 const TEMPORARY: Temporary = Temporary { prefix: ".run/", is_scratch: false };
 
 const OFFER_IT: &str = "To run a script, offer it on each machine with `roundtable up --program NAME=./SCRIPT`, \
@@ -57,7 +58,7 @@ A process that embeds a node can register others (NodeBuilder::program). A WebAs
 uploaded as the dataset .program/HASH; it can only read its input and write its output.
 
 A command that nodes offer (`roundtable up --program thumb=./thumb.sh`) runs once for each record, and its output \
-keeps the order of the input. If a node is lost, a record may run twice.
+keeps the order of the input. A record may run up to three times, if its node is lost or may be broken.
 
 INPUT and OUTPUT are as in `roundtable sort`. Exit code 3: no such input, or no node has the program. Exit code 10: \
 some records failed, and the output has the others.")]
@@ -88,6 +89,8 @@ pub(super) struct Run {
     /// The file for the failed records; by default a new one in this directory
     #[arg(long, value_name = "FILE", requires = "keep_going")]
     failed: Option<PathBuf>,
+    #[command(flatten)]
+    command: CommandOptions,
     /// Records of each task; by default each processor of each node gets several tasks
     #[arg(long, value_name = "N", conflicts_with = "keys")]
     per_task: Option<NonZeroU32>,
@@ -166,13 +169,7 @@ impl Command for Run {
         let keys = Location::Dataset(Vec::new());
         let to =
             output_location(self.output.as_deref(), inputs.first().map_or(&keys, |input| &input.location));
-        if matches!((&to, &self.failed), (Location::File(to), Some(failed)) if std::path::absolute(to).ok() == std::path::absolute(failed).ok())
-        {
-            return Err(Failure::new(Code::Usage, "--failed would replace the output: not run"));
-        }
-        if let Some(failed) = &self.failed {
-            Destination::check(failed)?;
-        }
+        self.check_files(&to)?;
         let name = if let Found::Named(name) = &program { name.as_str() } else { "" };
         let mut call = Call::new(name, &self.arguments);
         let passage = match &self.keys {
@@ -187,25 +184,56 @@ impl Command for Run {
             Found::Named(name) => client.job(&name),
             Found::Component(component) => client.job_of(client.upload(component).await?),
         };
-        let job = call.arguments.into_iter().fold(job, Job::argument);
-        let format = self.table.reading(&inputs, &[], false)?.kind.format();
-        let mut form = InputForm { format, converter: None };
-        let compute = async |mut staged: Staged| {
-            form.converter = staged.converter.take();
-            self.compute(job, staged).await
+        let job = self.limited(call.arguments.into_iter().fold(job, Job::argument));
+        let command = if self.keys.is_some() { None } else { job.command().await? };
+        let format = self.table.reading(&inputs, &[], command.is_some())?.kind.format();
+        let (summary, converter) = if let Some(job) = command {
+            let (options, output_as) = (&self.command, self.output_records);
+            let command = CommandRun { job, client, options, to: &to, output_as, output };
+            Box::pin(command.run(&target.swarm, &inputs, &self.table)).await?
+        } else if self.command != CommandOptions::default() {
+            return Err(Failure::new(
+                Code::Usage,
+                "--resume, --journal and --exact are for offered commands: not run",
+            ));
+        } else {
+            let compute = async |mut staged: Staged| {
+                let converter = staged.converter.take();
+                Ok((self.compute(job, staged).await?, converter))
+            };
+            let ((mut summary, converter), restored) =
+                with_datasets(client, TEMPORARY, passage, &to, compute).await?;
+            summary.output = restored.map(|(output, _)| output).or(summary.output);
+            (summary, converter)
         };
-        let (mut summary, restored) = with_datasets(client, TEMPORARY, passage, &to, compute).await?;
-        summary.output = restored.map(|(output, _)| output).or(summary.output);
         let json = json(&summary, start.elapsed().as_secs_f64());
         if !output.json() {
             failed::list(&summary);
         }
-        let saved = failed::save(&summary, self.failed.as_deref(), form).await;
+        let saved = failed::save(&summary, self.failed.as_deref(), InputForm { format, converter }).await;
         to.report(output, text(&summary, start), json).and(saved)
     }
 }
 
 impl Run {
+    /// Fails if the file of failed records cannot be written, or one of the job's files would replace another.
+    fn check_files(&self, to: &Location) -> Result<(), Failure> {
+        // The file need not exist yet, but its directory does.
+        let real = |file: &PathBuf| {
+            let file = file.canonicalize().or_else(|_| std::path::absolute(file)).ok()?;
+            Some(file.parent()?.canonicalize().ok()?.join(file.file_name()?))
+        };
+        let to = if let Location::File(file) = to { real(file) } else { None };
+        let [failed, journal] =
+            [&self.failed, &self.command.journal].map(|file| file.as_ref().and_then(real));
+        if failed.is_some() && failed == to {
+            return Err(Failure::new(Code::Usage, "--failed would replace the output: not run"));
+        } else if journal.is_some() && [to, failed].contains(&journal) {
+            return Err(Failure::new(Code::Usage, "--journal needs a file of its own: not run"));
+        }
+        self.failed.as_deref().map_or(Ok(()), Destination::check)
+    }
+
     fn limits(&self) -> Limits {
         Limits {
             fuel: self.task_fuel,
@@ -215,11 +243,15 @@ impl Run {
         }
     }
 
-    /// The job with its input, output and limits.
+    /// The job with its limits.
+    fn limited(&self, job: Job) -> Job {
+        let job = self.per_task.into_iter().fold(job.limits(self.limits()), Job::records_per_task);
+        if self.keep_going { job.keep_going() } else { job }
+    }
+
+    /// The job with its input and output.
     fn described(&self, job: Job, Staged { from, into, format, .. }: Staged) -> Job {
-        let job = job.limits(self.limits()).output(into);
-        let job = self.per_task.into_iter().fold(job, Job::records_per_task);
-        let job = if self.keep_going { job.keep_going() } else { job };
+        let job = job.output(into);
         let job = if self.keys.is_some() { job.keys(from) } else { job.input(from) };
         format.or(self.output_records).into_iter().fold(job, Job::format)
     }
@@ -244,13 +276,6 @@ impl Run {
 /// Shows the progress of a job: half of the bar for each stage.
 fn show(bar: &ProgressBar, progress: &JobProgress, start: Instant) {
     let JobProgress { stage, bytes, of, tasks, local, ranges, again, second_attempts, .. } = *progress;
-    if progress.is_command {
-        bar.set_length(tasks.1 as u64);
-        bar.set_position(tasks.0 as u64);
-        let left = if tasks.0 > 0 { format!(", {} left", HumanDuration(bar.eta())) } else { String::new() };
-        let (all, failed) = (counted(tasks.1, "record"), progress.failed);
-        return bar.set_message(format!("{} of {all}, {failed} failed, {again} repeated{left}", tasks.0));
-    }
     let whole = 1000;
     let share = |(done, of): (usize, usize)| (done * whole / of.max(1)) as u64;
     bar.set_length(2 * whole as u64);
@@ -367,11 +392,6 @@ impl From<JobError> for Failure {
                 "not run (`up --program` offers a command; a WebAssembly program needs nodes that were built with \
                  `--features full`)",
             ),
-            JobError::Record(_) => {
-                let advice =
-                    "no output was written, but other records may have run; --keep-going keeps their results";
-                return Self::other(format!("{error}: {advice}")).partly();
-            }
             JobError::Program(_) => (Code::Failed, "not run"),
             _ => (Code::Failed, "no output was written"),
         };

@@ -1,5 +1,6 @@
 //! A command and all its children.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
@@ -14,8 +15,8 @@ const MARKS: &str = "ROUNDTABLE_LOCK_MARKS";
 pub(crate) struct Family {
     groups: Vec<Pid>,
     mark: String,
-    /// No process with a lower id belongs to it.
-    lowest_id: i32,
+    /// Of the marks that begin with `mark`, only these count. Empty: all do.
+    only: BTreeSet<Vec<u8>>,
 }
 
 /// Gives a command a new mark, which its children inherit.
@@ -38,24 +39,17 @@ struct Process {
 
 impl Family {
     pub(crate) fn of(group: Pid, mark: &str) -> Self {
-        Self::of_groups(vec![group], mark)
+        Self::of_many(vec![group], mark, BTreeSet::new())
     }
 
-    pub(crate) fn of_groups(groups: Vec<Pid>, mark: &str) -> Self {
-        Self { groups, mark: mark.to_owned(), lowest_id: 0 }
-    }
-
-    /// Searches only processes that began after the command, unless the ids have begun anew since then.
-    pub(crate) fn young(self) -> Self {
-        let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-        let newest = load.split_whitespace().nth(4).and_then(|id| id.parse().ok()).unwrap_or(0);
-        let first = self.groups.first().map(|group| group.as_raw_nonzero().get());
-        Self { lowest_id: first.filter(|first| *first <= newest).unwrap_or(0), ..self }
+    /// Several commands, for one search.
+    pub(crate) fn of_many(groups: Vec<Pid>, mark: &str, only: BTreeSet<Vec<u8>>) -> Self {
+        Self { groups, mark: mark.to_owned(), only }
     }
 
     /// Asks all of them to end.
-    pub(super) fn terminate(&mut self) {
-        self.find_groups(&processes(&self.mark, self.lowest_id));
+    pub(crate) fn terminate(&mut self) {
+        self.find_groups(&processes(&self.mark, &self.only));
         self.signal(Signal::TERM);
         // A stopped process ends only after it continues.
         self.signal(Signal::CONT);
@@ -65,12 +59,14 @@ impl Family {
         // Stop them at once, because the search takes time. Kill them only after it: it finds children through their
         // parents.
         self.signal(Signal::STOP);
-        self.find_groups(&processes(&self.mark, self.lowest_id));
+        self.find_groups(&processes(&self.mark, &self.only));
         self.signal(Signal::KILL);
     }
 
-    pub(super) fn is_gone(&self) -> bool {
-        self.groups.iter().all(|group| test_kill_process_group(*group).is_err())
+    /// Also forgets the groups that have ended, whose ids may soon belong to others.
+    pub(crate) fn is_gone(&mut self) -> bool {
+        self.groups.retain(|group| test_kill_process_group(*group).is_ok());
+        self.groups.is_empty()
     }
 
     fn signal(&self, signal: Signal) {
@@ -82,8 +78,7 @@ impl Family {
 
     fn find_groups(&mut self, processes: &[Process]) {
         for marked in processes.iter().filter(|process| process.is_marked) {
-            let is_foreign = marked.group.as_raw_nonzero().get() < self.lowest_id
-                || processes.iter().any(|leader| leader.id == marked.group && !leader.is_marked);
+            let is_foreign = processes.iter().any(|leader| leader.id == marked.group && !leader.is_marked);
             if !is_foreign && !self.groups.contains(&marked.group) {
                 self.groups.push(marked.group);
             }
@@ -102,15 +97,17 @@ impl Family {
     }
 }
 
-fn processes(mark: &str, lowest_id: i32) -> Vec<Process> {
+fn processes(mark: &str, only: &BTreeSet<Vec<u8>>) -> Vec<Process> {
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     entries
-        .filter(|entry| entry.file_name().to_str().and_then(|id| id.parse().ok()) >= Some(lowest_id))
+        .filter(|entry| entry.file_name().to_str().is_some_and(|id| id.parse::<u32>().is_ok()))
         .filter_map(|entry| {
             let process = parse(&std::fs::read(entry.path().join("stat")).ok()?)?;
             let environment = std::fs::read(entry.path().join("environ")).unwrap_or_default();
+            let found = memchr::memmem::find(&environment, mark.as_bytes());
+            let found = found.and_then(|at| environment[at..].split(|byte| *byte == 0).next());
             Some(Process {
-                is_marked: memchr::memmem::find(&environment, mark.as_bytes()).is_some(),
+                is_marked: found.is_some_and(|it| only.is_empty() || only.contains(it)),
                 ..process
             })
         })

@@ -2,24 +2,29 @@
 //!
 //! An offer is split into words once, when the node starts. From then on, a job decides nothing but the record.
 
+mod guard;
+mod line;
 mod process;
 mod watchdog;
 
 use std::num::NonZeroU32;
 use std::path::Path;
+use std::sync::Arc;
 
 use clap::Args;
 pub(crate) use watchdog::run_helper;
 
 use crate::options::words;
 use crate::output::exit::{Code, Failure};
+use crate::output::render::note;
+use line::CommandLine;
+use process::Processes;
 use roundtable_client::jobs::{MAX_SLOTS, Offer, Offers};
 use roundtable_core::compute::ProgramName;
 use roundtable_core::wire::Callers;
 
 /// The word of a command that stands for the record.
 const RECORD: &str = "{}";
-const SHELLS: [&str; 7] = ["sh", "bash", "dash", "ash", "ksh", "zsh", "fish"];
 const SHELL_OPERATORS: [&str; 6] = ["|", "||", "&&", ">", ">>", "<"];
 const USE_A_SCRIPT: &str = "offer a script that takes the record as \"$1\", as in './script.sh {}'";
 
@@ -27,7 +32,8 @@ const USE_A_SCRIPT: &str = "offer a script that takes the record as \"$1\", as i
 #[derive(Debug, Args)]
 pub(crate) struct OfferOptions {
     /// Let admins run a command here with `job run NAME`, outside any sandbox (repeatable). It gets a record on
-    /// standard input, or in place of a word {}. With NAME,write=COMMAND, write rights suffice
+    /// standard input, or in place of a word {}; the words {1}, {2} are its cells. With NAME,write=COMMAND, write
+    /// rights suffice
     #[arg(long, value_name = "NAME=COMMAND", env = "ROUNDTABLE_PROGRAM", hide_env_values = true, value_delimiter = '\n', value_parser = parse)]
     program: Vec<TypedOffer>,
     /// How many of these commands run at once; by default one for each processor
@@ -40,29 +46,44 @@ pub(crate) struct OfferOptions {
 struct TypedOffer {
     name: String,
     callers: Callers,
-    executable: String,
-    arguments: Vec<String>,
+    line: CommandLine,
 }
 
 impl OfferOptions {
-    /// Finds the commands.
-    ///
-    /// # Errors
-    /// If one of them is not on this machine.
-    pub(crate) fn offers(&self) -> Result<Offers, Failure> {
-        let all = self.program.iter().map(|typed| {
-            let launcher = process::Processes::find(&typed.executable, &typed.arguments);
-            let failure =
-                |why| Failure::new(Code::Usage, format!("--program {}: {why}: not started", typed.name));
-            Ok(Offer {
-                name: typed.name.clone(),
-                callers: typed.callers,
-                launcher: launcher.map_err(failure)?,
-            })
-        });
-        Ok(Offers {
-            all: all.collect::<Result<_, Failure>>()?,
+    pub(crate) fn offers(&self) -> Offers {
+        let offer = |TypedOffer { name, callers, line }| Offer {
+            name,
+            callers,
+            launcher: Arc::new(Processes::new(line)),
+        };
+        Offers {
+            all: self.program.iter().cloned().map(offer).collect(),
             slots: self.program_slots.and_then(NonZeroU32::new),
+        }
+    }
+
+    /// Warns of likely mistakes. A missing script must not keep a node from serving its keys.
+    pub(crate) fn warn(&self) {
+        for TypedOffer { name, line, .. } in &self.program {
+            if let Err(why) = line.find() {
+                note(&format!(
+                    "warning: --program {name}: {why}: this node runs no record until it is there"
+                ));
+            }
+            if let Some(word) = line.doubtful_argument() {
+                note(&format!(
+                    "warning: --program {name}: `{word}` is passed as it is: a cell must be an argument by itself"
+                ));
+            }
+        }
+    }
+
+    /// Fails if a command is not on this machine.
+    pub(crate) fn check_for_service(&self) -> Result<(), Failure> {
+        self.program.iter().try_for_each(|TypedOffer { name, line, .. }| {
+            line.find()
+                .map(drop)
+                .map_err(|why| Failure::new(Code::Usage, format!("--program {name}: {why}: not installed")))
         })
     }
 }
@@ -89,22 +110,11 @@ fn parse(text: &str) -> Result<TypedOffer, String> {
     if executable.contains(RECORD) || arguments.iter().any(|word| word != RECORD && word.contains(RECORD)) {
         return Err(format!("{RECORD} must be an argument by itself: {USE_A_SCRIPT}"));
     }
-    if shell_reads_record(&words) {
-        return Err(format!("a shell would run the record: {USE_A_SCRIPT}"));
+    if guard::runs_record(&words) {
+        return Err(format!("the record could run as code: {USE_A_SCRIPT}"));
     }
-    Ok(TypedOffer {
-        name: name.to_owned(),
-        callers,
-        executable: executable.clone(),
-        arguments: arguments.to_vec(),
-    })
-}
-
-/// Whether a shell would take the record for its script, as in `sh`, `sh {}` and `env bash -c {}`.
-fn shell_reads_record(words: &[String]) -> bool {
-    let is_shell = |word: &String| SHELLS.contains(&word.rsplit('/').next().unwrap_or_default());
-    let Some(shell) = words.iter().position(is_shell) else { return false };
-    words[shell + 1..].iter().find(|word| !word.starts_with('-')).is_none_or(|script| script == RECORD)
+    let line = CommandLine { executable: executable.clone(), arguments: arguments.to_vec() };
+    Ok(TypedOffer { name: name.to_owned(), callers, line })
 }
 
 #[cfg(test)]
@@ -115,8 +125,8 @@ mod tests {
     fn an_offer_is_for_admins_unless_it_says_otherwise() {
         assert_eq!(parse("thumb=./thumb.sh").unwrap().callers, Callers::Admins);
         let offer = parse(r#"size,write=sh -c 'wc -c < "$1"' a=b {}"#).unwrap();
-        assert_eq!((&*offer.name, offer.callers, &*offer.executable), ("size", Callers::Writers, "sh"));
-        assert_eq!(offer.arguments, ["-c", r#"wc -c < "$1""#, "a=b", "{}"]);
+        assert_eq!((&*offer.name, offer.callers, &*offer.line.executable), ("size", Callers::Writers, "sh"));
+        assert_eq!(offer.line.arguments, ["-c", r#"wc -c < "$1""#, "a=b", "{}"]);
     }
 
     #[test]
@@ -130,8 +140,8 @@ mod tests {
             ("a=cat {} | wc", "no shell"),
             ("a={}", "by itself"),
             ("a=sh -c 'cat {}'", "by itself"),
-            ("a=env /bin/bash -ec {}", "a shell would"),
-            ("a=sh", "a shell would"),
+            ("a=env /bin/bash -ec {}", "as code"),
+            ("a=sh", "as code"),
         ] {
             assert!(parse(offer).unwrap_err().contains(cause), "{offer}");
         }

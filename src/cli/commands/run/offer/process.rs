@@ -1,182 +1,241 @@
 //! Runs an offered command for one record.
 //!
-//! The command gets a process group of its own, and none of the node's environment but a few harmless variables. When
-//! it exits or its task ends, all its children are killed.
+//! The command gets a process group of its own, and none of the node's environment but a few harmless variables. It has
+//! ended when it has exited and its output is closed, as in a pipe. Nothing here blocks the thread that serves keys.
 
 use std::ffi::OsStr;
 use std::io;
-use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::os::unix::process::ExitStatusExt as _;
-use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rustix::fs::{Access, access};
-use rustix::process::{Pid, Signal};
+use futures::FutureExt as _;
+use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::process::Command;
-use tokio::time::Instant;
+use tokio::process::{Child, Command};
+use tokio_util::sync::CancellationToken;
 
-use super::RECORD;
-use super::watchdog::Watchdog;
-use crate::commands::locks::hold::Family;
+use super::line::CommandLine;
+use super::watchdog::{Event, GRACE, Watchdog};
 use roundtable_client::jobs::Launcher;
 use roundtable_core::compute::ProgramError;
-use roundtable_core::future::{Boxed, boxed};
-use roundtable_core::wire::{Site, WorkError};
+use roundtable_core::future::{Boxed, boxed, spawn_blocking};
+use roundtable_core::table::Cells;
+use roundtable_core::wire::{CommandCall, CommandEnd, Site, WorkError};
 
 /// The variables that a command inherits, beside those that begin with `LC_`. Any other may hold a secret.
 const INHERITED: [&str; 7] = ["PATH", "HOME", "USER", "LOGNAME", "LANG", "TZ", "TMPDIR"];
 /// The variable with a mark for each run, by which its children are found.
 const MARK: &str = "ROUNDTABLE_TASK";
+/// Bytes at the end of standard error that reach the caller, for each record.
+const MAX_STDERR_BYTES: usize = 256 * 1024;
 /// Bytes at the end of standard error that become a part of an error.
 const ERROR_BYTES: usize = 900;
-/// A machine does not use up all its process ids within this time.
-const IDS_STAY_IN_ORDER: Duration = Duration::from_secs(1);
+/// How long a child that is no filter may keep the output open after its command has exited.
+const LINGER: Duration = Duration::from_secs(2);
+const LEFT_BEHIND: &str = "roundtable: a background process still had the output open, and was ended: if it prints \
+    results, let the script `wait` for it; otherwise redirect its output\n";
 
-/// A command that is on this machine.
-#[derive(Debug)]
+/// Starts the processes of an offer.
+#[derive(Debug, Clone)]
 pub(super) struct Processes {
-    typed: String,
-    path: PathBuf,
-    arguments: Vec<String>,
-    watchdog: Watchdog,
+    line: Arc<CommandLine>,
+    watchdog: Arc<Watchdog>,
 }
 
 impl Processes {
-    /// Finds an executable as a shell does.
-    pub(super) fn find(typed: &str, arguments: &[String]) -> Result<Arc<dyn Launcher>, String> {
-        let is_executable = |path: &PathBuf| path.is_file() && access(path, Access::EXEC_OK).is_ok();
-        let found = if typed.contains('/') {
-            Some(PathBuf::from(typed)).filter(is_executable).ok_or("is no executable file (see `chmod +x`)")
-        } else {
-            let directories = std::env::var_os("PATH").unwrap_or_default();
-            let found = std::env::split_paths(&directories).map(|it| it.join(typed)).find(is_executable);
-            found.ok_or("is not in PATH (a file here is ./NAME)")
-        };
-        let path = found.map_err(|why| format!("`{typed}` {why}"))?;
-        let path = std::path::absolute(path).map_err(|error| error.to_string())?;
-        Ok(Arc::new(Self {
-            typed: typed.into(),
-            path,
-            arguments: arguments.into(),
-            watchdog: Watchdog::new(),
-        }))
+    pub(super) fn new(line: CommandLine) -> Self {
+        Self { line: line.into(), watchdog: Watchdog::new().into() }
     }
 
-    fn takes_argument(&self) -> bool {
-        self.arguments.iter().any(|word| word == RECORD)
-    }
-
-    fn command(&self, record: &[u8], mark: &str) -> Command {
+    /// Blocks the thread until the executable is loaded.
+    fn start(self, record: &[u8], cells: Option<Cells>) -> Result<(Child, Running), WorkError> {
+        let Self { line, watchdog } = self;
+        let arguments = line.arguments_for(record, cells);
+        let arguments =
+            arguments.map_err(|why| of_record(ProgramError::failed(format!("not run: {why}"))))?;
         let is_inherited = |name: &OsStr| {
             name.to_str().is_some_and(|name| INHERITED.contains(&name) || name.starts_with("LC_"))
         };
-        let mut command = Command::new(&self.path);
-        for word in &self.arguments {
-            command.arg(if word == RECORD { OsStr::from_bytes(record) } else { word.as_ref() });
-        }
-        command.env_clear().envs(std::env::vars_os().filter(|(name, _)| is_inherited(name))).env(MARK, mark);
-        command.stdin(if self.takes_argument() { Stdio::null() } else { Stdio::piped() });
-        command.arg0(&self.typed).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
-        command
-    }
-
-    async fn run_once(&self, record: &[u8], output_bytes: u64) -> Result<Bytes, WorkError> {
-        if self.takes_argument() {
-            check_argument(record).map_err(|why| of_record(ProgramError::failed(why)))?;
-        }
-        let mark = self.watchdog.new_mark().map_err(|error| of_machine(&self.path, &error))?;
-        let mut child = self.command(record, &mark).spawn().map_err(|error| match error.kind() {
+        let mark = watchdog.new_mark().map_err(|error| of_machine(&error))?;
+        let mut command = Command::new(line.find().map_err(WorkError::Refused)?);
+        command.env_clear().envs(std::env::vars_os().filter(|(name, _)| is_inherited(name))).env(MARK, &mark);
+        command.args(arguments).stdin(if line.reads_input() { Stdio::piped() } else { Stdio::null() });
+        command.arg0(&line.executable).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
+        let child = command.spawn().map_err(|error| match error.kind() {
             io::ErrorKind::ArgumentListTooLong => of_record(ProgramError::failed(error)),
-            _ => of_machine(&self.path, &error),
+            _ => of_machine(&error),
         })?;
         let group = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(WorkError::Ended)?;
-        let running = Running::new(group, mark, &self.watchdog);
-        let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
-        let (stdout, stderr) = stdout.zip(stderr).ok_or(WorkError::Ended)?;
-        let broken = |error| of_machine(&self.path, &error);
-        let feeding = async {
-            if let Some(mut stdin) = stdin {
-                // A command need not read its input.
-                drop(stdin.write_all(&[record, b"\n"].concat()).await);
+        watchdog.tell(Event::Started, group, &mark);
+        Ok((child, Running { group, mark, watchdog, end: Event::Unwanted }))
+    }
+
+    async fn run_once(
+        &self,
+        record: Bytes,
+        cells: Option<Cells>,
+        limit: u64,
+        stop: CancellationToken,
+    ) -> CommandEnd {
+        let (processes, copy) = (self.clone(), record.clone());
+        let started = stop.run_until_cancelled(spawn_blocking(move || processes.start(&copy, cells))).await;
+        let (child, running) = match started.and_then(Result::ok).unwrap_or(Err(WorkError::Ended)) {
+            Ok(started) => started,
+            Err(error) => return Err(error).into(),
+        };
+        let mut printed = Printed::default();
+        let status = running.attend(child, &record, &mut printed, limit, &stop).await;
+        let failure = match &status {
+            _ if printed.output.len() as u64 > limit => {
+                Some(of_record(ProgramError::TooMuchOutput { limit }))
             }
-            Ok(())
+            Ok(status) => (!status.success()).then(|| failure(*status, &printed.errors)),
+            Err(error) => Some(of_machine(error)),
         };
-        let printing = async {
-            let mut output = Vec::new();
-            stdout.take(output_bytes + 1).read_to_end(&mut output).await.map_err(broken)?;
-            if output.len() as u64 > output_bytes {
-                return Err(of_record(ProgramError::TooMuchOutput { limit: output_bytes }));
-            }
-            Ok(output)
-        };
-        let ending = async {
-            let status = child.wait().await.map_err(broken);
-            // Its children may hold the pipes open.
-            drop(running);
-            status
-        };
-        let saying = async { last_words(stderr).await.map_err(broken) };
-        let ((), output, said, status) = tokio::try_join!(feeding, printing, saying, ending)?;
-        if status.success() { Ok(output.into()) } else { Err(failure(status, &said)) }
+        let exit_code = status.ok().and_then(|it| it.code().or_else(|| Some(128 + it.signal()?)));
+        CommandEnd {
+            output: printed.output.into(),
+            errors: printed.errors.into(),
+            exit_code,
+            time_ms: 0,
+            failure,
+        }
     }
 }
 
 impl Launcher for Processes {
     fn run(&self, record: Bytes, output_bytes: u64) -> Boxed<'_, Result<Bytes, WorkError>> {
-        boxed(async move { self.run_once(&record, output_bytes).await })
+        boxed(
+            self.run_once(record, None, output_bytes, CancellationToken::new()).map(CommandEnd::into_output),
+        )
+    }
+
+    fn execute(&self, call: CommandCall, stop: CancellationToken) -> Boxed<'_, CommandEnd> {
+        boxed(self.run_once(call.record, call.cells, call.limits.output_bytes, stop))
+    }
+
+    fn version(&self) -> Result<u32, String> {
+        self.line.version()
     }
 }
 
-/// The processes of one run. Dropping this kills them.
-struct Running<'a> {
+#[derive(Default)]
+struct Printed {
+    output: Vec<u8>,
+    errors: Vec<u8>,
+}
+
+/// The processes of one run. Dropping this ends them.
+struct Running {
     group: Pid,
     mark: String,
-    since: Instant,
-    watchdog: &'a Watchdog,
+    watchdog: Arc<Watchdog>,
+    end: Event,
 }
 
-impl<'a> Running<'a> {
-    fn new(group: Pid, mark: String, watchdog: &'a Watchdog) -> Self {
-        watchdog.add(group);
-        Self { group, mark, since: Instant::now(), watchdog }
-    }
-}
-
-impl Drop for Running<'_> {
-    fn drop(&mut self) {
-        let family = Family::of(self.group, &self.mark);
-        // To read all processes would cost as much as a short command does.
-        let mut family = if self.since.elapsed() < IDS_STAY_IN_ORDER { family.young() } else { family };
-        family.kill();
-        self.watchdog.remove(self.group);
-    }
-}
-
-/// Checks that a record is nothing but an operand. Not every command knows `--`.
-fn check_argument(record: &[u8]) -> Result<(), &'static str> {
-    match record {
-        [b'-' | b'+', ..] => {
-            Err("not run: it could be read as an option; write ./ before the name of a file")
+impl Running {
+    /// Feeds and reads the command until it has ended. Ends it at `stop`, or after `limit` bytes of output.
+    async fn attend(
+        mut self,
+        mut child: Child,
+        record: &[u8],
+        Printed { output, errors }: &mut Printed,
+        limit: u64,
+        stop: &CancellationToken,
+    ) -> io::Result<ExitStatus> {
+        let (group, stdin) = (self.group, child.stdin.take());
+        let (stdout, stderr) =
+            child.stdout.take().zip(child.stderr.take()).ok_or(io::ErrorKind::BrokenPipe)?;
+        let own_input = stdin.as_ref().and_then(|pipe| Some(rustix::fs::fstat(pipe).ok()?.st_ino));
+        let feeding = async {
+            if let Some(mut stdin) = stdin {
+                // A command need not read its input.
+                drop(stdin.write_all(&[record, b"\n"].concat()).await);
+            }
+            std::future::pending().await
+        };
+        let printing = async {
+            if stdout.take(limit + 1).read_to_end(output).await? as u64 > limit {
+                stop.cancel();
+            }
+            Ok(())
+        };
+        let exited = CancellationToken::new();
+        let lingering = async {
+            exited.cancelled().await;
+            tokio::time::sleep(LINGER).await;
+            while spawn_blocking(move || has_filter(group, own_input)).await.unwrap_or(true) {
+                tokio::time::sleep(LINGER).await;
+            }
+        };
+        {
+            let exiting = child.wait().inspect(|_| exited.cancel());
+            let mut ending = pin!(futures::future::try_join3(exiting, printing, keep_end(stderr, errors)));
+            tokio::select! {
+                biased;
+                ended = &mut ending => {
+                    self.end = Event::Exited;
+                    return ended.map(|(status, ..)| status);
+                }
+                () = feeding => {}
+                () = stop.cancelled() => {}
+                () = lingering => {}
+            }
+            drop(self);
+            // Read on: a closed pipe would kill a command that prints while it cleans up.
+            if tokio::time::timeout(GRACE, ending).await.is_err() {
+                // An error means that the group has ended already.
+                let _ = kill_process_group(group, Signal::KILL);
+            }
         }
-        _ if record.contains(&0) => Err("not run: an argument cannot have a byte 0"),
-        _ => Ok(()),
+        if !stop.is_cancelled() {
+            errors.extend_from_slice(LEFT_BEHIND.as_bytes());
+        }
+        Ok(child.try_wait()?.unwrap_or(ExitStatus::from_raw(Signal::KILL.as_raw())))
     }
 }
 
-/// The end of a stream.
-async fn last_words(mut stream: impl AsyncRead + Unpin) -> io::Result<String> {
-    let mut said = Vec::with_capacity(8 * ERROR_BYTES);
-    while stream.read_buf(&mut said).await? > 0 {
-        said.drain(..said.len().saturating_sub(ERROR_BYTES));
+impl Drop for Running {
+    fn drop(&mut self) {
+        // After an exit, the watchdog takes its time, but the next command may need what a child holds.
+        if !self.watchdog.tell(self.end, self.group, &self.mark) || self.end == Event::Exited {
+            // An error means that the group has ended already.
+            let _ = kill_process_group(self.group, Signal::TERM);
+        }
     }
-    Ok(String::from_utf8_lossy(&said).trim().to_owned())
 }
 
-fn failure(status: ExitStatus, said: &str) -> WorkError {
+/// Whether a process of this group may still pass on what another has printed, as in `exec > >(sort)`: it reads a pipe,
+/// and not the one with the record. Only Linux can rule that out.
+fn has_filter(group: Pid, own_input: Option<u64>) -> bool {
+    let Ok(entries) = std::fs::read_dir("/proc") else { return true };
+    let group_of =
+        |id| nix::unistd::getpgid(Some(nix::unistd::Pid::from_raw(id))).map(nix::unistd::Pid::as_raw);
+    entries
+        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+        .filter(|id| group_of(*id) == Ok(group.as_raw_nonzero().get()))
+        .flat_map(|id| std::fs::metadata(format!("/proc/{id}/fd/0")))
+        .any(|input| input.file_type().is_fifo() && Some(input.ino()) != own_input)
+}
+
+/// Reads a stream, and keeps its end.
+async fn keep_end(mut stream: impl AsyncRead + Unpin, kept: &mut Vec<u8>) -> io::Result<()> {
+    const CUT: &[u8] = b"roundtable: standard error is too long; this is its end:\n";
+    while stream.read_buf(kept).await? > 0 {
+        if kept.len() > MAX_STDERR_BYTES + CUT.len() {
+            kept.splice(..kept.len() - MAX_STDERR_BYTES, CUT.iter().copied());
+        }
+    }
+    Ok(())
+}
+
+fn failure(status: ExitStatus, errors: &[u8]) -> WorkError {
+    let said = String::from_utf8_lossy(errors[errors.len().saturating_sub(ERROR_BYTES)..].trim_ascii());
     let why = if said.is_empty() { status.to_string() } else { format!("{status}: {said}") };
     match status.signal().and_then(Signal::from_named_raw) {
         // A machine that shuts down sends these to all processes.
@@ -189,6 +248,6 @@ fn of_record(error: ProgramError) -> WorkError {
     WorkError::Program { site: Site::Start, error }
 }
 
-fn of_machine(path: &Path, error: &io::Error) -> WorkError {
-    WorkError::Refused(format!("{} cannot be run: {error}", path.display()))
+fn of_machine(error: &io::Error) -> WorkError {
+    WorkError::Refused(format!("the command cannot be run: {error}"))
 }

@@ -1,22 +1,44 @@
-//! Ends the running commands of an offer if their node is killed.
+//! Ends the commands of an offer, and the children that they leave behind.
 //!
-//! The node starts this program once more, and tells it through a pipe which process groups run. When the pipe closes,
-//! the watchdog kills those, and all processes with the offer's mark.
+//! To find those children means to read all processes of the machine. That would stall the node, and a node that is
+//! killed could not do it. So the node starts this program once more, and tells it through a pipe which commands start
+//! and end. The watchdog searches once for many commands. When the pipe closes, it ends all of them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::process::{Child, ExitCode, Stdio};
 use std::sync::Mutex;
+use std::sync::mpsc::{self, TryRecvError};
+use std::time::Duration;
 
 use rustix::fs::{OFlags, fcntl_setfl};
-use rustix::process::Pid;
+use rustix::process::{Pid, test_kill_process_group};
 
 use crate::commands::locks::hold::{Family, helper};
 use roundtable_core::sync::lock;
+use roundtable_core::time::{Clock, Timestamp};
 
 /// The first argument that selects the watchdog.
 const ROLE: &str = "--program-watchdog";
+/// Time from SIGTERM to SIGKILL.
+pub(super) const GRACE: Duration = Duration::from_secs(3);
+/// Time between two looks at the pipe, while commands end.
+const TICK: Duration = Duration::from_millis(50);
+/// After a search, the children of commands that have exited wait this many times as long for the next one.
+const SEARCH_PAUSE_FACTOR: u32 = 100;
+const MAX_SEARCH_PAUSE: Duration = Duration::from_secs(5);
+/// Most events that wait during a search.
+const MAX_WAITING_EVENTS: usize = 16 * 1024;
+
+/// What has happened to a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Event {
+    Started,
+    Exited,
+    /// It must end now.
+    Unwanted,
+}
 
 /// The node's handle of a watchdog, which starts with the first command.
 #[derive(Debug)]
@@ -46,21 +68,17 @@ impl Watchdog {
         Ok(format!("{}{:016x}", self.mark, rand::random::<u64>()))
     }
 
-    pub(super) fn add(&self, group: Pid) {
-        self.tell(group.as_raw_nonzero().get());
-    }
-
-    pub(super) fn remove(&self, group: Pid) {
-        self.tell(-group.as_raw_nonzero().get());
-    }
-
-    fn tell(&self, change: i32) {
-        if let Some(child) = lock(&self.process).as_mut()
-            && child.stdin.as_mut().is_none_or(|pipe| pipe.write_all(&change.to_le_bytes()).is_err())
-        {
+    /// Returns whether a watchdog has got the event.
+    pub(super) fn tell(&self, event: Event, group: Pid, mark: &str) -> bool {
+        let line = format!("{} {} {mark}\n", event as u8, group.as_raw_nonzero());
+        let mut process = lock(&self.process);
+        let Some(child) = process.as_mut() else { return false };
+        let is_told = child.stdin.as_mut().is_some_and(|pipe| pipe.write_all(line.as_bytes()).is_ok());
+        if !is_told {
             // It might kill a group whose id belongs to others by then. The next command starts a new one.
             drop(child.kill());
         }
+        is_told
     }
 }
 
@@ -69,13 +87,84 @@ pub(crate) fn run_helper(args: &[OsString]) -> Option<ExitCode> {
     let [_, role, mark] = args else { return None };
     // A short mark would be found in any environment.
     let mark = mark.to_str().filter(|mark| role == ROLE && mark.len() == 16)?;
-    let (mut groups, mut change) = (BTreeSet::new(), [0; 4]);
-    while io::Read::read_exact(&mut io::stdin(), &mut change).is_ok() {
-        match i32::from_le_bytes(change) {
-            added @ 2.. => groups.insert(added),
-            removed => groups.remove(&removed.saturating_neg()),
-        };
+    let (sender, events) = mpsc::sync_channel(MAX_WAITING_EVENTS);
+    std::thread::spawn(move || {
+        io::stdin().lines().map_while(|line| parse(&line.ok()?)).try_for_each(|it| sender.send(it))
+    });
+    let mut commands = Commands::default();
+    loop {
+        match if commands.are_ending() { events.try_recv() } else { events.recv().map_err(Into::into) } {
+            Ok((event, group, mark)) => commands.note(event, group, mark),
+            Err(TryRecvError::Empty) => commands.tick(mark),
+            Err(TryRecvError::Disconnected) => break,
+        }
     }
-    Family::of_groups(groups.into_iter().filter_map(Pid::from_raw).collect(), mark).kill();
+    // Without marks, the search also finds a command that the node could not report any more.
+    commands.ended_marks.clear();
+    commands.ended_groups.extend(commands.running.values());
+    commands.terminate(mark);
+    while commands.are_ending() {
+        commands.tick(mark);
+    }
     Some(ExitCode::SUCCESS)
+}
+
+fn parse(line: &str) -> Option<(Event, Pid, String)> {
+    let mut words = line.split(' ');
+    let event =
+        *[Event::Started, Event::Exited, Event::Unwanted].get(words.next()?.parse::<usize>().ok()?)?;
+    Some((event, Pid::from_raw(words.next()?.parse().ok().filter(|id| *id > 1)?)?, words.next()?.to_owned()))
+}
+
+/// What the watchdog knows.
+#[derive(Debug, Default)]
+struct Commands {
+    running: BTreeMap<String, Pid>,
+    /// The commands for the next search, and those of their groups that still exist.
+    ended_marks: BTreeSet<Vec<u8>>,
+    ended_groups: Vec<Pid>,
+    search_at: Timestamp,
+    /// They have got SIGTERM, and get SIGKILL at that time.
+    terminated: Vec<(Family, Timestamp)>,
+}
+
+impl Commands {
+    fn are_ending(&self) -> bool {
+        !self.ended_marks.is_empty() || !self.terminated.is_empty()
+    }
+
+    fn note(&mut self, event: Event, group: Pid, mark: String) {
+        if event == Event::Started {
+            self.running.insert(mark, group);
+            return;
+        } else if event == Event::Unwanted {
+            self.search_at = Timestamp::ZERO;
+        }
+        self.running.remove(&mark);
+        self.ended_marks.insert(mark.into_bytes());
+        self.ended_groups.push(group);
+    }
+
+    /// Sends the signals that are due, and sleeps for a moment.
+    fn tick(&mut self, offer: &str) {
+        // The id of a group that has ended may soon belong to others.
+        self.ended_groups.retain(|group| test_kill_process_group(*group).is_ok());
+        self.terminated.retain_mut(|(family, _)| !family.is_gone());
+        for (mut family, _) in self.terminated.extract_if(.., |(_, at)| Clock.now() >= *at) {
+            family.kill();
+        }
+        if !self.ended_marks.is_empty() && Clock.now() >= self.search_at {
+            self.terminate(offer);
+        }
+        std::thread::sleep(TICK);
+    }
+
+    fn terminate(&mut self, offer: &str) {
+        let (groups, marks) = (std::mem::take(&mut self.ended_groups), std::mem::take(&mut self.ended_marks));
+        let (mut family, start) = (Family::of_many(groups, offer, marks), Clock.now());
+        family.terminate();
+        let now = Clock.now();
+        self.search_at = now + (now.since(start) * SEARCH_PAUSE_FACTOR).min(MAX_SEARCH_PAUSE);
+        self.terminated.push((family, now + GRACE));
+    }
 }

@@ -544,8 +544,7 @@ impl Up {
     /// Reads what `--join` names, and exchanges a code for its ticket.
     async fn redeem(&mut self, target: &Target) -> Result<(), Failure> {
         self.lan &= self.listen.is_empty();
-        // A missing command must not use up a code.
-        self.offers.offers()?;
+        self.offers.warn();
         let typed = given(&self.join)?;
         let by_code = has_code(&typed);
         if by_code {
@@ -590,6 +589,7 @@ impl Up {
         target: &Target,
         output: Output,
     ) -> Result<(), Failure> {
+        self.offers.check_for_service()?;
         self.redeem(target).await?;
         self.settle(target, &mut OtherSwarms::default(), output).await.map(drop)
     }
@@ -889,7 +889,7 @@ impl Up {
         if let Some(limit) = self.job_memory {
             node = node.job_memory(limit);
         }
-        node = node.offering(self.offers.offers()?);
+        node = node.offering(self.offers.offers());
         if self.ignore_time_off {
             node = node.ignore_time_off();
         }

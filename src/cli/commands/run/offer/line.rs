@@ -1,0 +1,105 @@
+//! The words of an offered command, and what a record makes of them.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::Read as _;
+use std::num::NonZeroUsize;
+use std::os::unix::ffi::OsStringExt as _;
+use std::path::PathBuf;
+
+use rustix::fs::{Access, access};
+
+use roundtable_core::table::Cells;
+
+/// Bytes at the beginning of each file that count for a command's version, beside the file's length.
+const VERSION_BYTES: u64 = 1024 * 1024;
+
+/// A word that stands for a caller's text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Placeholder {
+    /// `{}`
+    Record,
+    /// `{1}`, `{2}` and so on.
+    Cell(NonZeroUsize),
+}
+
+impl Placeholder {
+    pub(super) fn of(word: &str) -> Option<Self> {
+        match word.strip_prefix('{')?.strip_suffix('}')? {
+            "" => Some(Self::Record),
+            number => number.parse().ok().map(Self::Cell),
+        }
+    }
+}
+
+/// A command with its arguments.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct CommandLine {
+    pub(super) executable: String,
+    pub(super) arguments: Vec<String>,
+}
+
+impl CommandLine {
+    /// Finds the executable as a shell does. It may come and go while the node runs.
+    pub(super) fn find(&self) -> Result<PathBuf, String> {
+        let typed = &self.executable;
+        let is_executable = |path: &PathBuf| path.is_file() && access(path, Access::EXEC_OK).is_ok();
+        let found = if typed.contains('/') {
+            Some(PathBuf::from(typed)).filter(is_executable).ok_or("is no executable file (see `chmod +x`)")
+        } else {
+            let directories = std::env::var_os("PATH").unwrap_or_default();
+            let found = std::env::split_paths(&directories).map(|it| it.join(typed)).find(is_executable);
+            found.ok_or("is not in PATH (a file here is ./NAME)")
+        };
+        std::path::absolute(found.map_err(|why| format!("`{typed}` {why}"))?)
+            .map_err(|error| error.to_string())
+    }
+
+    /// A checksum of the arguments, the executable, and the files among the arguments, as in `python3 script.py`.
+    pub(super) fn version(&self) -> Result<u32, String> {
+        let mut bytes = self.arguments.join("\0").into_bytes();
+        let paths = [self.find()?].into_iter().chain(self.arguments.iter().map(PathBuf::from));
+        for file in paths.filter(|path| path.is_file()).flat_map(File::open) {
+            bytes.extend(file.metadata().map_or(0, |file| file.len()).to_le_bytes());
+            file.take(VERSION_BYTES).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+        }
+        Ok(crc32c::crc32c(&bytes))
+    }
+
+    /// Whether the record comes on standard input.
+    pub(super) fn reads_input(&self) -> bool {
+        self.arguments.iter().all(|word| Placeholder::of(word).is_none())
+    }
+
+    /// The arguments for a record. Its text is nothing but an operand, because not every command knows `--`.
+    pub(super) fn arguments_for(&self, record: &[u8], cells: Option<Cells>) -> Result<Vec<OsString>, String> {
+        let argument = |word: &String| {
+            let text = match Placeholder::of(word) {
+                None => return Ok(word.into()),
+                Some(Placeholder::Record) => record.into(),
+                Some(Placeholder::Cell(number)) => {
+                    let cells = cells.ok_or("cells need a caller of version 0.1.4 or later")?;
+                    cells.get(record, number.get() - 1).ok_or_else(|| format!("it has no cell {number}"))?
+                }
+            };
+            match *text {
+                [b'-' | b'+', ..] => {
+                    Err("it could be read as an option; write ./ before the name of a file".into())
+                }
+                _ if text.contains(&0) => Err("an argument cannot have a byte 0".into()),
+                _ => Ok(OsString::from_vec(text.into_owned())),
+            }
+        };
+        self.arguments.iter().map(argument).collect()
+    }
+
+    /// An argument such as `--rate={1}`, which may be meant to take a cell. It may also be a regular expression.
+    pub(super) fn doubtful_argument(&self) -> Option<&String> {
+        let has_cell = |word: &str| {
+            let mut pieces =
+                word.split_inclusive('}').filter_map(|piece| Some(piece.split_at(piece.rfind('{')?)));
+            pieces.any(|(before, braces)| !before.ends_with('$') && Placeholder::of(braces).is_some())
+        };
+        self.arguments.iter().find(|word| Placeholder::of(word).is_none() && has_cell(word))
+    }
+}

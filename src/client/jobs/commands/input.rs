@@ -1,0 +1,86 @@
+//! The records for a command: those of a dataset, or a temporary copy of a file or a pipe.
+//!
+//! Their number and their checksum are known before the first one runs, so that a journal can be checked against them.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream};
+use sha2::{Digest as _, Sha256};
+use tokio::sync::mpsc;
+
+use crate::blocks::BlockTransfer;
+use crate::jobs::JobError;
+use roundtable_core::dataset::{BlockId, Format, Manifest};
+use roundtable_core::future::spawn_blocking;
+use roundtable_core::table::Cells;
+use roundtable_core::{codec, private};
+
+/// The input of a command.
+#[doc(hidden)]
+#[expect(missing_debug_implementations, reason = "only the other crates of the workspace use it")]
+pub struct CommandInput {
+    pub records: u64,
+    pub cells: Cells,
+    pub(super) bytes: u64,
+    pub(super) format: Format,
+    pub(super) checksum: Sha256,
+    pub(super) blocks: BoxStream<'static, Result<Vec<Bytes>, JobError>>,
+}
+
+#[doc(hidden)]
+impl CommandInput {
+    /// Copies pieces of whole records to a temporary file.
+    pub async fn copy(format: Format, mut pieces: mpsc::Receiver<Vec<u8>>) -> io::Result<Self> {
+        let file = Arc::new(unnamed_file()?);
+        let (mut records, mut bytes, mut checksum, mut places) = (0, 0, Sha256::new(), Vec::new());
+        while let Some(piece) = pieces.recv().await {
+            let (file, start) = (Arc::clone(&file), bytes);
+            places.push((start, piece.len()));
+            records += format.records(&piece).count() as u64;
+            bytes += piece.len() as u64;
+            checksum.update(&piece);
+            spawn_blocking(move || file.write_all_at(&piece, start)).await??;
+        }
+        let blocks = stream::iter(places).then(move |(start, length)| {
+            let (file, mut piece) = (Arc::clone(&file), vec![0; length]);
+            async move {
+                let read = spawn_blocking(move || file.read_exact_at(&mut piece, start).map(|()| piece));
+                let piece = Bytes::from(read.await.map_err(JobError::spool)?.map_err(JobError::spool)?);
+                Ok(format.records(&piece).map(|record| piece.slice_ref(record)).collect())
+            }
+        });
+        Ok(Self { records, cells: Cells::of(format), bytes, format, checksum, blocks: blocks.boxed() })
+    }
+
+    pub(in crate::jobs) fn of_dataset(transfer: Arc<BlockTransfer>, manifest: Manifest) -> Self {
+        let (records, bytes) = (manifest.records(), manifest.bytes());
+        let Manifest { id: dataset, format, blocks } = manifest;
+        let checksum = Sha256::new_with_prefix(codec::encode(&blocks));
+        let blocks = stream::iter(blocks).then(move |info| {
+            let transfer = Arc::clone(&transfer);
+            async move {
+                let block = transfer.get(BlockId { dataset, number: info.number }, info).await?;
+                let records: Vec<_> =
+                    format.counted(&block, info.records).map(|it| block.slice_ref(it)).collect();
+                if records.len() != info.records as usize {
+                    return Err(JobError::Wrong("a block does not hold the records that its dataset lists"));
+                }
+                Ok(records)
+            }
+        });
+        Self { records, cells: Cells::of(format), bytes, format, checksum, blocks: blocks.boxed() }
+    }
+}
+
+/// A file without a name, which the operating system deletes when the process ends.
+pub(super) fn unnamed_file() -> io::Result<File> {
+    let path = std::env::temp_dir().join(format!("roundtable-{:032x}", rand::random::<u128>()));
+    let file = private::file().read(true).create_new(true).open(&path)?;
+    std::fs::remove_file(path)?;
+    Ok(file)
+}
