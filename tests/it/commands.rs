@@ -406,11 +406,17 @@ async fn records_pass_a_machine_that_lacks_its_script_or_is_busy() {
     let _elm = desk.up("elm", "--name elm --program-slots 1", &["it=./late"]).await;
     let offers = || desk.typed("job offers").1;
     until("both are listed", || offers().lines().filter(|line| line.starts_with("it")).count() == 2).await;
-    assert!(offers().contains("`./late` is no executable file"));
+    until("the cause is listed", || offers().contains("`./late` is no executable file")).await;
     desk.save("list", "a\nb\nc\nd\ne\nf\n");
-    let (code, out, error) = desk.typed("job run it -i list");
-    assert_eq!((code, out), (0, desk.file("list")));
-    assert!(error.contains("roundtable: elm..") && error.contains("fails where others succeed"), "{error}");
+    // So short a job may end before the caller has a link with elm.
+    let meets_elm = || {
+        let (code, out, error) = desk.typed("job run it -i list");
+        assert_eq!((code, out), (0, desk.file("list")));
+        let rests = error.contains("fails where others succeed");
+        assert_eq!(rests, error.contains("on 2 nodes"), "{error}");
+        rests && error.contains("roundtable: elm..")
+    };
+    until("elm rests", meets_elm).await;
 
     desk.script("late", "cat");
     desk.save("one", "ids");
@@ -418,7 +424,7 @@ async fn records_pass_a_machine_that_lacks_its_script_or_is_busy() {
     desk.family("ids").await;
     let _short = desk.begin(&mut desk.command("job run it -i list"), "short");
     until("the idle machine has run all", || desk.file("short") == desk.file("list")).await;
-    assert!(offers().contains("1 of 1"));
+    until("oak is listed as busy", || offers().contains("1 of 1")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -31,6 +31,8 @@ use roundtable_core::wire::{
 const MAX_FAILED_BYTES: usize = 64 * 1024 * 1024;
 /// Timeout of a request. A lost member shows by its link.
 const ANSWER_LIMIT: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+/// How long after the start of a job a failed record waits for members that have not answered yet.
+const LATE_OFFER_LIMIT: Duration = Duration::from_secs(5);
 
 enum Answer {
     Placement(Result<Arc<Placement>, DatasetError>),
@@ -81,6 +83,7 @@ impl<'a> Dispatch<'a> {
         let placement = job.transfer.placement(false).await?;
         let versions = job.versions(&placement).await.into_iter().collect();
         let mut queue = Queue::default();
+        queue.await_offers(placement.workers());
         job.capacities.iter().for_each(|(node, capacity)| queue.told(*node, *capacity));
         let (asked, last_errors, denied, results) = Default::default();
         Ok(Self {
@@ -103,10 +106,14 @@ impl<'a> Dispatch<'a> {
         progress: &mut (dyn FnMut(JobProgress) + Send),
     ) -> Result<JobSummary, JobError> {
         let client = &self.job.client;
-        let mut offered_at = client.now();
+        let start = client.now();
+        let mut offered_at = start;
         self.ask_for_placement();
         loop {
             let (linked, now) = (linked_workers(client, &self.placement), client.now());
+            if now.since(start) >= LATE_OFFER_LIMIT {
+                self.queue.await_offers(&[]);
+            }
             for node in &linked {
                 if self.queue.should_ask(*node, now) {
                     self.ask_for_capacity(*node);

@@ -110,9 +110,15 @@ pub(super) struct Queue {
     again: VecDeque<Task>,
     failed: VecDeque<Task>,
     attempts: u64,
+    /// Members that have not told their offer yet. A failed record waits for them.
+    awaited: Vec<NodeId>,
 }
 
 impl Queue {
+    pub(super) fn await_offers(&mut self, nodes: &[NodeId]) {
+        self.awaited = nodes.to_vec();
+    }
+
     pub(super) fn add(&mut self, number: usize, record: Bytes) {
         self.new.insert(self.new.partition_point(|(other, _)| *other < number), (number, record));
     }
@@ -132,6 +138,7 @@ impl Queue {
     }
 
     pub(super) fn told(&mut self, node: NodeId, Capacity { slots, offered_to }: Capacity) {
+        self.awaited.retain(|other| *other != node);
         self.member(node).offer = offered_to.map(|callers| (slots.clamp(1, MAX_SLOTS), callers));
     }
 
@@ -233,7 +240,9 @@ impl Queue {
             |node: &NodeId| self.members.get(node).is_some_and(|it| it.standing != Standing::Sound);
         let waits = matches!(&task.failed_on[..], [node] if is_doubted(node));
         task.attempts() >= MAX_ATTEMPTS
-            || !task.failed_on.is_empty() && !self.judges(task, linked).any(|(_, it)| waits || !it.is_busy)
+            || !task.failed_on.is_empty()
+                && self.awaited.is_empty()
+                && !self.judges(task, linked).any(|(_, it)| waits || !it.is_busy)
     }
 
     fn next_failure(&mut self, linked: &[NodeId]) -> Option<Step> {

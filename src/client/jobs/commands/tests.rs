@@ -136,6 +136,20 @@ fn no_record_waits_for_a_member_that_works_for_another_job() {
     assert_eq!(it.failed, [9]);
 }
 
+#[test]
+fn a_failed_record_waits_for_a_member_that_answers_late() {
+    let (mut queue, nodes @ [broken, late]) = (Queue::default(), [node(1), node(2)]);
+    let (capacity, now) = (Capacity { slots: 1, offered_to: Some(Callers::Admins) }, Timestamp::ZERO);
+    queue.await_offers(&nodes);
+    queue.told(broken, capacity);
+    queue.add(0, Bytes::new());
+    let Some(Step::Run(_, _, task)) = queue.next(&nodes, now) else { panic!("the record runs") };
+    queue.failed(broken, task, &nodes, now);
+    assert!(queue.next(&nodes, now).is_none());
+    queue.told(late, capacity);
+    assert!(matches!(queue.next(&nodes, now), Some(Step::Run(node, ..)) if node == late));
+}
+
 proptest! {
     #[test]
     fn only_bad_records_fail_beside_a_broken_machine(
