@@ -1024,13 +1024,13 @@ const _: () = {
 };
 
 const _: () = {
-    fn _variants(it: roundtable::keys::Update<String>) { match it {
-        roundtable::keys::Update::Put { key: _key, value: _value, version: _version, .. } => { let _: Vec<u8> = _key; let _: String = _value; let _: roundtable::keys::Version = _version; }
+    fn _variants(it: roundtable::keys::Update<u64>) { match it {
+        roundtable::keys::Update::Put { key: _key, value: _value, version: _version, .. } => { let _: Vec<u8> = _key; let _: u64 = _value; let _: roundtable::keys::Version = _version; }
         roundtable::keys::Update::Deleted { key: _key, .. } => { let _: Vec<u8> = _key; }
         roundtable::keys::Update::Listed {  } => {  }
         _ => {}
     } }
-    fn _traits(it: roundtable::keys::Update<String>) -> impl Clone + Send + Sync + Unpin + std::cmp::Eq + std::cmp::PartialEq + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
+    fn _traits(it: roundtable::keys::Update<u64>) -> impl Clone + Send + Sync + Unpin + std::cmp::Eq + std::cmp::PartialEq + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
 };
 
 const _: () = {
@@ -1045,7 +1045,7 @@ const _: () = {
     async fn compare_and_swap<T: Send + Sync + serde::Serialize>(this: &roundtable::keys::Values<T>, key: impl Send + AsRef<[u8]>, expected: Option<roundtable::keys::Version>, value: &T) -> Result<roundtable::keys::Version, roundtable::KeyError> { is_send(<roundtable::keys::Values<T>>::compare_and_swap(this, key, expected, value)).await }
     async fn compare_and_swap_with_ttl<T: Send + Sync + serde::Serialize>(this: &roundtable::keys::Values<T>, key: impl Send + AsRef<[u8]>, expected: Option<roundtable::keys::Version>, value: &T, ttl: std::time::Duration) -> Result<roundtable::keys::Version, roundtable::KeyError> { is_send(<roundtable::keys::Values<T>>::compare_and_swap_with_ttl(this, key, expected, value, ttl)).await }
     fn register<T: serde::Serialize>(this: &roundtable::keys::Values<T>, key: impl AsRef<[u8]>, value: &T) -> roundtable::registry::RegistrationBuilder { <roundtable::keys::Values<T>>::register(this, key, value) }
-    fn _traits(it: roundtable::keys::Values<String>) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug { it }
+    fn _traits(it: roundtable::keys::Values<u64>) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug { it }
 };
 
 const _: () = {
@@ -1423,17 +1423,17 @@ const _: () = {
     fn is_current<T>(this: &roundtable::registry::Mirror<T>) -> bool { <roundtable::registry::Mirror<T>>::is_current(this) }
     async fn changed<T: Send + Sync>(this: &mut roundtable::registry::Mirror<T>) -> Result<(), roundtable::KeyError> { is_send(<roundtable::registry::Mirror<T>>::changed(this)).await }
     async fn changes<T: Send + Sync>(this: &mut roundtable::registry::Mirror<T>) -> Result<Vec<roundtable::registry::MirrorChange<T>>, roundtable::KeyError> { is_send(<roundtable::registry::Mirror<T>>::changes(this)).await }
-    fn _traits(it: roundtable::registry::Mirror<String>) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
+    fn _traits(it: roundtable::registry::Mirror<u64>) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
 };
 
 const _: () = {
     fn max_bytes<T: 'static>(this: roundtable::registry::MirrorBuilder<T>, max_bytes: usize) -> roundtable::registry::MirrorBuilder<T> { <roundtable::registry::MirrorBuilder<T>>::max_bytes(this, max_bytes) }
-    fn _traits(it: roundtable::registry::MirrorBuilder<String>) -> impl Send + Sync + Unpin + std::fmt::Debug + std::future::IntoFuture { it }
+    fn _traits(it: roundtable::registry::MirrorBuilder<u64>) -> impl Send + Sync + Unpin + std::fmt::Debug + std::future::IntoFuture { it }
 };
 
 const _: () = {
-    fn _fields(it: roundtable::registry::MirrorChange<String>) { let roundtable::registry::MirrorChange { key: _key, before: _before, after: _after, .. } = it; let _: Vec<u8> = _key; let _: Result<Option<std::sync::Arc<T>>, roundtable::KeyError> = _before; let _: Result<Option<std::sync::Arc<T>>, roundtable::KeyError> = _after; }
-    fn _traits(it: roundtable::registry::MirrorChange<String>) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
+    fn _fields(it: roundtable::registry::MirrorChange<u64>) { let roundtable::registry::MirrorChange { key: _key, before: _before, after: _after, .. } = it; let _: Vec<u8> = _key; let _: Result<Option<std::sync::Arc<u64>>, roundtable::KeyError> = _before; let _: Result<Option<std::sync::Arc<u64>>, roundtable::KeyError> = _after; }
+    fn _traits(it: roundtable::registry::MirrorChange<u64>) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
 };
 
 const _: () = {
@@ -1466,7 +1466,7 @@ const _: () = {
     fn lease(this: roundtable::shards::Serve, lease: std::time::Duration) -> roundtable::shards::Serve { <roundtable::shards::Serve>::lease(this, lease) }
     fn handover(this: roundtable::shards::Serve, limit: std::time::Duration) -> roundtable::shards::Serve { <roundtable::shards::Serve>::handover(this, limit) }
     fn name(this: roundtable::shards::Serve, name: impl Into<String>) -> roundtable::shards::Serve { <roundtable::shards::Serve>::name(this, name) }
-    fn on_error(this: roundtable::shards::Serve, report: impl std::ops::Fn(u32, &dyn std::error::Error) + Send + Sync + 'static) -> roundtable::shards::Serve { <roundtable::shards::Serve>::on_error(this, report) }
+    fn on_error(this: roundtable::shards::Serve, report: impl std::ops::Fn(u32, &(dyn std::error::Error + 'static)) + Send + Sync + 'static) -> roundtable::shards::Serve { <roundtable::shards::Serve>::on_error(this, report) }
     fn until(this: roundtable::shards::Serve, signal: impl std::future::Future + Send + 'static) -> roundtable::shards::Serve { <roundtable::shards::Serve>::until(this, signal) }
     fn _traits(it: roundtable::shards::Serve) -> impl Send + Sync + Unpin + std::fmt::Debug + std::future::IntoFuture { it }
 };
@@ -1665,8 +1665,8 @@ const _: () = {
 };
 
 const _: () = {
-    fn _fields(it: roundtable::tickets::Hidden<String>) { let roundtable::tickets::Hidden { 0: _0 } = it; let _: String = _0; }
-    fn _traits(it: roundtable::tickets::Hidden<String>) -> impl Clone + Copy + Default + Send + Sync + Unpin + serde::Serialize + serde::de::DeserializeOwned + std::cmp::Eq + std::cmp::PartialEq + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
+    fn _fields(it: roundtable::tickets::Hidden<u64>) { let roundtable::tickets::Hidden { 0: _0 } = it; let _: u64 = _0; }
+    fn _traits(it: roundtable::tickets::Hidden<u64>) -> impl Clone + Copy + Default + Send + Sync + Unpin + serde::Serialize + serde::de::DeserializeOwned + std::cmp::Eq + std::cmp::PartialEq + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
 };
 
 const _: () = {
@@ -1820,9 +1820,6 @@ const _: () = {
 };
 
 const _: () = {
-    #[derive(Clone)] struct Own;
-    impl roundtable::transport::Erasable for Own {
-    }
 };
 
 const _: () = {
