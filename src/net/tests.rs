@@ -578,6 +578,8 @@ async fn a_new_connection_of_a_client_replaces_its_silent_link() {
     (client.role, client.heartbeat) = (Role::Client, Heartbeat { interval: SOON, limit: SOON });
     let (mut node, client) = (start(node).await, start(client).await);
     let address = node.address();
+    client.net.dial(&address).unwrap();
+    node.until_up(client.id()).await;
     let dialling = async |address: &str| {
         loop {
             lock(&client.net.shared.book).undial(&address.parse().unwrap());
