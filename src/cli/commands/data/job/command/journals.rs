@@ -53,8 +53,11 @@ impl Journals {
         let path = match &self.place {
             Place::File(file) => file.clone(),
             Place::Directory { path, prefix } => {
-                for old in newest_first(path, "").iter().skip(MAX_JOURNALS - 1).filter(|path| is_idle(path)) {
-                    drop(fs::remove_file(old));
+                for old in make_room(path) {
+                    let old = old.display();
+                    note(&format!(
+                        "deleted {old}, the results of an old unfinished job: only {MAX_JOURNALS} are kept"
+                    ));
                 }
                 path.join(format!("{prefix}-{:08x}{SUFFIX}", rand::random::<u32>()))
             }
@@ -125,6 +128,12 @@ fn directory() -> Option<PathBuf> {
     })
 }
 
+/// Deletes the oldest journals until a new one fits, and returns them.
+fn make_room(directory: &Path) -> Vec<PathBuf> {
+    let surplus = newest_first(directory, "").into_iter().skip(MAX_JOURNALS - 1);
+    surplus.filter(|path| is_idle(path) && fs::remove_file(path).is_ok()).collect()
+}
+
 fn newest_first(directory: &Path, prefix: &str) -> Vec<PathBuf> {
     let is_wanted = |name: &str| name.starts_with(prefix) && name.ends_with(SUFFIX);
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
@@ -138,4 +147,27 @@ fn newest_first(directory: &Path, prefix: &str) -> Vec<PathBuf> {
 fn is_idle(path: &Path) -> bool {
     File::open(path)
         .is_ok_and(|file| file.metadata().is_ok_and(|it| it.len() > 0) && file.try_lock_shared().is_ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use super::*;
+
+    #[test]
+    fn only_the_oldest_journals_go_and_none_of_a_running_job() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |number: usize| directory.path().join(format!("{number}{SUFFIX}"));
+        let _running = Journal::create(&path(0), "it").unwrap();
+        for number in 0..=MAX_JOURNALS {
+            fs::write(path(number), "results").unwrap();
+            File::open(path(number))
+                .unwrap()
+                .set_modified(UNIX_EPOCH + Duration::from_secs(number as u64))
+                .unwrap();
+        }
+        assert_eq!(make_room(directory.path()), [path(1)]);
+        assert_eq!(newest_first(directory.path(), "").len(), MAX_JOURNALS);
+    }
 }
