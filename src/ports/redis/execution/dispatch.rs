@@ -247,7 +247,9 @@ pub(super) async fn take_lock(client: &Client, terms: ClaimTerms) -> Reply {
     match client.claim(terms).await {
         Ok(Some(token)) => Reply::count(token.0),
         Ok(None) => Reply::Nil,
-        Err(error @ (Error::Limit(_) | Error::Denied(_) | Error::Revoked)) => refusal(&error),
+        Err(error @ (Error::Limit(_) | Error::Refused(_) | Error::Denied(_) | Error::Revoked)) => {
+            refusal(&error)
+        }
         Err(error) => try_again(&error),
     }
 }
