@@ -99,12 +99,12 @@ mod tests {
     }
 
     #[test]
-    fn six_forced_scenarios_have_every_possible_pair() {
+    fn eight_forced_scenarios_have_every_possible_pair() {
         let mut coverage = Coverage::default();
-        for seed in 0..6 {
+        for seed in 0..8 {
             let scenario = coverage.next_scenario(seed).unwrap();
             coverage.count(|feature| scenario.has(feature));
         }
-        assert_eq!(coverage.next_scenario(6), None);
+        assert_eq!(coverage.next_scenario(8), None);
     }
 }

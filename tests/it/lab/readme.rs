@@ -273,7 +273,7 @@ async fn node() -> Result<(), Box<dyn std::error::Error>> {
     client.put("greeting", "hello").await?;
 
     let guard = client.lock("invoices").acquire().await?;
-    client.put_fenced("invoices/last", "1204", guard.token()).await?;
+    guard.held().put("invoices/last", "1204").await?;
     guard.release().await?;
 
     node.leave_on_signal().await?; // waits for Ctrl-C or SIGTERM, then hands over to the other nodes
