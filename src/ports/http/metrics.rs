@@ -351,7 +351,10 @@ mod tests {
         };
         judged(
             check,
-            &(text(&example(), CacheStats::default(), None) + &of_certificate(1) + &of_a_far_peer()),
+            &(text(&example(), CacheStats::default(), None)
+                + &of_certificate(1)
+                + &of_differences(0)
+                + &of_a_far_peer()),
         );
         let config = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/monitoring/prometheus.yml");
         judged(promtool(["check", "config", config]).unwrap(), "");
@@ -359,7 +362,7 @@ mod tests {
 
     #[test]
     fn the_examples_name_metrics_that_exist() {
-        let text = text(&example(), CacheStats::default(), None) + &of_certificate(1);
+        let text = text(&example(), CacheStats::default(), None) + &of_certificate(1) + &of_differences(0);
         let known = |name: &str| {
             text.lines()
                 .any(|line| line.starts_with(&format!("{name}{{")) || line.starts_with(&format!("{name} ")))
