@@ -111,7 +111,12 @@ fn exist(answer: &Answer, mut all: usize) -> bool {
         Answer::Sizes { sizes, .. } => sizes.iter().map(|size| usize::try_from(size.keys).unwrap()).sum(),
         Answer::Contents { keys, .. } => usize::try_from(*keys).unwrap(),
         Answer::Keys { keys, .. } | Answer::Names { names: keys, .. } => keys.len(),
-        Answer::Page { entries, .. } => entries.len(),
+        Answer::Page { entries, more: false } => entries.len(),
+        Answer::Page { entries, more: true } => {
+            // It ends before the first locked key: an aborted transaction unlocks its keys piece by piece.
+            all = entries.len();
+            all
+        }
         Answer::Stamps { stamps, .. } => stamps.iter().filter(|it| matches!(it, Stamp::At(_))).count(),
         Answer::Entries(entries) => {
             // It leaves out the keys that are locked.
