@@ -94,7 +94,7 @@ impl Member {
             match claim.as_ref().filter(|claim| claim.is_held()) {
                 Some(_) if told.as_ref() == Some(&report) => {}
                 Some(claim) => {
-                    told = boxed(claim.set_note(report.clone().into())).await.ok().map(|()| report)
+                    told = boxed(claim.set_note(report.clone().into())).await.ok().map(|()| report);
                 }
                 None => {
                     *claim = boxed(self.share(self.pool.reports_lock(), report.clone())).await.ok();

@@ -17,7 +17,7 @@ use crate::id::{FencingToken, SessionId, Version};
 use crate::level::Level;
 use crate::state_machine::collection::Collection;
 use crate::state_machine::kv::{Databases, KeySlot};
-use crate::state_machine::lock::{Claim, ClaimEntry};
+use crate::state_machine::lock::{Claim, ClaimEntry, Place};
 use crate::state_machine::transaction::TransactionId;
 use crate::state_machine::{Database, Half, MAX_SESSIONS, MAX_VERSION_FLOOR, Reply, StateMachine};
 
@@ -266,8 +266,7 @@ impl Restoring {
                 true
             }
             Record::ClaimEntry { claim, name, mode, lease_ms, expiry, note, arrival, token } => {
-                let (lease_ms, place, note) =
-                    if lease_ms == LEASE_IN_NOTE { decode(note)? } else { (lease_ms, None, note.to_vec()) };
+                let (lease_ms, place, note) = unpack_note(lease_ms, note)?;
                 let entry =
                     ClaimEntry { name: name.to_vec(), mode, lease_ms, expiry, note, arrival, token, place };
                 state.locks_mut().restore_claim(claim, entry)
@@ -469,6 +468,11 @@ fn next<'a>(rest: &mut &'a [u8]) -> Result<Option<Record<'a>>, DecodeError> {
 fn too_many_fenced(body: &[u8]) -> Option<(Record<'static>, usize)> {
     let (6, sequence, 22): (u32, u64, u32) = decode(body).ok()? else { return None };
     Some((Record::Answer { sequence, reply: Reply::TokenTooOld { oldest: FencingToken(0) } }, body.len()))
+}
+
+/// The lease, place and note of a claim; see [`LEASE_IN_NOTE`].
+fn unpack_note(lease_ms: u64, note: &[u8]) -> Result<(u64, Option<Place>, Vec<u8>), DecodeError> {
+    if lease_ms == LEASE_IN_NOTE { decode(note) } else { Ok((lease_ms, None, note.to_vec())) }
 }
 
 #[cfg(test)]
