@@ -11,6 +11,9 @@
 //! the first partition last.
 //!
 //! After the decision, the node tells the members, which then join the other swarm.
+//!
+//! A swarm with a key, a lock, a fencing token or a session is not empty. Sessions count because the other swarm would
+//! take a client's retry for a new write.
 
 use std::time::Duration;
 

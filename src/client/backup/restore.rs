@@ -7,6 +7,10 @@
 //!
 //! **Parts are always cut the same way**: from the file's partitions in their order, and the end of each ends a part.
 //! They depend only on the file and the number of partitions of the swarm.
+//!
+//! **The version floor** is added to each log index to make a version or a token. It rises above the highest of all
+//! partitions in the backup, because keys may be in other partitions now. A leader refuses a floor far beyond what its
+//! wall clock explains, so no client can use up the range.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,6 +7,11 @@
 //! On each member: `service` answers requests for its blocks, `repair` copies blocks to where they belong, `older`
 //! fetches them for older clients, and `scrub` reads idle blocks to find damage in time. All of it runs
 //! over any [`Rpc`](roundtable_core::wire::Rpc), so also without a node.
+//!
+//! **Method.** Raft replicates only a dataset's *manifest*, which describes its blocks. A block counts as written when
+//! a majority of its replicas has stored it. Then one write *seals* the dataset: it stores the manifest under its name.
+//! A dataset never changes, so a block with the right checksum is valid wherever it is. One write removes the manifest,
+//! and each node then deletes its blocks. An unfinished dataset goes 15 minutes after its last block.
 
 mod backup;
 mod copies;

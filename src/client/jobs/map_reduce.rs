@@ -1,5 +1,9 @@
 //! The tasks of a job that runs a program. Map tasks turn a part of the input into a run, on a node that stores that
 //! part; reduce tasks fetch one range of all runs and reduce it.
+//!
+//! Runs are cut into ranges by the hash of their keys. A frequent key takes longer to reduce, but no more memory. The
+//! output is sealed only if all records were mapped, and the reduced pairs match the mapped ones in number and
+//! checksum.
 
 use std::num::NonZeroU32;
 

@@ -2,6 +2,8 @@
 //!
 //! Each block has one copy, so it crosses the network once instead of three times. In return, such a sort fails as soon
 //! as a member is lost, and its caller repeats it with replicas.
+//!
+//! Backups and `remove` ignore these datasets.
 
 use std::time::Duration;
 

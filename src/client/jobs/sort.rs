@@ -7,6 +7,9 @@
 //! **Method.** A sample of the input's records gives the splitters. Then the [`coordinator`](super::coordinator)
 //! assigns tasks to nodes: the first sort blocks into a run, on a node that stores them; the second fetch one range of
 //! all runs, merge it and write it. For a [`SortStream`], nodes only make the runs.
+//!
+//! A splitter includes a position in the input, so that many equal keys can span several ranges. Nodes compare only
+//! bytes, or fields between spaces. For any other order, each row gets a temporary sort key in front.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;

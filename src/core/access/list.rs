@@ -1,4 +1,9 @@
 //! The list of who may connect.
+//!
+//! Each member has the *access list*: the members' secret, the public keys, check keys and rights of all tickets, and
+//! what was revoked or expelled. It sends the list to the other members when it changes, and over each new link. Lists
+//! merge in any order: revocations and expulsions add up, and the later secret wins. If two sides of a cut have each
+//! changed the secret, and each has expelled a node that may know the other's, a member draws a third.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,9 @@
 //! Secrets, and the keys that are derived from them.
+//!
+//! A secret has two halves of 128 bits. The first is the same in all secrets of a swarm: without it, the Noise
+//! handshake fails. The second is drawn anew for each ticket and each rotation. Two keys are derived from a secret by
+//! SHA-256. With the *signing key* (Ed25519), a peer proves that it has the secret. With the *check key* (HMAC), a
+//! member proves to that peer that it knows the ticket.
 
 use std::fmt;
 use std::path::Path;

@@ -6,6 +6,10 @@
 //! So a partition has two names. Its *number* is its place on the circle at one depth: users and released clients see
 //! that. Its *id* names its Raft group for good. Of P partitions, the one with the id p has the child p + P. At depth 0,
 //! both are the same.
+//!
+//! Members gossip how far the swarm has grown. When all children have had a leader, the ring doubles, and they move to
+//! their own nodes. Every request names its depth. A partition that has split further refuses it, and the client asks
+//! the half that has the key. The retry of a write goes to the parent, which says whether it was applied.
 
 use serde::{Deserialize, Serialize};
 

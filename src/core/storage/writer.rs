@@ -1,4 +1,24 @@
 //! Writes the log of one swarm. Has one caller and no thread of its own.
+//!
+//! For each record:
+//!
+//! 1. The store's thread takes the waiting batches.
+//! 2. It writes their snapshots to files, syncs and renames them, and syncs the directory.
+//! 3. It writes one record and syncs it. Only then does the node answer.
+//! 4. It deletes replaced snapshot files, and the oldest segments once snapshots cover all their entries.
+//! 5. If the log exceeds 64 MiB and twice the size of the snapshots, it asks for new snapshots of the partitions that
+//!    need the oldest segment.
+//!
+//! **Large snapshots** would delay the writes of all other partitions, so another thread writes them. A batch refers to
+//! such a file only when it is synced.
+//!
+//! The thread keeps a *reserve* of zeros written ahead of the log, because syncing a file that grows must wait for the
+//! file system's journal.
+//!
+//! **Disk full.** The node reports a full disk as soon as it can't refill the reserve, and repeats the write until
+//! there is space. The reserve still takes votes, and the entries that a new leader must commit.
+//!
+//! **Any other error**, such as a failed sync, stops the node before it writes anything else.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, VecDeque};

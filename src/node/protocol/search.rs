@@ -12,6 +12,9 @@
 //!
 //! A node that *expects* others may create a swarm only while it is linked with enough new nodes. Its hello says so, and
 //! it then listens for another window, in which it learns whether a smaller node may as well.
+//!
+//! Of several swarms, a node prefers one with data, then the smallest id. The creator is the only voter of every
+//! partition, and all later replicas arrive by Raft membership changes.
 
 use std::time::Duration;
 
