@@ -184,9 +184,10 @@ async fn a_stuck_function_gets_no_request_that_nobody_waits_for_and_is_cancelled
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_saves_before_its_own_node_ends() {
-    let swarm = private_swarm(3).await;
+    let swarm = private_swarm(4).await;
     let outside = client_of(swarm.node(0));
-    for (node, pool) in [(swarm.node(1), "leaves"), (swarm.node(2), "stops")] {
+    for (node, pool) in [(swarm.node(1), "is sent away"), (swarm.node(2), "leaves"), (swarm.node(3), "stops")]
+    {
         let client: Client = client_of(node).into();
         let member = client.shards(pool).serve(move |shard| {
             let client = client.clone();
@@ -198,10 +199,17 @@ async fn a_member_saves_before_its_own_node_ends() {
         });
         let member = spawn(member.count(1).handover(LEASE));
         outside.shards(pool).request("key", "").await.unwrap();
-        within("the node ends", async {
-            if pool == "leaves" { node.leave().await } else { node.stop().await }
-        })
-        .await;
+        let ends = async {
+            match pool {
+                "leaves" => node.leave().await,
+                "stops" => node.stop().await,
+                _ => {
+                    outside.leave(node.id()).await.unwrap();
+                    node.left().await;
+                }
+            }
+        };
+        within("the node ends", ends).await;
         assert!(outside.get(pool).await.unwrap().is_some(), "not saved when the node {pool}");
         assert_eq!(within("the member ends", member.join_all()).await, [Ok(())]);
     }

@@ -184,6 +184,11 @@ impl ShardQueues {
         boxed(async move { *self.drained.get_or_init(drain).await })
     }
 
+    /// Whether pools have used this node, and no [drain](Self::drain) has ended yet.
+    pub fn needs_drain(&self) -> bool {
+        !self.drained.initialized() && !lock(&self.queues).is_empty()
+    }
+
     /// Closes all queues for good, and returns them.
     fn close(&self) -> Vec<Arc<Mutex<Queue>>> {
         let queues = lock(&self.queues);

@@ -144,6 +144,7 @@ pub(super) struct Runtime {
     counters: Counters,
     /// Callers that wait until the leaderships are handed over.
     handing_over: Vec<oneshot::Sender<()>>,
+    drains_pools: bool,
     next_request_id: u64,
     /// The last message: the next one needs no allocation.
     encoded: Vec<u8>,
@@ -183,6 +184,7 @@ impl Runtime {
             pending: RequestMap::default(),
             counters: Counters::default(),
             handing_over: Vec::new(),
+            drains_pools: false,
             next_request_id: 0,
             encoded: Vec::new(),
             forwards: JoinSet::new(),
@@ -229,7 +231,10 @@ impl Runtime {
         let mut inputs = Vec::with_capacity(MAX_INPUTS_AT_ONCE);
         let mut timer = TaskTimer::new(self.clock.now());
         loop {
+            // Before the core decides whether it may go, and again for what it has decided.
+            self.tend_pools();
             self.carry_out()?;
+            self.tend_pools();
             let now = self.clock.now();
             let wait = self.core.next_deadline(now).since(now).min(MAX_PAUSE);
             let (can_accept, wants) =
@@ -530,7 +535,10 @@ impl Runtime {
                     }
                 }
                 Output::SetAside(copy) => set_aside(self.data.as_mut(), *copy),
-                Output::Left => self.report_left(),
+                Output::Left => {
+                    self.signals.left.cancel();
+                    self.rpc.shards.node_end.finish();
+                }
                 Output::Begin { .. }
                 | Output::Abandon { .. }
                 | Output::Remember { .. }
@@ -570,14 +578,16 @@ impl Runtime {
         Ok(())
     }
 
-    /// If a client has asked the node to end, its pools have not been drained yet.
-    fn report_left(&mut self) {
-        let (shards, left) = (Arc::clone(&self.rpc.shards), self.signals.left.clone());
-        self.forwards.spawn(boxed(async move {
-            shards.drain().await;
-            left.cancel();
-            shards.node_end.finish();
-        }));
+    /// Tells a leaving node whether pools use it, and drains them once it waits for that. The end of the drain wakes the
+    /// task.
+    fn tend_pools(&mut self) {
+        let Some(swarm) = self.core.serving() else { return };
+        let Some(leaving) = swarm.leaving_mut() else { return };
+        leaving.has_pools = self.rpc.shards.needs_drain();
+        if leaving.awaits_pools && !std::mem::replace(&mut self.drains_pools, true) {
+            let shards = Arc::clone(&self.rpc.shards);
+            self.forwards.spawn(boxed(async move { shards.drain().await }));
+        }
     }
 
     fn event(&self, event: NodeEvent) {

@@ -81,12 +81,16 @@ impl fmt::Display for StuckData {
 
 /// A node that hands over its data in order to leave.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Leaving {
+pub(crate) struct Leaving {
     pub(super) last_copies: LastCopies,
     /// The last reported number of replicas and blocks.
     pub(super) reported: usize,
     /// Since when none of the remaining data can be handed over.
     pub(super) stuck_since: Option<Timestamp>,
+    /// Pools of shards still use this node. They are drained last, when the leave can no longer fail.
+    pub(crate) has_pools: bool,
+    /// Only those pools hold the leave up.
+    pub(crate) awaits_pools: bool,
 }
 
 impl JoinedSwarm {
@@ -97,9 +101,19 @@ impl JoinedSwarm {
             leaving.last_copies = leaving.last_copies.max(last_copies);
             return;
         }
-        self.leaving = Some(Leaving { last_copies, reported: usize::MAX, stuck_since: None });
+        self.leaving = Some(Leaving {
+            last_copies,
+            reported: usize::MAX,
+            stuck_since: None,
+            has_pools: false,
+            awaits_pools: false,
+        });
         self.membership.update_me(self.addresses.clone(), true, now);
         self.place(now);
+    }
+
+    pub(crate) fn leaving_mut(&mut self) -> Option<&mut Leaving> {
+        self.leaving.as_mut()
     }
 
     pub(crate) fn is_leaving(&self) -> bool {
@@ -153,6 +167,10 @@ impl JoinedSwarm {
         let others = self.placement.ring.members().iter().any(|node| *node != self.me);
         // A removed node can't become a member again, so it waits for as long as it takes.
         let is_removed = self.policy.has_removed(self.me) && leaving.last_copies == LastCopies::Keep;
+        if leaving.has_pools && held == 0 {
+            self.leaving = Some(Leaving { awaits_pools: true, ..leaving });
+            return LeaveProgress::Member;
+        }
         if is_removed && (held == 0 || planted(Mutation::RemovedNodeEndsEarly)) {
             self.membership.leave(now);
             self.drain_membership(now);
