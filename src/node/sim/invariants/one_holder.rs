@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Violation;
 use crate::protocol::Core;
 use crate::sim::world::World;
-use roundtable_core::id::PartitionId;
+use roundtable_core::id::{KeyRule, PartitionId};
 use roundtable_core::replication::AppliedConfig;
 use roundtable_core::ring::{Division, RingPosition};
 
@@ -18,8 +18,8 @@ pub(super) fn written(
     base: u32,
     (partition, depth, key): (PartitionId, u8, Vec<u8>),
 ) -> Result<(), Violation> {
-    let holder =
-        Division::of(base << depth, depth).map(|division| division.holding(RingPosition::of_key(&key)).id());
+    let holder = Division::of(base << depth, depth)
+        .map(|division| division.holding(RingPosition::of_key(KeyRule::Tag.placed_by(&key))).id());
     if holder == Some(partition) {
         return Ok(());
     }
