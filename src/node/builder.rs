@@ -399,8 +399,7 @@ impl NodeBuilder {
         let before = data.as_ref().filter(|_| kept.is_some()).and_then(Data::last_start);
         let reach = self.choose_reach(before.as_ref(), data.as_ref());
         let seeds = self.seeds(&tickets, addresses, before.as_ref());
-        let is_invited =
-            !self.join.is_empty() || before.as_ref().is_some_and(|before| !before.join.is_empty());
+        let is_invited = !self.join.is_empty() || before.as_ref().is_some_and(|it| !it.join.is_empty());
         let me = identity.node_id();
         let choose = |others: &[Registration]| self.choose_secret(kept.as_ref(), &tickets, others);
         let (registered, secret) = if let Some(rendezvous) = self.rendezvous() {

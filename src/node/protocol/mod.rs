@@ -195,7 +195,7 @@ pub(super) enum Output {
 /// The stage of a node's life.
 #[derive(Debug)]
 enum Stage {
-    Searching(SwarmSearch),
+    Searching(Box<SwarmSearch>),
     Serving(Box<JoinedSwarm>),
     Left,
 }
@@ -263,7 +263,7 @@ impl Core {
             peers: VecMap::new(),
             link_levels: VecMap::new(),
             only_swarm: None,
-            stage: Stage::Searching(search),
+            stage: Stage::Searching(Box::new(search)),
             empty: true,
             next_attempt: now,
             next_hello: now + HELLO_INTERVAL,
@@ -866,7 +866,7 @@ impl Core {
                 search.hello(*node, hello.clone(), now);
             }
         }
-        self.stage = Stage::Searching(search);
+        self.stage = Stage::Searching(Box::new(search));
         self.empty = true;
         self.deserted = false;
         self.sealed_since = None;

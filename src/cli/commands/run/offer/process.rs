@@ -157,7 +157,7 @@ impl Running {
                 // A command need not read its input.
                 drop(stdin.write_all(&[record, b"\n"].concat()).await);
             }
-            std::future::pending().await
+            std::future::pending::<()>().await;
         };
         let printing = async {
             if stdout.take(limit + 1).read_to_end(output).await? as u64 > limit {
