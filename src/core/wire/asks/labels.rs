@@ -115,7 +115,10 @@ mod tests {
     #[test]
     fn labels_are_checked_also_when_a_peer_sends_them() {
         let labels: Labels = decode(&encode(&"role=web,note=a=\"北\" <b>,empty=")).unwrap();
-        assert_eq!(Vec::from_iter(labels.iter()), [("empty", ""), ("note", "a=\"北\" <b>"), ("role", "web")]);
+        assert_eq!(
+            labels.iter().collect::<Vec<_>>(),
+            [("empty", ""), ("note", "a=\"北\" <b>"), ("role", "web")]
+        );
         let long = format!("a={}", "b".repeat(MAX_LABELS_BYTES - 1));
         for text in ["role", "=web", "a b=c", "a=1,a=2", "a=\x1b[2J", "a=b\r", "a=1,,b=2", &long] {
             assert!(decode::<Labels>(&encode(&text)).is_err(), "{text:?}");

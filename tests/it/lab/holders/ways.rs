@@ -65,7 +65,7 @@ struct Library {
 
 impl Library {
     fn connect(lock: &'static str) -> Self {
-        let (runtime, nodes) = (Runtime::new().unwrap(), Vec::from_iter((0..NODES).map(node)));
+        let (runtime, nodes) = (Runtime::new().unwrap(), (0..NODES).map(node).collect::<Vec<_>>());
         let connection =
             runtime.block_on(async { Connection::builder().join(&nodes).timeout(LIMIT).connect().await });
         Self { lock, guard: None, client: connection.unwrap().client().into(), runtime }
