@@ -143,7 +143,7 @@ impl User {
             ["/put", key, value] => show(format!("version {}", client.put(shared(key), value).await?)),
             ["/get", key] => show(client.get(shared(key)).await?.ok_or("there is no such key")?.value),
             ["/del", key] => {
-                show(if client.delete(shared(key)).await? { "deleted" } else { "there is no such key" })
+                show(if client.delete(shared(key)).await? { "deleted" } else { "there is no such key" });
             }
             ["/where", key] => {
                 // The key's hash gives its partition, and the ring gives the partition's nodes.
