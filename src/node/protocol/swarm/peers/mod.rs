@@ -1,7 +1,7 @@
 //! One first-hand record for each peer: whether it is linked or about to stop, how far away it is, and how often its link
 //! has stalled or broken. `choice` chooses leaders by these records.
 //!
-//! **Method.** Nodes that share a partition are *fellows*. With each of Raft's heartbeats, one of two fellows pings the
+//! **Method.** Nodes that share a partition are *fellows*. With Raft's heartbeats, one of two fellows pings the
 //! other: a leader in the packet that it sends anyway, and of two followers the one with the lower id. A late answer is a
 //! *stall*. Each ping also names its sender's poor links, so a leader knows the links between its followers too.
 
@@ -31,6 +31,8 @@ const NEAR: Duration = Duration::from_millis(10);
 const FEW_SAMPLES: usize = 4;
 /// Up to this round trip, no voter is far.
 const FAR_MS: u16 = 20;
+/// Two nodes that lead each other both ping, so each does it only with every fourth heartbeat.
+const MUTUAL_PINGS: Duration = Duration::from_millis(1400);
 /// Interval between the pings of a link that are only for reports.
 const RARE_PINGS: Duration = Duration::from_secs(60);
 
@@ -42,8 +44,8 @@ type PoorLinks = Vec<(NodeId, LinkQuality)>;
 pub(super) struct Peers {
     me: NodeId,
     records: VecMap<NodeId, Peer>,
-    /// The fellows, each with whether this node is the one that pings.
-    fellows: VecMap<NodeId, bool>,
+    /// The fellows, each with the least time between this node's pings while their link is calm.
+    fellows: VecMap<NodeId, Duration>,
     /// The sum of the configurations of this node's groups, and the heartbeats since it has changed.
     configs: u64,
     settled_beats: usize,
@@ -179,8 +181,13 @@ impl Peers {
             self.settled_beats = 0;
         }
         roles.remove(&self.me);
-        let duty = |(node, (follows, leads)): (_, (_, bool))| (node, follows || !leads && self.me < node);
-        self.fellows = roles.into_iter().map(duty).collect();
+        let interval = |node: NodeId, role: (bool, bool)| match role {
+            (true, true) => MUTUAL_PINGS,
+            (true, false) => Duration::ZERO,
+            (false, false) if self.me < node => Duration::ZERO,
+            (false, _) => RARE_PINGS,
+        };
+        self.fellows = roles.into_iter().map(|(node, role)| (node, interval(node, role))).collect();
     }
 
     /// This node has sent or received these messages.
@@ -202,17 +209,24 @@ impl Peers {
             }
         }
         self.review(now);
-        let is_due = |node: &NodeId| {
-            // Both ends measure a link that may cost one of them the lead, so that neither judges by old samples.
-            let link = self.between(self.me, *node);
-            let is_in_doubt = self.samples(*node) < SAMPLES || link.is_unsteady || link.distance_ms > FAR_MS;
-            self.fellows.get(node).is_some_and(|pings| *pings || is_in_doubt)
-                || self.samples(*node) < FEW_SAMPLES
-                || self.link(*node).is_some_and(|link| now.since(link.pinged_at) >= RARE_PINGS)
-        };
-        for node in self.linked().filter(is_due).collect::<Vec<_>>() {
+        for node in self.linked().filter(|node| self.is_ping_due(*node, now)).collect::<Vec<_>>() {
             self.ping(node, now);
         }
+    }
+
+    fn is_ping_due(&self, node: NodeId, now: Timestamp) -> bool {
+        let Some(link) = self.link(node) else { return false };
+        let (trips, since) = (&link.round_trips, now.since(link.pinged_at));
+        let Some(interval) = self.fellows.get(&node) else {
+            return trips.count() < FEW_SAMPLES || since >= RARE_PINGS;
+        };
+        // A link that may cost either end the lead is measured with every heartbeat.
+        since >= *interval
+            || trips.count() < SAMPLES
+            || trips.latest() > Some(Duration::from_millis(FAR_MS.into()))
+            || trips.longest() >= Some(STALL)
+            || self.is_unsteady(node)
+            || self.between(self.me, node).distance_ms > FAR_MS
     }
 
     pub(super) fn receive(&mut self, from: NodeId, ping: Ping, now: Timestamp) {

@@ -113,6 +113,14 @@ impl RoundTrips {
         self.0.iter().min().copied()
     }
 
+    pub(super) fn longest(&self) -> Option<Duration> {
+        self.0.iter().max().copied()
+    }
+
+    pub(super) fn latest(&self) -> Option<Duration> {
+        self.0.back().copied()
+    }
+
     pub(super) fn count(&self) -> usize {
         self.0.len()
     }
