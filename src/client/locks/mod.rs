@@ -56,6 +56,10 @@ pub const DEFAULT_LEASE: Duration = Duration::from_secs(10);
 
 /// The longest lease of a waiter's place. A longer lease of holding begins with the first renewal after the grant.
 const MAX_PLACE: Duration = DEFAULT_LEASE;
+/// A request for a lock is repeated after this part of its lease, but no sooner than [`MIN_ASK`]. Nothing renews its place
+/// until it is answered, so three lost answers must fit into the lease.
+const ASK_SHARE: u32 = 9;
+const MIN_ASK: Duration = Duration::from_millis(200);
 /// Pause before a failed watch is retried.
 const WATCH_PAUSE: Duration = Duration::from_millis(50);
 /// Time between two checks of the clock: the runtime's timers stand still while the machine sleeps, leases do not.
@@ -298,7 +302,11 @@ impl LockSession {
         let sent = self.client.now();
         let reply = match self.ask_with_place(terms, wait).await {
             Some(reply) => reply,
-            None => self.client.write(operation).await,
+            None => {
+                let limit = (self.lease / ASK_SHARE).max(MIN_ASK);
+                let mut call = Call::new(&self.client, Action::Write(operation)).retrying_after(limit);
+                call.run().await.and_then(CallOutcome::reply)
+            }
         };
         let keeper = &self.client.shared.keeper;
         match reply {

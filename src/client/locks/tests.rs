@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{LockError, LockGuard};
-use crate::handle::testing::{MS, Net, NodeBehaviour};
+use crate::handle::testing::{Fault, MS, Net, NodeBehaviour};
 use crate::handle::{Client, Error};
 
 const LEASE: Duration = Duration::from_secs(3);
@@ -394,4 +394,15 @@ async fn a_waiter_has_a_short_lease_until_it_has_collected_its_grant() {
     });
     assert!(released.elapsed() < 100 * MS && guard.as_ref().unwrap().remaining() > 170 * LEASE);
     assert!(one.lock_state("a").await.unwrap().unwrap().holders[0].lease_ms > 599_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_keeps_its_place_although_answers_to_its_request_are_lost() {
+    let (net, one, other) = two();
+    let _holder = one.lock("a").lease(100 * LEASE).try_acquire().await.unwrap();
+    net.script([Fault::LoseAnswer, Fault::Silence, Fault::Silence]);
+    let lock = other.lock("a").lease(LEASE);
+    let mut waiting = std::pin::pin!(lock.acquire());
+    assert!(timeout(3 * LEASE, &mut waiting).await.is_err());
+    assert_eq!(one.lock_state("a").await.unwrap().unwrap().waiters[0].claim.number, 0);
 }

@@ -217,6 +217,11 @@ impl<'a> Call<'a> {
         Self { outbox: Some(outbox), attempt_timeout, ..self }
     }
 
+    /// Waits at most this long for the answer to the first attempt.
+    pub(crate) fn retrying_after(self, limit: Duration) -> Self {
+        Self { attempt_timeout: limit.min(ATTEMPT_TIMEOUT), ..self }
+    }
+
     /// For a write that is about more than one name of this partition: fails with [`Error::Split`] if that is split.
     pub(crate) fn within(self, place: PartitionRef) -> Self {
         Self { whole: Some(place), ..self }
