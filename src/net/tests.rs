@@ -589,8 +589,10 @@ async fn a_new_connection_of_a_client_replaces_its_silent_link() {
     };
     tokio::select! {
         never = dialling(&address) => never,
-        reason = node.until_down(client.id()) => assert_eq!(reason, "replaced by a newer connection"),
+        // Either end may be the first to close the old link.
+        reason = node.until_down(client.id()) => assert!(!reason.contains("heartbeat"), "{reason}"),
     }
+    node.until_up(client.id()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
