@@ -158,7 +158,7 @@ mod tests {
             for second in start..start + 6 {
                 history.note_stall(at(second), at(second + 1));
             }
-            (start + 6..).take_while(|second| history.is_unsteady(at(*second))).count()
+            (start + 6..start + 600).take_while(|second| history.is_unsteady(at(*second))).count()
         });
         assert_eq!(probations, [8, 16, 32, 64, 128, 256, 256, 8]);
     }
