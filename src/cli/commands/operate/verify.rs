@@ -35,8 +35,10 @@ impl Command for Verify {
         let equal = (view.partitions as usize).saturating_sub(differing + open.len());
         output.answer(
             || {
-                let summary =
-                    some_of(equal, view.partitions, "partition", ["has", "have"]) + " equal replicas";
+                let summary = match open.len() {
+                    0 => some_of(equal, view.partitions, "partition", ["has", "have"]) + " equal replicas",
+                    open => format!("partitions: {open} not compared, {equal} equal, {differing} different"),
+                };
                 let cure = (differing > 0).then(|| CURE.to_owned());
                 [summary].into_iter().chain(differences.lines()).chain(cure).collect::<Vec<_>>().join("\n")
             },
@@ -49,7 +51,8 @@ impl Command for Verify {
         }
         if !open.is_empty() {
             let message = format!(
-                "not all voters of partitions {} were compared; try again when `roundtable members` misses none",
+                "a voter gave no answer in these partitions: {}; try again when `roundtable members` shows every node \
+                 alive and steady",
                 units::ranges(&open)
             );
             return Err(Failure::new(Code::NoQuorum, message));
