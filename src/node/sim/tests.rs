@@ -13,7 +13,12 @@ fn quick(seed: u64) -> Scenario {
 fn nothing_is_violated() {
     let mut backups = 0;
     let options = Options { operations: 400, ..Options::default() };
-    for scenario in seeds(2).map(quick) {
+    for seed in seeds(8) {
+        // Faults prevent most backups, so two seeds may have none to check.
+        if backups > 0 && !seeds(2).contains(&seed) {
+            break;
+        }
+        let scenario = quick(seed);
         let report = scenario.simulate(&options);
         assert_eq!(report.failure, None, "{}", scenario.replay_command(&options));
         assert!(report.operations >= 400, "{report:?}");
