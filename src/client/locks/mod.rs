@@ -300,13 +300,12 @@ impl LockSession {
         operation.check().map_err(Error::from)?;
         *lock(&self.over) = false;
         let sent = self.client.now();
-        let reply = match self.ask_with_place(terms, wait).await {
-            Some(reply) => reply,
-            None => {
-                let limit = (self.lease / ASK_SHARE).max(MIN_ASK);
-                let mut call = Call::new(&self.client, Action::Write(operation)).retrying_after(limit);
-                call.run().await.and_then(CallOutcome::reply)
-            }
+        let reply = if let Some(reply) = self.ask_with_place(terms, wait).await {
+            reply
+        } else {
+            let limit = (self.lease / ASK_SHARE).max(MIN_ASK);
+            let mut call = Call::new(&self.client, Action::Write(operation)).retrying_after(limit);
+            call.run().await.and_then(CallOutcome::reply)
         };
         let keeper = &self.client.shared.keeper;
         match reply {
