@@ -221,7 +221,7 @@ mod tests {
                     ensure!(self.keys.lock().unwrap().contains(key), Missing);
                     Ok(())
                 }
-                Step::Cycle { .. } => bail!("no locks"),
+                _ => bail!("only puts and gets"),
             }
         }
     }
