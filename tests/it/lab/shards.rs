@@ -13,7 +13,8 @@ use super::{LIMIT, Lab, say, setting, within};
 
 /// The variable that tells [`program`] its role, and after a space the addresses of the swarm.
 const ROLE: &str = "ROUNDTABLE_TEST_POOL";
-const COUNTERS: u32 = 8;
+/// A member owns at most 1.25 times its share, rounded up. With 8 shards, two of three members could own all.
+const COUNTERS: u32 = 16;
 const LEASE: Duration = Duration::from_secs(3);
 
 /// Notes its start and its end in the file `$1`, and takes a moment to save. `flock` shows a second owner.
