@@ -34,7 +34,8 @@ pub(crate) enum FrameKind {
     Message = 5,
     /// Shows that the sender is alive. The id says whether it watches the link, see `heartbeat`.
     Heartbeat = 6,
-    /// The sender closes the link. The body has the reason.
+    /// The sender closes the link. The body has the reason. From level 5 on, the id is above that of every request
+    /// that the sender has handled or will; before, it is 0.
     Goodbye = 7,
     /// Level 2: the next bytes of frames that are sent in pieces, see `bulk`.
     Piece = 8,

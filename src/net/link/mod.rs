@@ -83,6 +83,8 @@ const RETAINED_BYTES: usize = 256 * 1024;
 const GOODBYE_LIMIT: Duration = Duration::from_millis(500);
 /// Maximum length of the reason in a goodbye.
 const MAX_REASON_CHARS: usize = 200;
+/// See [`Link::last_taken`].
+const SAID_GOODBYE: u64 = u64::MAX;
 
 /// The reason for the end of a link if no other is known.
 const CLOSED: &str = "connection closed";
@@ -104,6 +106,8 @@ pub(crate) struct Link {
     sent: Option<Mutex<KeptMessages>>,
     pending: Mutex<Pending>,
     refuses_requests: AtomicBool,
+    /// The highest id of a request that the handler has got; [`SAID_GOODBYE`] once it gets no more.
+    last_taken: AtomicU64,
     unanswered: AtomicUsize,
     unhandled: Arc<Semaphore>,
     /// Number of successful reads on both substreams. It grows as long as the peer is alive.
@@ -175,6 +179,7 @@ impl Link {
             messages: outbox(),
             pending: Mutex::default(),
             refuses_requests: AtomicBool::new(false),
+            last_taken: AtomicU64::new(0),
             unanswered: AtomicUsize::new(0),
             unhandled: Arc::new(Semaphore::new(MAX_UNHANDLED)),
             reads: AtomicU64::new(0),
@@ -395,6 +400,16 @@ impl Link {
         if let Some(caller) = caller {
             // The caller may just have given up.
             let _ = caller.answer.send(outcome);
+        }
+    }
+
+    /// The other end has taken no request from `first_refused` on, so their callers may safely repeat them. 0: it doesn't say.
+    fn note_goodbye(&self, first_refused: u64) {
+        let mut pending = lock(&self.pending);
+        pending.closed = true;
+        for (_, caller) in pending.callers.extract_if(|id, _| (1..=*id).contains(&first_refused)) {
+            // The caller may just have given up.
+            let _ = caller.answer.send(Err(CallError::NotSent("the link is down")));
         }
     }
 
@@ -630,10 +645,11 @@ async fn say_goodbye(link: &Link, tasks: &mut Tasks) -> String {
     let how = lock(&link.stop).clone();
     match how {
         Some(Stop::Gracefully(why)) => {
+            let first_refused = link.last_taken.swap(SAID_GOODBYE, Ordering::Relaxed).wrapping_add(1);
             link.requests.flush_bulk();
             link.messages.flush_bulk();
             // If the queue is full, the peer only sees that the connection closed.
-            let _ = link.requests.push_control(FrameKind::Goodbye, 0, why.as_bytes());
+            let _ = link.requests.push_control(FrameKind::Goodbye, first_refused, why.as_bytes());
             link.requests.close();
             link.messages.close();
             let all_ended = async { while tasks.join_next().await.is_some() {} };
@@ -745,6 +761,7 @@ fn handle(
             if let Some(unhandled) = unhandled
                 && !link.refuses_requests.load(Ordering::Relaxed)
                 && link.unanswered.load(Ordering::Relaxed) < MAX_UNANSWERED_REQUESTS
+                && link.last_taken.fetch_max(id, Ordering::Relaxed) != SAID_GOODBYE
             {
                 link.unanswered.fetch_add(1, Ordering::Relaxed);
                 let responder = Responder { link: Arc::clone(link), id, answered: false };
@@ -778,7 +795,10 @@ fn handle(
         }
         // The reader has joined the pieces, and applied the patches.
         FrameKind::Piece | FrameKind::Patch => {}
-        FrameKind::Goodbye => return Some(clean(&String::from_utf8_lossy(&body))),
+        FrameKind::Goodbye => {
+            link.note_goodbye(id);
+            return Some(clean(&String::from_utf8_lossy(&body)));
+        }
     }
     None
 }
@@ -847,6 +867,45 @@ mod tests {
         for (response, buffer) in [(4096, 1024), (100_000, 1 << 20)] {
             assert_eq!(end_without_reader(response, buffer).await, UNREAD);
         }
+    }
+
+    /// Keeps all requests unanswered.
+    #[derive(Default)]
+    struct Holding(Mutex<Vec<Responder>>);
+
+    impl Inbound for Holding {
+        fn link_up(&self, _: &LinkInfo) {}
+        fn link_down(&self, _: NodeId, _: &str) {}
+        fn request(&self, _: NodeId, _: Bytes, respond: Responder, _: Unhandled) {
+            lock(&self.0).push(respond);
+        }
+        fn message(&self, _: NodeId, _: Bytes, _: Unhandled) {}
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_that_crosses_a_goodbye_is_not_sent() {
+        let (ours, theirs) = (link_with(Role::Member), link_with(Role::Member));
+        let (requests, messages) = (tokio::io::duplex(1024), tokio::io::duplex(1024));
+        let (holding, limit) = (Arc::new(Holding::default()), Duration::from_secs(30));
+        let inbound: Arc<dyn Inbound> = holding.clone();
+        let rhythm = Rhythm::new(Heartbeat::default(), Role::Member, Role::Member);
+        let crossing = async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            theirs.close("it is shutting down");
+            ours.call(b"crossing", limit, limit, None).await
+        };
+        let (taken, crossing, ..) = tokio::join!(
+            biased;
+            ours.call(b"taken", limit, limit, None),
+            crossing,
+            run(&ours, requests.0.compat(), messages.0.compat(), &inbound, rhythm),
+            run(&theirs, requests.1.compat(), messages.1.compat(), &inbound, rhythm),
+        );
+        assert!(
+            matches!((&taken, &crossing), (Err(CallError::Lost(_)), Err(CallError::NotSent(_)))),
+            "{taken:?}, {crossing:?}"
+        );
+        assert_eq!(lock(&holding.0).len(), 1);
     }
 
     async fn end_without_reader(response: usize, buffer: usize) -> String {
