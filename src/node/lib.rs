@@ -338,6 +338,7 @@ impl Node {
     #[doc(hidden)]
     pub async fn end(&self) {
         self.unregister.cancel();
+        self.rpc.mailboxes.close().await;
         // Close the links first, so that what is queued on them is still sent.
         self.rpc.net.shutdown().await;
         self.signals.stop.cancel();

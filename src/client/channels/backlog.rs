@@ -69,6 +69,10 @@ impl Backlog {
         self.messages.iter().map(|(revision, shared)| (*revision, shared.message.clone()))
     }
 
+    pub(super) fn shared(&self) -> impl Iterator<Item = Arc<SharedMessage>> {
+        self.messages.iter().map(|(_, shared)| Arc::clone(shared))
+    }
+
     pub(super) fn push(&mut self, revision: u64, message: Arc<SharedMessage>) {
         self.weight += message.weight();
         self.messages.push_back((revision, message));

@@ -30,7 +30,7 @@ pub(super) const WAIT: Duration = Duration::from_secs(3);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause before a node that did not answer is asked again.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Longest time between two looks at the members: messages of a new one are lost until it is asked.
+/// Longest time between two looks at the members: messages of a new one wait until it is asked.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// After this time without an answer, a mailbox has expired, unless it has got a request whose answer was lost.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(2 * MAILBOX_TTL.as_secs());
@@ -46,7 +46,7 @@ pub enum Delivery {
     Lost { topic: Option<Topic>, count: u64 },
     /// Until now, any number of messages may have been lost.
     Gap,
-    /// A [`Delivery::Gap`] after the client was out of touch for so long that it has lost a mailbox.
+    /// A [`Delivery::Gap`] at a living member, which the client has not reached for too long.
     Expired,
 }
 
@@ -61,10 +61,11 @@ impl Topics {
                 Some(look) = looks.next() => look,
                 Some(_) = fetchers.next() => continue,
             };
-            self.note_members(&view, revision);
+            if self.note_members(&view, revision) {
+                deliver(Delivery::Gap);
+            }
             for (_, gone) in running.extract_if(.., |node, _| !self.state().members.contains_key(node)) {
                 gone.abort();
-                deliver(Delivery::Gap);
             }
             for node in view.holders().map(|member| member.node) {
                 running.entry(node).or_insert_with(|| {
@@ -136,10 +137,14 @@ impl Fetcher<'_> {
     /// [`Error::Unfinished`] if the member runs a program before level 4.
     async fn keep_mailbox(&self, in_touch: &mut Option<Timestamp>) -> Result<(), Error> {
         let (mut received, mut answered) = (0, Instant::now());
-        let (mut is_new, mut is_full) = (true, false);
+        let (mut is_new, mut is_full, mut is_whole) = (true, false, None);
         while let Some(changes) = self.topics.take_changes(self.node, is_full) {
             let (number, sent) = (self.topics.next_request(), self.client.now());
-            let Some(answer) = self.fetch(number, received, &changes).await else { continue };
+            let answer = match received {
+                0 => Some(self.open(number, &changes, &mut is_whole).await),
+                _ => self.fetch(number, received, &changes).await,
+            };
+            let Some(answer) = answer else { continue };
             is_full = answer == Ok(ChannelResponse::TooManyTopics);
             let error = match answer {
                 Ok(ChannelResponse::Fetched { messages, lost }) => {
@@ -152,7 +157,7 @@ impl Fetcher<'_> {
                     }
                     if changes.is_complete {
                         if std::mem::take(&mut is_new) {
-                            self.report_gap(*in_touch);
+                            self.report_gap(is_whole, *in_touch);
                         }
                         *in_touch = Some(sent);
                     }
@@ -179,10 +184,35 @@ impl Fetcher<'_> {
         Ok(())
     }
 
-    /// Tells the subscribers that the mailbox is a new one.
-    pub(super) fn report_gap(&self, in_touch: Option<Timestamp>) {
-        let has_expired = in_touch.is_some_and(|last| self.client.now().since(last) >= LEAST_TTL);
-        (self.deliver)(if has_expired { Delivery::Expired } else { Delivery::Gap });
+    /// Tells the subscribers that the mailbox is a new one. If the member hasn't said whether it `is_whole`, time decides.
+    pub(super) fn report_gap(&self, is_whole: Option<bool>, in_touch: Option<Timestamp>) {
+        let is_recent = in_touch.is_none_or(|last| self.client.now().since(last) < LEAST_TTL);
+        (self.deliver)(if is_whole.unwrap_or(is_recent) { Delivery::Gap } else { Delivery::Expired });
+    }
+
+    /// Opens a mailbox. If subscribers are owed the member's earlier messages, notes whether it has got them all.
+    async fn open(
+        &self,
+        number: u64,
+        changes: &Changes,
+        is_whole: &mut Option<bool>,
+    ) -> Result<ChannelResponse, Error> {
+        let fetch = self.request(number, 0, changes, Duration::ZERO);
+        if let Some(revision) = self.topics.owed_by(self.node) {
+            match self
+                .ask(ChannelRequest::FetchFromStart { fetch: fetch.clone(), revision }, Duration::ZERO)
+                .await
+            {
+                Ok(ChannelResponse::NoMailbox) => *is_whole = Some(false),
+                // The member, or a relay, is below level 5.
+                Err(Error::Unfinished | Error::Refused(_)) => {}
+                answer => {
+                    *is_whole = Some(true);
+                    return answer;
+                }
+            }
+        }
+        self.ask(ChannelRequest::Fetch(fetch), Duration::ZERO).await
     }
 
     /// `None`: it was waiting for a message, and the topics have changed.
@@ -192,21 +222,24 @@ impl Fetcher<'_> {
         received: u64,
         changes: &Changes,
     ) -> Option<Result<ChannelResponse, Error>> {
-        let waits = received > 0 && !changes.is_urgent && changes.is_complete && changes.topics.is_empty();
+        let waits = !changes.is_urgent && changes.is_complete && changes.topics.is_empty();
         let wait = if waits { WAIT } else { Duration::ZERO };
-        let fetch = MailboxFetch {
+        tokio::select! {
+            biased;
+            answer = self.ask(ChannelRequest::Fetch(self.request(number, received, changes, wait)), wait) => Some(answer),
+            () = self.topics.news_for(self.node), if waits => None,
+        }
+    }
+
+    fn request(&self, number: u64, received: u64, changes: &Changes, wait: Duration) -> Box<MailboxFetch> {
+        Box::new(MailboxFetch {
             mailbox: self.topics.mailbox,
             number,
             received,
             topics: changes.topics.clone(),
             revision: changes.revision,
             timeout_ms: millis(wait),
-        };
-        tokio::select! {
-            biased;
-            answer = self.ask(ChannelRequest::Fetch(Box::new(fetch)), wait) => Some(answer),
-            () = self.topics.news_for(self.node), if waits => None,
-        }
+        })
     }
 
     /// Sends a request that may `wait` at the member.

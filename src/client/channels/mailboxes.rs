@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::TaskTracker;
 
 use super::MAX_MESSAGE_BYTES;
 use super::backlog::{Backlog, SharedMessage, length};
+use super::history::History;
 use super::index::{TopicIndex, candidates, channel_of, check};
 use roundtable_core::future::boxed;
 use roundtable_core::sync::lock;
@@ -37,6 +38,8 @@ pub(super) const MAILBOX_TTL: Duration = Duration::from_secs(20);
 const COUNTED_FOR: Duration = Duration::from_secs(5);
 /// Least time between two searches for expired mailboxes.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a member that ends waits for its last messages to be fetched, and the pause between its checks.
+const LAST_FETCHES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_millis(10));
 
 /// The mailboxes of a member.
 #[derive(Debug, Default)]
@@ -55,6 +58,9 @@ struct MailboxTable {
     /// The memory of all messages.
     waiting_bytes: Arc<AtomicUsize>,
     swept: Option<Instant>,
+    history: History,
+    /// The member is about to end, and takes no more messages.
+    is_closed: bool,
 }
 
 /// Which messages a mailbox takes. A program before level 4 has two mailboxes: one for messages, and one to be counted.
@@ -111,16 +117,32 @@ impl Mailboxes {
         }
     }
 
+    /// Takes no more messages, and waits a moment until the subscribers have confirmed the last ones.
+    pub async fn close(&self) {
+        lock(&self.table).is_closed = true;
+        let until = Instant::now() + LAST_FETCHES.0;
+        while Instant::now() < until && lock(&self.table).by_id.values().any(Mailbox::has_messages) {
+            sleep(LAST_FETCHES.1).await;
+        }
+    }
+
     fn begin(&self, request: ChannelRequest) -> Result<Response, Waiting> {
         let (mut table, now) = (lock(&self.table), Instant::now());
         table.sweep(now);
+        if let ChannelRequest::Fetch(fetch) | ChannelRequest::FetchFromStart { fetch, .. } = &request
+            && let Some(error) = fetch.topics.iter().find_map(|(topic, _)| check(topic).err())
+        {
+            return Ok(Response::Refused(Refusal::BadRequest(error.to_string())));
+        }
         Ok(Response::Channels(match request {
-            ChannelRequest::Publish(message) => table.publish(message),
-            ChannelRequest::Fetch(fetch) => {
-                if let Some(error) = fetch.topics.iter().find_map(|(topic, _)| check(topic).err()) {
-                    return Ok(Response::Refused(Refusal::BadRequest(error.to_string())));
-                }
-                table.fetch(*fetch, now)?
+            // The publisher waits until its link ends, so its next message can't overtake those that are still here.
+            ChannelRequest::Publish(_) if table.is_closed => {
+                return Ok(Response::Refused(Refusal::Overloaded));
+            }
+            ChannelRequest::Publish(message) => table.publish(message, now),
+            ChannelRequest::Fetch(fetch) => table.fetch(*fetch, now)?,
+            ChannelRequest::FetchFromStart { fetch, revision } => {
+                table.fetch_from_start(*fetch, revision, now)?
             }
             ChannelRequest::Receive { mailbox, timeout_ms } => {
                 return table.receive(mailbox, timeout_ms, now);
@@ -154,6 +176,11 @@ impl Mailboxes {
         })
     }
 
+    #[cfg(test)]
+    pub(super) fn restart(&self) {
+        *lock(&self.table) = MailboxTable::default();
+    }
+
     /// The number of mailboxes, and the memory of their messages.
     #[cfg(test)]
     pub(super) fn size(&self) -> (usize, usize) {
@@ -163,7 +190,7 @@ impl Mailboxes {
 }
 
 impl MailboxTable {
-    fn publish(&mut self, message: ChannelMessage) -> ChannelResponse {
+    fn publish(&mut self, message: ChannelMessage, now: Instant) -> ChannelResponse {
         if length(&message) > MAX_MESSAGE_BYTES {
             return ChannelResponse::TooLong;
         }
@@ -178,6 +205,7 @@ impl MailboxTable {
                 mailbox.put(Arc::clone(&shared));
             }
         }
+        self.history.push(&shared, now);
         drop(shared);
         if self.waiting_bytes.load(Ordering::Relaxed) > MAX_WAITING_BYTES {
             self.make_room();
@@ -222,6 +250,27 @@ impl MailboxTable {
                 Ok(if fits { ChannelResponse::NoMailbox } else { ChannelResponse::TooManyTopics })
             }
         }
+    }
+
+    /// Opens a mailbox, whose next request gets the history.
+    fn fetch_from_start(
+        &mut self,
+        fetch: MailboxFetch,
+        revision: u64,
+        now: Instant,
+    ) -> Result<ChannelResponse, Waiting> {
+        let id = fetch.mailbox;
+        let Some(history) = self.history.read(!self.by_id.contains_key(&id), now) else {
+            return Ok(ChannelResponse::NoMailbox);
+        };
+        let answer = self.fetch(fetch, now);
+        if let Some(mailbox) = self.by_id.get_mut(&id) {
+            // Of all channels: the request may have had room for only some of the topics.
+            for message in history {
+                mailbox.waiting.push(revision, message);
+            }
+        }
+        answer
     }
 
     /// Answers [`ChannelRequest::Receive`].
@@ -298,6 +347,7 @@ impl MailboxTable {
     fn sweep(&mut self, now: Instant) {
         if self.swept.is_none_or(|swept| swept + SWEEP_INTERVAL <= now) {
             self.swept = Some(now);
+            self.history.check_limits(now);
             let expired = self.by_id.iter().filter(|(_, it)| it.asked.0 + it.asked.1 + MAILBOX_TTL <= now);
             for id in expired.map(|(id, _)| *id).collect::<Vec<_>>() {
                 self.remove(id);
@@ -343,6 +393,10 @@ impl Mailbox {
             waiter: None,
             asked: (now, Duration::ZERO),
         }
+    }
+
+    fn has_messages(&self) -> bool {
+        !self.waiting.is_empty() || !self.sent.is_empty()
     }
 
     fn note_request(&mut self, number: u64, timeout_ms: u32, now: Instant) {

@@ -11,13 +11,15 @@
 //! a message.
 //!
 //! **Loss.** A member keeps an answer until the client has confirmed it, so a broken link loses nothing while the mailbox
-//! lasts. A full mailbox drops messages of its busiest channels, and counts them (`backlog`). If a mailbox is gone or new,
-//! the client knows of a *gap*: it may have missed any number.
+//! lasts. A full mailbox drops messages of its busiest channels, and counts them (`backlog`). A new member keeps its first
+//! messages for clients that have yet to find it (`history`), and one that ends waits until its last ones are fetched. If
+//! a mailbox is gone all the same, the client knows of a *gap*: it may have missed any number.
 
 mod backlog;
 mod counts;
 mod fetcher;
 pub mod glob;
+mod history;
 mod index;
 mod mailboxes;
 mod older;

@@ -19,7 +19,7 @@ impl Fetcher<'_> {
         let kept = async {
             // The mailbox may be left from earlier: what it has is not for new subscribers.
             self.receive(Duration::ZERO, self.confirmed()).await?;
-            self.report_gap(*in_touch);
+            self.report_gap(None, *in_touch);
             let receive = async {
                 loop {
                     *in_touch = Some(self.client.now());

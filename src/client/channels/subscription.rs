@@ -65,8 +65,8 @@ impl SubscriptionBuilder {
         self
     }
 
-    /// Also reports [`Missed(0)`](crate::KeyErrorKind::Missed) when a member has come, gone or restarted, which may have
-    /// lost messages or none.
+    /// Also reports [`Missed(0)`](crate::KeyErrorKind::Missed) when a member has come, gone or restarted. A member that
+    /// crashes loses the messages that were not fetched yet, and nobody can tell whether there were any.
     pub fn report_gaps(mut self) -> Self {
         self.reports_gaps = true;
         self
@@ -115,9 +115,9 @@ pub struct Message {
 /// If messages come faster than they are fetched or read, it reports [`Missed`](crate::KeyErrorKind::Missed) and goes on.
 /// Up to 16,384 messages or 32 MiB may be unread. A message that fits several of its patterns may count for each.
 ///
-/// An outage of up to 10 s loses nothing. If a longer one may have, it reports `Missed(0)` once it works again: reload
-/// what the messages were about. See also [`SubscriptionBuilder::report_gaps`]. It ends with an error if the ticket is
-/// revoked.
+/// A join, an orderly stop or an outage of up to 10 s loses nothing. If a living member may have dropped messages, it
+/// reports `Missed(0)`: reload what the messages were about. See also [`SubscriptionBuilder::report_gaps`].
+/// It ends with an error if the ticket is revoked.
 #[derive(Debug)]
 pub struct Subscription {
     name: Vec<u8>,

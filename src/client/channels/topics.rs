@@ -8,7 +8,9 @@ use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
+use super::mailboxes::MAILBOX_TTL;
 use crate::client::Error;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
@@ -37,6 +39,8 @@ pub(super) struct TopicState {
     pub(super) revision: u64,
     /// The revision before the last look at the members.
     looked: u64,
+    /// The last revision without any topic.
+    emptied: u64,
     pub(super) members: BTreeMap<NodeId, MemberProgress>,
 }
 
@@ -44,6 +48,10 @@ pub(super) struct TopicState {
 pub(super) struct MemberProgress {
     pub(super) addresses: Vec<String>,
     is_suspect: bool,
+    /// Since when it is missing from the views. It may only be cut off, and still have the mailbox.
+    absent_since: Option<Instant>,
+    /// Subscriptions up to this revision have begun without it, because it was missing from the views.
+    skipped: u64,
     /// The topics whose counts it has not been sent.
     pub(super) untold: BTreeSet<Topic>,
     /// It knows all changes up to this revision.
@@ -91,6 +99,9 @@ impl Topics {
             state.counts.remove(&topic);
         }
         state.revision += 1;
+        if state.is_empty() {
+            state.emptied = state.revision;
+        }
         self.changed.notify_waiters();
         state.revision
     }
@@ -121,7 +132,8 @@ impl Topics {
                 if let Some(refusal) = failures.find(|error| !error.is_outage()) {
                     return Err(refusal.clone());
                 }
-                if state.looked >= revision && !state.members.is_empty() && behind.all(skip) {
+                let has_members = state.members.values().any(|it| it.absent_since.is_none());
+                if state.looked >= revision && has_members && behind.all(skip) {
                     return Ok(());
                 }
             }
@@ -137,17 +149,37 @@ impl Topics {
         self.requests.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Takes the members from a view that was requested at this revision.
-    pub(super) fn note_members(&self, view: &SwarmView, revision: u64) {
+    /// Takes the members from a view that was requested at this revision. Returns whether one has gone.
+    pub(super) fn note_members(&self, view: &SwarmView, revision: u64) -> bool {
         let mut state = self.state();
         let mut before = std::mem::take(&mut state.members);
         for member in view.holders() {
             let (addresses, is_suspect) = (member.addresses.clone(), member.state != MemberState::Alive);
-            let progress = before.remove(&member.node).unwrap_or_default();
-            state.members.insert(member.node, MemberProgress { addresses, is_suspect, ..progress });
+            let new = || MemberProgress { skipped: state.looked, ..MemberProgress::default() };
+            let progress = before.remove(&member.node).unwrap_or_else(new);
+            state.members.insert(
+                member.node,
+                MemberProgress { addresses, is_suspect, absent_since: None, ..progress },
+            );
+        }
+        let has_gone = before.values().any(|it| it.absent_since.is_none());
+        for (node, mut progress) in before {
+            if progress.absent_since.get_or_insert_with(Instant::now).elapsed() < MAILBOX_TTL {
+                state
+                    .members
+                    .insert(node, MemberProgress { is_suspect: true, skipped: revision, ..progress });
+            }
         }
         state.looked = revision;
         self.progressed.notify_waiters();
+        has_gone
+    }
+
+    /// The last revision whose subscribers already expect the messages of this member, if there are such.
+    pub(super) fn owed_by(&self, node: NodeId) -> Option<u64> {
+        let state = self.state();
+        let member = state.members.get(&node)?;
+        Some(member.confirmed.max(member.skipped)).filter(|owed| *owed > state.emptied)
     }
 
     /// Begins again with a member that has no mailbox. Returns whether there is any topic.

@@ -97,6 +97,7 @@ impl Rights {
             | Request::Channels(
                 ChannelRequest::Receive { .. }
                 | ChannelRequest::Fetch(_)
+                | ChannelRequest::FetchFromStart { .. }
                 | ChannelRequest::Listen { .. }
                 | ChannelRequest::Count { .. }
                 | ChannelRequest::Topics { .. },

@@ -61,6 +61,14 @@ pub enum ChannelRequest {
     },
     /// Change the topics of a mailbox, and fetch its messages. Answered by [`ChannelResponse::Fetched`].
     Fetch(Box<MailboxFetch>),
+    /// A first [`ChannelRequest::Fetch`], whose mailbox begins with all messages that the node has taken since its start.
+    /// If the node no longer has them, it opens no mailbox, and answers [`ChannelResponse::NoMailbox`].
+    FetchFromStart {
+        /// The request that opens the mailbox.
+        fetch: Box<MailboxFetch>,
+        /// The revision with which those messages are stamped.
+        revision: u64,
+    },
 }
 
 /// A [`ChannelRequest::Fetch`]. It may safely be cancelled or repeated under a new number: the node keeps the messages of
@@ -91,6 +99,7 @@ impl ChannelRequest {
                 Level::TWO
             }
             Self::Fetch(_) => Level::FOUR,
+            Self::FetchFromStart { .. } => Level::FIVE,
         }
     }
 }

@@ -142,6 +142,11 @@ async fn an_answer_is_repeated_until_it_is_confirmed_and_a_late_request_takes_no
     assert_eq!(fetch(&mailboxes, 1, (4, 1), []).await, fetched(&[b"a", b"b"]));
     assert_eq!(fetch(&mailboxes, 1, (3, 1), []).await, fetched(&[]));
     assert_eq!(fetch(&mailboxes, 1, (5, 4), []).await, fetched(&[]));
+    // The history has the messages for a while longer.
+    for number in 6..8 {
+        sleep(mailboxes::MAILBOX_TTL / 2).await;
+        fetch(&mailboxes, 1, (number, number - 1), []).await;
+    }
     assert_eq!(mailboxes.size(), (1, 0));
 }
 

@@ -11,6 +11,7 @@ use crate::client::testing::{MS, Net, client_over, node};
 use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
+use roundtable_core::wire::NodeResponse;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -21,6 +22,8 @@ enum Links {
     Sound,
     LoseAnswers,
     Cut,
+    /// The first member is cut off, and missing from the views.
+    WithoutFirst,
     /// A relay has no room for them.
     Overloaded,
     /// The members run a program of level 3.
@@ -54,21 +57,35 @@ impl Swarm {
 
 impl Rpc for Swarm {
     async fn call(&self, to: NodeId, request: Request, timeout: Duration) -> Result<Response, RpcError> {
-        let Request::Channels(request) = request else { return self.net.call(to, request, timeout).await };
+        let Request::Channels(request) = request else {
+            let mut response = self.net.call(to, request, timeout).await?;
+            if let (Links::WithoutFirst, Response::Node(NodeResponse::Routes((view, _)))) =
+                (*lock(&self.links), &mut response)
+            {
+                view.members.remove(0);
+            }
+            return Ok(response);
+        };
         let is_publisher = matches!(request, ChannelRequest::Publish(_));
-        let links = || if is_publisher { Links::Sound } else { *lock(&self.links) };
+        let links = || match *lock(&self.links) {
+            _ if is_publisher => Links::Sound,
+            Links::WithoutFirst if to == node(1) => Links::Cut,
+            links => links,
+        };
         sleep(MS).await;
         match (links(), &request) {
             (Links::Cut, _) => return Err(RpcError::NotSent("no link")),
             (Links::Overloaded, _) => return Ok(Response::Refused(Refusal::Overloaded)),
-            (Links::Older, ChannelRequest::Fetch(_)) => return Ok(Response::Refused(Refusal::Unfinished)),
+            (Links::Older, ChannelRequest::Fetch(_) | ChannelRequest::FetchFromStart { .. }) => {
+                return Ok(Response::Refused(Refusal::Unfinished));
+            }
             _ => {}
         }
         let (_, member) = (1..).zip(self.members.iter()).find(|(number, _)| node(*number) == to).unwrap();
         let response = member.ask(request).await;
         match links() {
             Links::Cut | Links::LoseAnswers => Err(RpcError::Lost("the link broke")),
-            Links::Sound | Links::Overloaded | Links::Older => Ok(response),
+            Links::Sound | Links::WithoutFirst | Links::Overloaded | Links::Older => Ok(response),
         }
     }
 
@@ -127,6 +144,54 @@ async fn a_short_outage_loses_nothing_and_a_long_one_is_reported() -> Result<(),
     client.publish("a", [4]).await?;
     sleep(10 * MS).await;
     assert_eq!((arrived(&mut plain), arrived(&mut told)), (vec![Ok(4)], vec![Ok(4)]));
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_joins_or_was_taken_for_dead_delivers_its_messages_or_reports_the_loss()
+-> Result<(), KeyError> {
+    for (before, seconds) in
+        [(Links::WithoutFirst, 1), (Links::Sound, 9), (Links::WithoutFirst, 30), (Links::Sound, 30)]
+    {
+        let swarm = Swarm::new();
+        let client = swarm.client();
+        swarm.set(before);
+        let mut early = client.subscribe("news").await?;
+        swarm.set(Links::WithoutFirst);
+        publish(&swarm.members[0], &[1]).await;
+        sleep(seconds * SECOND).await;
+        swarm.set(Links::Sound);
+        let mut late = client.subscribe("news").await?;
+        sleep(SECOND).await;
+        publish(&swarm.members[0], &[2]).await;
+        sleep(SECOND).await;
+        assert_eq!(arrived(&mut early), [if seconds < 10 { Ok(1) } else { Err(Missed(0)) }, Ok(2)]);
+        assert_eq!(arrived(&mut late), [Ok(2)]);
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_restarts_delivers_its_first_messages_once() -> Result<(), KeyError> {
+    let swarm = Swarm::new();
+    let mut news = swarm.client().subscribe("news").await?;
+    for number in 0..3 {
+        swarm.members[0].restart();
+        publish(&swarm.members[0], &[number]).await;
+        sleep(SECOND).await;
+        assert_eq!(arrived(&mut news), [Ok(number)]);
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_ends_delivers_every_message_that_it_has_taken() -> Result<(), KeyError> {
+    let swarm = Swarm::new();
+    let mut news = swarm.client().subscribe("news").await?;
+    publish(&swarm.members[0], &[1]).await;
+    swarm.members[0].close().await;
+    let late = swarm.members[0].ask(ChannelRequest::Publish(message(&[2]))).await;
+    assert_eq!((arrived(&mut news), late), (vec![Ok(1)], Response::Refused(Refusal::Overloaded)));
     Ok(())
 }
 
@@ -206,6 +271,9 @@ async fn ten_thousand_subscriptions_share_one_mailbox() -> Result<(), KeyError> 
 async fn two_thousand_clients_listen_and_a_message_waits_only_for_those_who_want_it() -> Result<(), KeyError>
 {
     let swarm = Swarm::new();
+    // The member's history ends.
+    publish(&swarm.members[0], b"first").await;
+    sleep(mailboxes::MAILBOX_TTL).await;
     let all = (0..2000).map(|number| swarm.client().subscribe("all").and(number.to_string()).into_future());
     let (mut all, publisher) = (try_join_all(ALL_AT_ONCE, all).await?, swarm.client());
     swarm.set(Links::Cut);
@@ -281,6 +349,7 @@ async fn what_an_older_member_drops_is_reported_and_a_subscription_survives_its_
     sleep(SECOND).await;
     assert_eq!(arrived(&mut orders), [Err(Missed(5)), Ok(1)]);
     for (links, seconds) in [(Links::Cut, 5), (Links::Sound, 20)] {
+        swarm.members[0].restart();
         swarm.set(links);
         sleep(seconds * SECOND).await;
     }
