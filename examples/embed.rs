@@ -22,6 +22,14 @@ fn builder() -> NodeBuilder {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    // After Ctrl-C or SIGTERM, the nodes are dropped. Their swarm ends with this process, so they have nothing to hand over.
+    tokio::select! {
+        done = run() => done,
+        _ = roundtable::shutdown_signal() => Err("interrupted".into()),
+    }
+}
+
+async fn run() -> Result<(), Box<dyn Error>> {
     let first = builder().start().await?;
     let swarm = first.ready().await.ok_or("the node has ended")?;
     println!("node ..{} created the swarm {swarm}", first.id().short());

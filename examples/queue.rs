@@ -15,6 +15,14 @@ use roundtable::{Client, KeyError, MAX_DEADLINE, TestSwarm};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    // After Ctrl-C or SIGTERM, the nodes are dropped. Their swarm ends with this process, so they have nothing to hand over.
+    tokio::select! {
+        done = run() => done,
+        _ = roundtable::shutdown_signal() => Err("interrupted".into()),
+    }
+}
+
+async fn run() -> Result<(), Box<dyn Error>> {
     let mut swarm = TestSwarm::start(3).await?;
     let client: Client = swarm.node(0).client().with_deadline(MAX_DEADLINE).into();
     let jobs = client.list("jobs");

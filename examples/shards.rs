@@ -34,6 +34,14 @@ async fn keep_carts(client: Client, mut shard: Shard) -> ShardResult {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
+    // After Ctrl-C or SIGTERM, the nodes are dropped. Their swarm ends with this process, so they have nothing to hand over.
+    tokio::select! {
+        done = run() => done,
+        _ = roundtable::shutdown_signal() => Err("interrupted".into()),
+    }
+}
+
+async fn run() -> Result<(), Box<dyn Error>> {
     let swarm = TestSwarm::start(3).await?;
     let client = |node| Client::from(swarm.node(node).client().with_deadline(MAX_DEADLINE));
 
