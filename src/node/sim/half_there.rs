@@ -42,12 +42,14 @@ enum Trouble {
     StuttersBesideOlder,
     /// Each member pauses now and then.
     AllLoaded,
+    /// One member is cut off until it takes all others for dead, and returns with that news.
+    Returns,
 }
 
 impl Simulation {
     pub(super) fn half_there(&mut self) -> Result<(), Failure> {
-        use Trouble::{AllLoaded, Far, Lossy, Stutters, StuttersBesideOlder};
-        let troubles = [Lossy, Far, Stutters, StuttersBesideOlder, AllLoaded];
+        use Trouble::{AllLoaded, Far, Lossy, Returns, Stutters, StuttersBesideOlder};
+        let troubles = [Lossy, Far, Stutters, StuttersBesideOlder, AllLoaded, Returns];
         let trouble = troubles[self.world.rng.random_range(0..troubles.len())];
         self.suffer(trouble).map_err(|it| Failure { what: format!("{trouble:?}: {}", it.what), ..it })
     }
@@ -60,6 +62,11 @@ impl Simulation {
             _ => None,
         };
         self.world.network.poor.extend(link.map(|link| (poor, link)));
+        let others: Vec<_> = self.world.up().into_iter().filter(|node| *node != poor).collect();
+        for &other in others.iter().filter(|_| trouble == Trouble::Returns) {
+            self.world.block(poor, other);
+            self.world.block(other, poor);
+        }
         self.world.events.clear();
         let before = self.elections();
         self.write_for(ADAPTED, trouble, poor)?;
@@ -77,6 +84,7 @@ impl Simulation {
             return Err(Violation::new("leaders don't wander", what).into());
         }
         self.world.network.poor.clear();
+        self.world.heal();
         self.await_owners(FORGIVEN)?;
         self.check_deaths(poor)
     }
@@ -119,7 +127,7 @@ impl Simulation {
             if began >= until {
                 break;
             }
-            if began >= pause_at && !matches!(trouble, Trouble::Lossy | Trouble::Far) {
+            if began >= pause_at && !matches!(trouble, Trouble::Lossy | Trouble::Far | Trouble::Returns) {
                 let node = if trouble == Trouble::AllLoaded { self.any_node() } else { poor };
                 self.world.pause(node, Duration::from_millis(450));
                 pause_at = began + self.world.ms(600, 800);
@@ -214,6 +222,11 @@ mod tests {
     #[test]
     fn old_and_new_programs_do_not_fight_over_the_lead() {
         holds_unless(Mutation::OlderVoterGetsLead, Trouble::StuttersBesideOlder);
+    }
+
+    #[test]
+    fn the_old_news_of_a_member_that_returns_kill_no_other() {
+        holds_unless(Mutation::ReportedDeathBelieved, Trouble::Returns);
     }
 
     #[test]
