@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::inbound::CURE;
 use super::view::name;
 use crate::client::Client;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
@@ -25,6 +26,8 @@ pub struct MemberHealth {
     pub round_trip_ms: Option<f64>,
     /// Whether most nodes that share a partition with it find their link unsteady.
     pub unsteady: bool,
+    /// Whether it has answered any node that dialled it back. `None`: no node has tried that lately.
+    pub can_be_dialled: Option<bool>,
     /// Why others lead partitions that it owns.
     pub passed_over: Option<Handicap>,
 }
@@ -47,6 +50,7 @@ impl PeerHealth {
                 *votes += peer.is_unsteady.map_or(0, |is_unsteady| if is_unsteady { 1 } else { -1 });
                 health.unsteady = *votes > 0;
                 health.passed_over = health.passed_over.into_iter().chain(peer.passed_over).min();
+                health.can_be_dialled = health.can_be_dialled.max(peer.can_be_dialled);
                 if reporter == viewer {
                     health.round_trip_ms = peer.round_trip_us.map(|us| f64::from(us) / 1000.0);
                 }
@@ -59,10 +63,13 @@ impl PeerHealth {
         self.0.get(&node).copied().unwrap_or_default()
     }
 
-    /// A line for each present member that is unsteady or far, each after a line break.
+    /// A line for each present member that is unsteady, far or only dials out, each after a line break.
     pub fn lines(&self, view: &SwarmView) -> String {
         let line = |node| Some(format!("\n{} {}", name(node), self.of(node).trouble()?));
-        view.holders().filter_map(|member| line(member.node)).collect()
+        let hidden = view.holders().filter(|member| self.of(member.node).can_be_dialled == Some(false));
+        let hidden =
+            hidden.map(|member| format!("\nother machines cannot dial {}: {CURE}", name(member.node)));
+        view.holders().filter_map(|member| line(member.node)).chain(hidden).collect()
     }
 }
 
@@ -95,6 +102,7 @@ mod tests {
                 node: node(of),
                 round_trip_us: Some(u32::from(by) * 500),
                 is_unsteady: Some(by == 3 || of == 3),
+                can_be_dialled: Some(by != 2),
                 passed_over: (by == 1 && of == 3).then_some(Handicap::Unsteady),
             };
             (node(by), PeerReport((1..=3).filter(|of| *of != by).map(peer).collect()))

@@ -28,13 +28,16 @@ const FAILURES: usize = 2;
 pub(crate) async fn watch(rpc: NodeRpc, signals: Arc<NodeSignals>) {
     let client = new_client(rpc.clone()).into();
     loop {
-        if only_dials_out(&rpc, &client).await {
+        let mut is_hidden = only_dials_out(&rpc, &client).await;
+        if is_hidden {
             // There may be no listener.
             drop(signals.events.send(NodeEvent::OnlyDialsOut));
         }
         let checked = rpc.net.announced_addresses();
         while rpc.net.announced_addresses() == checked {
             sleep(ADDRESS_INTERVAL).await;
+            // That keeps the records of the others current.
+            is_hidden = is_hidden && only_dials_out(&rpc, &client).await;
         }
     }
 }

@@ -150,7 +150,7 @@ pub(super) struct Runtime {
     encoded: Vec<u8>,
     forwards: JoinSet<()>,
     relays: JoinSet<()>,
-    dial_backs: JoinSet<()>,
+    dial_backs: JoinSet<(NodeId, bool)>,
     attempts: JoinSet<()>,
     /// The swarm that the last of the attempts was to seal.
     sealing: Option<SwarmId>,
@@ -267,6 +267,7 @@ impl Runtime {
                 self.gather(&mut inputs).await;
             }
             // Handle whatever else is ready, even if inputs never cease.
+            self.note_dial_backs();
             while !self.forwards.is_empty() && self.forwards.try_join_next().is_some() {}
             while let Ok(event) = self.net_events.try_recv() {
                 self.net_event(event);
@@ -627,7 +628,6 @@ impl Runtime {
     }
 
     fn dial_back(&mut self, node: NodeId, respond: Respond, now: Timestamp) {
-        while self.dial_backs.try_join_next().is_some() {}
         if self.dial_backs.len() >= MAX_DIAL_BACKS {
             return respond.send(Response::Refused(Refusal::Overloaded));
         }
@@ -638,7 +638,18 @@ impl Runtime {
         self.dial_backs.spawn(boxed(async move {
             let answers = dial_back::answers(node, &member.addresses).await;
             respond.send(Response::Node(NodeResponse::DialBack(answers)));
+            (node, answers)
         }));
+    }
+
+    fn note_dial_backs(&mut self) {
+        while !self.dial_backs.is_empty()
+            && let Some(ended) = self.dial_backs.try_join_next()
+        {
+            if let (Ok((node, answers)), Some(swarm)) = (ended, self.core.serving()) {
+                swarm.dialled_back(node, answers, self.clock.now());
+            }
+        }
     }
 
     fn ask_for_disk(&mut self, node: NodeId) {

@@ -92,7 +92,6 @@ pub(super) fn text(metrics: &NodeMetrics, cache: CacheStats, health: Option<&Hea
 
 /// The metrics of a pool of shards.
 pub(super) fn of_pool(name: &[u8], owners: &[Option<Owner>], members: &[PoolMember]) -> String {
-    let escaped = |text: &str| text.replace('\\', r"\\").replace('"', "\\\"").replace(char::is_control, " ");
     let (mut page, pool) = (MetricsText::default(), escaped(&String::from_utf8_lossy(name)));
     let unowned = owners.iter().filter(|owner| owner.is_none()).count();
     for (name, help, value) in [
@@ -240,12 +239,17 @@ pub(super) fn of_peers(peers: &[PeerView], members: &[MemberView]) -> String {
     page.0
 }
 
+/// A user's text as the value of a label.
+fn escaped(text: &str) -> String {
+    text.replace('\\', r"\\").replace('"', "\\\"").replace(char::is_control, " ")
+}
+
 /// The labels of a node.
 pub(super) fn of_labels(labels: &Labels) -> String {
     let mut page = MetricsText::default();
     page.describe("roundtable_label_info", "gauge", "1 for each label of the node.");
     for (name, value) in labels.iter() {
-        let value = value.replace('\\', r"\\").replace('"', "\\\"");
+        let value = escaped(value);
         page.sample("roundtable_label_info", &format!("{{name=\"{name}\",value=\"{value}\"}}"), 1);
     }
     page.0
@@ -315,7 +319,13 @@ mod tests {
 
     fn of_a_far_peer() -> String {
         let (round_trip_us, passed_over) = (Some(80_500), Some(Handicap::Far));
-        let peer = PeerView { node: node(2), round_trip_us, is_unsteady: Some(false), passed_over };
+        let peer = PeerView {
+            node: node(2),
+            round_trip_us,
+            is_unsteady: Some(false),
+            can_be_dialled: None,
+            passed_over,
+        };
         of_peers(&[peer], &[member(1), member(2)])
     }
 

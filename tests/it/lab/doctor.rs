@@ -57,4 +57,5 @@ fn a_node_that_only_dials_out_says_so() {
     }
     assert!(lab.says(1, "cannot dial this node").contains("--announce"));
     assert!(!lab.node(0).output().contains("cannot dial"));
+    assert_eq!(lab.cli(0, &["members"]).out.matches("other machines cannot dial").count(), 1);
 }

@@ -65,6 +65,8 @@ pub struct PeerView {
     pub round_trip_us: Option<u32>,
     /// Whether the link has stalled or broken too often. `None`: the two share no partition, so neither keeps count.
     pub is_unsteady: Option<bool>,
+    /// Whether the member answered when the node dialled it back. `None`: the node has not tried that lately.
+    pub can_be_dialled: Option<bool>,
     /// Why the node keeps the lead of partitions that the member owns.
     pub passed_over: Option<Handicap>,
 }

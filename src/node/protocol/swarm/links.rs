@@ -210,6 +210,11 @@ impl JoinedSwarm {
         }
     }
 
+    /// This node has tried whether a linked member can be dialled.
+    pub(crate) fn dialled_back(&mut self, node: NodeId, has_answered: bool, now: Timestamp) {
+        self.peers.note_dial_back(node, has_answered, now);
+    }
+
     /// `caller` cannot dial `called`.
     pub(crate) fn call_back(&mut self, from: NodeId, caller: NodeId, called: NodeId, now: Timestamp) {
         if called == self.me && self.is_spare(caller) {

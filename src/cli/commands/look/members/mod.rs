@@ -206,8 +206,8 @@ fn unlinked_text(view: &SwarmView, statuses: &[NodeStatus]) -> String {
     let Some([one, other]) = pairs.first() else { return String::new() };
     let more = if pairs.len() > 1 { format!(" ({} such pairs)", pairs.len()) } else { String::new() };
     format!(
-        "\nno link between {} and {}{more}: a node behind a forwarded port needs --announce; `roundtable doctor` there \
-         tells more",
+        "\nno link between {} and {}{more}: their network fails, or a node behind a forwarded port needs --announce; \
+         `roundtable doctor` there tells more",
         name(*one),
         name(*other)
     )

@@ -1,5 +1,5 @@
-//! One first-hand record for each peer: whether it is linked or about to stop, how far away it is, and how often its link
-//! has stalled or broken. `choice` chooses leaders by these records.
+//! One first-hand record for each peer: whether it is linked, can be dialled or is about to stop, how far away it is, and
+//! how often its link has stalled or broken. `choice` chooses leaders by these records.
 //!
 //! **Method.** Nodes that share a partition are *fellows*. With Raft's heartbeats, one of two fellows pings the
 //! other: a leader in the packet that it sends anyway, and of two followers the one with the lower id. A late answer is a
@@ -35,6 +35,8 @@ const FAR_MS: u16 = 20;
 const MUTUAL_PINGS: Duration = Duration::from_millis(1400);
 /// Interval between the pings of a link that are only for reports.
 const RARE_PINGS: Duration = Duration::from_secs(60);
+/// How long the result of a dial back counts. A peer that can't be dialled asks again sooner.
+const DIAL_COUNTS_FOR: Duration = Duration::from_secs(90);
 
 /// See [`Ping::poor_links`].
 type PoorLinks = Vec<(NodeId, LinkQuality)>;
@@ -72,6 +74,8 @@ struct PeerLink {
     pinged_at: Timestamp,
     /// Whether the peer has announced a stop.
     is_stopping: bool,
+    /// When this node last dialled the peer back, and whether it answered.
+    dialled: Option<(Timestamp, bool)>,
     /// What the peer has told of its own links.
     poor_links: PoorLinks,
     /// What the network was last told: see [`Peers::watch`].
@@ -115,6 +119,12 @@ impl Peers {
     pub(super) fn note_stopping(&mut self, node: NodeId) {
         if let Some(Peer { link: Some(link), .. }) = self.records.get_mut(&node) {
             link.is_stopping = true;
+        }
+    }
+
+    pub(super) fn note_dial_back(&mut self, node: NodeId, has_answered: bool, now: Timestamp) {
+        if let Some(Peer { link: Some(link), .. }) = self.records.get_mut(&node) {
+            link.dialled = Some((now, has_answered));
         }
     }
 
@@ -304,6 +314,7 @@ impl Peers {
                 node,
                 round_trip_us: peer.round_trip().map(|it| it.as_micros().try_into().unwrap_or(u32::MAX)),
                 is_unsteady: self.fellows.contains_key(&node).then_some(is_unsteady),
+                can_be_dialled: peer.can_be_dialled(now),
                 passed_over: owned
                     .find_map(|(_, voters)| self.handicap(node, voters))
                     .filter(|_| is_linked || is_unsteady),
@@ -316,6 +327,11 @@ impl Peers {
 impl Peer {
     fn round_trip(&self) -> Option<Duration> {
         self.link.as_ref()?.round_trips.shortest()
+    }
+
+    fn can_be_dialled(&self, now: Timestamp) -> Option<bool> {
+        let (at, has_answered) = self.link.as_ref()?.dialled?;
+        (now.since(at) < DIAL_COUNTS_FOR).then_some(has_answered)
     }
 
     fn quality(&self, now: Timestamp) -> LinkQuality {
