@@ -145,7 +145,7 @@ fn members_that_may_have_the_last_copy_are_named() {
     assert!(matches!(findings[&PartitionId(0)], Outage::Lost { .. }));
     let text = survey.text(&findings);
     for number in [3, 4] {
-        let missing = format!("missing   {} at 10.0.0.{number}:7400 (dead for 3m 2s)", name(node(number)));
+        let missing = format!("missing   {} at 10.0.0.{number}:7400 (down for 3m 2s)", name(node(number)));
         assert!(text.contains(&missing), "{text}");
     }
     assert!(!text.contains("10.0.0.2"), "{text}");
@@ -184,7 +184,7 @@ fn the_report_names_copies_missing_members_and_losses() {
     for part in [
         "4 of 4 partitions cannot serve (1 member answered)".to_owned(),
         "partitions 0, 1 (2): no quorum".to_owned(),
-        format!("missing   {} at 10.0.0.2:7400 (dead for 3m 2s)", name(node(2))),
+        format!("missing   {} at 10.0.0.2:7400 (down for 3m 2s)", name(node(2))),
         format!("survives  {}: 20 keys, 2.0 KiB; the freshest", name(node(1))),
         "never reached".to_owned(),
         "partitions 2, 3 (2): no member that answers has a copy".to_owned(),

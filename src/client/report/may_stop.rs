@@ -439,7 +439,7 @@ mod tests {
         dead.0.members[2].state = MemberState::Dead;
         dead.1.pop();
         let text = judge(&dead).text();
-        assert!(text.contains("2 partitions would lose") && text.contains("dead for 1"), "{text}");
+        assert!(text.contains("2 partitions would lose") && text.contains("down for 1"), "{text}");
         assert_eq!(judge(&dead).short(), "do not stop a node now: 2 partitions would lose the quorum");
         let mut damaged = healthy();
         damaged.1[1].replicas[0].damaged = true;

@@ -50,7 +50,9 @@ pub fn missing_text(node: NodeId, members: &[MemberView]) -> String {
         (MemberState::Dead, None) => "not seen since this node started".to_owned(),
         (MemberState::Alive, _) => "not linked".to_owned(),
         (_, Some(ms)) => {
-            format!("{} for {}", standing(member), units::duration(Duration::from_millis(ms)))
+            // A view doesn't tell an orderly stop from a death.
+            let word = if member.state == MemberState::Dead { "down" } else { standing(member) };
+            format!("{word} for {}", units::duration(Duration::from_millis(ms)))
         }
         (_, None) => standing(member).to_owned(),
     };

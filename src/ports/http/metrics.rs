@@ -7,7 +7,7 @@ use std::fmt::{Display, Write as _};
 use roundtable_client::client::{CacheStats, Owner, PoolMember};
 use roundtable_client::net::ClientPort;
 use roundtable_client::report::health::Health;
-use roundtable_client::report::view::standing;
+use roundtable_client::report::members::MemberDetails;
 use roundtable_core::wire::{
     Handicap, LATENCY_BOUNDS_US, Labels, MemberView, NodeMetrics, PartitionStatus, PeerView, RequestMetrics,
     RequestOutcome,
@@ -209,12 +209,12 @@ pub(super) fn of_node(metrics: &NodeMetrics, cache: CacheStats) -> String {
 }
 
 /// What a node has seen of other members, and the states that gossip gives them.
-pub(super) fn of_peers(peers: &[PeerView], members: &[MemberView]) -> String {
+pub(super) fn of_peers(peers: &[PeerView], members: &[MemberView], details: &MemberDetails) -> String {
     let mut page = MetricsText::default();
     let name = "roundtable_members";
     page.describe(name, "gauge", "Members by their state, as this node sees them.");
-    for state in ["alive", "leaving", "suspect", "dead", "unknown", "left"] {
-        let count = members.iter().filter(|member| standing(member) == state).count();
+    for state in ["alive", "leaving", "suspect", "stopped", "dead", "unknown", "left"] {
+        let count = members.iter().filter(|member| details.standing(member) == state).count();
         page.sample(name, &format!("{{state=\"{state}\"}}"), count);
     }
     let name = "roundtable_peer_round_trip_seconds";
@@ -326,7 +326,7 @@ mod tests {
             can_be_dialled: None,
             passed_over,
         };
-        of_peers(&[peer], &[member(1), member(2)])
+        of_peers(&[peer], &[member(1), member(2)], &MemberDetails::default())
     }
 
     #[test]

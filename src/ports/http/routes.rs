@@ -240,8 +240,9 @@ async fn counted(site: &HttpState) -> Result<Answer, Problem> {
             } else {
                 metrics::of_node(&metrics, cache)
             };
-            let labels = MemberDetails::look(&site.client, node).await.labels(node);
-            own + &metrics::of_peers(&peers.0, &view.members) + &metrics::of_labels(&labels)
+            let details = MemberDetails::look(&site.client, node).await;
+            own + &metrics::of_peers(&peers.0, &view.members, &details)
+                + &metrics::of_labels(&details.labels(node))
         }
         SwarmState::Searching { .. } | SwarmState::Client => metrics::text(&metrics, cache, None),
     };

@@ -24,7 +24,12 @@ fn a_watch_tells_a_stop_from_a_crash_and_outlasts_its_node_and_the_quorum() {
     assert!(all.says("joined\tn2..", LIMIT).ends_with("\trole=db"));
     lab.says(1, "any one node may stop");
 
+    let mut chat = lab.begin("chat", &["chat"]);
+    chat.types("/members\n");
+    chat.says("n2..", LIMIT);
+
     lab.terminate(1);
+    chat.says(" stopped)", LIMIT);
     web.says("stopped n1", LIMIT);
     lab.says(0, " stopped)");
     assert!(lab.says(2, r#""change":"died""#).contains(r#""stopped":true"#));

@@ -433,7 +433,7 @@ mod tests {
         let text = status_text(&status, &verdict(&status), &members, false);
         let line = |start: &str| text.lines().find(|line| line.trim_start().starts_with(start)).expect(start);
         let both = line("partitions 0-2:");
-        assert!(both.contains(&format!("{} at 10.0.0.2:7400 (dead for 3m 2s)", name(node(2)))), "{both}");
+        assert!(both.contains(&format!("{} at 10.0.0.2:7400 (down for 3m 2s)", name(node(2)))), "{both}");
         assert!(both.contains("10.0.0.3:7400 (not seen since this node started)"), "{both}");
         assert!(line("partitions 7:").contains("damaged"), "{text}");
         assert!(line("partitions 9:").contains("all are linked"), "{text}");

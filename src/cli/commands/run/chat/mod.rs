@@ -40,6 +40,7 @@ use room::{Listener, PRESENCE_EVERY, Room};
 use roundtable_client::client::Error;
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::may_stop::statuses;
+use roundtable_client::report::members::MemberDetails;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
@@ -393,7 +394,10 @@ async fn look(client: Client, mut before: SwarmView, screen: Screen) {
         ticks.tick().await;
         let lines = match named_view(&client).await {
             Ok(now) => {
-                let mut lines = changes(&before, &now);
+                let mut lines = changes(&before, &now, &MemberDetails::default());
+                if !lines.is_empty() {
+                    lines = changes(&before, &now, &MemberDetails::look(&client, now.node).await);
+                }
                 if !answered {
                     lines.insert(0, "the swarm answers again".to_owned());
                 }
@@ -487,7 +491,7 @@ fn help() -> String {
 }
 
 /// A line for each member whose state changed between two views.
-fn changes(before: &SwarmView, now: &SwarmView) -> Vec<String> {
+fn changes(before: &SwarmView, now: &SwarmView, details: &MemberDetails) -> Vec<String> {
     let standings = |view: &SwarmView| -> VecMap<NodeId, &'static str> {
         view.members.iter().map(|member| (member.node, standing(member))).collect()
     };
@@ -506,7 +510,11 @@ fn changes(before: &SwarmView, now: &SwarmView) -> Vec<String> {
                 "leaving" => '~',
                 _ => '-',
             };
-            let words = if *standing == "alive" { String::new() } else { format!(" {standing}") };
+            let words = match *standing {
+                "alive" => String::new(),
+                "dead" if details.has_stopped(*node) => " stopped".to_owned(),
+                other => format!(" {other}"),
+            };
             format!("members: {alive} alive ({sign} {}{words})", name(*node))
         })
         .collect();
@@ -553,6 +561,7 @@ mod tests {
     #[test]
     fn changes_of_membership_are_reported_once_each() {
         use MemberState::{Alive, Dead, Left, Suspect};
+        let changes = |before: &SwarmView, now: &SwarmView| changes(before, now, &MemberDetails::default());
         let one = view(&[(1, Alive)]);
         let two = view(&[(1, Alive), (2, Alive)]);
         let short = name(NodeId::from_public_key([2; 32]));
