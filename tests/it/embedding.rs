@@ -19,8 +19,9 @@ async fn three_ready_nodes() -> (TempDir, Vec<Node>) {
     'swarms: for _ in 0..10 {
         let (machine, mut nodes) = (machine(), Vec::new());
         for _ in 0..3 {
-            let began = Instant::now();
             let node = on(&machine).partitions(8).start().await.unwrap();
+            within("the node has a swarm", node.in_swarm()).await.unwrap();
+            let began = Instant::now();
             within("the node is ready", node.ready()).await.unwrap();
             if began.elapsed() >= SHARE_LIMIT {
                 continue 'swarms;

@@ -136,7 +136,8 @@ fn others_lead_while_a_disk_hangs_and_every_report_says_so() {
     let Some(faults) = Faults::compile(&lab) else { return };
     faults.between(&mut lab, 0);
     for node in 0..NODES {
-        lab.up_durable_with(node, &["--partitions", "6", "--http", "127.0.0.1:0"]);
+        // A node owns at most 3 of 7 partitions, so each owns one.
+        lab.up_durable_with(node, &["--partitions", "7", "--http", "127.0.0.1:0"]);
         lab.ready(node);
     }
     let id = lab.id(0);
