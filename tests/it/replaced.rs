@@ -3,7 +3,7 @@
 use std::io::Cursor;
 use std::time::Duration;
 
-use roundtable::{Client, Connection, Error, MAX_DEADLINE, Node, Secret};
+use roundtable::{Client, Connection, Error, LockGuard, MAX_DEADLINE, Node, Secret};
 use tempfile::TempDir;
 
 use super::shards::LEASE;
@@ -96,4 +96,27 @@ async fn a_client_follows_a_swarm_in_memory_and_starts_again() {
     };
     within("only the registered key is back", is_back).await;
     assert_eq!(client.get("web/old").await, Ok(None));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_holder_writes_nothing_although_the_new_swarm_has_granted_its_token_again() {
+    let mut site = Site::new(false).await;
+    let client = site.client();
+    for _ in 0..20 {
+        client.put("{till}/cash", "0").await.unwrap();
+    }
+    let old = client.lock("{till}").lease(LEASE).acquire().await.unwrap();
+
+    site.replace_swarm().await;
+    assert_eq!(client.get("{till}/cash").await, Ok(None));
+    assert!(!old.is_held());
+    // Shared holders take one token after the other.
+    let (other, mut holders) = (client_of(&site.node).erased(), Vec::new());
+    while holders.last().is_none_or(|last: &LockGuard| last.token() < old.token()) {
+        holders.push(other.rw_lock("{till}").lease(LEASE).read().await.unwrap());
+    }
+    for key in ["{till}/cash", "a", "b"] {
+        assert_eq!(old.held().put(key, "late").await, Err(Error::NotHeld));
+        assert_eq!(old.held().get(key).await, Ok(None));
+    }
 }

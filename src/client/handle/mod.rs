@@ -124,6 +124,8 @@ pub(crate) struct CallOptions {
     pub(crate) deadline: Duration,
     /// The program has chosen the deadline, so no request may extend it.
     pub(crate) is_deadline_firm: bool,
+    /// The swarm that has granted the lock under which the calls run. Another one may give the same token to another holder.
+    pub(crate) granted_by: Option<SwarmId>,
     pub(crate) timeout: Duration,
     pub(crate) consistency: Consistency,
     /// The client's number as the holder of key leases; 0: it doesn't recompute a refused write.
@@ -141,6 +143,7 @@ impl CallOptions {
     pub(crate) const DEFAULT: Self = Self {
         deadline: DEFAULT_DEADLINE,
         is_deadline_firm: false,
+        granted_by: None,
         timeout: DEFAULT_TIMEOUT,
         consistency: Consistency::Linearizable,
         turn: 0,

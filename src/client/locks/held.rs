@@ -9,6 +9,7 @@ use roundtable_core::id::FencingToken;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::logged::{Change, Condition};
 use roundtable_core::state_machine::{Entry, Operation, Part, Reply, Transacted};
+use roundtable_core::sync::lock;
 use roundtable_core::wire::{Consistency, Rpc};
 
 /// Writes that commit only while one grant holds its lock. So the next holder reads all of them, however long this process
@@ -47,7 +48,8 @@ impl<R: Rpc> Client<R> {
 impl<R: Rpc> LockGuard<R> {
     /// Writes that commit only while this guard holds the lock.
     pub fn held(&self) -> Held {
-        self.session.client.holding(self.name(), self.token())
+        let client = self.session.client.with(|options| options.granted_by = *lock(&self.session.granted_by));
+        client.holding(self.name(), self.token())
     }
 }
 
@@ -57,7 +59,7 @@ impl Held {
     /// # Errors
     /// As [`Client::get`].
     pub async fn get(&self, key: impl Into<Vec<u8>>) -> Result<Option<Entry>, Error> {
-        self.client.get(key).await
+        self.client.with(|options| options.granted_by = None).get(key).await
     }
 
     /// Sets a key.

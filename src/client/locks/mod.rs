@@ -42,7 +42,7 @@ use crate::routing::any_rpc::AnyRpc;
 use crate::routing::call::{Action, Call, CallOutcome, unexpected};
 pub(super) use keeper::Keeper;
 use keeper::LeaseView;
-use roundtable_core::id::{FencingToken, Version};
+use roundtable_core::id::{FencingToken, SwarmId, Version};
 use roundtable_core::state_machine::{
     Answer, Claim, ClaimState, LockMode, LockView, MAX_CLAIMS, MAX_DEADLINE, MAX_LISTED, MAX_WAITERS,
     Operation, Query, Reply, Watch,
@@ -206,6 +206,8 @@ async fn take(
             drop(session.release().await);
             return Err(LockError::NotAcquired { ahead });
         }
+        // Read first: a claim is lost before the client routes to another swarm.
+        *lock(&session.granted_by) = client.shared.router.cached().map(|view| view.swarm);
         if session.token().is_some() && session.is_alive() {
             return Ok(session);
         }
@@ -234,6 +236,7 @@ struct LockSession {
     trust: watch::Receiver<LeaseView>,
     /// The partition does not have the claim, or has dropped it.
     over: Mutex<bool>,
+    granted_by: Mutex<Option<SwarmId>>,
 }
 
 impl LockSession {
@@ -245,7 +248,16 @@ impl LockSession {
         let shared = &client.shared;
         let (number, trust) = shared.keeper.begin();
         let claim = Claim { session: shared.session.of_claims(), number };
-        Self { subject, name, claim, lease, trust, over: Mutex::new(true), client }
+        Self {
+            subject,
+            name,
+            claim,
+            lease,
+            trust,
+            over: Mutex::new(true),
+            granted_by: Mutex::default(),
+            client,
+        }
     }
 
     /// Whether the claim holds the lock or waits for it, as far as is known.

@@ -347,6 +347,9 @@ impl<'a> Call<'a> {
             Ok(place) => place,
             Err(error) => return NextStep::Fail(error),
         };
+        if self.options.granted_by.is_some_and(|swarm| swarm.depth_in(view.swarm).is_none()) {
+            return NextStep::Fail(Error::NotHeld);
+        }
         if self.swarm.replace(view.swarm).is_some_and(|before| before != view.swarm) {
             // Earlier answers were about another swarm.
             self.asked = Asked::default();
