@@ -3,6 +3,7 @@
 //! One request at a time is open at each member. It waits there for a message, and is cancelled when the topics change.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -31,7 +32,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause before a node that did not answer is asked again.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Longest time between two looks at the members: messages of a new one wait until it is asked.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// After this time without an answer, a mailbox has expired, unless it has got a request whose answer was lost.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(2 * MAILBOX_TTL.as_secs());
 /// No member of any release removes a mailbox sooner than this after a request.
@@ -46,8 +47,9 @@ pub enum Delivery {
     Lost { topic: Option<Topic>, count: u64 },
     /// Until now, any number of messages may have been lost.
     Gap,
-    /// A [`Delivery::Gap`] at a living member, which the client has not reached for too long.
-    Expired,
+    /// A [`Delivery::Gap`] at a living member, which the client has not reached for too long. It concerns the subscribers
+    /// of these revisions.
+    Expired(RangeInclusive<u64>),
 }
 
 impl Topics {
@@ -137,6 +139,7 @@ impl Fetcher<'_> {
     /// [`Error::Unfinished`] if the member runs a program before level 4.
     async fn keep_mailbox(&self, in_touch: &mut Option<Timestamp>) -> Result<(), Error> {
         let (mut received, mut answered) = (0, Instant::now());
+        let mut has_failed = false;
         let (mut is_new, mut is_full, mut is_whole) = (true, false, None);
         while let Some(changes) = self.topics.take_changes(self.node, is_full) {
             let (number, sent) = (self.topics.next_request(), self.client.now());
@@ -158,7 +161,10 @@ impl Fetcher<'_> {
                     if changes.is_complete {
                         if std::mem::take(&mut is_new) {
                             self.report_gap(is_whole, *in_touch);
+                        } else if has_failed && let Some(revisions) = self.topics.unknown_to(self.node) {
+                            (self.deliver)(Delivery::Expired(revisions));
                         }
+                        has_failed = false;
                         *in_touch = Some(sent);
                     }
                     self.topics.note_told(self.node, &changes);
@@ -175,6 +181,7 @@ impl Fetcher<'_> {
                 Err(Error::Unfinished | Error::Refused(_)) => return Err(Error::Unfinished),
                 Err(error) => error,
             };
+            has_failed = true;
             let is_silent = error.is_outage();
             self.fail(changes.topics, error).await;
             if received == 0 || (is_silent && answered.elapsed() > GIVE_UP_AFTER) {
@@ -184,10 +191,13 @@ impl Fetcher<'_> {
         Ok(())
     }
 
-    /// Tells the subscribers that the mailbox is a new one. If the member hasn't said whether it `is_whole`, time decides.
+    /// Tells the subscribers that the mailbox is a new one. It `is_whole` if it has all messages since the member's start.
     pub(super) fn report_gap(&self, is_whole: Option<bool>, in_touch: Option<Timestamp>) {
         let is_recent = in_touch.is_none_or(|last| self.client.now().since(last) < LEAST_TTL);
-        (self.deliver)(if is_whole.unwrap_or(is_recent) { Delivery::Gap } else { Delivery::Expired });
+        // Otherwise the member has run without this client, and may have dropped messages before it restarted.
+        let was_down = self.topics.state().members.get(&self.node).is_some_and(|member| member.was_absent);
+        let is_harmless = is_whole != Some(false) && (is_recent || was_down);
+        (self.deliver)(if is_harmless { Delivery::Gap } else { Delivery::Expired(0..=u64::MAX) });
     }
 
     /// Opens a mailbox. If subscribers are owed the member's earlier messages, notes whether it has got them all.

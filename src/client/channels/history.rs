@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::backlog::{Backlog, SharedMessage};
+use super::fetcher::LOOK_INTERVAL;
 use super::mailboxes::MAILBOX_TTL;
 
 /// Most weight of the kept messages.
@@ -36,6 +37,11 @@ impl History {
         if is_old || self.messages.weight() > MAX_WEIGHT || self.readers > MAX_READERS {
             (self.messages, self.is_forgotten) = (Backlog::default(), true);
         }
+    }
+
+    /// Whether subscribers may not have had the time to come for the first message.
+    pub(super) fn is_awaited(&self, now: Instant) -> bool {
+        self.first_at.is_some_and(|first| now < first + LOOK_INTERVAL * 3 / 2)
     }
 
     /// All messages, for a mailbox that `is_new` here. `None`: they are forgotten, or that mailbox may have had some.

@@ -81,6 +81,8 @@ struct Mailbox {
     sent: Backlog,
     /// The number of the last request. An earlier one may wait for a caller that is gone, and must not take messages.
     number: u64,
+    /// The request that has filled it from the history.
+    filled_by: Option<u64>,
     /// Dropping it wakes the request that waits.
     waiter: Option<oneshot::Sender<()>>,
     /// When the last request came, and how long it may wait.
@@ -121,7 +123,7 @@ impl Mailboxes {
     pub async fn close(&self) {
         lock(&self.table).is_closed = true;
         let until = Instant::now() + LAST_FETCHES.0;
-        while Instant::now() < until && lock(&self.table).by_id.values().any(Mailbox::has_messages) {
+        while Instant::now() < until && lock(&self.table).has_messages(Instant::now()) {
             sleep(LAST_FETCHES.1).await;
         }
     }
@@ -190,6 +192,11 @@ impl Mailboxes {
 }
 
 impl MailboxTable {
+    fn has_messages(&self, now: Instant) -> bool {
+        self.history.is_awaited(now)
+            || self.by_id.values().any(|it| !it.waiting.is_empty() || !it.sent.is_empty())
+    }
+
     fn publish(&mut self, message: ChannelMessage, now: Instant) -> ChannelResponse {
         if length(&message) > MAX_MESSAGE_BYTES {
             return ChannelResponse::TooLong;
@@ -260,11 +267,15 @@ impl MailboxTable {
         now: Instant,
     ) -> Result<ChannelResponse, Waiting> {
         let id = fetch.mailbox;
-        let Some(history) = self.history.read(!self.by_id.contains_key(&id), now) else {
+        // The answer to an earlier such request may have been lost.
+        let is_new =
+            self.by_id.get(&id).is_none_or(|it| it.filled_by == Some(it.number) && it.number < fetch.number);
+        let Some(history) = self.history.read(is_new, now) else {
             return Ok(ChannelResponse::NoMailbox);
         };
         let answer = self.fetch(fetch, now);
-        if let Some(mailbox) = self.by_id.get_mut(&id) {
+        if let Some(mailbox) = self.by_id.get_mut(&id).filter(|_| is_new) {
+            mailbox.filled_by = Some(mailbox.number);
             // Of all channels: the request may have had room for only some of the topics.
             for message in history {
                 mailbox.waiting.push(revision, message);
@@ -390,13 +401,10 @@ impl Mailbox {
             waiting: Backlog::default(),
             sent: Backlog::default(),
             number: 0,
+            filled_by: None,
             waiter: None,
             asked: (now, Duration::ZERO),
         }
-    }
-
-    fn has_messages(&self) -> bool {
-        !self.waiting.is_empty() || !self.sent.is_empty()
     }
 
     fn note_request(&mut self, number: u64, timeout_ms: u32, now: Instant) {

@@ -153,6 +153,8 @@ impl Client {
                 return Err(error);
             }
             tokio::time::sleep(BUSY_PAUSE).await;
+            // The member may have ended meanwhile.
+            Box::pin(self.with_deadline(until.since(self.now())).link_with_member()).await?;
         }
     }
 }

@@ -168,12 +168,14 @@ impl Subscribers {
                     unread.miss(count);
                 }
             }
-            Delivery::Gap | Delivery::Expired => {
-                let is_told = |wants_all| wants_all || matches!(delivery, Delivery::Expired);
-                for unread in queues.values_mut().filter(|unread| unread.wants_all_gaps.is_some_and(is_told))
-                {
-                    unread.has_gap = true;
-                    unread.wake();
+            Delivery::Gap | Delivery::Expired(_) => {
+                for (revision, unread) in queues {
+                    let is_concerned =
+                        matches!(&delivery, Delivery::Expired(those) if those.contains(revision));
+                    if unread.wants_all_gaps.is_some_and(|wants_all| wants_all || is_concerned) {
+                        unread.has_gap = true;
+                        unread.wake();
+                    }
                 }
             }
         }

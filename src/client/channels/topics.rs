@@ -3,6 +3,7 @@
 //! Each change makes a new *revision*. A subscription is in force when all members have confirmed its revision.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
@@ -50,7 +51,9 @@ pub(super) struct MemberProgress {
     is_suspect: bool,
     /// Since when it is missing from the views. It may only be cut off, and still have the mailbox.
     absent_since: Option<Instant>,
-    /// Subscriptions up to this revision have begun without it, because it was missing from the views.
+    /// Whether it was missing since its last answer.
+    pub(super) was_absent: bool,
+    /// Subscriptions up to this revision have begun without it, because it was missing, or suspect and silent.
     skipped: u64,
     /// The topics whose counts it has not been sent.
     pub(super) untold: BTreeSet<Topic>,
@@ -165,9 +168,10 @@ impl Topics {
         let has_gone = before.values().any(|it| it.absent_since.is_none());
         for (node, mut progress) in before {
             if progress.absent_since.get_or_insert_with(Instant::now).elapsed() < MAILBOX_TTL {
-                state
-                    .members
-                    .insert(node, MemberProgress { is_suspect: true, skipped: revision, ..progress });
+                state.members.insert(
+                    node,
+                    MemberProgress { is_suspect: true, was_absent: true, skipped: revision, ..progress },
+                );
             }
         }
         state.looked = revision;
@@ -180,6 +184,11 @@ impl Topics {
         let state = self.state();
         let member = state.members.get(&node)?;
         Some(member.confirmed.max(member.skipped)).filter(|owed| *owed > state.emptied)
+    }
+
+    /// The revisions whose subscribers have begun without this member, which doesn't know their topics yet.
+    pub(super) fn unknown_to(&self, node: NodeId) -> Option<RangeInclusive<u64>> {
+        self.state().members.get(&node).map(|it| it.confirmed + 1..=it.skipped).filter(|it| !it.is_empty())
     }
 
     /// Begins again with a member that has no mailbox. Returns whether there is any topic.
@@ -213,6 +222,7 @@ impl Topics {
     pub(super) fn note_told(&self, node: NodeId, changes: &Changes) {
         let mut state = self.state();
         let Some(member) = state.members.get_mut(&node).filter(|_| changes.is_complete) else { return };
+        member.was_absent = member.absent_since.is_some();
         if (changes.revision, None) != (member.confirmed, member.failure.take()) {
             member.confirmed = changes.revision;
             self.progressed.notify_waiters();
@@ -221,7 +231,11 @@ impl Topics {
 
     /// Notes that a member may not have got these changes.
     pub(super) fn note_failed(&self, node: NodeId, changes: Vec<(Topic, u32)>, why: Error) {
-        if let Some(member) = self.state().members.get_mut(&node) {
+        let TopicState { members, looked, .. } = &mut *self.state();
+        if let Some(member) = members.get_mut(&node) {
+            if member.is_suspect {
+                member.skipped = *looked;
+            }
             member.untold.extend(changes.into_iter().map(|(topic, _)| topic));
             member.failure = Some(why);
             self.progressed.notify_waiters();

@@ -181,6 +181,41 @@ async fn a_member_that_restarts_delivers_its_first_messages_once() -> Result<(),
         sleep(SECOND).await;
         assert_eq!(arrived(&mut news), [Ok(number)]);
     }
+    // A restart doesn't hide what a long outage has lost.
+    swarm.set(Links::Cut);
+    sleep(60 * SECOND).await;
+    swarm.members[0].restart();
+    swarm.set(Links::Sound);
+    sleep(SECOND).await;
+    assert_eq!(arrived(&mut news), [Err(Missed(0))]);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_that_began_without_a_member_learns_of_the_gap() -> Result<(), KeyError> {
+    let swarm = Swarm::new();
+    let client = swarm.client();
+    let mut other = client.subscribe("other").await?;
+    swarm.set(Links::WithoutFirst);
+    let mut news = client.subscribe("news").await?;
+    publish(&swarm.members[0], &[1]).await;
+    sleep(SECOND).await;
+    swarm.set(Links::Sound);
+    sleep(SECOND).await;
+    assert_eq!((arrived(&mut other), arrived(&mut news)), (vec![], vec![Err(Missed(0))]));
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_ends_right_after_its_join_delivers_despite_lost_answers() -> Result<(), KeyError> {
+    let swarm = Swarm::new();
+    swarm.set(Links::WithoutFirst);
+    let mut news = swarm.client().subscribe("news").await?;
+    swarm.set(Links::LoseAnswers);
+    publish(&swarm.members[0], &[1]).await;
+    let healing = sleep(1200 * MS).map(|()| swarm.set(Links::Sound));
+    let (got, ()) = tokio::join!(swarm.members[0].close().map(|()| arrived(&mut news)), healing);
+    assert_eq!(got, [Ok(1)]);
     Ok(())
 }
 

@@ -64,12 +64,15 @@ pub(in crate::redis) struct Channels {
     has_events: watch::Sender<bool>,
 }
 
+/// The clients of one name, each with the revision of the topics at which it has subscribed.
+type Subscribed = BTreeMap<u64, u64>;
+
 #[derive(Debug, Default)]
 struct Listeners {
     /// Which events clients want; `None`: those who name such a channel get all.
     selected: Option<Selection>,
     // Invariant: a name of a kind has a client exactly if the client's names of that kind contain it.
-    by_name: [BTreeMap<Vec<u8>, BTreeSet<u64>>; 3],
+    by_name: [BTreeMap<Vec<u8>, Subscribed>; 3],
     clients: BTreeMap<u64, ChannelListener>,
 }
 
@@ -144,7 +147,7 @@ impl Channels {
         let selected = self.selected();
         for message in notifications::messages(key, event, selected.as_ref()) {
             // Unless the events are configured, only subscriptions that name their channels get them.
-            self.deliver(&message, |name, _| selected.is_some() || notifications::is_named(name));
+            self.deliver(&message, u64::MAX, |name, _| selected.is_some() || notifications::is_named(name));
         }
     }
 
@@ -172,13 +175,13 @@ impl Channels {
         for local in addresses {
             let message =
                 ChannelMessage { channel: channel.into(), message: text(local).into(), sharded: false };
-            self.deliver(&message, |_, client| client.local == local);
+            self.deliver(&message, u64::MAX, |_, client| client.local == local);
         }
     }
 
     /// How many clients of this server listen to this very channel or pattern.
     pub(in crate::redis) fn listeners(&self, kind: TopicKind, name: &[u8]) -> usize {
-        lock(&self.listeners).by_name[kind as usize].get(name).map_or(0, BTreeSet::len)
+        lock(&self.listeners).by_name[kind as usize].get(name).map_or(0, BTreeMap::len)
     }
 
     /// The number of channels or patterns that clients of this server listen to.
@@ -196,8 +199,13 @@ impl Channels {
         lock(&self.listeners).fitting(message).map(|(_, clients)| clients.len()).sum()
     }
 
-    /// Delivers a message to the channels and patterns that may have it.
-    fn deliver(&self, message: &ChannelMessage, may: impl Fn(&[u8], &ChannelListener) -> bool) {
+    /// Delivers a message to the channels and patterns that may have it, and were subscribed by this revision.
+    fn deliver(
+        &self,
+        message: &ChannelMessage,
+        revision: u64,
+        may: impl Fn(&[u8], &ChannelListener) -> bool,
+    ) {
         let mut listeners = lock(&self.listeners);
         let mut slow = Vec::new();
         // Add `FREE_BYTES`, so that the whole message is charged: thousands may wait for one client.
@@ -206,7 +214,8 @@ impl Channels {
         let has_memory = memory.try_resize(bytes);
         memory.resize(bytes);
         for (pattern, clients) in listeners.fitting(message) {
-            let clients = clients.iter().filter_map(|id| Some((id, listeners.clients.get(id)?)));
+            let clients = clients.iter().filter(|(_, since)| **since <= revision);
+            let clients = clients.filter_map(|(id, _)| Some((id, listeners.clients.get(id)?)));
             for (id, client) in
                 clients.filter(|(_, client)| may(pattern.map_or(&message.channel, |it| it), client))
             {
@@ -236,8 +245,9 @@ impl Channels {
     /// Notes whether a client listens to a name, also for other servers.
     fn index(&self, listeners: &mut Listeners, id: u64, kind: TopicKind, name: &[u8], listens: bool) {
         let clients = listeners.by_name[kind as usize].entry(name.to_vec()).or_default();
-        let _ = if listens { clients.insert(id) } else { clients.remove(&id) };
-        self.topics.set(kind, name, clients.len());
+        let since = clients.remove(&id);
+        let revision = self.topics.set(kind, name, clients.len() + usize::from(listens));
+        clients.extend(listens.then_some((id, since.unwrap_or(revision))));
         if clients.is_empty() {
             listeners.by_name[kind as usize].remove(name);
         }
@@ -248,8 +258,8 @@ impl Channels {
     pub(super) async fn receive_messages(&self, client: &Client) {
         let deliver = |delivery| match delivery {
             // Sentinel clients would take their password to any address that a writer names.
-            channels::Delivery::Message { message, .. } => {
-                self.deliver(&message, |_, _| message.channel != SWITCH_MASTER);
+            channels::Delivery::Message { message, revision } => {
+                self.deliver(&message, revision, |_, _| message.channel != SWITCH_MASTER);
             }
             channels::Delivery::Lost { count: lost, .. } => {
                 roundtable_core::log::warn!(
@@ -257,7 +267,7 @@ impl Channels {
                     "messages were published faster than this process could receive them"
                 );
             }
-            channels::Delivery::Gap | channels::Delivery::Expired => {}
+            channels::Delivery::Gap | channels::Delivery::Expired(_) => {}
         };
         while_wanted(self.wants_messages.subscribe(), None, || self.topics.receive(client, &deliver)).await;
     }
@@ -273,7 +283,7 @@ impl Channels {
 
 impl Listeners {
     /// The channel of a message and the patterns that fit it, each with its clients.
-    fn fitting(&self, message: &ChannelMessage) -> impl Iterator<Item = (Option<&Vec<u8>>, &BTreeSet<u64>)> {
+    fn fitting(&self, message: &ChannelMessage) -> impl Iterator<Item = (Option<&Vec<u8>>, &Subscribed)> {
         let ChannelMessage { channel, sharded, .. } = message;
         let kind = if *sharded { TopicKind::Shard } else { TopicKind::Channel };
         let exact = self.by_name[kind as usize].get(&channel[..]).map(|clients| (None, clients));
