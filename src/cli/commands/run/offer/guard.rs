@@ -22,9 +22,18 @@ const PLAIN_OPTIONS: [&str; 12] = [
     "--restricted",
     "--verbose",
 ];
-/// Other programs whose first operand is code.
-const INTERPRETERS: [&str; 12] =
-    ["awk", "gawk", "mawk", "julia", "lua", "node", "nodejs", "perl", "php", "python", "Rscript", "ruby"];
+/// Other programs that run code: their names, the letters of the options that take code, and of those with another value.
+const INTERPRETERS: [(&[&str], &str, &str); 7] = [
+    (&AWKS, "e", "Fv"),
+    (&["julia", "perl"], "eE", "IM"),
+    (&["lua", "Rscript"], "e", "l"),
+    (&["node", "nodejs"], "ep", "r"),
+    (&["php"], "rBRE", "cd"),
+    (&["python"], "c", "WX"),
+    (&["ruby"], "e", "CEIr"),
+];
+/// Their first operand is the code itself, and not its file.
+const AWKS: [&str; 3] = ["awk", "gawk", "mawk"];
 /// Programs whose first operand is a command.
 const WRAPPERS: [&str; 10] =
     ["busybox", "doas", "env", "ionice", "nice", "nohup", "setsid", "stdbuf", "sudo", "timeout"];
@@ -37,17 +46,18 @@ pub(super) fn runs_record(words: &[String]) -> bool {
     {
         return true;
     }
-    let belongs_to_wrapper = |word: &&&str| {
+    let belongs_to_wrapper = |(before, word): &(&&str, &&str)| {
         is_one_of(word, &WRAPPERS)
             || word.contains('=')
             || word.starts_with('-')
             || word.trim_end_matches(['s', 'm', 'h', 'd']).parse::<f32>().is_ok()
+            || ["-u", "-g", "-s", "--user", "--group", "--signal"].contains(before) && !is_record(word)
     };
-    let wrapping =
-        if is_one_of(words[0], &WRAPPERS) { words.iter().take_while(belongs_to_wrapper).count() } else { 0 };
-    words[wrapping..].split_first().is_some_and(|(command, arguments)| {
-        is_record(command) || is_one_of(command, &INTERPRETERS) && !has_code(arguments)
-    })
+    let own_words = words.iter().zip(&words[1..]).take_while(belongs_to_wrapper).count();
+    let wrapping = if is_one_of(words[0], &WRAPPERS) { 1 + own_words } else { 0 };
+    words[wrapping..]
+        .split_first()
+        .is_some_and(|(command, arguments)| is_record(command) || interprets_record(command, arguments))
 }
 
 /// Whether the arguments of a shell have a fixed script.
@@ -71,21 +81,38 @@ fn has_script(arguments: &[&str]) -> bool {
     false
 }
 
-/// Whether the arguments of another interpreter have fixed code, and no record adds to it.
-fn has_code(arguments: &[&str]) -> bool {
-    let is_flag =
-        |word: &&str| word.starts_with('-') && word.chars().all(|c| c == '-' || c.is_ascii_alphabetic());
-    let fixed = arguments.split(|word| is_record(word)).next().unwrap_or_default();
-    let takes_code = |flag: &&str| {
-        *flag == "--eval"
-            || is_flag(flag) && !flag.starts_with("--") && flag.ends_with(['c', 'e', 'E', 'p', 'r'])
+/// Whether the command is another interpreter, and takes code from a record or from standard input.
+fn interprets_record(command: &str, arguments: &[&str]) -> bool {
+    let Some((_, for_code, for_values)) = INTERPRETERS.iter().find(|(names, ..)| is_one_of(command, names))
+    else {
+        return false;
     };
-    // Options after a file or a module are its own.
-    let has_file =
-        fixed.iter().any(|word| *word == "-m" || word.contains(['.', '/']) && !word.contains([' ', '(']));
-    let is_added = fixed.len() < arguments.len() && fixed.last().is_some_and(takes_code) && !has_file;
-    let first = fixed.iter().find(|word| !is_flag(word) || matches!(**word, "-" | "--version"));
-    first.is_some_and(|word| !is_input(word)) && !is_added
+    let (mut words, mut has_code) = (arguments.iter().copied().peekable(), false);
+    while let Some(word) = words.next() {
+        let Some(option) = word.strip_prefix('-').filter(|option| !option.is_empty()) else {
+            // Further words are for the script.
+            return !has_code && (is_input(word) || is_record(word) && is_one_of(command, &AWKS));
+        };
+        if option == "-version" || option.starts_with('m') && is_one_of(command, &["python"]) {
+            return false;
+        }
+        // The first letter with a value ends a group of options. If it is the last one, the value is the next word.
+        let letter = option
+            .chars()
+            .take_while(char::is_ascii_alphanumeric)
+            .find(|it| for_code.contains(*it) || for_values.contains(*it));
+        if matches!(option, "-eval" | "-print") || letter.is_some_and(|it| for_code.contains(it)) {
+            if words.next_if(|next| !next.starts_with('-')).is_some_and(is_record)
+                && option.chars().skip(1).all(char::is_alphanumeric)
+            {
+                return true;
+            }
+            has_code = true;
+        } else if letter.and_then(|it| option.find(it)) == Some(option.len() - 1) {
+            words.next();
+        }
+    }
+    !has_code
 }
 
 /// Whether a word names one of these programs, in any directory and with any version, as `/usr/bin/python3.12` does.
@@ -126,6 +153,12 @@ mod tests {
             "python3 - a",
             "nice -n 5 python3.12 -W ignore -c {}",
             "perl -e 1 -e {}",
+            "perl -I./lib -e {}",
+            "node -r ./x.js -pe {}",
+            "sudo -u bob python3 -c {}",
+            "timeout -s KILL 5 {}",
+            "python3 -W ignore",
+            "awk -F, {}",
             "awk {} file",
             "env A=b timeout 5s {}",
         ] {
@@ -143,7 +176,14 @@ mod tests {
             "grep python {}",
             "python3 -u train.py -e {1} -r {2}",
             "python3 -m tool -c {}",
+            "python3 -mgzip",
+            "python3 train -c {}",
+            "php -l {}",
+            "node --check {}",
+            "ruby -c {}",
             "perl -pe s/a/b/",
+            "perl -e'print 1' {}",
+            "perl -Mfeature=say -ne 'say 1' {}",
             "awk -F, '{print $2}' {}",
             "timeout 5 7z l {}",
             "env",
