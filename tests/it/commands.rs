@@ -316,6 +316,11 @@ async fn a_command_and_its_children_end_with_their_task() {
     desk.says("job run leave -i list.txt", 0, "a background process still had the output open");
     all_end(&desk.family("left").await).await;
 
+    // A filter that has only standard error open holds up no result.
+    desk.script("leave", "sleep 600 | cat >/dev/null & echo result");
+    let (code, out, _) = desk.typed("job run leave -i list.txt --task-time 60s");
+    assert_eq!((code, &*out), (0, "result\n"));
+
     desk.script("leave", &format!("exec >/dev/null 2>&1; trap '' TERM; {FAMILY}"));
     desk.save("list.txt", "deaf");
     assert_eq!(desk.typed("job run leave -i list.txt").0, 0);

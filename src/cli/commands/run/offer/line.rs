@@ -42,24 +42,19 @@ pub(super) struct CommandLine {
 impl CommandLine {
     /// Finds the executable as a shell does. It may come and go while the node runs.
     pub(super) fn find(&self) -> Result<PathBuf, String> {
-        let typed = &self.executable;
-        let is_executable = |path: &PathBuf| path.is_file() && access(path, Access::EXEC_OK).is_ok();
-        let found = if typed.contains('/') {
-            Some(PathBuf::from(typed)).filter(is_executable).ok_or("is no executable file (see `chmod +x`)")
-        } else {
-            let directories = std::env::var_os("PATH").unwrap_or_default();
-            let found = std::env::split_paths(&directories).map(|it| it.join(typed)).find(is_executable);
-            found.ok_or("is not in PATH (a file here is ./NAME)")
-        };
-        std::path::absolute(found.map_err(|why| format!("`{typed}` {why}"))?)
-            .map_err(|error| error.to_string())
+        find(&self.executable)
     }
 
-    /// A checksum of the arguments, the executable, and the files among the arguments, as in `python3 script.py`.
+    /// A checksum of the arguments, the executable, and the files among the arguments, as in `python3 script.py`. It also
+    /// covers the programs that they name, as in `nice tool` or `sh -c './work "$1"'`.
     pub(super) fn version(&self) -> Result<u32, String> {
         let mut bytes = self.arguments.join("\0").into_bytes();
         let paths = [self.find()?].into_iter().chain(self.arguments.iter().map(PathBuf::from));
-        for file in paths.filter(|path| path.is_file()).flat_map(File::open) {
+        let words = self
+            .arguments
+            .iter()
+            .flat_map(|word| word.split(|c: char| c.is_whitespace() || "\"';|&()".contains(c)));
+        for file in paths.chain(words.flat_map(find)).filter(|path| path.is_file()).flat_map(File::open) {
             bytes.extend(file.metadata().map_or(0, |file| file.len()).to_le_bytes());
             file.take(VERSION_BYTES).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
         }
@@ -102,4 +97,30 @@ impl CommandLine {
         };
         self.arguments.iter().find(|word| Placeholder::of(word).is_none() && has_cell(word))
     }
+}
+
+fn find(typed: &str) -> Result<PathBuf, String> {
+    let is_executable = |path: &PathBuf| path.is_file() && access(path, Access::EXEC_OK).is_ok();
+    let found = if typed.contains('/') {
+        Some(PathBuf::from(typed)).filter(is_executable).ok_or("is no executable file (see `chmod +x`)")
+    } else {
+        let directories = std::env::var_os("PATH").unwrap_or_default();
+        let found = std::env::split_paths(&directories).map(|it| it.join(typed)).find(is_executable);
+        found.ok_or("is not in PATH (a file here is ./NAME)")
+    };
+    std::path::absolute(found.map_err(|why| format!("`{typed}` {why}"))?).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+#[test]
+fn the_version_changes_with_a_program_that_a_shell_calls() {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    let tool = tempfile::NamedTempFile::new().unwrap();
+    std::fs::set_permissions(&tool, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let arguments = vec!["-c".to_owned(), format!("'{}' \"$1\"", tool.path().display())];
+    let line = CommandLine { executable: "sh".to_owned(), arguments };
+    let before = line.version().unwrap();
+    std::fs::write(&tool, "edited").unwrap();
+    assert_ne!(line.version().unwrap(), before);
 }

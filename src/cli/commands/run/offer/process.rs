@@ -159,17 +159,20 @@ impl Running {
             }
             std::future::pending::<()>().await;
         };
+        let (exited, printed) = (CancellationToken::new(), CancellationToken::new());
         let printing = async {
             if stdout.take(limit + 1).read_to_end(output).await? as u64 > limit {
                 stop.cancel();
             }
+            printed.cancel();
             Ok(())
         };
-        let exited = CancellationToken::new();
         let lingering = async {
             exited.cancelled().await;
             tokio::time::sleep(LINGER).await;
-            while spawn_blocking(move || has_filter(group, own_input)).await.unwrap_or(true) {
+            while !printed.is_cancelled()
+                && spawn_blocking(move || has_filter(group, own_input)).await.unwrap_or(true)
+            {
                 tokio::time::sleep(LINGER).await;
             }
         };

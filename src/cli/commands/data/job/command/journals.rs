@@ -16,7 +16,7 @@ use roundtable_client::jobs::Journal;
 use roundtable_core::future::spawn_blocking;
 use roundtable_core::private;
 
-/// Most journals of a user's unfinished jobs. A new job deletes the oldest beyond them.
+/// Most journals of a user's unfinished jobs.
 const MAX_JOURNALS: usize = 100;
 const SUFFIX: &str = ".journal";
 
@@ -128,9 +128,12 @@ fn directory() -> Option<PathBuf> {
     })
 }
 
-/// Deletes the oldest journals until a new one fits, and returns them.
+/// Deletes journals until a new one fits, and returns them. The shortest of the older half go first, so that a job that
+/// keeps failing doesn't push out the results of another.
 fn make_room(directory: &Path) -> Vec<PathBuf> {
-    let surplus = newest_first(directory, "").into_iter().skip(MAX_JOURNALS - 1);
+    let mut older: Vec<_> = newest_first(directory, "").into_iter().skip(MAX_JOURNALS / 2).collect();
+    older.sort_by_cached_key(|path| std::cmp::Reverse(path.metadata().map_or(0, |file| file.len())));
+    let surplus = older.into_iter().skip(MAX_JOURNALS / 2 - 1);
     surplus.filter(|path| is_idle(path) && fs::remove_file(path).is_ok()).collect()
 }
 
@@ -156,18 +159,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_oldest_journals_go_and_none_of_a_running_job() {
+    fn only_old_and_short_journals_go_and_none_of_a_running_job() {
         let directory = tempfile::tempdir().unwrap();
         let path = |number: usize| directory.path().join(format!("{number}{SUFFIX}"));
         let _running = Journal::create(&path(0), "it").unwrap();
         for number in 0..=MAX_JOURNALS {
-            fs::write(path(number), "results").unwrap();
+            fs::write(path(number), if number == 1 { "many results" } else { "results" }).unwrap();
             File::open(path(number))
                 .unwrap()
                 .set_modified(UNIX_EPOCH + Duration::from_secs(number as u64))
                 .unwrap();
         }
-        assert_eq!(make_room(directory.path()), [path(1)]);
+        assert_eq!(make_room(directory.path()), [path(2)]);
         assert_eq!(newest_first(directory.path(), "").len(), MAX_JOURNALS);
     }
 }
