@@ -58,6 +58,12 @@ pub struct KeptNode {
 }
 
 impl KeptNode {
+    /// Where the node of a data directory last listened.
+    #[doc(hidden)]
+    pub fn last_reach(path: &Path) -> Option<Reach> {
+        Some(decode::<LastStart>(&DataDir::peek(path, START_FILE).ok()??).ok()?.reach)
+    }
+
     /// Reads a data directory, which another process may have open.
     ///
     /// # Errors

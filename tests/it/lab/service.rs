@@ -258,6 +258,13 @@ fn a_boot_waits_for_the_disk_and_a_node_that_has_left_stays_down() {
     systemd.refused(&lab, GET, "service install --new");
     systemd.done(&lab, 0, "roundtable service install --new");
     assert_eq!(systemd.types(&lab, 0, GET).code, Some(3));
+
+    // The same if the node leaves while `up` continues with the service's data.
+    systemd.done(&lab, 0, "roundtable put greeting hello");
+    systemd.cut_power();
+    let up = "roundtable up --timeout 100ms >up.log 2>&1 & trap 'kill $! || true' EXIT";
+    systemd.done(&lab, 0, &format!("{up}; {GET}; roundtable leave --discard-data; wait"));
+    systemd.boot(&lab, 0, "has left its swarm, and stays down");
 }
 
 #[test]

@@ -54,6 +54,9 @@ pub(crate) struct Record {
     /// Several machines may share a home directory.
     pub(crate) machine: Option<String>,
     pub(crate) end: Option<End>,
+    /// The directory that it was read from.
+    #[serde(skip)]
+    pub(crate) saved_in: Option<PathBuf>,
 }
 
 /// Why a node stays down.
@@ -96,7 +99,7 @@ impl Record {
     pub(crate) fn read(directory: &Path) -> Result<Option<Self>, Failure> {
         let path = directory.join(FILE);
         match fs::read(&path).and_then(|json| Ok(serde_json::from_slice(&json)?)) {
-            Ok(record) => Ok(Some(record)),
+            Ok(record) => Ok(Some(Self { saved_in: Some(directory.to_owned()), ..record })),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(Failure::other(format!(
                 "nothing was changed: cannot read {}: {error}; delete it, and install the service again",

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{Record, unit};
-use roundtable_node::DEFAULT_SWARM;
+use roundtable_node::{DEFAULT_SWARM, KeptNode, Reach};
 
 impl Record {
     /// What a unit of `service install` and its data directory say; `None` if there is no such unit.
@@ -27,6 +27,9 @@ impl Record {
         };
         record.directory = record.option("data-dir").map(PathBuf::from);
         record.name = record.option("swarm").unwrap_or(DEFAULT_SWARM).into();
+        let typed = record.options.iter().any(|word| word == "--lan").then_some(Reach::Lan);
+        record.reach =
+            record.directory.as_deref().and_then(KeptNode::last_reach).or(typed).unwrap_or_default();
         record.learn_from_directory();
         Some(record)
     }
@@ -48,10 +51,11 @@ impl Record {
 fn a_released_unit_gives_its_options_back() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let surroundings = "WorkingDirectory=/a 5%%\nEnvironment=\"PATH=/my bin\"\n";
-    let command = r#""/my bin/rt" up "--program=a=b \"c\" 5%% $$HOME \\" --swarm=shop --data-dir=/d"#;
+    let command = r#""/my bin/rt" up "--program=a=b \"c\" 5%% $$HOME \\" --lan --swarm=shop --data-dir=/d"#;
     std::fs::write(&file, format!("{}\n[Service]\n{surroundings}ExecStart={command}\n", unit::MARK)).unwrap();
     let record = Record::of_older_unit(file.path()).unwrap();
-    assert_eq!(record.options, [r#"--program=a=b "c" 5% $HOME \"#, "--swarm=shop", "--data-dir=/d"]);
+    assert_eq!(record.options, [r#"--program=a=b "c" 5% $HOME \"#, "--lan", "--swarm=shop", "--data-dir=/d"]);
+    assert_eq!(record.reach, Reach::Lan);
     assert_eq!(
         (&*record.name, &*record.surroundings, record.directory),
         ("shop", surroundings, Some("/d".into()))

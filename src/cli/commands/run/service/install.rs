@@ -76,7 +76,8 @@ impl Install {
         plan.up.check_owner()?;
         let at = |error| refusal(format!("{}: {error}", service.directory.display()));
         private::make_directory(&service.directory).map_err(at)?;
-        if is_copied {
+        let is_replaced = is_copied && fs::read(&program).ok() != Some(fs::read(&own_program)?);
+        if is_replaced {
             copy_program(&own_program, &program).map_err(at)?;
         }
         if begins && old.is_some() {
@@ -86,7 +87,7 @@ impl Install {
         let record =
             Record { unit: Some(service.unit.clone()), ..plan.settle(&service.directory, output).await? };
         let text = text(&record)?;
-        if !begins && (old_text.as_ref() != Some(&text) || record.swarm.is_none()) {
+        if !begins && (is_replaced || old_text.as_ref() != Some(&text) || record.swarm.is_none()) {
             service.control("stop").map_err(refusal)?;
         }
         let is_ready = match service.start_as(&record, &text).await {
@@ -99,8 +100,11 @@ impl Install {
         for word in old.iter().flat_map(|old| &old.options).filter(|word| !record.options.contains(word)) {
             note(&format!("the service no longer has {word}"));
         }
-        let copied =
-            if is_copied { "it runs a copy of this program, which `cargo clean` leaves alone\n" } else { "" };
+        let copied = if is_copied {
+            "it runs a copy of this program, which `cargo clean` leaves alone; install again after a new build\n"
+        } else {
+            ""
+        };
         let whose = if service.manager.is_of_machine {
             "; commands of root find it, other users need `roundtable login`"
         } else {

@@ -61,6 +61,13 @@ impl OwnService {
         }
     }
 
+    /// The service whose data a node in a terminal continues with. Its next boot must know if that node leaves.
+    pub(super) fn lending(data_dir: &Path, target: &Target) -> Option<Self> {
+        let record = target.service().ok()??;
+        let is_lent = record.end.is_none() && record.directory == Some(std::path::absolute(data_dir).ok()?);
+        Some(Self { directory: record.saved_in.clone().filter(|_| is_lent)?, record })
+    }
+
     /// Keeps the node from creating a swarm, if it has had one.
     pub(super) fn restrict(&self, up: &mut Up) {
         let record = &self.record;

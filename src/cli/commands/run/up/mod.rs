@@ -408,54 +408,60 @@ impl Up {
             notify::report_ready(&node),
         );
         let mut ready = Box::pin(ready.fuse());
+        let lender = self.data_dir.as_deref().and_then(|path| OwnService::lending(path, target));
         let echo = |pool| node.client().shards(pool).serve(crate::commands::look::bench::echo).into_future();
         let mut echo: JoinSet<_> = self.echo.iter().map(echo).collect();
         loop {
             tokio::select! {
-                            Some(Ok(Err(error))) = echo.join_next() => return Err(error.into()),
-                            _ = &mut ready => {}
-                            verdict = screen.next() => print_verdict(&verdict, &node, &storage, output).await?,
-                            ((), ()) = &mut notes => {}
-                            refusal = others.next() => others.print(refusal, &printer, output)?,
-                            event = events.recv() => match event {
-                                Ok(event) if others.ask(&printer.swarm, &event) => {}
-                                Ok(event) => {
-                                    self.service.iter().for_each(|service| service.note(&node, &event));
-                                    printer.print(&event, output)?;
-                                    match event {
-                                        NodeEvent::Created(_)
-                                        | NodeEvent::Joined(_)
-                                        | NodeEvent::Resumed(_)
-                                        | NodeEvent::StorageFull | NodeEvent::StorageNotFull | NodeEvent::StorageHangs | NodeEvent::StorageAnswers
-            | NodeEvent::Member { .. } => screen.note_change(),
-                                        NodeEvent::Left | NodeEvent::Stopping => {
-                                            drop(ready);
-                                            stop(redis.take(), http.take()).await;
-                                            stop_node(&node, &storage).await;
-                                            return Ok(Ending::Asked);
-                                        }
-                                        NodeEvent::Removed => {
-                                            node.end().await;
-                                            stop(redis.take(), http.take()).await;
-                                            return Ok(Ending::Removed);
-                                        }
-                                        NodeEvent::Expelled => return Err(Failure::other(EXPELLED)),
-                                        NodeEvent::StorageFailed { .. } => {
-                                            return Err(Failure::other(format!(
-                                                "the disk failed: the node acknowledged nothing more and ended; repair the disk, then {}",
-                                                storage.how_to_continue()
-                                            )));
-                                        }
-                                        _ => {}
-                                    }
-                                }
-                                Err(RecvError::Lagged(missed)) => {
-                                    note(&format!("(events came too fast: {missed} not shown)"));
-                                }
-                                Err(RecvError::Closed) => return Err(Failure::other("the node ended unexpectedly")),
-                            },
-                            _ = signals.next() => break,
+                Some(Ok(Err(error))) = echo.join_next() => return Err(error.into()),
+                _ = &mut ready => {}
+                verdict = screen.next() => print_verdict(&verdict, &node, &storage, output).await?,
+                ((), ()) = &mut notes => {}
+                refusal = others.next() => others.print(refusal, &printer, output)?,
+                event = events.recv() => match event {
+                    Ok(event) if others.ask(&printer.swarm, &event) => {}
+                    Ok(event) => {
+                        if let Some(service) = self.service.as_ref().or(lender.as_ref()) {
+                            service.note(&node, &event);
                         }
+                        printer.print(&event, output)?;
+                        match event {
+                            NodeEvent::Created(_)
+                            | NodeEvent::Joined(_)
+                            | NodeEvent::Resumed(_)
+                            | NodeEvent::StorageFull
+                            | NodeEvent::StorageNotFull
+                            | NodeEvent::StorageHangs
+                            | NodeEvent::StorageAnswers
+                            | NodeEvent::Member { .. } => screen.note_change(),
+                            NodeEvent::Left | NodeEvent::Stopping => {
+                                drop(ready);
+                                stop(redis.take(), http.take()).await;
+                                stop_node(&node, &storage).await;
+                                return Ok(Ending::Asked);
+                            }
+                            NodeEvent::Removed => {
+                                node.end().await;
+                                stop(redis.take(), http.take()).await;
+                                return Ok(Ending::Removed);
+                            }
+                            NodeEvent::Expelled => return Err(Failure::other(EXPELLED)),
+                            NodeEvent::StorageFailed { .. } => {
+                                return Err(Failure::other(format!(
+                                    "the disk failed: the node acknowledged nothing more and ended; repair the disk, then {}",
+                                    storage.how_to_continue()
+                                )));
+                            }
+                            _ => {}
+                        }
+                    }
+                    Err(RecvError::Lagged(missed)) => {
+                        note(&format!("(events came too fast: {missed} not shown)"));
+                    }
+                    Err(RecvError::Closed) => return Err(Failure::other("the node ended unexpectedly")),
+                },
+                _ = signals.next() => break,
+            }
         }
         drop((screen, ready));
         stop(redis, http).await;
