@@ -1,5 +1,7 @@
 //! Slow runs of the simulator. They are here because `.ci/run` optimises the library, but not its unit tests.
 
+use std::io::Write as _;
+
 use roundtable::mutation::{Mutation, plant};
 use roundtable::sim::{Coverage, Feature, Options, Report, Scenario};
 
@@ -59,7 +61,7 @@ fn a_queue_loses_no_job() {
     }
 }
 
-/// The seed to try first, as `sim --mutations` prints it. An outdated one only costs time.
+/// The seed to try first. An outdated one only costs time.
 fn likely_finder(mutation: Mutation) -> Option<u64> {
     Some(match mutation {
         Mutation::CutIgnoresCauses
@@ -94,7 +96,12 @@ fn planted_faults_are_found() {
                 plant(None);
                 Some((seed, report.failure?.property))
             });
-            assert!(finder.is_some(), "{mutation:?} was not found in 20 seeds");
+            let (seed, _) = finder.unwrap_or_else(|| panic!("{mutation:?} was not found in 20 seeds"));
+            if seed != likely_finder(mutation).unwrap_or(0) {
+                // Past the capture of the test harness.
+                writeln!(std::io::stderr(), "likely_finder is outdated: seed {seed} finds {mutation:?}")
+                    .unwrap();
+            }
         }
     };
     std::thread::scope(|scope| {
