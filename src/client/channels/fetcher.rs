@@ -207,7 +207,7 @@ impl Fetcher<'_> {
         changes: &Changes,
         is_whole: &mut Option<bool>,
     ) -> Result<ChannelResponse, Error> {
-        let fetch = self.request(number, 0, changes, Duration::ZERO);
+        let fetch = Box::new(self.request(number, 0, changes, Duration::ZERO));
         if let Some(revision) = self.topics.owed_by(self.node) {
             match self
                 .ask(ChannelRequest::FetchFromStart { fetch: fetch.clone(), revision }, Duration::ZERO)
@@ -234,22 +234,23 @@ impl Fetcher<'_> {
     ) -> Option<Result<ChannelResponse, Error>> {
         let waits = !changes.is_urgent && changes.is_complete && changes.topics.is_empty();
         let wait = if waits { WAIT } else { Duration::ZERO };
+        let fetch = self.request(number, received, changes, wait);
         tokio::select! {
             biased;
-            answer = self.ask(ChannelRequest::Fetch(self.request(number, received, changes, wait)), wait) => Some(answer),
+            answer = self.ask(ChannelRequest::Fetch(Box::new(fetch)), wait) => Some(answer),
             () = self.topics.news_for(self.node), if waits => None,
         }
     }
 
-    fn request(&self, number: u64, received: u64, changes: &Changes, wait: Duration) -> Box<MailboxFetch> {
-        Box::new(MailboxFetch {
+    fn request(&self, number: u64, received: u64, changes: &Changes, wait: Duration) -> MailboxFetch {
+        MailboxFetch {
             mailbox: self.topics.mailbox,
             number,
             received,
             topics: changes.topics.clone(),
             revision: changes.revision,
             timeout_ms: millis(wait),
-        })
+        }
     }
 
     /// Sends a request that may `wait` at the member.

@@ -382,13 +382,7 @@ impl Up {
         if self.weight == Some(0) && node.swarm().is_none() && !self.only_joins {
             note("with --weight 0 this node creates no swarm: it waits for a node that holds data");
         }
-        if let [other, ..] = running_beside(target.runtime_dir.as_deref(), node.swarm_name(), node.id())[..] {
-            note(&format!(
-                "{} runs on this machine in another swarm `{}`: from now on, commands use the swarm of this node",
-                name(other),
-                node.swarm_name()
-            ));
-        }
+        note_other_swarm(&node, target);
         let of_ports = self.cache.client(&node.client());
         let mut redis = redis.map(|listener| listener.serve(&of_ports));
         if let Some(server) = &redis {
@@ -998,6 +992,17 @@ fn addresses(join: &[Hidden<String>]) -> Result<(Vec<String>, bool), Failure> {
         }
     }
     Ok((addresses, with_secret))
+}
+
+/// Says so if this node takes the machine's commands away from another swarm.
+fn note_other_swarm(node: &Node, target: &Target) {
+    if let [other, ..] = running_beside(target.runtime_dir.as_deref(), node.swarm_name(), node.id())[..] {
+        note(&format!(
+            "{} runs on this machine in another swarm `{}`: from now on, commands use the swarm of this node",
+            name(other),
+            node.swarm_name()
+        ));
+    }
 }
 
 /// Prints the node's id, its addresses and where its data is: they are set before anything can subscribe to events.
