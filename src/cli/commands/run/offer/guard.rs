@@ -110,6 +110,10 @@ fn interprets_record(command: &str, arguments: &[&str]) -> bool {
             has_code = true;
         } else if letter.and_then(|it| option.find(it)) == Some(option.len() - 1) {
             words.next();
+        } else if option.starts_with('-') && !option.contains('=') {
+            // The next word may be the script or this option's value, so further options still count.
+            has_code |=
+                words.next_if(|next| !next.starts_with(['-', '{']) && !next.contains(['.', '/'])).is_some();
         }
     }
     !has_code
@@ -155,6 +159,7 @@ mod tests {
             "perl -e 1 -e {}",
             "perl -I./lib -e {}",
             "node -r ./x.js -pe {}",
+            "node --input-type module -e {}",
             "sudo -u bob python3 -c {}",
             "timeout -s KILL 5 {}",
             "python3 -W ignore",
