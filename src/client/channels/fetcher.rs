@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Topics;
 use super::index::MAX_TOPIC_BYTES;
-use super::mailboxes::{MAILBOX_TTL, MAX_MAILBOXES};
+use super::mailboxes::{FAREWELL, MAILBOX_TTL, MAX_MAILBOXES};
 use super::topics::Changes;
 use crate::client::{Client, Error, MAX_DEADLINE, unexpected};
 use roundtable_core::future::boxed;
@@ -47,8 +47,8 @@ pub enum Delivery {
     Lost { topic: Option<Topic>, count: u64 },
     /// Until now, any number of messages may have been lost.
     Gap,
-    /// A [`Delivery::Gap`] at a living member, which the client has not reached for too long. It concerns the subscribers
-    /// of these revisions.
+    /// A [`Delivery::Gap`] with evidence of a loss: a mailbox has expired, or its member has ended while it was in use.
+    /// It concerns the subscribers of these revisions.
     Expired(RangeInclusive<u64>),
 }
 
@@ -63,8 +63,8 @@ impl Topics {
                 Some(look) = looks.next() => look,
                 Some(_) = fetchers.next() => continue,
             };
-            if self.note_members(&view, revision) {
-                deliver(Delivery::Gap);
+            if let Some(gap) = self.note_members(&view, revision) {
+                deliver(gap);
             }
             for (_, gone) in running.extract_if(.., |node, _| !self.state().members.contains_key(node)) {
                 gone.abort();
@@ -123,6 +123,7 @@ impl Fetcher<'_> {
             } else {
                 // Without topics, no mailbox is the right one.
                 in_touch = None;
+                self.topics.note_mailbox_end(self.node);
                 match self.topics.take_changes(self.node, true) {
                     Some(none) if none.is_complete => self.topics.note_told(self.node, &none),
                     Some(_) => continue,
@@ -139,7 +140,6 @@ impl Fetcher<'_> {
     /// [`Error::Unfinished`] if the member runs a program before level 4.
     async fn keep_mailbox(&self, in_touch: &mut Option<Timestamp>) -> Result<(), Error> {
         let (mut received, mut answered) = (0, Instant::now());
-        let mut has_failed = false;
         let (mut is_new, mut is_full, mut is_whole) = (true, false, None);
         while let Some(changes) = self.topics.take_changes(self.node, is_full) {
             let (number, sent) = (self.topics.next_request(), self.client.now());
@@ -152,6 +152,7 @@ impl Fetcher<'_> {
             let error = match answer {
                 Ok(ChannelResponse::Fetched { messages, lost }) => {
                     (received, answered) = (number, Instant::now());
+                    let has_messages = !messages.is_empty();
                     for (topic, count) in lost {
                         (self.deliver)(Delivery::Lost { topic: Some(topic), count });
                     }
@@ -161,10 +162,10 @@ impl Fetcher<'_> {
                     if changes.is_complete {
                         if std::mem::take(&mut is_new) {
                             self.report_gap(is_whole, *in_touch);
-                        } else if has_failed && let Some(revisions) = self.topics.unknown_to(self.node) {
+                        } else if let Some(revisions) = self.topics.unknown_to(self.node) {
                             (self.deliver)(Delivery::Expired(revisions));
                         }
-                        has_failed = false;
+                        self.topics.note_answer(self.node, &changes, has_messages);
                         *in_touch = Some(sent);
                     }
                     self.topics.note_told(self.node, &changes);
@@ -181,7 +182,6 @@ impl Fetcher<'_> {
                 Err(Error::Unfinished | Error::Refused(_)) => return Err(Error::Unfinished),
                 Err(error) => error,
             };
-            has_failed = true;
             let is_silent = error.is_outage();
             self.fail(changes.topics, error).await;
             if received == 0 || (is_silent && answered.elapsed() > GIVE_UP_AFTER) {
@@ -196,7 +196,8 @@ impl Fetcher<'_> {
         let is_recent = in_touch.is_none_or(|last| self.client.now().since(last) < LEAST_TTL);
         // Otherwise the member has run without this client, and may have dropped messages before it restarted.
         let was_down = self.topics.state().members.get(&self.node).is_some_and(|member| member.was_absent);
-        let is_harmless = is_whole != Some(false) && (is_recent || was_down);
+        let was_in_use = self.topics.note_mailbox_end(self.node);
+        let is_harmless = is_whole != Some(false) && !was_in_use && (is_recent || was_down);
         (self.deliver)(if is_harmless { Delivery::Gap } else { Delivery::Expired(0..=u64::MAX) });
     }
 
@@ -232,7 +233,7 @@ impl Fetcher<'_> {
         received: u64,
         changes: &Changes,
     ) -> Option<Result<ChannelResponse, Error>> {
-        let waits = !changes.is_urgent && changes.is_complete && changes.topics.is_empty();
+        let waits = changes.may_wait();
         let wait = if waits { WAIT } else { Duration::ZERO };
         let fetch = self.request(number, received, changes, wait);
         tokio::select! {
@@ -268,6 +269,10 @@ impl Fetcher<'_> {
             Ok(Response::Refused(Refusal::BadRequest(why))) => Err(Error::Refused(why)),
             Ok(Response::Refused(Refusal::Denied(rights))) => Err(Error::Denied(rights)),
             Ok(Response::Refused(Refusal::Overloaded)) => Err(Error::Overloaded),
+            Ok(response) if response == FAREWELL => {
+                self.topics.note_mailbox_end(self.node);
+                Err(self.client.unreachable())
+            }
             Ok(_) | Err(RpcError::Lost(_)) => Err(Error::TimedOut),
             Err(RpcError::NotSent(_)) => {
                 let addresses = self.topics.state().members.get(&self.node).map(|it| it.addresses.clone());
@@ -280,6 +285,7 @@ impl Fetcher<'_> {
     /// Notes that a request with these changes has failed, and pauses.
     pub(super) async fn fail(&self, changes: Vec<(Topic, u32)>, why: Error) {
         self.topics.note_failed(self.node, changes, why);
+        self.topics.check_reach(self.client.rpc().home());
         sleep(PAUSE).await;
     }
 }

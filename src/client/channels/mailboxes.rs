@@ -40,6 +40,8 @@ const COUNTED_FOR: Duration = Duration::from_secs(5);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a member that ends waits for its last messages to be fetched, and the pause between its checks.
 const LAST_FETCHES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_millis(10));
+/// The answer of a member that ends, to a client that has confirmed all its messages. Older clients take it for an outage.
+pub(super) const FAREWELL: Response = Response::Refused(Refusal::NotServing);
 
 /// The mailboxes of a member.
 #[derive(Debug, Default)]
@@ -59,8 +61,8 @@ struct MailboxTable {
     waiting_bytes: Arc<AtomicUsize>,
     swept: Option<Instant>,
     history: History,
-    /// The member is about to end, and takes no more messages.
-    is_closed: bool,
+    /// Since when the member is about to end, and takes no more messages.
+    closed_at: Option<Instant>,
 }
 
 /// Which messages a mailbox takes. A program before level 4 has two mailboxes: one for messages, and one to be counted.
@@ -85,6 +87,8 @@ struct Mailbox {
     filled_by: Option<u64>,
     /// Dropping it wakes the request that waits.
     waiter: Option<oneshot::Sender<()>>,
+    /// It was in use when the member began to end, and its client has not got the [`FAREWELL`] yet.
+    awaits_farewell: bool,
     /// When the last request came, and how long it may wait.
     asked: (Instant, Duration),
 }
@@ -121,9 +125,8 @@ impl Mailboxes {
 
     /// Takes no more messages, and waits a moment until the subscribers have confirmed the last ones.
     pub async fn close(&self) {
-        lock(&self.table).is_closed = true;
-        let until = Instant::now() + LAST_FETCHES.0;
-        while Instant::now() < until && lock(&self.table).has_messages(Instant::now()) {
+        let until = lock(&self.table).close(Instant::now()) + LAST_FETCHES.0;
+        while Instant::now() < until && lock(&self.table).is_awaited(Instant::now()) {
             sleep(LAST_FETCHES.1).await;
         }
     }
@@ -138,7 +141,7 @@ impl Mailboxes {
         }
         Ok(Response::Channels(match request {
             // The publisher waits until its link ends, so its next message can't overtake those that are still here.
-            ChannelRequest::Publish(_) if table.is_closed => {
+            ChannelRequest::Publish(_) if table.closed_at.is_some() => {
                 return Ok(Response::Refused(Refusal::Overloaded));
             }
             ChannelRequest::Publish(message) => table.publish(message, now),
@@ -168,10 +171,18 @@ impl Mailboxes {
 
     async fn finish(&self, Waiting { id, takes, number, woken, limit }: Waiting) -> Response {
         // An answer without messages if the time is over.
-        drop(timeout(limit, woken).await);
-        let mut table = lock(&self.table);
-        Response::Channels(match table.by_id.get_mut(&id) {
-            Some(mailbox) if mailbox.number == number => mailbox.answer(),
+        if takes != Takes::ItsTopics || lock(&self.table).closed_at.is_none() {
+            drop(timeout(limit, woken).await);
+        }
+        let MailboxTable { by_id, closed_at, .. } = &mut *lock(&self.table);
+        Response::Channels(match by_id.get_mut(&id) {
+            Some(mailbox) if mailbox.number == number => {
+                if closed_at.is_some() && takes == Takes::ItsTopics && mailbox.waiting.is_empty() {
+                    mailbox.awaits_farewell = false;
+                    return FAREWELL;
+                }
+                mailbox.answer()
+            }
             // A program before level 4 can't read this answer.
             None if takes == Takes::ItsTopics => ChannelResponse::NoMailbox,
             _ => takes.answer(&Backlog::default()),
@@ -192,9 +203,17 @@ impl Mailboxes {
 }
 
 impl MailboxTable {
-    fn has_messages(&self, now: Instant) -> bool {
-        self.history.is_awaited(now)
-            || self.by_id.values().any(|it| !it.waiting.is_empty() || !it.sent.is_empty())
+    /// Returns the time of the first call.
+    fn close(&mut self, now: Instant) -> Instant {
+        for mailbox in self.by_id.values_mut().filter(|mailbox| mailbox.takes == Takes::ItsTopics) {
+            let is_asking = mailbox.waiter.take().is_some_and(|waiter| !waiter.is_closed());
+            mailbox.awaits_farewell |= is_asking || mailbox.has_messages();
+        }
+        *self.closed_at.get_or_insert(now)
+    }
+
+    fn is_awaited(&self, now: Instant) -> bool {
+        self.history.is_awaited(now) || self.by_id.values().any(|it| it.awaits_farewell || it.has_messages())
     }
 
     fn publish(&mut self, message: ChannelMessage, now: Instant) -> ChannelResponse {
@@ -403,8 +422,13 @@ impl Mailbox {
             number: 0,
             filled_by: None,
             waiter: None,
+            awaits_farewell: false,
             asked: (now, Duration::ZERO),
         }
+    }
+
+    fn has_messages(&self) -> bool {
+        !self.waiting.is_empty() || !self.sent.is_empty()
     }
 
     fn note_request(&mut self, number: u64, timeout_ms: u32, now: Instant) {

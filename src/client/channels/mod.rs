@@ -12,8 +12,9 @@
 //!
 //! **Loss.** A member keeps an answer until the client has confirmed it, so a broken link loses nothing while the mailbox
 //! lasts. A full mailbox drops messages of its busiest channels, and counts them (`backlog`). A new member keeps its first
-//! messages for clients that have yet to find it (`history`), and one that ends waits until its last ones are fetched. If
-//! a mailbox is gone all the same, the client knows of a *gap*: it may have missed any number.
+//! messages for clients that have yet to find it (`history`), and one that ends waits until its last ones are fetched, and
+//! says so. If a mailbox is gone all the same, the client knows of a *gap*: it may have missed any number. All subscribers
+//! learn of it, unless the mailbox was idle: a program that ends at any error must survive the crash of a bystander.
 
 mod backlog;
 mod counts;

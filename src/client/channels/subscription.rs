@@ -65,8 +65,8 @@ impl SubscriptionBuilder {
         self
     }
 
-    /// Also reports [`Missed(0)`](crate::KeyErrorKind::Missed) when a member has come, gone or restarted. A member that
-    /// crashes loses the messages that were not fetched yet, and nobody can tell whether there were any.
+    /// Also reports [`Missed(0)`](crate::KeyErrorKind::Missed) whenever a member has come, gone or restarted. That covers
+    /// a member that crashes just as it takes the first message after a pause, which leaves no other sign.
     pub fn report_gaps(mut self) -> Self {
         self.reports_gaps = true;
         self
@@ -115,9 +115,9 @@ pub struct Message {
 /// If messages come faster than they are fetched or read, it reports [`Missed`](crate::KeyErrorKind::Missed) and goes on.
 /// Up to 16,384 messages or 32 MiB may be unread. A message that fits several of its patterns may count for each.
 ///
-/// A join, an orderly stop or an outage of up to 10 s loses nothing. If a living member may have dropped messages, it
-/// reports `Missed(0)`: reload what the messages were about. See also [`SubscriptionBuilder::report_gaps`].
-/// It ends with an error if the ticket is revoked.
+/// A join, an orderly stop or an outage of up to 10 s loses nothing. It reports `Missed(0)` after a longer outage, after
+/// a member's end during an outage, and after the crash of a member whose messages were flowing. Then reload what the
+/// messages were about. See also [`SubscriptionBuilder::report_gaps`]. It ends with an error if the ticket is revoked.
 #[derive(Debug)]
 pub struct Subscription {
     name: Vec<u8>,

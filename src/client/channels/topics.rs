@@ -11,6 +11,7 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::Delivery;
 use super::mailboxes::MAILBOX_TTL;
 use crate::client::Error;
 use roundtable_core::gossip::MemberState;
@@ -61,6 +62,19 @@ pub(super) struct MemberProgress {
     pub(super) confirmed: u64,
     /// Why its last request failed.
     pub(super) failure: Option<Error>,
+    unfetched: Unfetched,
+}
+
+/// What a client knows of the messages that a member would take with it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Unfetched {
+    /// It has no mailbox, or has said that no more messages come.
+    #[default]
+    None,
+    /// Its last answer was empty, and a request waits there for the next message.
+    Unlikely,
+    /// Messages are flowing, or the client has been cut off since the last answer.
+    Likely,
 }
 
 /// The changes for one request to a member.
@@ -72,7 +86,14 @@ pub(super) struct Changes {
     /// Whether that is the latest.
     pub(super) is_complete: bool,
     /// Whether a subscriber may wait for the answer.
-    pub(super) is_urgent: bool,
+    is_urgent: bool,
+}
+
+impl Changes {
+    /// Whether their request may wait at the member for a message.
+    pub(super) fn may_wait(&self) -> bool {
+        !self.is_urgent && self.is_complete && self.topics.is_empty()
+    }
 }
 
 impl Default for Topics {
@@ -152,8 +173,8 @@ impl Topics {
         self.requests.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Takes the members from a view that was requested at this revision. Returns whether one has gone.
-    pub(super) fn note_members(&self, view: &SwarmView, revision: u64) -> bool {
+    /// Takes the members from a view that was requested at this revision. Returns the gap if one has gone.
+    pub(super) fn note_members(&self, view: &SwarmView, revision: u64) -> Option<Delivery> {
         let mut state = self.state();
         let mut before = std::mem::take(&mut state.members);
         for member in view.holders() {
@@ -165,18 +186,20 @@ impl Topics {
                 MemberProgress { addresses, is_suspect, absent_since: None, ..progress },
             );
         }
-        let has_gone = before.values().any(|it| it.absent_since.is_none());
+        let mut gap = before.values().any(|it| it.absent_since.is_none()).then_some(Delivery::Gap);
         for (node, mut progress) in before {
             if progress.absent_since.get_or_insert_with(Instant::now).elapsed() < MAILBOX_TTL {
                 state.members.insert(
                     node,
                     MemberProgress { is_suspect: true, was_absent: true, skipped: revision, ..progress },
                 );
+            } else if progress.unfetched == Unfetched::Likely {
+                gap = Some(Delivery::Expired(0..=progress.confirmed));
             }
         }
         state.looked = revision;
         self.progressed.notify_waiters();
-        has_gone
+        gap
     }
 
     /// The last revision whose subscribers already expect the messages of this member, if there are such.
@@ -186,9 +209,11 @@ impl Topics {
         Some(member.confirmed.max(member.skipped)).filter(|owed| *owed > state.emptied)
     }
 
-    /// The revisions whose subscribers have begun without this member, which doesn't know their topics yet.
+    /// The revisions whose subscribers have begun during an outage of this member, which doesn't know their topics yet.
     pub(super) fn unknown_to(&self, node: NodeId) -> Option<RangeInclusive<u64>> {
-        self.state().members.get(&node).map(|it| it.confirmed + 1..=it.skipped).filter(|it| !it.is_empty())
+        let state = self.state();
+        let member = state.members.get(&node).filter(|member| member.failure.is_some())?;
+        Some(member.confirmed + 1..=member.skipped).filter(|revisions| !revisions.is_empty())
     }
 
     /// Begins again with a member that has no mailbox. Returns whether there is any topic.
@@ -240,6 +265,32 @@ impl Topics {
             member.failure = Some(why);
             self.progressed.notify_waiters();
         }
+    }
+
+    /// If no member answers but this process's `own`, the client itself is cut off, and messages may gather at all of them.
+    pub(super) fn check_reach(&self, own: Option<NodeId>) {
+        let members = &mut self.state().members;
+        if members.iter().all(|(node, member)| member.failure.is_some() || own == Some(*node)) {
+            for member in members.values_mut().filter(|member| member.unfetched == Unfetched::Unlikely) {
+                member.unfetched = Unfetched::Likely;
+            }
+        }
+    }
+
+    /// Notes the answer to a request with these changes. Only a wait in vain shows that messages have stopped flowing.
+    pub(super) fn note_answer(&self, node: NodeId, changes: &Changes, has_messages: bool) {
+        if let Some(MemberProgress { unfetched, .. }) = self.state().members.get_mut(&node) {
+            let is_likely = has_messages || *unfetched == Unfetched::Likely && !changes.may_wait();
+            *unfetched = if is_likely { Unfetched::Likely } else { Unfetched::Unlikely };
+        }
+    }
+
+    /// Notes that a mailbox gets no more messages. Returns whether it was likely to have some.
+    pub(super) fn note_mailbox_end(&self, node: NodeId) -> bool {
+        self.state()
+            .members
+            .get_mut(&node)
+            .is_some_and(|it| std::mem::take(&mut it.unfetched) == Unfetched::Likely)
     }
 
     /// Waits until a member has something new to confirm.

@@ -24,6 +24,8 @@ enum Links {
     Cut,
     /// The first member is cut off, and missing from the views.
     WithoutFirst,
+    /// The first member, which is the listeners' own, is cut off with them.
+    OnlyFirst,
     /// A relay has no room for them.
     Overloaded,
     /// The members run a program of level 3.
@@ -70,6 +72,7 @@ impl Rpc for Swarm {
         let links = || match *lock(&self.links) {
             _ if is_publisher => Links::Sound,
             Links::WithoutFirst if to == node(1) => Links::Cut,
+            Links::OnlyFirst if to != node(1) => Links::Cut,
             links => links,
         };
         sleep(MS).await;
@@ -85,7 +88,7 @@ impl Rpc for Swarm {
         let response = member.ask(request).await;
         match links() {
             Links::Cut | Links::LoseAnswers => Err(RpcError::Lost("the link broke")),
-            Links::Sound | Links::WithoutFirst | Links::Overloaded | Links::Older => Ok(response),
+            _ => Ok(response),
         }
     }
 
@@ -180,6 +183,7 @@ async fn a_member_that_restarts_delivers_its_first_messages_once() -> Result<(),
         publish(&swarm.members[0], &[number]).await;
         sleep(SECOND).await;
         assert_eq!(arrived(&mut news), [Ok(number)]);
+        swarm.members[0].close().await;
     }
     // A restart doesn't hide what a long outage has lost.
     swarm.set(Links::Cut);
@@ -227,6 +231,56 @@ async fn a_member_that_ends_delivers_every_message_that_it_has_taken() -> Result
     swarm.members[0].close().await;
     let late = swarm.members[0].ask(ChannelRequest::Publish(message(&[2]))).await;
     assert_eq!((arrived(&mut news), late), (vec![Ok(1)], Response::Refused(Refusal::Overloaded)));
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_end_of_a_member_is_reported_if_it_loses_messages() -> Result<(), KeyError> {
+    // The time since the member's previous message, the links while it takes another one, and whether it ends in order.
+    for (quiet, links, is_orderly, expected) in [
+        (SECOND, Links::Sound, true, Some(Ok(2))),
+        (SECOND, Links::WithoutFirst, true, Some(Err(Missed(0)))),
+        (SECOND, Links::WithoutFirst, false, Some(Err(Missed(0)))),
+        (9 * SECOND, Links::Cut, true, Some(Err(Missed(0)))),
+        (9 * SECOND, Links::Cut, false, Some(Err(Missed(0)))),
+        (9 * SECOND, Links::Sound, false, None),
+    ] {
+        for afterwards in [Links::Sound, Links::WithoutFirst] {
+            let swarm = Swarm::new();
+            let (member, client) = (&swarm.members[0], swarm.client());
+            let mut news = client.subscribe("news").await?;
+            publish(member, &[1]).await;
+            sleep(quiet).await;
+            let _other = client.subscribe("other").await?;
+            assert_eq!(arrived(&mut news), [Ok(1)]);
+            swarm.set(links);
+            if expected.is_some() {
+                publish(member, &[2]).await;
+            }
+            if is_orderly {
+                member.close().await;
+            }
+            member.restart();
+            sleep(4 * SECOND).await;
+            swarm.set(afterwards);
+            sleep(25 * SECOND).await;
+            assert_eq!(arrived(&mut news), expected.as_slice(), "{quiet:?}, in order: {is_orderly}");
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscriber_is_cut_off_though_its_own_node_answers() -> Result<(), KeyError> {
+    let swarm = Swarm::new();
+    let mut news = swarm.client().subscribe("news").await?;
+    swarm.set(Links::OnlyFirst);
+    publish(&swarm.members[1], &[1]).await;
+    sleep(4 * SECOND).await;
+    swarm.members[1].restart();
+    swarm.set(Links::Sound);
+    sleep(SECOND).await;
+    assert_eq!(arrived(&mut news), [Err(Missed(0))]);
     Ok(())
 }
 
