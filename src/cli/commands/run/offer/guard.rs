@@ -1,36 +1,44 @@
 //! Finds offers that would run a record as code.
 //!
-//! No list of dangerous options can be complete. So an offer that starts a shell must show its script: a fixed word that
-//! comes before any record, and that no option can take for its value. An unknown option may take one.
+//! No list of dangerous options can be complete. So the lists here name the harmless ones, and an unknown option may take
+//! a value, which may be code. A record is safe only after a fixed script: a word that no option can take for its value.
 
 use super::line::Placeholder;
 
 const SHELLS: [&str; 13] =
     ["sh", "ash", "bash", "csh", "dash", "fish", "ksh", "mksh", "posh", "rbash", "tcsh", "yash", "zsh"];
-/// Long options of shells that take no value, or the script.
-const PLAIN_OPTIONS: [&str; 12] = [
+/// Long options that take no value, or the script.
+const PLAIN_OPTIONS: [&str; 20] = [
     "--",
+    "--bignum",
+    "--check",
     "--command",
+    "--csv",
     "--debug",
     "--debugger",
+    "--file",
+    "--lint",
     "--login",
-    "--no-config",
-    "--no-rcs",
     "--noprofile",
     "--norc",
     "--posix",
+    "--project",
     "--restricted",
+    "--sandbox",
+    "--slave",
+    "--syntax-check",
+    "--vanilla",
     "--verbose",
 ];
-/// Other programs that run code: their names, the letters of the options that take code, and of those with another value.
-const INTERPRETERS: [(&[&str], &str, &str); 7] = [
-    (&AWKS, "e", "Fv"),
-    (&["julia", "perl"], "eE", "IM"),
-    (&["lua", "Rscript"], "e", "l"),
-    (&["node", "nodejs"], "ep", "r"),
-    (&["php"], "rBRE", "cd"),
-    (&["python"], "c", "WX"),
-    (&["ruby"], "e", "CEIr"),
+const INTERPRETERS: [Interpreter; 8] = [
+    Interpreter { names: &AWKS, code: "e", data: "Fv", plain: "bcEfkMnNOPrsSt" },
+    Interpreter { names: &["julia"], code: "eE", data: "", plain: "gOq" },
+    Interpreter { names: &["lua", "Rscript"], code: "e", data: "l", plain: "EvW" },
+    Interpreter { names: &["node", "nodejs"], code: "ep", data: "r", plain: "c" },
+    Interpreter { names: &["perl"], code: "eE", data: "IM", plain: "aciCflnpsStTwWX" },
+    Interpreter { names: &["php"], code: "rBRE", data: "cd", plain: "fFlnqsw" },
+    Interpreter { names: &["python"], code: "c", data: "WX", plain: "bBdEIOPqRsSuvx" },
+    Interpreter { names: &["ruby"], code: "e", data: "CEIr", plain: "acdilnpsSvwW" },
 ];
 /// Their first operand is the code itself, and not its file.
 const AWKS: [&str; 3] = ["awk", "gawk", "mawk"];
@@ -41,8 +49,9 @@ const WRAPPERS: [&str; 10] =
 /// Whether a record could become the command or its code, as an argument or on standard input.
 pub(super) fn runs_record(words: &[String]) -> bool {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    // Any program may pass its last words on to a shell.
+    // Any program may pass its last words on to a shell or an interpreter.
     if words.iter().position(|word| is_one_of(word, &SHELLS)).is_some_and(|at| !has_script(&words[at + 1..]))
+        || (0..words.len()).any(|at| way_to_code(&words[at..]) == Some(Way::CodeOption))
     {
         return true;
     }
@@ -55,9 +64,7 @@ pub(super) fn runs_record(words: &[String]) -> bool {
     };
     let own_words = words.iter().zip(&words[1..]).take_while(belongs_to_wrapper).count();
     let wrapping = if is_one_of(words[0], &WRAPPERS) { 1 + own_words } else { 0 };
-    words[wrapping..]
-        .split_first()
-        .is_some_and(|(command, arguments)| is_record(command) || interprets_record(command, arguments))
+    words.get(wrapping).is_some_and(|command| is_record(command)) || way_to_code(&words[wrapping..]).is_some()
 }
 
 /// Whether the arguments of a shell have a fixed script.
@@ -65,7 +72,7 @@ fn has_script(arguments: &[&str]) -> bool {
     let mut values = 0;
     for word in arguments.iter().take_while(|word| !is_record(word)) {
         if word.starts_with("--") {
-            values += usize::from(!PLAIN_OPTIONS.contains(word) && !word.contains('='));
+            values += usize::from(may_take_value(word, ""));
         } else if let Some(letters) = word.strip_prefix(['-', '+']) {
             // With `-s`, the script is standard input.
             if letters.contains('s') {
@@ -81,42 +88,80 @@ fn has_script(arguments: &[&str]) -> bool {
     false
 }
 
-/// Whether the command is another interpreter, and takes code from a record or from standard input.
-fn interprets_record(command: &str, arguments: &[&str]) -> bool {
-    let Some((_, for_code, for_values)) = INTERPRETERS.iter().find(|(names, ..)| is_one_of(command, names))
-    else {
-        return false;
-    };
-    let (mut words, mut has_code) = (arguments.iter().copied().peekable(), false);
+/// A program that runs code, and is no shell.
+struct Interpreter {
+    names: &'static [&'static str],
+    /// The letters of its options that take code.
+    code: &'static str,
+    /// The letters of those that take another value.
+    data: &'static str,
+    /// The letters of those that take no value, or the script.
+    plain: &'static str,
+}
+
+/// How a record may reach an interpreter as code.
+#[derive(PartialEq)]
+enum Way {
+    CodeOption,
+    OtherArgument,
+    Input,
+}
+
+/// Reads words as the command line of an interpreter. `None`: it is none, or its code is fixed.
+fn way_to_code(words: &[&str]) -> Option<Way> {
+    let (command, arguments) = words.split_first()?;
+    let Interpreter { code, data, plain, .. } =
+        INTERPRETERS.iter().find(|it| is_one_of(command, it.names))?;
+    let mut words = arguments.iter().copied().peekable();
+    let (mut has_code, mut may_have_script) = (false, false);
     while let Some(word) = words.next() {
-        let Some(option) = word.strip_prefix('-').filter(|option| !option.is_empty()) else {
+        let operand = words.next_if(|_| word == "--");
+        let Some(option) = word.strip_prefix('-').filter(|option| !option.is_empty() && operand.is_none())
+        else {
+            let word = operand.unwrap_or(word);
             // Further words are for the script.
-            return !has_code && (is_input(word) || is_record(word) && is_one_of(command, &AWKS));
+            let is_code = is_input(word) || is_record(word) && is_one_of(command, &AWKS);
+            return (is_code && !has_code).then_some(Way::OtherArgument);
         };
-        if option == "-version" || option.starts_with('m') && is_one_of(command, &["python"]) {
-            return false;
+        if word == "--version" || option.starts_with('m') && is_one_of(command, &["python"]) {
+            return None;
         }
+        let mut value = || words.next_if(|next| !next.starts_with('-') && !is_input(next));
         // The first letter with a value ends a group of options. If it is the last one, the value is the next word.
-        let letter = option
-            .chars()
-            .take_while(char::is_ascii_alphanumeric)
-            .find(|it| for_code.contains(*it) || for_values.contains(*it));
-        if matches!(option, "-eval" | "-print") || letter.is_some_and(|it| for_code.contains(it)) {
-            if words.next_if(|next| !next.starts_with('-')).is_some_and(is_record)
-                && option.chars().skip(1).all(char::is_alphanumeric)
-            {
-                return true;
+        let mut letters = option.chars().take_while(char::is_ascii_alphanumeric);
+        let letter = letters.find(|it| code.contains(*it) || data.contains(*it));
+        if matches!(word, "--eval" | "--print") || letter.is_some_and(|it| code.contains(it)) {
+            if value().is_some_and(is_record) && option.chars().skip(1).all(char::is_alphanumeric) {
+                return Some(Way::CodeOption);
             }
             has_code = true;
-        } else if letter.and_then(|it| option.find(it)) == Some(option.len() - 1) {
-            words.next();
-        } else if option.starts_with('-') && !option.contains('=') {
-            // The next word may be the script or this option's value, so further options still count.
-            has_code |=
-                words.next_if(|next| !next.starts_with(['-', '{']) && !next.contains(['.', '/'])).is_some();
+        } else if let Some(letter) = letter {
+            words.next_if(|_| option.find(letter) == Some(option.len() - 1));
+        } else if may_take_value(word, plain)
+            && let Some(value) = value()
+        {
+            // After what may be the script, an unknown option is most likely the script's own.
+            if is_record(value) && !has_code && !may_have_script {
+                return Some(Way::OtherArgument);
+            }
+            may_have_script |= !value.contains('=') && !value.chars().all(char::is_alphanumeric);
         }
     }
-    !has_code
+    (!has_code && !may_have_script).then_some(Way::Input)
+}
+
+/// Whether the word after an option may be its value, if these letters are known to be `plain`.
+fn may_take_value(option: &str, plain: &str) -> bool {
+    match option.strip_prefix("--") {
+        Some(name) => {
+            !PLAIN_OPTIONS.contains(&option)
+                && !["no-", "enable-"].iter().any(|it| name.starts_with(it))
+                && !name.contains('=')
+        }
+        None => {
+            option[1..].trim_start_matches(|it| plain.contains(it)).parse().is_ok_and(char::is_alphabetic)
+        }
+    }
 }
 
 /// Whether a word names one of these programs, in any directory and with any version, as `/usr/bin/python3.12` does.
@@ -160,6 +205,14 @@ mod tests {
             "perl -I./lib -e {}",
             "node -r ./x.js -pe {}",
             "node --input-type module -e {}",
+            "node --require ./x.js -e {}",
+            "julia -t 4 -e {}",
+            "node --input-type module",
+            "awk -- {}",
+            "php --define a=1 --run {}",
+            "gawk --assign a=1.5 {}",
+            "taskset -c 0 python3 -c {}",
+            "uv run python -c {}",
             "sudo -u bob python3 -c {}",
             "timeout -s KILL 5 {}",
             "python3 -W ignore",
@@ -185,6 +238,18 @@ mod tests {
             "python3 train -c {}",
             "php -l {}",
             "node --check {}",
+            "node --require ./x.js tool.js -e {}",
+            "node --no-warnings tool.js -e {}",
+            "node --expose-gc tool.js",
+            "node --expose-gc tool.js --in {}",
+            "julia -t 4 tool.jl {}",
+            "Rscript --vanilla tool.R -e {}",
+            "uv run python tool.py -c {}",
+            "awk -f sum.awk {}",
+            "node --expose-gc -- tool.js -e {}",
+            "node -e fixed -- -e {}",
+            "python3 -c fixed --input {}",
+            "gawk --sandbox '{print $1}' {}",
             "ruby -c {}",
             "perl -pe s/a/b/",
             "perl -e'print 1' {}",

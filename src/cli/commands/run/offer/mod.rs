@@ -111,7 +111,7 @@ fn parse(text: &str) -> Result<TypedOffer, String> {
         return Err(format!("{RECORD} must be an argument by itself: {USE_A_SCRIPT}"));
     }
     if guard::runs_record(&words) {
-        return Err(format!("the record could run as code: {USE_A_SCRIPT}"));
+        return Err(format!("the record could run as code: {USE_A_SCRIPT}, or put `--` before your script"));
     }
     let line = CommandLine { executable: executable.clone(), arguments: arguments.to_vec() };
     Ok(TypedOffer { name: name.to_owned(), callers, line })
