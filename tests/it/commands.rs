@@ -381,8 +381,11 @@ async fn a_job_goes_on_from_its_journal_whatever_has_ended_it() {
 async fn output_and_errors_arrive_as_they_were_printed() {
     let desk = Desk(machine());
     desk.script("bytes", r#"printf "$1\n\000"; printf "odd $1\033\n" >&2"#);
-    // The filter takes longer than a background process may.
-    desk.save("filter", "exec > >(sleep 3; sort); echo z$1; echo $1");
+    // The filter takes longer than a background process may, and that of record b leaves the process group.
+    desk.save(
+        "filter",
+        "[ $1 = a ] || away=setsid; exec > >(exec $away sh -c 'sleep 3; sort'); echo z$1; echo $1",
+    );
     let _node = desk.up("node", "--program-slots 2", &["bytes=./bytes {}", "filter=bash filter {}"]).await;
     desk.save("list", "a\nb\n");
     let (code, out, error) = desk.typed("job run bytes -i list");

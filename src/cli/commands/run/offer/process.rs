@@ -152,6 +152,7 @@ impl Running {
         let (stdout, stderr) =
             child.stdout.take().zip(child.stderr.take()).ok_or(io::ErrorKind::BrokenPipe)?;
         let own_input = stdin.as_ref().and_then(|pipe| Some(rustix::fs::fstat(pipe).ok()?.st_ino));
+        let own_output = rustix::fs::fstat(&stdout)?.st_ino;
         let feeding = async {
             if let Some(mut stdin) = stdin {
                 // A command need not read its input.
@@ -171,7 +172,7 @@ impl Running {
             exited.cancelled().await;
             tokio::time::sleep(LINGER).await;
             while !printed.is_cancelled()
-                && spawn_blocking(move || has_filter(group, own_input)).await.unwrap_or(true)
+                && spawn_blocking(move || has_filter(group, own_input, own_output)).await.unwrap_or(true)
             {
                 tokio::time::sleep(LINGER).await;
             }
@@ -213,15 +214,18 @@ impl Drop for Running {
     }
 }
 
-/// Whether a process of this group may still pass on what another has printed, as in `exec > >(sort)`: it reads a pipe,
-/// and not the one with the record. Only Linux can rule that out.
-fn has_filter(group: Pid, own_input: Option<u64>) -> bool {
+/// Whether a process may still pass on what another has printed, as in `exec > >(sort)`. It is in the command's group or
+/// writes to its output, and it reads a pipe, but not the one with the record. Only Linux can rule that out.
+fn has_filter(group: Pid, own_input: Option<u64>, own_output: u64) -> bool {
     let Ok(entries) = std::fs::read_dir("/proc") else { return true };
     let group_of =
         |id| nix::unistd::getpgid(Some(nix::unistd::Pid::from_raw(id))).map(nix::unistd::Pid::as_raw);
+    let output = format!("pipe:[{own_output}]");
+    let prints =
+        |id| std::fs::read_link(format!("/proc/{id}/fd/1")).is_ok_and(|to| to.as_os_str() == &*output);
     entries
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
-        .filter(|id| group_of(*id) == Ok(group.as_raw_nonzero().get()))
+        .filter(|id| group_of(*id) == Ok(group.as_raw_nonzero().get()) || prints(*id))
         .flat_map(|id| std::fs::metadata(format!("/proc/{id}/fd/0")))
         .any(|input| input.file_type().is_fifo() && Some(input.ino()) != own_input)
 }
