@@ -67,7 +67,8 @@ impl Reader {
     fn opens(&mut self, host: usize, typed: &str, until: &str) -> usize {
         let number = self.terminals.len();
         let mut shell = self.program(host, Path::new("sh"));
-        shell.args(["-c", &format!("exec {typed}")]);
+        // Tests that run as a script's background job inherit an ignored SIGINT, and a terminal doesn't.
+        shell.args(["-c", &format!("exec env --default-signal=INT {typed}")]);
         self.terminals.push(Process::spawn(shell, &self.lab.file(&format!("terminal{number}"))));
         self.terminals[number].says(until, LIMIT);
         number
