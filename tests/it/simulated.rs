@@ -23,6 +23,37 @@ fn only(features: &[Feature], seed: u64) -> Scenario {
     Scenario::of(seed).without(&Feature::ALL).with(features)
 }
 
+/// A scenario without the features that take long.
+fn quick(seed: u64) -> Scenario {
+    Scenario::of(seed).without(&[Feature::LargeSwarm, Feature::Visitors, Feature::Stages, Feature::Rest])
+}
+
+#[test]
+#[ignore = "slow"]
+fn cached_reads_and_backups_occur_and_violate_nothing() {
+    let mut backups = 0;
+    for seed in seeds(8) {
+        // Faults prevent most backups, so two seeds may have none to check.
+        if backups > 0 && !seeds(2).contains(&seed) {
+            break;
+        }
+        let report = run(&quick(seed));
+        assert!(report.operations >= 400, "{report:?}");
+        assert!(report.counts["cached reads"] > 0, "{report:?}");
+        backups += report.counts.get("backups of one moment").unwrap_or(&0);
+    }
+    assert!(backups > 0 || seeds(2).count() < 2, "no backup found its moment");
+}
+
+#[test]
+#[ignore = "slow"]
+fn nothing_is_violated_during_an_upgrade() {
+    for seed in seeds(1) {
+        let report = run(&quick(seed).with(&[Feature::UpgradeFromOne]));
+        assert!(Feature::UpgradeFromOne.occurred_in(&report), "{report:?}");
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn the_same_seed_gives_the_same_run() {
@@ -64,15 +95,16 @@ fn a_queue_loses_no_job() {
 /// The seed to try first. An outdated one only costs time.
 fn likely_finder(mutation: Mutation) -> Option<u64> {
     Some(match mutation {
-        Mutation::CutIgnoresCauses
+        Mutation::EachAtItsOwnMoment | Mutation::EndedWaitReleases | Mutation::StaleLease => 1,
+        Mutation::AbortNotRecorded
+        | Mutation::ConditionsNotLocked
+        | Mutation::ReadsPassLocks
         | Mutation::ReleasedAfterCommit
-        | Mutation::StaleLease
         | Mutation::StalledDiskStopsNode
-        | Mutation::WipedNodeVotes => 1,
-        Mutation::RefusalNotRecorded => 2,
-        Mutation::AbortNotRecorded => 3,
-        Mutation::EachAtItsOwnMoment => 5,
-        Mutation::ConditionsNotLocked => 8,
+        | Mutation::WipedNodeVotes
+        | Mutation::WriteBehindSplit => 2,
+        Mutation::RefusalNotRecorded => 3,
+        Mutation::CutIgnoresCauses | Mutation::HomeIgnoresLocks => 5,
         _ => return None,
     })
 }
