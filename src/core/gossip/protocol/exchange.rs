@@ -134,8 +134,10 @@ impl Membership {
             .map(|entry| (entry.identity.node, now + remember(entry)))
             .collect();
         let min_remembered = self.config.remember_departed.saturating_sub(GOSSIP_DEPARTURES_FOR);
-        let (old, news): (Vec<&Entry>, Vec<&Entry>) =
-            entries.into_iter().partition(|entry| down(entry) && remember(entry) < min_remembered);
+        // The sender's own departure is new, however briefly it is remembered, and no other member may have heard it.
+        let is_old =
+            |entry: &&Entry| down(entry) && entry.identity.node != from && remember(entry) < min_remembered;
+        let (old, news): (Vec<&Entry>, Vec<&Entry>) = entries.into_iter().partition(is_old);
         let news = news.into_iter().map(Entry::to_update);
         let result = self.foca.apply_many(news, self.sparse.is_none(), &mut self.effects);
         log_refused("exchange", result);

@@ -374,6 +374,31 @@ fn a_leaving_node_has_left_for_all_within_a_second() {
 }
 
 #[test]
+fn a_node_without_data_that_has_one_link_has_left_for_all() {
+    for seed in 0..SEEDS {
+        let mut swarm = settled(8, seed);
+        let me = Me { node: swarm.ids[0], addresses: Vec::new(), weight: 0 };
+        let rng = StdRng::seed_from_u64(seed);
+        swarm.nodes[0] = Some(Membership::new(me, 2, MembershipConfig::default(), rng, swarm.now));
+        swarm.link(0, 1);
+        swarm.run(secs(2));
+        let (now, ids) = (swarm.now, swarm.ids.clone());
+        swarm.node(0).leave(now);
+        while let Some(output) = swarm.node(0).poll_output() {
+            if let Output::Send { to, bytes } = output
+                && to == ids[1]
+            {
+                swarm.node(1).handle_message(ids[0], &bytes, now).unwrap();
+            }
+        }
+        swarm.kill(0);
+        swarm.time_until(secs(3), "left for all", |swarm| swarm.all_see(0, MemberState::Left));
+        swarm.run(secs(30));
+        assert!((1..8).all(|at| swarm.state(at, 0).is_none()), "it is forgotten");
+    }
+}
+
+#[test]
 fn a_leaving_node_has_left_even_if_messages_are_lost() {
     for seed in 0..SEEDS {
         let mut swarm = settled(20, seed);
