@@ -1,7 +1,7 @@
 //! Channels over real links. The client's own tests break the links, and have the larger numbers.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use roundtable::{Client, MAX_DEADLINE, Node, Subscription, TestSwarm};
+use roundtable::{Client, KeyErrorKind, MAX_DEADLINE, Node, Subscription, TestSwarm};
 use serde_json::Value;
 
 use super::durable::roundtable;
@@ -63,6 +63,35 @@ async fn a_stalled_subscriber_of_a_quiet_channel_loses_nothing_to_a_busy_one() {
     swarm.resume(1);
     for number in 0..20 {
         assert_eq!(next(&mut orders).await, [number]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn only_the_crash_of_a_publishers_node_is_reported() {
+    let mut swarm =
+        within("five nodes", TestSwarm::start_with(5, Node::builder().partitions(1))).await.unwrap();
+    let mut orderly = [
+        client_of(swarm.node(0)).subscribe("orderly").await.unwrap(),
+        connect(swarm.node(0)).await.subscribe("orderly").await.unwrap(),
+    ];
+    let mut crashing = connect(swarm.node(0)).await.subscribe("crashing").await.unwrap();
+    client_of(swarm.node(1)).publish("orderly", [1]).await.unwrap();
+    within("the leave", swarm.node(1).leave()).await;
+    client_of(swarm.node(2)).publish("orderly", [2]).await.unwrap();
+    swarm.stop(2).await;
+    client_of(swarm.node(3)).publish("crashing", [3]).await.unwrap();
+    assert_eq!(next(&mut crashing).await, [3]);
+    swarm.crash(3);
+    let report = within("the report", crashing.next()).await.unwrap();
+    assert_eq!(report.unwrap_err().kind, KeyErrorKind::Missed(0));
+
+    // A report of the earlier ends would have come by now.
+    client_of(swarm.node(4)).publish("orderly", [4]).await.unwrap();
+    for subscription in &mut orderly {
+        for number in [1, 2, 4] {
+            assert_eq!(next(subscription).await, [number]);
+        }
     }
 }
 
