@@ -325,11 +325,15 @@ fn a_service_in_memory_tells_systemd_how_it_is_and_creates_only_one_swarm() {
         up.env("NOTIFY_SOCKET", path).env("ROUNDTABLE_SERVICE_DIR", lab.file("service"));
         up.args(["up", "--in-memory", "--lan", "--no-mdns", "--partitions", "1"]);
         let (node, mut heard, mut message) = (Process::spawn(up, &lab.file(name)), String::new(), [0; 4096]);
-        systemd.set_read_timeout(Some(LIMIT)).unwrap();
-        while !(heard.contains("READY=1") && heard.contains("STATUS=")) {
-            let length = systemd.recv(&mut message).unwrap();
-            heard += &String::from_utf8_lossy(&message[..length]);
-        }
+        // A read with a timeout would fail at the signal of any other test's child.
+        systemd.set_nonblocking(true).unwrap();
+        within(LIMIT, "the node tells systemd that it is ready, and its status", || {
+            match systemd.recv(&mut message) {
+                Ok(length) => heard += &String::from_utf8_lossy(&message[..length]),
+                Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock),
+            }
+            (heard.contains("READY=1") && heard.contains("STATUS=")).then_some(())
+        });
         node
     };
     let mut first = start("first");

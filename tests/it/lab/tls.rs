@@ -97,7 +97,7 @@ fn handshakes_count_as_connections_and_have_a_time_limit() {
     lab.says(0, "too many clients at the redis port");
     for mut stream in silent {
         stream.set_read_timeout(Some(LIMIT)).unwrap();
-        assert_eq!(stream.read(&mut [0]).unwrap(), 0);
+        assert_eq!(stream.read_to_end(&mut Vec::new()).unwrap(), 0);
     }
     assert_eq!(lab.script(0, &format!("redis-cli -p {port} --tls --cacert old.pem ping")), "PONG\n");
 }
