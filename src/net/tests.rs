@@ -487,7 +487,7 @@ async fn a_dead_peer_fails_its_pending_calls() {
     calls.spawn(async move { net.call(id, Vec::new(), CALL).await });
     b.until_holding(1).await;
     drop(b);
-    assert_eq!(calls.join_next().await.unwrap().unwrap(), Err(CallError::Lost("the link broke")));
+    assert_eq!(calls.join_next().await.unwrap().unwrap(), Err(CallError::Lost(RpcError::HUNG_UP)));
     a.until_down(id).await;
     assert!(!a.net.is_linked(id));
     assert_eq!(a.net.call(id, Vec::new(), CALL).await, Err(CallError::NotSent("no link")));

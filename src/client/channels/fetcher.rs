@@ -47,8 +47,8 @@ pub enum Delivery {
     Lost { topic: Option<Topic>, count: u64 },
     /// Until now, any number of messages may have been lost.
     Gap,
-    /// A [`Delivery::Gap`] with evidence of a loss: a mailbox has expired, or its member has ended while it was in use.
-    /// It concerns the subscribers of these revisions.
+    /// A [`Delivery::Gap`] that may well be a loss: a mailbox has expired, or its member has ended while it was in use or
+    /// out of reach. It concerns the subscribers of these revisions.
     Expired(RangeInclusive<u64>),
 }
 
@@ -152,7 +152,9 @@ impl Fetcher<'_> {
             let error = match answer {
                 Ok(ChannelResponse::Fetched { messages, lost }) => {
                     (received, answered) = (number, Instant::now());
-                    let has_messages = !messages.is_empty();
+                    // A client that was paused reads an old answer.
+                    let is_empty_and_fresh =
+                        messages.is_empty() && self.client.now().since(sent) < WAIT + ANSWER_TIMEOUT;
                     for (topic, count) in lost {
                         (self.deliver)(Delivery::Lost { topic: Some(topic), count });
                     }
@@ -165,7 +167,7 @@ impl Fetcher<'_> {
                         } else if let Some(revisions) = self.topics.unknown_to(self.node) {
                             (self.deliver)(Delivery::Expired(revisions));
                         }
-                        self.topics.note_answer(self.node, &changes, has_messages);
+                        self.topics.note_answer(self.node, &changes, is_empty_and_fresh);
                         *in_touch = Some(sent);
                     }
                     self.topics.note_told(self.node, &changes);
@@ -273,6 +275,10 @@ impl Fetcher<'_> {
                 self.topics.note_mailbox_end(self.node);
                 Err(self.client.unreachable())
             }
+            Err(RpcError::Lost(RpcError::HUNG_UP)) => {
+                self.topics.note_hang_up(self.node);
+                Err(Error::TimedOut)
+            }
             Ok(_) | Err(RpcError::Lost(_)) => Err(Error::TimedOut),
             Err(RpcError::NotSent(_)) => {
                 let addresses = self.topics.state().members.get(&self.node).map(|it| it.addresses.clone());
@@ -285,7 +291,6 @@ impl Fetcher<'_> {
     /// Notes that a request with these changes has failed, and pauses.
     pub(super) async fn fail(&self, changes: Vec<(Topic, u32)>, why: Error) {
         self.topics.note_failed(self.node, changes, why);
-        self.topics.check_reach(self.client.rpc().home());
         sleep(PAUSE).await;
     }
 }

@@ -66,7 +66,7 @@ impl SubscriptionBuilder {
     }
 
     /// Also reports [`Missed(0)`](crate::KeyErrorKind::Missed) whenever a member has come, gone or restarted. That covers
-    /// a quiet member that takes messages just before its crash, or while it alone is cut off, and then ends.
+    /// a quiet member that crashes in the moment between taking a message and sending it on, which leaves no other sign.
     pub fn report_gaps(mut self) -> Self {
         self.reports_gaps = true;
         self
@@ -115,10 +115,9 @@ pub struct Message {
 /// If messages come faster than they are fetched or read, it reports [`Missed`](crate::KeyErrorKind::Missed) and goes on.
 /// Up to 16,384 messages or 32 MiB may be unread. A message that fits several of its patterns may count for each.
 ///
-/// A join, an orderly stop or an outage of up to 10 s loses nothing. It reports `Missed(0)` after a longer outage, after
-/// a member's end while this client is cut off, and after the crash of a member whose messages were flowing. Then reload
-/// what the messages were about. See also [`SubscriptionBuilder::report_gaps`].
-/// It ends with an error if the ticket is revoked.
+/// A join, an orderly stop or an outage of up to 10 s loses nothing. It reports `Missed(0)` after a longer outage, and
+/// after the end of a member that was out of reach, or whose messages were flowing. Then reload what the messages were
+/// about. See also [`SubscriptionBuilder::report_gaps`]. It ends with an error if the ticket is revoked.
 #[derive(Debug)]
 pub struct Subscription {
     name: Vec<u8>,

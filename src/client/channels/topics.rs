@@ -68,12 +68,12 @@ pub(super) struct MemberProgress {
 /// What a client knows of the messages that a member would take with it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Unfetched {
-    /// It has no mailbox, or has said that no more messages come.
+    /// It has no mailbox, or has said that no more messages come, or has hung up on a request that waited for one.
     #[default]
     None,
     /// Its last answer was empty, and a request waits there for the next message.
     Unlikely,
-    /// Messages are flowing, or the client has been cut off since the last answer.
+    /// Messages are flowing, or the client has been out of touch with it.
     Likely,
 }
 
@@ -261,26 +261,29 @@ impl Topics {
             if member.is_suspect {
                 member.skipped = *looked;
             }
+            if member.unfetched == Unfetched::Unlikely {
+                member.unfetched = Unfetched::Likely;
+            }
             member.untold.extend(changes.into_iter().map(|(topic, _)| topic));
             member.failure = Some(why);
             self.progressed.notify_waiters();
         }
     }
 
-    /// If no member answers but this process's `own`, the client itself is cut off, and messages may gather at all of them.
-    pub(super) fn check_reach(&self, own: Option<NodeId>) {
-        let members = &mut self.state().members;
-        if members.iter().all(|(node, member)| member.failure.is_some() || own == Some(*node)) {
-            for member in members.values_mut().filter(|member| member.unfetched == Unfetched::Unlikely) {
-                member.unfetched = Unfetched::Likely;
-            }
+    /// Notes that a member has ended a call itself. If a request was waiting there, the member has taken no message.
+    pub(super) fn note_hang_up(&self, node: NodeId) {
+        if let Some(member) =
+            self.state().members.get_mut(&node).filter(|it| it.unfetched == Unfetched::Unlikely)
+        {
+            member.unfetched = Unfetched::None;
         }
     }
 
-    /// Notes the answer to a request with these changes. Only a wait in vain shows that messages have stopped flowing.
-    pub(super) fn note_answer(&self, node: NodeId, changes: &Changes, has_messages: bool) {
+    /// Notes the answer to a request with these changes. Only a wait in vain shows that messages have stopped flowing,
+    /// and only an answer that `is_empty_and_fresh`.
+    pub(super) fn note_answer(&self, node: NodeId, changes: &Changes, is_empty_and_fresh: bool) {
         if let Some(MemberProgress { unfetched, .. }) = self.state().members.get_mut(&node) {
-            let is_likely = has_messages || *unfetched == Unfetched::Likely && !changes.may_wait();
+            let is_likely = !is_empty_and_fresh || *unfetched == Unfetched::Likely && !changes.may_wait();
             *unfetched = if is_likely { Unfetched::Likely } else { Unfetched::Unlikely };
         }
     }

@@ -138,3 +138,10 @@ pub enum RpcError {
     #[error("no response: {0}")]
     Lost(&'static str),
 }
+
+impl RpcError {
+    /// The reason in [`Lost`](Self::Lost) if the node itself has dropped the call or closed the link. Unlike silence, that
+    /// shows that no response is stuck on its way.
+    #[doc(hidden)]
+    pub const HUNG_UP: &str = "the node gave no response";
+}

@@ -52,6 +52,7 @@ use roundtable_core::pace::{SMALL_BYTES, allowance};
 use roundtable_core::request_map::RequestMap;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Clock;
+use roundtable_core::wire::RpcError;
 
 /// Why a link ends.
 const UNREAD: &str = "the other side does not read what it asked for";
@@ -88,6 +89,8 @@ const SAID_GOODBYE: u64 = u64::MAX;
 
 /// The reason for the end of a link if no other is known.
 const CLOSED: &str = "connection closed";
+/// The reason for the loss of a call, unless the other end has closed the link.
+const BROKE: &str = "the link broke";
 
 /// One link, shared by its callers, its responders and its task.
 pub(crate) struct Link {
@@ -256,7 +259,7 @@ impl Link {
                     std::mem::forget(call);
                     return outcome;
                 }
-                Ok(Err(_)) => return Err(CallError::Lost("the link broke")),
+                Ok(Err(_)) => return Err(CallError::Lost(BROKE)),
                 Err(_) if until < end && (was_leaving || self.is_coming(id)) => {
                     was_leaving = self.requests.with_bulk(|bulk, _| bulk.holds(id)) == Some(true);
                     until = end.min(until + LOOK_AGAIN);
@@ -351,7 +354,7 @@ impl Link {
     pub(crate) fn cut(&self, why: &str) {
         self.refuse_requests();
         self.abort(why);
-        self.fail_all();
+        self.fail_all(BROKE);
     }
 
     pub(crate) fn refuse_requests(&self) {
@@ -414,7 +417,7 @@ impl Link {
     }
 
     /// Refuses further calls, and fails the pending ones.
-    fn fail_all(&self) {
+    fn fail_all(&self, why: &'static str) {
         self.requests.close();
         self.messages.close();
         let callers = {
@@ -422,7 +425,10 @@ impl Link {
             pending.closed = true;
             std::mem::take(&mut pending.callers)
         };
-        drop(callers);
+        for (_, caller) in callers {
+            // The caller may just have given up.
+            let _ = caller.answer.send(Err(CallError::Lost(why)));
+        }
     }
 }
 
@@ -550,24 +556,29 @@ where
         tasks.spawn(boxed(async move { (channel, read(reader, reading, channel, inbound).await) }));
         tasks.spawn(boxed(async move { (channel, write(writer, writing.outbox(channel)).await) }));
     }
-    let reason = supervise(link, &mut tasks, rhythm).await;
+    let end = supervise(link, &mut tasks, rhythm).await;
     tasks.shutdown().await;
-    link.fail_all();
-    reason
+    link.fail_all(if matches!(end, End::Broken(_)) { BROKE } else { RpcError::HUNG_UP });
+    match end {
+        End::Goodbye(reason) | End::Broken(reason) => reason,
+        End::Finished | End::Closed => CLOSED.to_owned(),
+    }
 }
 
-/// How a reader or writer ended.
+/// How a link ended, or one of its readers or writers.
 enum End {
     /// The other end closes the link, for this reason.
     Goodbye(String),
     /// The other end sends nothing more.
     Finished,
+    /// The connection is gone.
+    Closed,
     Broken(String),
 }
 
 type Tasks = JoinSet<(Channel, End)>;
 
-async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: Rhythm) -> String {
+async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: Rhythm) -> End {
     let Rhythm { tick, unread_limit, .. } = rhythm;
     let mut ticks = common_ticks(tick);
     let mut last_tick = Instant::now();
@@ -583,27 +594,25 @@ async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: Rhythm) -> String {
             ended = tasks.join_next() => match ended {
                 Some(Ok((Channel::Requests, End::Goodbye(reason)))) => goodbye = Some(reason),
                 Some(Ok((Channel::Messages, End::Finished))) => messages_finished = true,
-                Some(Ok((_, End::Goodbye(reason) | End::Broken(reason)))) => {
-                    return goodbye.unwrap_or(reason);
-                }
+                Some(Ok((_, end))) => return goodbye.map_or(end, End::Goodbye),
                 Some(Err(error)) if error.is_panic() => {
-                    return "the handler of its messages panicked".to_owned();
+                    return End::Broken("the handler of its messages panicked".to_owned());
                 }
-                _ => return goodbye.unwrap_or_else(|| CLOSED.to_owned()),
+                _ => return goodbye.map_or(End::Closed, End::Goodbye),
             },
-            () = link.stopping.cancelled() => return say_goodbye(link, tasks).await,
+            () = link.stopping.cancelled() => return End::Broken(say_goodbye(link, tasks).await),
             _ = ticks.tick() => {
                 // If this process itself was delayed, the peer was not silent: count at most two ticks.
                 let passed = last_tick.elapsed().min(tick * 2);
                 last_tick = Instant::now();
                 if let Some(limit) = pulse.exceeded_silence(link.reads(), passed) {
-                    return format!("no heartbeat for {limit:?}");
+                    return End::Broken(format!("no heartbeat for {limit:?}"));
                 }
                 link.is_overdue.store(pulse.is_overdue(), Ordering::Relaxed);
                 for (outbox, unread) in [&link.requests, &link.messages].into_iter().zip(&mut unread) {
                     if unread.pause(outbox.progress(), passed) >= unread_limit {
                         link.stop_unread();
-                        return UNREAD.to_owned();
+                        return End::Broken(UNREAD.to_owned());
                     }
                 }
                 let written = link.requests.writes() + link.messages.writes();
@@ -612,11 +621,11 @@ async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: Rhythm) -> String {
                 }
             }
             () = tokio::time::sleep_until(grace.unwrap_or(last_tick)), if grace.is_some() => {
-                return goodbye.unwrap_or_else(|| CLOSED.to_owned());
+                return goodbye.map_or(End::Closed, End::Goodbye);
             }
         }
-        if goodbye.is_some() && messages_finished {
-            return goodbye.unwrap_or_default();
+        if let Some(reason) = goodbye.take_if(|_| messages_finished) {
+            return End::Goodbye(reason);
         }
         if goodbye.is_some() || messages_finished {
             grace.get_or_insert(Instant::now() + GOODBYE_LIMIT);
@@ -771,7 +780,7 @@ fn handle(
             }
         }
         FrameKind::Response => link.answer(id, Ok(body)),
-        FrameKind::NotServed => link.answer(id, Err(CallError::Lost("the node gave no response"))),
+        FrameKind::NotServed => link.answer(id, Err(CallError::Lost(RpcError::HUNG_UP))),
         FrameKind::Overloaded => link.answer(id, Err(CallError::NotSent("the node is overloaded"))),
         // Messages may be lost: their senders repeat the important ones.
         FrameKind::Message => {
@@ -804,14 +813,14 @@ fn handle(
 }
 
 fn broken(error: &io::Error) -> End {
-    End::Broken(match error.kind() {
+    match error.kind() {
         io::ErrorKind::UnexpectedEof
         | io::ErrorKind::WriteZero
         | io::ErrorKind::BrokenPipe
         | io::ErrorKind::ConnectionReset
-        | io::ErrorKind::ConnectionAborted => CLOSED.to_owned(),
-        _ => format!("{CLOSED} ({error})"),
-    })
+        | io::ErrorKind::ConnectionAborted => End::Closed,
+        _ => End::Broken(format!("{CLOSED} ({error})")),
+    }
 }
 
 /// Makes a peer's text safe for a terminal.
@@ -906,6 +915,23 @@ mod tests {
             "{taken:?}, {crossing:?}"
         );
         assert_eq!(lock(&holding.0).len(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silence_is_no_hang_up() {
+        for (is_closed, why) in [(true, RpcError::HUNG_UP), (false, BROKE)] {
+            let (link, limit) = (link_with(Role::Member), Duration::from_secs(30));
+            let (requests, messages) = (tokio::io::duplex(1024), tokio::io::duplex(1024));
+            let _their_ends = (!is_closed).then_some((requests.1, messages.1));
+            let inbound: Arc<dyn Inbound> = Arc::new(Nothing);
+            let rhythm = Rhythm::new(Heartbeat::default(), Role::Member, Role::Member);
+            let (outcome, _) = tokio::join!(
+                biased;
+                link.call(b"waits", limit, limit, None),
+                run(&link, requests.0.compat(), messages.0.compat(), &inbound, rhythm),
+            );
+            assert_eq!(outcome, Err(CallError::Lost(why)));
+        }
     }
 
     async fn end_without_reader(response: usize, buffer: usize) -> String {

@@ -14,6 +14,7 @@ use roundtable_core::sync::lock;
 use roundtable_core::wire::NodeResponse;
 
 const SECOND: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_secs(8);
 
 /// What happens to the requests of listeners. Publishers always get through, to the first member.
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -24,8 +25,10 @@ enum Links {
     Cut,
     /// The first member is cut off, and missing from the views.
     WithoutFirst,
-    /// The first member, which is the listeners' own, is cut off with them.
-    OnlyFirst,
+    /// The same, but its system has closed the connections.
+    FirstKilled,
+    /// The listeners read each answer after a [`PAUSE`].
+    Paused,
     /// A relay has no room for them.
     Overloaded,
     /// The members run a program of level 3.
@@ -61,8 +64,10 @@ impl Rpc for Swarm {
     async fn call(&self, to: NodeId, request: Request, timeout: Duration) -> Result<Response, RpcError> {
         let Request::Channels(request) = request else {
             let mut response = self.net.call(to, request, timeout).await?;
-            if let (Links::WithoutFirst, Response::Node(NodeResponse::Routes((view, _)))) =
-                (*lock(&self.links), &mut response)
+            if let (
+                Links::WithoutFirst | Links::FirstKilled,
+                Response::Node(NodeResponse::Routes((view, _))),
+            ) = (*lock(&self.links), &mut response)
             {
                 view.members.remove(0);
             }
@@ -72,12 +77,13 @@ impl Rpc for Swarm {
         let links = || match *lock(&self.links) {
             _ if is_publisher => Links::Sound,
             Links::WithoutFirst if to == node(1) => Links::Cut,
-            Links::OnlyFirst if to != node(1) => Links::Cut,
+            Links::FirstKilled if to != node(1) => Links::Sound,
             links => links,
         };
         sleep(MS).await;
         match (links(), &request) {
             (Links::Cut, _) => return Err(RpcError::NotSent("no link")),
+            (Links::FirstKilled, _) => return Err(RpcError::Lost(RpcError::HUNG_UP)),
             (Links::Overloaded, _) => return Ok(Response::Refused(Refusal::Overloaded)),
             (Links::Older, ChannelRequest::Fetch(_) | ChannelRequest::FetchFromStart { .. }) => {
                 return Ok(Response::Refused(Refusal::Unfinished));
@@ -88,6 +94,8 @@ impl Rpc for Swarm {
         let response = member.ask(request).await;
         match links() {
             Links::Cut | Links::LoseAnswers => Err(RpcError::Lost("the link broke")),
+            Links::FirstKilled => Err(RpcError::Lost(RpcError::HUNG_UP)),
+            Links::Paused => Ok(sleep(PAUSE).map(|()| response).await),
             _ => Ok(response),
         }
     }
@@ -238,12 +246,13 @@ async fn a_member_that_ends_delivers_every_message_that_it_has_taken() -> Result
 async fn the_end_of_a_member_is_reported_if_it_loses_messages() -> Result<(), KeyError> {
     // The time since the member's previous message, the links while it takes another one, and whether it ends in order.
     for (quiet, links, is_orderly, expected) in [
-        (SECOND, Links::Sound, true, Some(Ok(2))),
-        (SECOND, Links::WithoutFirst, true, Some(Err(Missed(0)))),
-        (SECOND, Links::WithoutFirst, false, Some(Err(Missed(0)))),
-        (9 * SECOND, Links::Cut, true, Some(Err(Missed(0)))),
-        (9 * SECOND, Links::Cut, false, Some(Err(Missed(0)))),
-        (9 * SECOND, Links::Sound, false, None),
+        (SECOND, Links::Sound, true, Ok(2)),
+        (SECOND, Links::WithoutFirst, true, Err(Missed(0))),
+        (SECOND, Links::WithoutFirst, false, Err(Missed(0))),
+        (9 * SECOND, Links::WithoutFirst, true, Err(Missed(0))),
+        (9 * SECOND, Links::WithoutFirst, false, Err(Missed(0))),
+        (9 * SECOND, Links::Cut, true, Err(Missed(0))),
+        (9 * SECOND, Links::Cut, false, Err(Missed(0))),
     ] {
         for afterwards in [Links::Sound, Links::WithoutFirst] {
             let swarm = Swarm::new();
@@ -254,33 +263,46 @@ async fn the_end_of_a_member_is_reported_if_it_loses_messages() -> Result<(), Ke
             let _other = client.subscribe("other").await?;
             assert_eq!(arrived(&mut news), [Ok(1)]);
             swarm.set(links);
-            if expected.is_some() {
-                publish(member, &[2]).await;
-            }
+            publish(member, &[2]).await;
             if is_orderly {
                 member.close().await;
             }
             member.restart();
-            sleep(4 * SECOND).await;
+            if links != Links::Sound {
+                sleep(4 * SECOND).await;
+            }
             swarm.set(afterwards);
             sleep(25 * SECOND).await;
-            assert_eq!(arrived(&mut news), expected.as_slice(), "{quiet:?}, in order: {is_orderly}");
+            assert_eq!(
+                arrived(&mut news),
+                std::slice::from_ref(&expected),
+                "{quiet:?}, in order: {is_orderly}"
+            );
         }
     }
     Ok(())
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_subscriber_is_cut_off_though_its_own_node_answers() -> Result<(), KeyError> {
-    let swarm = Swarm::new();
-    let mut news = swarm.client().subscribe("news").await?;
-    swarm.set(Links::OnlyFirst);
-    publish(&swarm.members[1], &[1]).await;
-    sleep(4 * SECOND).await;
-    swarm.members[1].restart();
-    swarm.set(Links::Sound);
-    sleep(SECOND).await;
-    assert_eq!(arrived(&mut news), [Err(Missed(0))]);
+async fn the_crash_of_a_quiet_member_is_reported_unless_it_hangs_up_on_a_waiting_request()
+-> Result<(), KeyError> {
+    for (is_paused, expected) in [(false, None), (true, Some(Err(Missed(0))))] {
+        for afterwards in [Links::Sound, Links::FirstKilled] {
+            let swarm = Swarm::new();
+            let mut news = swarm.client().subscribe("news").await?;
+            if is_paused {
+                swarm.set(Links::Paused);
+                sleep(PAUSE).await;
+                publish(&swarm.members[0], &[1]).await;
+            }
+            swarm.set(Links::FirstKilled);
+            sleep(5 * SECOND).await;
+            swarm.members[0].restart();
+            swarm.set(afterwards);
+            sleep(30 * SECOND).await;
+            assert_eq!(arrived(&mut news), expected.as_slice());
+        }
+    }
     Ok(())
 }
 
