@@ -8,6 +8,7 @@ mod disks;
 mod growth;
 mod large;
 mod machines;
+mod members;
 mod networks;
 mod one_of_three;
 mod peers;

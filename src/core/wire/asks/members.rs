@@ -99,7 +99,8 @@ impl MemberInfo {
         self.name.as_ref().map(NodeName::as_str)
     }
 
-    /// The IP address or host name in its best address. It has only ASCII letters, digits and `.:-_`.
+    /// The IP address or host name in its best address. It has only ASCII letters, digits and `.:-_`. `None` if it runs on
+    /// another machine, and listens only on loopback.
     pub fn host(&self) -> Option<&str> {
         let host = self.addresses.first()?.split('/').nth(2)?;
         host.chars().all(|c| c.is_ascii_alphanumeric() || ".:-_".contains(c)).then_some(host)

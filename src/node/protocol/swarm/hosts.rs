@@ -44,11 +44,14 @@ impl JoinedSwarm {
     /// Notes where a member runs, and its name.
     pub(super) fn note_host(&mut self, node: NodeId, host: Host, name: Option<NodeName>) {
         let has_room = self.hosts.of.len() < MAX_SHOWN_MEMBERS || self.hosts.of.contains_key(&node);
-        if node == self.me || !has_room || self.host_of(node) == Some((&host, name.as_ref())) {
+        if node == self.me || !has_room {
+            return;
+        }
+        self.profiles.note_run(node, host.start);
+        if self.host_of(node) == Some((&host, name.as_ref())) {
             return;
         }
         self.placement.is_stale = true;
-        self.profiles.note_run(node, host.start);
         self.hosts.of.insert(node, host);
         match name {
             Some(name) => self.hosts.names.insert(node, name),

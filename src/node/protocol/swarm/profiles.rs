@@ -3,9 +3,11 @@
 //! A [`Profile`] holds for one run of a member, and travels just ahead of that member's host. So a node that knows the
 //! host knows the labels, and a restart ends the profile. A running member without labels has none, and costs nothing.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::JoinedSwarm;
+use roundtable_client::net::is_loopback;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::ring::Hosts;
@@ -20,16 +22,20 @@ const LEARNING: Duration = Duration::from_secs(5);
 
 /// The known profiles, this node's included.
 #[derive(Debug)]
-pub(super) struct Profiles(VecMap<NodeId, Profile>);
+pub(super) struct Profiles {
+    known: VecMap<NodeId, Profile>,
+    /// The members that have died with their profiles, and have not named a run since. Gossip may tell of a return first.
+    doubted: BTreeSet<NodeId>,
+}
 
 impl Profiles {
     pub(super) fn new(me: NodeId, start: u64, labels: &Labels) -> Self {
         let own = (!labels.is_empty()).then(|| (me, Profile { start, labels: labels.clone(), stops: false }));
-        Self(own.into_iter().collect())
+        Self { known: own.into_iter().collect(), doubted: BTreeSet::new() }
     }
 
     pub(super) fn get(&self, node: NodeId) -> Option<&Profile> {
-        self.0.get(&node)
+        self.known.get(&node)
     }
 
     pub(super) fn stops(&self, node: NodeId) -> bool {
@@ -47,21 +53,28 @@ impl Profiles {
                     heard.labels = known.labels.clone();
                 }
             }
-            None if self.0.len() >= MAX_SHOWN_MEMBERS => return false,
+            None if self.known.len() >= MAX_SHOWN_MEMBERS => return false,
             _ => {}
         }
-        self.0.insert(node, heard.clone()) != Some(heard)
+        self.known.insert(node, heard.clone()) != Some(heard)
+    }
+
+    /// A member has died, and may return with other labels.
+    pub(super) fn doubt(&mut self, node: NodeId) {
+        self.doubted.extend(self.get(node).map(|_| node));
     }
 
     /// A member's host says that it is in this run.
     pub(super) fn note_run(&mut self, node: NodeId, start: u64) {
+        self.doubted.remove(&node);
         if self.get(node).is_some_and(|profile| profile.start != start) {
-            self.0.remove(&node);
+            self.known.remove(&node);
         }
     }
 
     pub(super) fn retain(&mut self, keep: impl Fn(NodeId) -> bool) {
-        self.0.retain(|node, _| keep(*node));
+        self.known.retain(|node, _| keep(*node));
+        self.doubted.retain(|node| keep(*node));
     }
 
     /// The messages with the profiles of these members.
@@ -88,11 +101,12 @@ impl JoinedSwarm {
         }
     }
 
-    /// The members for other programs. A new one is listed as soon as its name and labels are known.
+    /// The members for other programs. A new one is listed, and a dead one returns, as soon as its name and labels are
+    /// known.
     pub(crate) fn member_list(&self, now: Timestamp) -> MemberList {
         let is_new = |node| self.membership.member(node).is_some_and(|it| now < it.since + LEARNING);
         let mut list = MemberList { members: Vec::new(), is_complete: !is_new(self.me) };
-        for member in self.view(now).members {
+        for mut member in self.view(now).members {
             let node = member.node;
             let is_unheard = member.since_ms.is_none() && is_new(self.me);
             if is_unheard || member.state.is_present() && is_new(node) && self.host_of(node).is_none() {
@@ -104,9 +118,15 @@ impl JoinedSwarm {
                 _ if self.profiles.stops(node) || node == self.me && self.stops.since.is_some() => {
                     Presence::Stopped
                 }
+                _ if self.profiles.doubted.contains(&node) && is_new(node) => Presence::Dead,
                 MemberState::Dead => Presence::Dead,
                 MemberState::Alive | MemberState::Suspect => Presence::Alive,
             };
+            let machine = self.host_of(node).and_then(|(host, _)| host.machine.as_ref());
+            if machine.zip(self.facts.host.machine.as_ref()).is_some_and(|(theirs, ours)| theirs != ours) {
+                // Such an address would lead to this machine instead.
+                member.addresses.retain(|address| !is_loopback(address));
+            }
             let name = if node == self.me { self.facts.name.as_ref() } else { self.hosts.names.get(&node) };
             let labels = self.profiles.get(node).map(|profile| profile.labels.clone()).unwrap_or_default();
             list.members.push(MemberInfo::new(node, name.cloned(), member.addresses, labels, presence));
