@@ -15,13 +15,18 @@ pub use events::MemberEvent;
 
 use crate::handle::{Client, Error};
 use events::KnownMembers;
+use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{ListMembers, MemberInfo, MemberList, NodeResponse, Refusal, Response, Rpc};
+use roundtable_core::wire::{
+    ListMembers, MemberInfo, MemberList, NodeResponse, Presence, Refusal, Response, Rpc,
+};
 
 /// Time for a node to answer, beyond its wait for a change.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// Pause before the next node is asked.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// How many members are dialled when a node takes most for dead, and how long their links may take.
+const SECOND_OPINIONS: (usize, Duration) = (3, Duration::from_millis(300));
 
 impl<R: Rpc> Client<R> {
     /// The swarm's members, to list or to watch. They come from gossip, so they need no quorum.
@@ -66,8 +71,8 @@ impl Members {
 
     /// The list, then its changes. Changes between two reads of the stream may appear as one.
     ///
-    /// The stream shows what one node sees: if that node is cut off, the others die. When a connection loses its node, it
-    /// goes on through another. The stream never ends: it yields an error after each deadline without an answer.
+    /// The stream shows what one node sees: if that node is cut off, the others die. A connection goes on through another
+    /// node when it loses its own, or when that sees no majority and another sees more. The stream never ends: it yields an error after each deadline without an answer.
     pub fn watch(self) -> MemberEvents {
         let start = (self, ListSource::default(), KnownMembers::default());
         let batches = stream::unfold(start, |(choice, mut source, mut known)| async move {
@@ -113,8 +118,8 @@ impl std::fmt::Debug for MemberEvents {
 /// Fetches lists from one node for as long as it answers: two nodes see a change at different times.
 #[derive(Default)]
 struct ListSource {
-    /// The node that sent the last list, and the checksum of that.
-    last: Option<(NodeId, u64)>,
+    /// The node that sent the last list, and that list.
+    last: Option<(NodeId, MemberList)>,
     attempts: usize,
 }
 
@@ -125,23 +130,32 @@ impl ListSource {
         let mut failing_since = None;
         loop {
             let (node, known) = match self.last.take() {
-                Some((node, checksum)) => (Some(node), Some(checksum)),
+                Some((node, list)) => (Some(node), Some(list)),
                 None => (router.reach(None, self.attempts).await, None),
             };
-            let limit = ANSWER_LIMIT + known.map_or(Duration::ZERO, |_| ListMembers::WAIT);
+            let limit = ANSWER_LIMIT + known.as_ref().map_or(Duration::ZERO, |_| ListMembers::WAIT);
+            let request = ListMembers { known: known.as_ref().map(MemberList::checksum) };
             let response = match node {
-                Some(node) => router.rpc.call(node, ListMembers { known }.into(), limit).await.ok(),
+                Some(node) => router.rpc.call(node, request.into(), limit).await.ok(),
                 None => None,
             };
             let error = match response {
                 Some(Response::Node(NodeResponse::ListMembers(list))) => {
-                    self.last = node.map(|node| (node, list.checksum()));
+                    let (node, list) = match self.second_opinion(client, &list).await {
+                        Some((other, list)) => (Some(other), list),
+                        None => (node, list),
+                    };
+                    self.last = node.map(|node| (node, list.clone()));
                     // The router needs the new addresses, to find another node when this one is gone.
                     router.fetch().await;
                     return Ok(list);
                 }
-                Some(Response::Unchanged) if known.is_some() => {
-                    self.last = node.zip(known);
+                Some(Response::Unchanged) if let Some(known) = known => {
+                    if let Some((other, list)) = self.second_opinion(client, &known).await {
+                        self.last = Some((other, list.clone()));
+                        return Ok(list);
+                    }
+                    self.last = node.map(|node| (node, known));
                     continue;
                 }
                 Some(Response::Refused(Refusal::Unfinished)) => {
@@ -159,5 +173,34 @@ impl ListSource {
                 return Err(error);
             }
         }
+    }
+
+    /// A node that sees no majority may be cut off itself. Returns a member that it takes for dead, with the list of that
+    /// member, if it sees more. A node's own client reaches no more than the node does.
+    async fn second_opinion(&mut self, client: &Client, list: &MemberList) -> Option<(NodeId, MemberList)> {
+        let living =
+            |list: &MemberList| list.members.iter().filter(|it| it.presence == Presence::Alive).count();
+        let dead: Vec<_> = list.members.iter().filter(|it| it.presence == Presence::Dead).collect();
+        let (rpc, (count, link_limit)) = (&client.shared.router.rpc, SECOND_OPINIONS);
+        if dead.len() < living(list).max(1) || rpc.home().is_some() {
+            return None;
+        }
+        self.attempts += count;
+        let ask = |at: usize| {
+            let member = dead[(self.attempts + at) % dead.len()];
+            async move {
+                if !rpc.is_linked(member.node) {
+                    rpc.request_link(member.node, &member.addresses);
+                    tokio::time::sleep(link_limit).await;
+                }
+                let node = rpc.is_linked(member.node).then_some(member.node)?;
+                match rpc.call(node, ListMembers { known: None }.into(), ANSWER_LIMIT).await {
+                    Ok(Response::Node(NodeResponse::ListMembers(list))) => Some((node, list)),
+                    _ => None,
+                }
+            }
+        };
+        let lists = join_all(ALL_AT_ONCE, (0..count.min(dead.len())).map(ask)).await.into_iter().flatten();
+        lists.max_by_key(|(_, other)| living(other)).filter(|(_, other)| living(other) > living(list))
     }
 }

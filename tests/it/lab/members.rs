@@ -1,6 +1,8 @@
 //! Labels, stops and the stream of members, as scripts use them.
 
-use super::{LIMIT, Lab};
+use super::network::address;
+use super::process::Process;
+use super::{LIMIT, Lab, within};
 
 #[test]
 fn a_watch_tells_a_stop_from_a_crash_and_outlasts_its_node_and_the_quorum() {
@@ -44,4 +46,52 @@ fn a_watch_tells_a_stop_from_a_crash_and_outlasts_its_node_and_the_quorum() {
     lab.kill(1);
     web.says("died n1", LIMIT);
     assert_eq!(web.output().lines().count(), 6, "{}", web.output());
+}
+
+/// Watches the members from a host, until the last event leaves just these hosts alive.
+fn watch_hosts(lab: &Lab, host: usize, options: &[&str]) -> impl Fn(&[usize]) + use<> {
+    let mut command = lab.roundtable(host);
+    command.args(["members", "--watch"]).args(options).args([
+        "--",
+        "sh",
+        "-c",
+        r#"echo "$ROUNDTABLE_HOSTS""#,
+    ]);
+    let watch = Process::spawn(command, &lab.file("hosts"));
+    move |hosts| {
+        let wanted = hosts.iter().map(|host| address(*host)).collect::<Vec<_>>().join(" ");
+        let is_last = || (watch.output().lines().last() == Some(&wanted)).then_some(());
+        within(LIMIT, &format!("the watch shows {wanted}"), is_last);
+    }
+}
+
+#[test]
+fn a_watch_leaves_a_node_that_is_cut_off_from_the_others() {
+    let Some(mut lab) = Lab::bridge(3) else { return };
+    for node in 0..3 {
+        lab.up(node, &["--lan", "--open", "--partitions", "1"]);
+    }
+    lab.settled();
+    let client = lab.client_hosts()[0];
+    lab.cut(&[client], &[1, 2]);
+    let shows = watch_hosts(&lab, client, &["--server", &address(0)]);
+    shows(&[0, 1, 2]);
+    lab.cut(&[0, client], &[1, 2]);
+    shows(&[0]);
+    lab.heal();
+    lab.cut(&[0], &[1, 2]);
+    shows(&[1, 2]);
+}
+
+#[test]
+fn the_loopback_address_of_another_machine_is_no_host() {
+    let Some(mut lab) = Lab::bridge(2) else { return };
+    lab.up(0, &["--lan", "--open", "--partitions", "1"]);
+    lab.ready(0);
+    std::fs::write(lab.file("boot"), "another machine").unwrap();
+    lab.boots.insert(1, lab.file("boot"));
+    lab.up(1, &["--open", "--listen", "127.0.0.1", "--join", &address(0), "--name", "hidden"]);
+    let mut watch = lab.begin("watch", &["members", "--watch"]);
+    let line = watch.says("\thidden..", LIMIT);
+    assert_eq!(line.split('\t').nth(3), Some(""), "{line}");
 }
