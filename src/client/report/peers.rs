@@ -78,7 +78,8 @@ impl MemberHealth {
         self.round_trip_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.1} ms"))
     }
 
-    fn trouble(&self) -> Option<&'static str> {
+    /// What is wrong with the member, as the rest of a sentence that begins with its name.
+    pub fn trouble(&self) -> Option<&'static str> {
         match self.passed_over {
             Some(Handicap::Far) => Some("is far from a majority, so nearer nodes lead its partitions"),
             Some(Handicap::Unsteady) => {

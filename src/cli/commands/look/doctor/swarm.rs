@@ -13,11 +13,13 @@ use roundtable_client::report::layout::Layout;
 use roundtable_client::report::may_stop::{MayStop, Obstacle, statuses};
 use roundtable_client::report::missing::QuorumLoss;
 use roundtable_client::report::names::named_view;
+use roundtable_client::report::peers::PeerHealth;
 use roundtable_client::report::rivals;
 use roundtable_client::report::units::first_few;
 use roundtable_client::report::view::needs_link;
-use roundtable_client::report::view::{name, plain_address};
+use roundtable_client::report::view::{missing_text, name, plain_address};
 use roundtable_core::future::join_all;
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{Diagnosis, MemberView, NodeStatus, SwarmView};
 use roundtable_node::{ConnectError, Connection};
@@ -87,6 +89,10 @@ pub(super) async fn check(target: &Target) -> Vec<Finding> {
         Ok(reading) => {
             findings.extend([reach(reading), links(reading)]);
             findings.extend(inbound(&client, reading).await);
+            findings.extend(members(
+                &reading.view,
+                &PeerHealth::look(&client, &reading.view, &reading.statuses).await,
+            ));
             findings.push(version(&reading.statuses));
             findings.extend(quorum(reading, &Layout::look(&client, &reading.view).await, &diagnosis));
         }
@@ -110,6 +116,20 @@ fn quorum(
     let loss = QuorumLoss { members: &view.members, statuses, layout, diagnosis };
     let text = format!("{} without a quorum", counted(count, "partition"));
     (!loss.missing().is_empty()).then(|| Finding::problem("quorum", text, loss.advice()))
+}
+
+/// Names the members that are down, unsteady or far: the other checks cover only those that answer.
+fn members(view: &SwarmView, peers: &PeerHealth) -> Option<Finding> {
+    let trouble = |member: &MemberView| match member.state {
+        MemberState::Left => None,
+        MemberState::Dead => Some(missing_text(member.node, &view.members)),
+        MemberState::Alive | MemberState::Suspect => {
+            Some(format!("{} {}", name(member.node), peers.of(member.node).trouble()?))
+        }
+    };
+    let troubles: Vec<_> = view.members.iter().filter_map(trouble).collect();
+    let fix = "`roundtable members` shows the state of each";
+    (!troubles.is_empty()).then(|| Finding::note("members", named(&troubles), fix))
 }
 
 fn fix_for(cause: Option<&Cause>) -> &'static str {
@@ -351,6 +371,14 @@ mod tests {
             member.addresses = vec!["/ip4/127.0.0.1/tcp/7400".to_owned()];
         }
         assert_eq!(links(&reading).level, Severity::Ok);
+    }
+
+    #[test]
+    fn a_dead_member_is_named() {
+        let (mut view, peers) = (view(3), PeerHealth::default());
+        assert!(members(&view, &peers).is_none());
+        view.members[1].state = MemberState::Dead;
+        assert!(members(&view, &peers).unwrap().text.starts_with(&name(node(2))));
     }
 
     #[test]

@@ -998,7 +998,7 @@ fn addresses(join: &[Hidden<String>]) -> Result<(Vec<String>, bool), Failure> {
 fn note_other_swarm(node: &Node, target: &Target) {
     if let [other, ..] = running_beside(target.runtime_dir.as_deref(), node.swarm_name(), node.id())[..] {
         note(&format!(
-            "{} runs on this machine in another swarm `{}`: from now on, commands use the swarm of this node",
+            "{} runs on this machine in another swarm `{}`: commands use the swarm of this node while it runs",
             name(other),
             node.swarm_name()
         ));
