@@ -1,5 +1,6 @@
 //! The records that failed in a job that keeps going: a list for people, and a file that can be the next input.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 use crate::commands::data::copy::Destination;
@@ -13,7 +14,9 @@ use roundtable_core::table::Converter;
 use roundtable_core::text::Encoder;
 
 /// How the input was written.
-pub(super) struct InputForm {
+pub(super) struct InputForm<'a> {
+    /// Its file, whose ending tells a table from text.
+    pub(super) file: Option<&'a Path>,
     pub(super) format: Format,
     /// Knows its header, encoding and line ends.
     pub(super) converter: Option<Converter>,
@@ -30,8 +33,13 @@ pub(super) fn list(summary: &JobSummary) {
 ///
 /// # Errors
 /// If a record has failed, or the file cannot be written.
-pub(super) async fn save(summary: &JobSummary, file: Option<&Path>, form: InputForm) -> Result<(), Failure> {
-    let unnamed = || PathBuf::from(format!("failed-{:08x}.txt", rand::random::<u32>()));
+pub(super) async fn save(
+    summary: &JobSummary,
+    file: Option<&Path>,
+    form: InputForm<'_>,
+) -> Result<(), Failure> {
+    let unnamed =
+        || PathBuf::from(format!("failed-{:08x}", rand::random::<u32>())).with_extension(form.ending());
     let Some(file) = file.map(PathBuf::from).or_else(|| (!summary.failed.is_empty()).then(unnamed)) else {
         return Ok(());
     };
@@ -55,7 +63,16 @@ pub(super) async fn save(summary: &JobSummary, file: Option<&Path>, form: InputF
         .partly())
 }
 
-impl InputForm {
+impl InputForm<'_> {
+    /// The ending of a file that is read as the input was, without compression.
+    fn ending(&self) -> &OsStr {
+        let unpacked = self.file.and_then(|file| match file.extension() {
+            Some(ending) if ending.eq_ignore_ascii_case("gz") => file.file_stem().map(Path::new),
+            _ => Some(file),
+        });
+        unpacked.and_then(Path::extension).unwrap_or("txt".as_ref())
+    }
+
     fn encode(self, failed: &[FailedRecord], is_packed: bool) -> Result<Vec<u8>, Failure> {
         let restorer = self.converter.map(|converter| converter.finish(true, self.format));
         let mut restorer = restorer.transpose().map_err(Failure::other)?;
@@ -68,5 +85,14 @@ impl InputForm {
         }
         let mut encoder = Encoder::new(encoding, is_packed);
         Ok([encoder.encode(&text)?.into_owned(), encoder.finish()?].concat())
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn the_failed_rows_of_a_table_are_a_table() {
+    for (file, ending) in [("a.csv", "csv"), ("x/a.1.tsv.gz", "tsv"), ("a.gz", "txt"), ("x.y/a", "txt")] {
+        let form = InputForm { file: Some(Path::new(file)), format: Format::Lines, converter: None };
+        assert_eq!(form.ending(), ending);
     }
 }

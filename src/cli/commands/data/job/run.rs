@@ -210,7 +210,12 @@ impl Command for Run {
         if !output.json() {
             failed::list(&summary);
         }
-        let saved = failed::save(&summary, self.failed.as_deref(), InputForm { format, converter }).await;
+        let file = inputs.first().and_then(|input| match &input.location {
+            Location::File(file) => Some(file.as_path()),
+            _ => None,
+        });
+        let saved =
+            failed::save(&summary, self.failed.as_deref(), InputForm { file, format, converter }).await;
         to.report(output, text(&summary, start), json).and(saved)
     }
 }
