@@ -72,7 +72,8 @@ impl Members {
     /// The list, then its changes. Changes between two reads of the stream may appear as one.
     ///
     /// The stream shows what one node sees: if that node is cut off, the others die. A connection goes on through another
-    /// node when it loses its own, or when that sees no majority and another sees more. The stream never ends: it yields an error after each deadline without an answer.
+    /// node when it loses its own, or when that sees no majority and another sees more. The stream never ends: it
+    /// yields an error after each deadline without an answer.
     pub fn watch(self) -> MemberEvents {
         let start = (self, ListSource::default(), KnownMembers::default());
         let batches = stream::unfold(start, |(choice, mut source, mut known)| async move {

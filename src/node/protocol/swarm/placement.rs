@@ -163,8 +163,9 @@ impl JoinedSwarm {
         let member = &change.member;
         self.note_successor(change);
         self.note_presence(member);
-        if member.state == MemberState::Dead && !self.peers.is_linked(member.node) {
-            self.profiles.doubt(member.node);
+        if change.before != Some(MemberState::Dead) {
+            let is_gone = member.state == MemberState::Dead && !self.peers.is_linked(member.node);
+            self.profiles.set_doubt(member.node, is_gone);
         }
         if change.before.is_none() {
             // This node may have heard of the member's host before the member.

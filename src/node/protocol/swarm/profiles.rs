@@ -59,9 +59,13 @@ impl Profiles {
         self.known.insert(node, heard.clone()) != Some(heard)
     }
 
-    /// A member has died, and may return with other labels.
-    pub(super) fn doubt(&mut self, node: NodeId) {
-        self.doubted.extend(self.get(node).map(|_| node));
+    /// Notes whether a member `is_gone`, and so may return with other labels.
+    pub(super) fn set_doubt(&mut self, node: NodeId, is_gone: bool) {
+        if is_gone && self.get(node).is_some() {
+            self.doubted.insert(node);
+        } else {
+            self.doubted.remove(&node);
+        }
     }
 
     /// A member's host says that it is in this run.
