@@ -218,6 +218,8 @@ pub(super) struct Core {
     empty: bool,
     next_attempt: Timestamp,
     next_hello: Timestamp,
+    /// The peers whose hello waits for a ping: see [`Core::repeat_hellos`].
+    unrepeated: BTreeSet<NodeId>,
     /// Since when a partition on this node is sealed without a swarm to dissolve into.
     sealed_since: Option<Timestamp>,
     /// Whether the last check found that all other members left without handing over data.
@@ -267,6 +269,7 @@ impl Core {
             empty: true,
             next_attempt: now,
             next_hello: now + HELLO_INTERVAL,
+            unrepeated: BTreeSet::new(),
             sealed_since: None,
             deserted: false,
             reported_apart: BTreeSet::new(),
@@ -391,6 +394,7 @@ impl Core {
     /// The link to another node is gone.
     pub(super) fn link_down(&mut self, node: NodeId, now: Timestamp) {
         self.link_levels.remove(&node);
+        self.unrepeated.remove(&node);
         if self.peers.remove(&node).is_none() {
             return;
         }
@@ -628,12 +632,11 @@ impl Core {
             self.next_hello = now + HELLO_INTERVAL;
             if let Stage::Serving(swarm) = &mut self.stage {
                 swarm.note_issued(swarm.issued());
-                swarm.repeat_leads();
-                swarm.repeat_facts();
+                swarm.forget_facts();
                 swarm.repeat_hosts();
                 swarm.offer_links(now);
             }
-            self.say_hello();
+            self.repeat_hellos();
             self.tell_other_swarms(now);
             self.look_for_seals(now);
             self.look_for_desertion(now);
@@ -674,6 +677,11 @@ impl Core {
                 && !self.fit(*to, message)
             {
                 continue;
+            }
+            if let Output::Send { to, message: Message::Ping { .. } } = output
+                && self.unrepeated.remove(&to)
+            {
+                self.repeat_hello(to);
             }
             return Some(output);
         }
@@ -900,6 +908,24 @@ impl Core {
         let hello = self.hello();
         for node in self.peers.keys() {
             self.outputs.push_back(Output::Send { to: *node, message: Message::Hello(hello.clone()) });
+        }
+    }
+
+    /// Repeats the hello to all peers. It waits for a packet that goes anyway, if there will be one soon: that of a ping.
+    /// If none has come since the last round, it goes alone.
+    fn repeat_hellos(&mut self) {
+        for node in self.peers.keys().copied().collect::<Vec<_>>() {
+            let may_wait = self.serving().is_some_and(|swarm| swarm.exchanges_pings(node));
+            if !(may_wait && self.unrepeated.insert(node)) {
+                self.repeat_hello(node);
+            }
+        }
+    }
+
+    fn repeat_hello(&mut self, to: NodeId) {
+        self.outputs.push_back(Output::Send { to, message: Message::Hello(self.hello()) });
+        if let Some(swarm) = self.serving() {
+            swarm.repeat_to(to);
         }
     }
 

@@ -181,6 +181,8 @@ pub(crate) struct World {
     pub(crate) joins: Option<NodeId>,
     /// The bytes of all messages between nodes, except those of Raft groups.
     pub(crate) gossip_bytes: u64,
+    /// When each node last sent each other one a ping, or the answer to one.
+    pinged: BTreeMap<(NodeId, NodeId), Timestamp>,
     /// New nodes start on one of this many physical machines.
     pub(crate) physical: u8,
     /// How often each of those has rebooted.
@@ -218,6 +220,7 @@ impl World {
             released: Level::ONE,
             joins: None,
             gossip_bytes: 0,
+            pinged: BTreeMap::new(),
             physical: 1,
             reboots: BTreeMap::new(),
             expelled: BTreeSet::new(),
@@ -851,6 +854,14 @@ impl World {
     }
 
     fn send_message(&mut self, from: NodeId, to: NodeId, message: Message) {
+        match message {
+            Message::Ping { .. } => drop(self.pinged.insert((from, to), self.now)),
+            Message::Hello(_) if self.pinged.get(&(from, to)) == Some(&self.now) => {
+                self.count("hellos with a ping")
+            }
+            Message::Hello(_) => self.count("hellos alone"),
+            _ => {}
+        }
         if !matches!(message, Message::Groups { .. }) {
             self.gossip_bytes += encoded_bytes(&message) as u64;
         }

@@ -1,4 +1,4 @@
-//! Links of little bandwidth, and long ones.
+//! Links of little bandwidth, long ones, and idle ones.
 
 use std::time::Duration;
 
@@ -113,4 +113,18 @@ fn a_distant_backup_of_small_partitions_takes_few_round_trips() {
         client.backup_stale(&mut Vec::new(), true, |_| {}).await
     };
     assert_eq!(scenario.run_client(Duration::from_secs(5), stale).unwrap().keys, 1);
+}
+
+#[test]
+fn idle_fellows_send_their_hellos_with_their_pings() {
+    for_seeds(|scenario| {
+        scenario.swarm(3);
+        scenario.run(Duration::from_secs(10));
+        scenario.world.counts.clear();
+        scenario.run(Duration::from_secs(60));
+        let count = |what| scenario.world.counts.get(what).copied().unwrap_or(0);
+        // Each of three nodes tells two others every 5 s.
+        assert!(count("hellos with a ping") >= 3 * 2 * 11, "seed {}", scenario.seed);
+        assert_eq!(count("hellos alone"), 0, "seed {}", scenario.seed);
+    });
 }

@@ -92,10 +92,17 @@ impl JoinedSwarm {
         }
     }
 
-    /// Announces again which partitions this node leads: a single message may be lost, and members without a replica
-    /// learn it in no other way.
-    pub(crate) fn repeat_leads(&mut self) {
-        self.leaders.unannounced = self.my_leads().map(|(partition, _)| partition).collect();
+    /// Tells a linked member again which partitions this node leads, and its facts: a single message may be lost, and
+    /// members without a replica learn of leaders in no other way.
+    pub(crate) fn repeat_to(&mut self, to: NodeId) {
+        if !self.peers.is_linked(to) {
+            return;
+        }
+        self.tell_facts(to);
+        let leads: Vec<_> = self.my_leads().collect();
+        if !leads.is_empty() {
+            self.outputs.push_back(Output::Send { to, message: Message::Leading { swarm: self.id, leads } });
+        }
     }
 
     /// Announces to all linked members which partitions this node has come to lead.

@@ -332,6 +332,11 @@ impl JoinedSwarm {
         self.driver.link_down(node, now);
     }
 
+    /// See [`Peers::exchanges_pings`].
+    pub(crate) fn exchanges_pings(&self, node: NodeId) -> bool {
+        self.peers.exchanges_pings(node)
+    }
+
     pub(crate) fn ping(&mut self, from: NodeId, ping: Ping, now: Timestamp) {
         self.peers.receive(from, ping, now);
     }

@@ -53,9 +53,13 @@ impl JoinedSwarm {
         }
     }
 
-    /// Tells all linked members this node's facts, and forgets those of nodes that are no members any more.
-    pub(crate) fn repeat_facts(&mut self) {
+    /// Forgets the facts of nodes that are no members any more.
+    pub(crate) fn forget_facts(&mut self) {
         self.told.retain(|node, _| self.peers.is_linked(*node) || self.membership.member(*node).is_some());
+    }
+
+    /// Tells all linked members this node's facts.
+    pub(super) fn repeat_facts(&mut self) {
         for node in self.peers.linked().collect::<Vec<_>>() {
             self.tell_facts(node);
         }

@@ -107,6 +107,11 @@ impl Peers {
         self.records.iter().filter(|(_, peer)| peer.link.is_some()).map(|(node, _)| *node)
     }
 
+    /// Whether this node sends a member a ping or an answer every few heartbeats.
+    pub(super) fn exchanges_pings(&self, node: NodeId) -> bool {
+        self.fellows.contains_key(&node) && self.samples(node) > 0
+    }
+
     pub(super) fn is_stopping(&self, node: NodeId) -> bool {
         self.link(node).is_some_and(|link| link.is_stopping)
     }
