@@ -1,13 +1,15 @@
 //! Clients that outlive their swarm, and find a new one at its address.
 
 use std::io::Cursor;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use roundtable::{Client, Connection, Error, LockGuard, MAX_DEADLINE, Node, Secret};
+use roundtable::{Client, Connection, Error, LockError, LockGuard, MAX_DEADLINE, Node, Secret};
 use tempfile::TempDir;
 
 use super::shards::LEASE;
 use super::swarm::{client_of, machine, on, start, within};
+
+const SHORT_LEASE: Duration = Duration::from_secs(2);
 
 /// A swarm of one node, and a connection to it that stays.
 struct Site {
@@ -74,7 +76,28 @@ async fn a_client_stays_out_of_a_new_swarm_until_its_own_is_restored_there() {
     client.restore(&mut own, drop).await.unwrap();
     assert_eq!(client.get("cart").await.unwrap().unwrap().value, b"soup");
     assert!(!guard.is_held());
-    assert!(client.lock("till").acquire().await.unwrap().token() > guard.token());
+    assert!(client.lock("till").lease(SHORT_LEASE).acquire().await.unwrap().token() > guard.token());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_follows_a_restore_waits_for_the_lease_of_a_lost_holder() {
+    let mut site = Site::new(true).await;
+    let standby = site.client();
+    standby.put("cart", "soup").await.unwrap();
+    let mut own = backup(&standby).await;
+    let holder = client_of(&site.node).lock("till").lease(LEASE).acquire().await.unwrap();
+
+    let lost = Instant::now();
+    site.replace_swarm().await;
+    client_of(&site.node).restore(&mut own, drop).await.unwrap();
+    let till = |client: &Client| client.lock("till").lease(LEASE);
+    assert!(matches!(till(&standby).try_acquire().await, Err(LockError::NotAcquired { .. })));
+    let waited = till(&site.client()).wait(SHORT_LEASE / 4).acquire().await;
+    assert!(matches!(waited, Err(LockError::NotAcquired { .. })));
+    assert!(holder.is_held());
+
+    standby.lock("door").lease(SHORT_LEASE).acquire().await.unwrap();
+    assert!(lost.elapsed() >= SHORT_LEASE);
 }
 
 #[tokio::test(flavor = "multi_thread")]

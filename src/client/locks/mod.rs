@@ -193,7 +193,17 @@ async fn take(
     begin: &(dyn Fn() -> Result<Begun, LockError> + Sync),
 ) -> Result<Arc<LockSession>, LockError> {
     let until = terms.wait.map_or(Timestamp::NEVER, |wait| client.now() + wait);
+    // A holder in a swarm that was lost and restored may trust its lease this much longer. It likely has the same terms.
+    let lost_lease = || {
+        client.shared.router.own.lost_at().map_or(Duration::ZERO, |at| (at + terms.lease).since(client.now()))
+    };
     loop {
+        while !lost_lease().is_zero() {
+            if !wait || client.now() >= until {
+                return Err(LockError::NotAcquired { ahead: 1 });
+            }
+            tokio::time::sleep(lost_lease().min(until.since(client.now())).min(CLOCK_SLICE)).await;
+        }
         let session = match begin()? {
             Begun::New(session) => session,
             Begun::Held(session) => return Ok(session),
@@ -205,6 +215,10 @@ async fn take(
             // Leave the queue, so that later waiters move up. If this fails, the lease still ends.
             drop(session.release().await);
             return Err(LockError::NotAcquired { ahead });
+        }
+        if !lost_lease().is_zero() {
+            // This request has found the restored swarm.
+            continue;
         }
         // Read first: a claim is lost before the client routes to another swarm.
         *lock(&session.granted_by) = client.shared.router.cached().map(|view| view.swarm);

@@ -9,6 +9,9 @@
 //! - or the client's own node holds data there;
 //! - or both swarms are in memory, so the loss of all keys is an ordinary restart;
 //! - or a backup of its own swarm has been restored there, to the end.
+//!
+//! A backup has no locks, and a holder in the lost swarm trusts its lease to the end. So the client notes when it has lost
+//! its swarm, and takes no lock until a lease has passed.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -19,7 +22,7 @@ use crate::handle::Client;
 use roundtable_core::log::warn;
 use roundtable_core::state_machine::{Answer, Query};
 use roundtable_core::sync::lock;
-use roundtable_core::time::Clock;
+use roundtable_core::time::{Clock, Timestamp};
 use roundtable_core::wire::{Consistency, Request, Response, Rpc};
 
 /// Timeout of the question whether a swarm is restored.
@@ -33,7 +36,10 @@ pub struct OwnSwarm(Arc<Mutex<LastSeen>>);
 #[derive(Debug, Default)]
 struct LastSeen {
     view: Option<Arc<Map>>,
-    is_replaced: bool,
+    /// Since when only a swarm answers that doesn't succeed this one.
+    replaced_at: Option<Timestamp>,
+    /// See [`OwnSwarm::lost_at`].
+    lost_at: Option<Timestamp>,
 }
 
 impl OwnSwarm {
@@ -48,22 +54,35 @@ impl OwnSwarm {
     }
 
     pub(super) fn set(&self, view: Arc<Map>) {
-        *lock(&self.0) = LastSeen { view: Some(view), is_replaced: false };
+        let mut seen = lock(&self.0);
+        (seen.view, seen.replaced_at) = (Some(view), None);
     }
 
     /// Whether only a swarm answers that doesn't succeed this one.
     pub(crate) fn is_replaced(&self) -> bool {
-        lock(&self.0).is_replaced
+        lock(&self.0).replaced_at.is_some()
+    }
+
+    /// If this swarm was restored from a backup of the client's earlier one: when it first answered in that one's place.
+    pub(crate) fn lost_at(&self) -> Option<Timestamp> {
+        lock(&self.0).lost_at
     }
 
     /// Decides whether to follow the swarm that answers in the place of this one.
-    pub(super) async fn may_follow(&self, other: &Map, rpc: &AnyRpc) -> bool {
+    pub(super) async fn may_follow(&self, other: &Map, rpc: &AnyRpc, now: Timestamp) -> bool {
         let Some(own) = self.view() else { return true };
-        let succeeds = own.holders().any(|member| other.members.iter().any(|it| it.node == member.node))
+        if own.holders().any(|member| other.members.iter().any(|it| it.node == member.node))
             || other.holders().any(|member| rpc.home() == Some(member.node))
             || (own.swarm.seems_in_memory() && other.swarm.seems_in_memory())
-            || is_restored(other, &own, rpc).await;
-        if !succeeds && !std::mem::replace(&mut lock(&self.0).is_replaced, true) {
+        {
+            return true;
+        }
+        let succeeds = is_restored(other, &own, rpc).await;
+        let mut seen = lock(&self.0);
+        if succeeds {
+            seen.lost_at = seen.replaced_at.or(Some(now));
+        } else if seen.replaced_at.is_none() {
+            seen.replaced_at = Some(now);
             warn!(own = %own.swarm, other = %other.swarm, "another swarm answers: this client waits for a restore of its own");
         }
         succeeds

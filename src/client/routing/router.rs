@@ -210,7 +210,7 @@ impl Router {
                 }
             }
             let other = other?;
-            self.own.may_follow(&other, &self.rpc).await.then(|| self.learn(other))
+            self.own.may_follow(&other, &self.rpc, (self.clock)()).await.then(|| self.learn(other))
         })
     }
 
