@@ -18,12 +18,13 @@ use super::own_swarm::OwnSwarm;
 use crate::handle::Clock;
 use crate::locks::Keeper;
 use roundtable_core::future::{ALL_AT_ONCE, Boxed, boxed, join_all};
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::ring::Growth;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{self, Listed, Refusal, Request, Response, Rpc, SwarmView, View};
+use roundtable_core::wire::{self, Listed, MemberView, Refusal, Request, Response, Rpc, SwarmView, View};
 
 /// Links that a client has at most for keys and locks, unless it is busy. Nodes forward requests to other nodes.
 const CLIENT_LINKS: usize = 4;
@@ -239,7 +240,13 @@ impl Router {
     fn dial(&self, count: usize) {
         let Some(view) = self.cached() else { return };
         let linked = self.rpc.linked();
-        let members: Vec<_> = view.holders().filter(|member| !linked.contains(&member.node)).collect();
+        let is_unlinked = |member: &&MemberView| !linked.contains(&member.node);
+        let mut members: Vec<_> = view.holders().filter(is_unlinked).collect();
+        if members.is_empty() && self.rpc.home().is_none() {
+            // The node that has sent the view may be cut off from the others, while this client is not.
+            let is_dead = |member: &&MemberView| member.holds_data() && member.state == MemberState::Dead;
+            members = view.members.iter().filter(is_dead).filter(is_unlinked).collect();
+        }
         let chosen: Vec<_> = members.sample(&mut lock(&self.rng), count).collect();
         for member in chosen {
             self.rpc.request_link(member.node, &member.addresses);

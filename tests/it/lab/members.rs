@@ -66,7 +66,7 @@ fn watch_hosts(lab: &Lab, host: usize, options: &[&str]) -> impl Fn(&[usize]) + 
 }
 
 #[test]
-fn a_watch_leaves_a_node_that_is_cut_off_from_the_others() {
+fn a_client_leaves_a_node_that_is_cut_off_from_the_others() {
     let Some(mut lab) = Lab::bridge(3) else { return };
     for node in 0..3 {
         lab.up(node, &["--lan", "--open", "--partitions", "1"]);
@@ -81,6 +81,8 @@ fn a_watch_leaves_a_node_that_is_cut_off_from_the_others() {
     lab.heal();
     lab.cut(&[0], &[1, 2]);
     shows(&[1, 2]);
+    let put = lab.cli(client, &["--server", &address(0), "put", "key", "value"]);
+    assert_eq!(lab.cli(1, &["get", "key"]).out.trim(), "value", "{put:?}");
 }
 
 #[test]
