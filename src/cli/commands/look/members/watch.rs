@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::process::Stdio;
 
-use tokio::process::Command;
+use rustix::process::{Pid, kill_process};
+use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 
+use crate::machine::signals::Signals;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, note, visible};
 use roundtable_client::client::Watcher;
@@ -20,17 +22,20 @@ const MAX_WAITING: usize = 1024;
 pub(super) async fn run(events: MemberEvents, command: &[OsString], output: Output) -> Result<(), Failure> {
     let (queue, mut waiting) = mpsc::channel(MAX_WAITING);
     let handle = async {
-        let mut hosts = LivingHosts::default();
+        if let [program, arguments @ ..] = command {
+            return execute_each(program, arguments, waiting).await;
+        }
         while let Some(event) = waiting.recv().await {
-            if let [program, arguments @ ..] = command {
-                execute(program, arguments, &event, &hosts.after(&event)).await?;
-            } else if output.json() || !event.members().is_empty() {
+            if output.json() || !event.members().is_empty() {
                 output.answer(|| lines(&event), || event_json(&event))?;
             }
         }
         Ok(())
     };
-    tokio::try_join!(follow(events, queue), handle).map(drop)
+    tokio::select! {
+        Err(failure) = follow(events, queue) => Err(failure),
+        handled = handle => handled,
+    }
 }
 
 /// Queues the events, through all outages.
@@ -59,14 +64,52 @@ fn lines(event: &MemberEvent) -> String {
     event.members().iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-async fn execute(
+/// Runs the command for each event, until a signal comes. A running command gets each signal too, and ends first: the next
+/// watch must not run it twice at once.
+async fn execute_each(
+    program: &OsString,
+    arguments: &[OsString],
+    mut waiting: mpsc::Receiver<MemberEvent>,
+) -> Result<(), Failure> {
+    let (mut signals, mut hosts, mut is_ending) = (Signals::new()?, LivingHosts::default(), false);
+    while !is_ending {
+        let event = tokio::select! {
+            biased;
+            _ = signals.next() => None,
+            event = waiting.recv() => event,
+        };
+        let Some(event) = event else { break };
+        let mut child = start(program, arguments, &event, &hosts.after(&event))?;
+        let status = loop {
+            let signal = tokio::select! {
+                biased;
+                signal = signals.next() => signal,
+                status = child.wait() => break status?,
+            };
+            is_ending = true;
+            if let Some(id) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
+                // An error means that it has just exited.
+                let _ = kill_process(id, signal);
+            }
+        };
+        if !status.success() && !is_ending {
+            note(&format!(
+                "roundtable: the command failed for `{}` ({status}); still watching",
+                event.name()
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn start(
     program: &OsString,
     arguments: &[OsString],
     event: &MemberEvent,
     hosts: &str,
-) -> Result<(), Failure> {
+) -> Result<Child, Failure> {
     let member = event.members().first().filter(|_| !matches!(event, MemberEvent::Listed(_)));
-    let status = Command::new(program)
+    Command::new(program)
         .args(arguments)
         .stdin(Stdio::null())
         .env("ROUNDTABLE_EVENT", event.name())
@@ -75,13 +118,9 @@ async fn execute(
         .env("ROUNDTABLE_MEMBER_NAME", member.and_then(MemberInfo::name).unwrap_or_default())
         .env("ROUNDTABLE_MEMBER_HOST", member.and_then(MemberInfo::host).unwrap_or_default())
         .env("ROUNDTABLE_MEMBER_LABELS", member.map(|it| it.labels.to_string()).unwrap_or_default())
-        .status()
-        .await
-        .map_err(|error| Failure::other(format!("cannot run {}: {error}", program.display())))?;
-    if !status.success() {
-        note(&format!("roundtable: the command failed for `{}` ({status}); still watching", event.name()));
-    }
-    Ok(())
+        .kill_on_drop(true)
+        .spawn()
+        .map_err(|error| Failure::other(format!("cannot run {}: {error}", program.display())))
 }
 
 /// The host of each living member.
