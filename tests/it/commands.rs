@@ -436,6 +436,26 @@ async fn records_pass_a_machine_that_lacks_its_script_or_is_busy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_job_warns_once_if_its_machines_run_different_scripts() {
+    let desk = Desk(machine());
+    // No record ends before each machine has one.
+    for name in ["oak", "elm"] {
+        desk.script(
+            name,
+            &format!("touch {name}.runs; until [ -e oak.runs -a -e elm.runs ]; do sleep 0.1; done; cat"),
+        );
+    }
+    let _oak = desk.up("oak.log", "--program-slots 1", &["it=./oak", "same=cat"]).await;
+    let _elm = desk.up("elm.log", "--program-slots 1", &["it=./elm", "same=cat"]).await;
+    desk.save("list", "a\nb\nc\nd\ne\nf\n");
+    for (program, warnings) in [("it", 1), ("same", 0)] {
+        let (code, out, error) = desk.typed(&format!("job run {program} -i list"));
+        assert_eq!((code, out), (0, desk.file("list")));
+        assert_eq!(error.matches("differs between").count(), warnings, "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_command_cleans_up_when_its_job_or_its_node_ends() {
     let desk = Desk(machine());
     desk.script("tidy", &format!("trap 'echo tidy; rm $1' TERM; {FAMILY}wait"));
@@ -448,6 +468,21 @@ async fn a_command_cleans_up_when_its_job_or_its_node_ends() {
         all_end(&ids).await;
         assert_eq!(desk.file("ids"), "", "{ends_node}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_command_of_a_watch_of_members_ends_before_it() {
+    let desk = Desk(machine());
+    desk.script(
+        "balance",
+        "trap 'sleep 0.2; echo tidy; exit 1' TERM; echo $$ > id; while :; do sleep 0.1; done",
+    );
+    let _node = desk.up("node", "", &[]).await;
+    let mut watch = desk.begin(&mut desk.command("members --watch -- ./balance"), "out");
+    desk.family("id").await;
+    kill_process(Pid::from_child(&watch.0), Signal::TERM).unwrap();
+    until("the watch ends", || watch.0.try_wait().unwrap().is_some()).await;
+    assert_eq!((watch.0.wait().unwrap().code(), &*desk.file("out")), (Some(0), "tidy\n"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -71,6 +71,18 @@ struct Results {
     failed: Vec<(usize, FailedRecord)>,
     failed_bytes: usize,
     members: BTreeSet<NodeId>,
+    /// The first member that has made a result, with its version of the command; and whether another version has made one.
+    first_version: Option<(NodeId, u32)>,
+    is_mixed: bool,
+}
+
+impl Results {
+    /// Notes the version that has made a result. Returns a notice if it is the second version.
+    fn note_version(&mut self, node: NodeId, version: u32) -> Option<CommandNotice> {
+        let (first, expected) = *self.first_version.get_or_insert((node, version));
+        let is_news = version != expected && !std::mem::replace(&mut self.is_mixed, true);
+        is_news.then_some(CommandNotice::Differs { node, first })
+    }
 }
 
 impl<'a> Dispatch<'a> {
@@ -256,6 +268,7 @@ impl<'a> Dispatch<'a> {
             self.last_errors.insert(node, error);
             self.queue.failed(node, task, linked, self.job.client.now());
         } else {
+            notices.extend(entry.version.and_then(|version| self.results.note_version(node, version)));
             self.journal.append(entry, &output).await.map_err(JobError::spool)?;
             self.results.lines += Format::Lines.records(&output).count() as u64;
             self.count(&task.record);

@@ -50,6 +50,8 @@ pub enum CommandNotice {
     Said { node: NodeId, record: Bytes, text: Bytes },
     /// A member rests, because it fails where others succeed.
     Rests { node: NodeId, error: String },
+    /// A member has made a result with another version of the command than `first`, which made the first. Told once.
+    Differs { node: NodeId, first: NodeId },
 }
 
 /// A job that runs a command; created by [`Job::command`](super::Job::command).

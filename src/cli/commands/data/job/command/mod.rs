@@ -240,5 +240,14 @@ fn shown(notice: &CommandNotice, output: Output) -> String {
             view::name(*node),
             visible(error.as_bytes())
         ),
+        CommandNotice::Differs { node, first } if output.json() => {
+            json!({"node": node.to_string(), "differs_from": first.to_string()}).to_string()
+        }
+        CommandNotice::Differs { node, first } => format!(
+            "roundtable: the command, or a file that it names, differs between {} and {}: the output has results of \
+             both, and `roundtable job offers` shows who has which",
+            view::name(*first),
+            view::name(*node)
+        ),
     }
 }
