@@ -475,7 +475,7 @@ async fn the_command_of_a_watch_of_members_ends_before_it() {
     let desk = Desk(machine());
     desk.script(
         "balance",
-        "trap 'sleep 0.2; echo tidy; exit 1' TERM; echo $$ > id; while :; do sleep 0.1; done",
+        "trap 'sleep 0.2; echo tidy; exit 1' TERM; echo $$ > id; while [ -e id ]; do sleep 0.1; done",
     );
     let _node = desk.up("node", "", &[]).await;
     let mut watch = desk.begin(&mut desk.command("members --watch -- ./balance"), "out");
