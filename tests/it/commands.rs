@@ -483,6 +483,21 @@ async fn the_command_of_a_watch_of_members_ends_before_it() {
     kill_process(Pid::from_child(&watch.0), Signal::TERM).unwrap();
     until("the watch ends", || watch.0.try_wait().unwrap().is_some()).await;
     assert_eq!((watch.0.wait().unwrap().code(), &*desk.file("out")), (Some(0), "tidy\n"));
+
+    // The terminal sends Ctrl-C to both, so the watch must not pass it on.
+    desk.script(
+        "deaf",
+        "trap 'echo int' INT; echo $$ > deaf.id; while [ -e deaf.id ]; do sleep 0.1 & wait; done",
+    );
+    let mut watch = desk.begin(&mut desk.command("members --watch -- ./deaf"), "out");
+    let id = desk.family("deaf.id").await;
+    let is_over = || {
+        kill_process(Pid::from_child(&watch.0), Signal::INT).unwrap();
+        watch.0.try_wait().unwrap().is_some()
+    };
+    until("a second signal ends the watch", is_over).await;
+    assert_eq!((watch.0.wait().unwrap().code(), &*desk.file("out")), (Some(130), ""));
+    all_end(&id).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,14 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
+use std::io;
+use std::os::unix::process::ExitStatusExt as _;
 use std::process::Stdio;
 
 use rustix::process::{Pid, kill_process};
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 
-use crate::machine::signals::Signals;
-use crate::output::exit::Failure;
+use crate::machine::signals::{Signal, Signals};
+use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, visible};
 use roundtable_client::client::Watcher;
 use roundtable_client::report::members::event_json;
@@ -64,42 +66,53 @@ fn lines(event: &MemberEvent) -> String {
     event.members().iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Runs the command for each event, until a signal comes. A running command gets each signal too, and ends first: the next
-/// watch must not run it twice at once.
+/// Runs the command for each event, until a signal comes. A running command ends first, or the next watch could start it
+/// while it still runs.
 async fn execute_each(
     program: &OsString,
     arguments: &[OsString],
     mut waiting: mpsc::Receiver<MemberEvent>,
 ) -> Result<(), Failure> {
-    let (mut signals, mut hosts, mut is_ending) = (Signals::new()?, LivingHosts::default(), false);
-    while !is_ending {
+    let (mut signals, mut hosts) = (Signals::new()?, LivingHosts::default());
+    let signal = loop {
         let event = tokio::select! {
             biased;
-            _ = signals.next() => None,
-            event = waiting.recv() => event,
+            signal = signals.next() => break signal,
+            Some(event) = waiting.recv() => event,
         };
-        let Some(event) = event else { break };
         let mut child = start(program, arguments, &event, &hosts.after(&event))?;
-        let status = loop {
-            let signal = tokio::select! {
-                biased;
-                signal = signals.next() => signal,
-                status = child.wait() => break status?,
-            };
-            is_ending = true;
-            if let Some(id) = child.id().and_then(|id| Pid::from_raw(id.cast_signed())) {
-                // An error means that it has just exited.
-                let _ = kill_process(id, signal);
+        let status = tokio::select! {
+            biased;
+            signal = signals.next() => {
+                end(child, signal, &mut signals).await?;
+                break signal;
             }
+            status = child.wait() => status?,
         };
-        if !status.success() && !is_ending {
+        // Ctrl-C may end the command before this process notices it.
+        if !status.success() && status.signal() != Some(Signal::INT.as_raw()) {
             note(&format!(
                 "roundtable: the command failed for `{}` ({status}); still watching",
                 event.name()
             ));
         }
+    };
+    if signal == Signal::INT { Err(Failure::new(Code::Interrupted, "")) } else { Ok(()) }
+}
+
+/// Passes a signal on to the command, and waits for its end. Another signal kills it.
+async fn end(mut child: Child, signal: Signal, signals: &mut Signals) -> io::Result<()> {
+    // The terminal sends Ctrl-C to the command too.
+    if signal != Signal::INT
+        && let Some(id) = child.id().and_then(|id| Pid::from_raw(id.cast_signed()))
+    {
+        // An error means that it has just exited.
+        let _ = kill_process(id, signal);
     }
-    Ok(())
+    tokio::select! {
+        status = child.wait() => status.map(drop),
+        _ = signals.next() => child.kill().await,
+    }
 }
 
 fn start(
