@@ -43,6 +43,7 @@ use crate::routing::call::{Action, Call, CallOutcome, unexpected};
 pub(super) use keeper::Keeper;
 use keeper::LeaseView;
 use roundtable_core::id::{FencingToken, SwarmId, Version};
+use roundtable_core::log::warn;
 use roundtable_core::state_machine::{
     Answer, Claim, ClaimState, LockMode, LockView, MAX_CLAIMS, MAX_DEADLINE, MAX_LISTED, MAX_WAITERS,
     Operation, Query, Reply, Watch,
@@ -198,6 +199,9 @@ async fn take(
         client.shared.router.own.lost_at().map_or(Duration::ZERO, |at| (at + terms.lease).since(client.now()))
     };
     loop {
+        if wait && !lost_lease().is_zero() {
+            warn!(left = ?lost_lease(), "the swarm was restored: this lock waits for one lease, since a holder in the lost swarm may still run");
+        }
         while !lost_lease().is_zero() {
             if !wait || client.now() >= until {
                 return Err(LockError::NotAcquired { ahead: 1 });

@@ -83,7 +83,7 @@ impl OwnSwarm {
             seen.lost_at = seen.replaced_at.or(Some(now));
         } else if seen.replaced_at.is_none() {
             seen.replaced_at = Some(now);
-            warn!(own = %own.swarm, other = %other.swarm, "another swarm answers: this client waits for a restore of its own");
+            warn!(own = %own.swarm, other = %other.swarm, "another swarm answers: this client waits until its backup is restored there");
         }
         succeeds
     }
