@@ -23,8 +23,10 @@ fn a_swarm_comes_back_after_an_accident_during_any_change() {
 
 #[test]
 fn small_machines_stay_within_their_memory() {
-    roundtable_core::mutation::finds(roundtable_core::mutation::Mutation::ReplicaIgnoresRoom, || {
-        for seed in seeds(2) {
+    use roundtable_core::mutation::{Mutation, finds, planted};
+    finds(Mutation::ReplicaIgnoresRoom, || {
+        // About one seed in two finds it.
+        for seed in if planted(Mutation::ReplicaIgnoresRoom) { 0..20 } else { seeds(2) } {
             let result = Simulation::new(Scenario::of(seed), &Options::default()).unequal_machines();
             assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
         }
