@@ -857,7 +857,7 @@ impl World {
         match message {
             Message::Ping { .. } => drop(self.pinged.insert((from, to), self.now)),
             Message::Hello(_) if self.pinged.get(&(from, to)) == Some(&self.now) => {
-                self.count("hellos with a ping")
+                self.count("hellos with a ping");
             }
             Message::Hello(_) => self.count("hellos alone"),
             _ => {}
