@@ -1,10 +1,11 @@
 //! Clients that outlive their swarm, and find a new one at its address.
 
 use std::io::Cursor;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use roundtable::{Client, Connection, Error, LockError, LockGuard, MAX_DEADLINE, Node, Secret};
 use tempfile::TempDir;
+use tokio::time::Instant;
 
 use super::shards::LEASE;
 use super::swarm::{client_of, machine, on, start, within};
