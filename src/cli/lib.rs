@@ -1,7 +1,8 @@
 //! The command line of Roundtable: text -> clap's arguments -> one command -> exit code.
 //!
 //! Each command is a file with its arguments, help, implementation and tests; `args` lists them. Commands share the
-//! other folders: `connect` reaches the swarm, `options` and `machine` read their input, and `output` writes answers.
+//! other folders: `connect` reaches the swarm, `options` and `machine` read their input, `supervisor` runs their
+//! children, and `output` writes answers.
 //!
 //! This crate uses all the others. **Don't depend on it:** the crate `roundtable` installs the program, and has these
 //! functions as `roundtable::cli`.
@@ -15,6 +16,7 @@ mod legacy;
 mod machine;
 mod options;
 mod output;
+mod supervisor;
 
 use std::ffi::OsString;
 use std::io;
@@ -36,9 +38,7 @@ const SHUTDOWN: Duration = Duration::from_millis(200);
 /// records of a job failed, 130 ended by Ctrl-C. `lock` and `elect` otherwise pass on the exit code of their command.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let args: Vec<OsString> = args.into_iter().collect();
-    if let Some(code) =
-        commands::locks::hold::run_helper(&args).or_else(|| commands::run::offer::run_helper(&args))
-    {
+    if let Some(code) = supervisor::run_helper(&args) {
         return code;
     }
     let Invocation { mut target, format, log_format, threads, reads_join_variable, is_server, command } =

@@ -26,6 +26,11 @@ impl Signals {
         self.hangup = None;
     }
 
+    /// Waits until the user insists. A terminal that closes may send SIGHUP twice, so that doesn't count.
+    pub(crate) async fn again(&mut self) {
+        while self.next().await == Signal::HUP {}
+    }
+
     /// Waits for the next one.
     pub(crate) async fn next(&mut self) -> Signal {
         let [interrupt, terminate] = &mut self.streams;

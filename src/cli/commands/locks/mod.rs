@@ -1,7 +1,7 @@
 //! Commands that hold a lock, a registration or a shard while another program runs.
 
 pub(crate) mod elect;
-pub(crate) mod hold;
+mod hold;
 pub(crate) mod list;
 pub(crate) mod lock;
 pub(crate) mod register;

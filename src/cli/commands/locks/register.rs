@@ -2,14 +2,12 @@
 
 use std::ffi::OsString;
 use std::io;
-use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
 use std::time::Duration;
 
 use clap::Args;
 use rustix::process::Signal;
 
-use super::hold::{GRACE_SHARE, ProcessGroup, passed_on};
 use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::machine::signals::Signals;
@@ -17,6 +15,7 @@ use crate::options::input::{Key, Source};
 use crate::output::entry::written;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
+use crate::supervisor::{Attended, Launch, passed_on};
 use roundtable_client::client::Registration;
 use roundtable_client::report::units::parse_positive_duration;
 
@@ -63,15 +62,9 @@ impl Command for Register {
             };
             return keep(registration, ended).await?;
         }
-        let mut group = match ProcessGroup::start(
-            &self.command,
-            None,
-            None,
-            self.lease,
-            self.lease / GRACE_SHARE,
-            output,
-        ) {
-            Ok(group) => group,
+        let launch = Launch { words: self.command, has_input: true, lease: self.lease, grace: None, output };
+        let mut command = match launch.start(None, &[]) {
+            Ok(command) => command,
             Err(error) => {
                 release(registration).await;
                 return Err(Failure::other(format!("the command was not run: {error}")));
@@ -79,14 +72,14 @@ impl Command for Register {
         };
         // The key goes as soon as the command is asked to end, so that no new clients come.
         let mut ended =
-            keep(registration, attend(&mut group, &mut signals)).await.unwrap_or_else(|failure| {
+            keep(registration, attend(&mut command, &mut signals)).await.unwrap_or_else(|failure| {
                 note(&format!("roundtable: {}; the command goes on without its key", failure.text()));
                 Ok(None)
             })?;
         loop {
             match ended {
                 Some(status) => return passed_on(status),
-                None => ended = attend(&mut group, &mut signals).await?,
+                None => ended = attend(&mut command, &mut signals).await?,
             }
         }
     }
@@ -122,22 +115,17 @@ async fn release(registration: Registration) {
 }
 
 /// Waits until the command exits. `None`: it was asked to end before that.
-async fn attend(group: &mut ProcessGroup, signals: &mut Signals) -> io::Result<Option<ExitStatus>> {
+async fn attend(command: &mut Attended<'_>, signals: &mut Signals) -> io::Result<Option<ExitStatus>> {
     loop {
         tokio::select! {
             signal = signals.next() => if signal == Signal::HUP {
                 // It often means "reload", and would kill the workers of a server.
-                group.signal_leader(signal);
+                command.signal_leader(signal);
             } else {
-                group.signal(signal);
+                command.signal(signal);
                 return Ok(None);
             },
-            ended = group.attend(None) => if let Some(status) = ended? {
-                if status.signal() == Some(Signal::HUP.as_raw()) {
-                    group.signal(Signal::HUP);
-                }
-                return Ok(Some(status));
-            },
+            status = command.wait() => return status.map(Some),
         }
     }
 }

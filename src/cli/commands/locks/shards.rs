@@ -1,6 +1,8 @@
 //! `shards`: runs a command once for each shard that this machine owns, or shows the owners.
 
 use std::ffi::OsString;
+use std::io;
+use std::process::ExitStatus;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -10,13 +12,13 @@ use serde_json::json;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::hold::{ShardCommand, cannot_start, has_failed};
 use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::machine::signals::Signals;
 use crate::options::input::Key;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, Table, note, printable, visible};
+use crate::supervisor::{Attended, Launch, cannot_start};
 use roundtable_client::client::{self, Owner, PoolMember, Serve, Shard, ShardError, ShardResult};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units::{parse_duration, parse_positive_duration};
@@ -85,7 +87,7 @@ impl Command for Shards {
 /// What the commands of all shards share.
 #[derive(Debug)]
 struct Commands {
-    command: ShardCommand,
+    launch: Launch,
     running: TaskTracker,
     /// Cancelled when this process should leave the pool.
     leaving: CancellationToken,
@@ -97,7 +99,13 @@ impl Shards {
     async fn serve(self, pool: &client::Shards, output: Output) -> Result<(), Failure> {
         let mut signals = Signals::new()?;
         let commands = Arc::new(Commands {
-            command: ShardCommand::new(self.command, self.lease, self.grace, output),
+            launch: Launch {
+                words: self.command,
+                has_input: false,
+                lease: self.lease,
+                grace: self.grace,
+                output,
+            },
             running: TaskTracker::new(),
             leaving: CancellationToken::new(),
             failure: OnceLock::new(),
@@ -113,7 +121,7 @@ impl Shards {
         let second_signal = async {
             first = Some(signals.next().await);
             commands.leaving.cancel();
-            signals.next().await;
+            signals.again().await;
         };
         let served = tokio::select! {
             served = member => served,
@@ -144,7 +152,13 @@ impl Commands {
         let lock = shard.lock().ok_or("its lock was lost")?;
         let (number, closing) = (shard.number(), shard.closing());
         let (this, cancelled) = (Arc::clone(&self), cancelled.clone());
-        let command = async move { this.command.run(number, &lock, closing, cancelled.cancelled()).await };
+        let command = async move {
+            let mut command = this.launch.start(Some(&lock), &[("ROUNDTABLE_SHARD", &number.to_string())])?;
+            let ended = cancelled.run_until_cancelled(attend(&mut command, closing)).await;
+            let ended = ended.filter(|_| lock.is_held()).unwrap_or(Ok(None));
+            // Not even a daemon may work on beside the shard's next owner.
+            command.end(None).await.and(ended)
+        };
         let Some(status) = self.running.spawn(command).await?? else { return Ok(()) };
         if let Some(code) = cannot_start(status) {
             // Its share of the shards would have no owner for as long as this process stays.
@@ -159,6 +173,24 @@ impl Commands {
         }
         Err(format!("its command has ended ({status})").into())
     }
+}
+
+/// At `closing`, the command gets SIGTERM, and time to save. Returns its status if it has ended by itself, or has failed
+/// to save.
+async fn attend(
+    command: &mut Attended<'_>,
+    closing: impl Future<Output = ()>,
+) -> io::Result<Option<ExitStatus>> {
+    tokio::select! {
+        biased;
+        () = closing => Ok(Some(command.end(Some(Duration::MAX)).await?).filter(|it| has_failed(*it))),
+        status = command.wait() => status.map(Some),
+    }
+}
+
+/// Whether a command that got SIGTERM reports an error. A shell reports a signal with a code from 128.
+fn has_failed(status: ExitStatus) -> bool {
+    matches!(status.code(), Some(1..128))
 }
 
 async fn show(pool: &client::Shards, output: Output) -> Result<(), Failure> {

@@ -2,17 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
-use std::io;
-use std::os::unix::process::ExitStatusExt as _;
-use std::process::Stdio;
+use std::time::Duration;
 
-use rustix::process::{Pid, kill_process};
-use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 
 use crate::machine::signals::{Signal, Signals};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, visible};
+use crate::supervisor::{Attended, Launch, cannot_start, find};
 use roundtable_client::client::Watcher;
 use roundtable_client::report::members::event_json;
 use roundtable_client::report::view::plain_address;
@@ -20,12 +17,18 @@ use roundtable_client::{MemberEvent, MemberEvents, MemberInfo, NodeId, Presence}
 
 /// The most events that wait for the command. Later changes are merged until there is room.
 const MAX_WAITING: usize = 1024;
+/// The command holds no lease, but is supervised as if it had this one.
+const LEASE: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(events: MemberEvents, command: &[OsString], output: Output) -> Result<(), Failure> {
     let (queue, mut waiting) = mpsc::channel(MAX_WAITING);
+    let mut running = None;
     let handle = async {
-        if let [program, arguments @ ..] = command {
-            return execute_each(program, arguments, waiting).await;
+        if !command.is_empty() {
+            let launch =
+                Launch { words: command.to_vec(), has_input: false, lease: LEASE, grace: None, output };
+            let signal = execute_each(&launch, waiting, &mut running).await?;
+            return if signal == Signal::INT { Err(Failure::new(Code::Interrupted, "")) } else { Ok(()) };
         }
         while let Some(event) = waiting.recv().await {
             if output.json() || !event.members().is_empty() {
@@ -34,10 +37,15 @@ pub(super) async fn run(events: MemberEvents, command: &[OsString], output: Outp
         }
         Ok(())
     };
-    tokio::select! {
-        Err(failure) = follow(events, queue) => Err(failure),
-        handled = handle => handled,
+    let (ended, grace) = tokio::select! {
+        Err(failure) = follow(events, queue) => (Err(failure), LEASE),
+        handled = handle => (handled, Duration::ZERO),
+    };
+    // The next watch could start the command while it still runs.
+    if let Some(mut command) = running {
+        command.end(Some(grace)).await?;
     }
+    ended
 }
 
 /// Queues the events, through all outages.
@@ -66,74 +74,62 @@ fn lines(event: &MemberEvent) -> String {
     event.members().iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Runs the command for each event, until a signal comes. A running command ends first, or the next watch could start it
-/// while it still runs.
+/// Runs the command for each event, until a signal comes. Passes that on, and waits for the command or another signal.
 async fn execute_each(
-    program: &OsString,
-    arguments: &[OsString],
+    launch: &Launch,
     mut waiting: mpsc::Receiver<MemberEvent>,
-) -> Result<(), Failure> {
+    running: &mut Option<Attended<'static>>,
+) -> Result<Signal, Failure> {
     let (mut signals, mut hosts) = (Signals::new()?, LivingHosts::default());
-    let signal = loop {
+    loop {
+        *running = None;
         let event = tokio::select! {
             biased;
-            signal = signals.next() => break signal,
+            signal = signals.next() => return Ok(signal),
             Some(event) = waiting.recv() => event,
         };
-        let mut child = start(program, arguments, &event, &hosts.after(&event))?;
+        let command = running.insert(start(launch, &event, &hosts.after(&event))?);
         let status = tokio::select! {
             biased;
             signal = signals.next() => {
-                end(child, signal, &mut signals).await?;
-                break signal;
+                command.signal(signal);
+                return tokio::select! {
+                    _ = command.wait() => Ok(signal),
+                    () = signals.again() => Ok(signal),
+                };
             }
-            status = child.wait() => status?,
+            status = command.wait() => status?,
         };
-        // Ctrl-C may end the command before this process notices it.
-        if !status.success() && status.signal() != Some(Signal::INT.as_raw()) {
+        if let Some(signal) = command.typed() {
+            return Ok(signal);
+        } else if cannot_start(status).is_some() {
+            find(&launch.words[0].to_string_lossy()).map_err(cannot_run)?;
+        }
+        if !status.success() {
             note(&format!(
                 "roundtable: the command failed for `{}` ({status}); still watching",
                 event.name()
             ));
         }
-    };
-    if signal == Signal::INT { Err(Failure::new(Code::Interrupted, "")) } else { Ok(()) }
-}
-
-/// Passes a signal on to the command, and waits for its end. Another signal kills it.
-async fn end(mut child: Child, signal: Signal, signals: &mut Signals) -> io::Result<()> {
-    // The terminal sends Ctrl-C to the command too.
-    if signal != Signal::INT
-        && let Some(id) = child.id().and_then(|id| Pid::from_raw(id.cast_signed()))
-    {
-        // An error means that it has just exited.
-        let _ = kill_process(id, signal);
-    }
-    tokio::select! {
-        status = child.wait() => status.map(drop),
-        _ = signals.next() => child.kill().await,
     }
 }
 
-fn start(
-    program: &OsString,
-    arguments: &[OsString],
-    event: &MemberEvent,
-    hosts: &str,
-) -> Result<Child, Failure> {
+fn start(launch: &Launch, event: &MemberEvent, hosts: &str) -> Result<Attended<'static>, Failure> {
     let member = event.members().first().filter(|_| !matches!(event, MemberEvent::Listed(_)));
-    Command::new(program)
-        .args(arguments)
-        .stdin(Stdio::null())
-        .env("ROUNDTABLE_EVENT", event.name())
-        .env("ROUNDTABLE_HOSTS", hosts)
-        .env("ROUNDTABLE_MEMBER", member.map(|it| it.node.to_string()).unwrap_or_default())
-        .env("ROUNDTABLE_MEMBER_NAME", member.and_then(MemberInfo::name).unwrap_or_default())
-        .env("ROUNDTABLE_MEMBER_HOST", member.and_then(MemberInfo::host).unwrap_or_default())
-        .env("ROUNDTABLE_MEMBER_LABELS", member.map(|it| it.labels.to_string()).unwrap_or_default())
-        .kill_on_drop(true)
-        .spawn()
-        .map_err(|error| Failure::other(format!("cannot run {}: {error}", program.display())))
+    let (id, labels) = member.map(|it| (it.node.to_string(), it.labels.to_string())).unwrap_or_default();
+    let variables = [
+        ("ROUNDTABLE_EVENT", event.name()),
+        ("ROUNDTABLE_HOSTS", hosts),
+        ("ROUNDTABLE_MEMBER", &id),
+        ("ROUNDTABLE_MEMBER_NAME", member.and_then(MemberInfo::name).unwrap_or_default()),
+        ("ROUNDTABLE_MEMBER_HOST", member.and_then(MemberInfo::host).unwrap_or_default()),
+        ("ROUNDTABLE_MEMBER_LABELS", &labels),
+    ];
+    launch.start(None, &variables).map_err(cannot_run)
+}
+
+fn cannot_run(why: impl std::fmt::Display) -> Failure {
+    Failure::other(format!("cannot run the command: {why}"))
 }
 
 /// The host of each living member.

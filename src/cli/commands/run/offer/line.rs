@@ -7,8 +7,7 @@ use std::num::NonZeroUsize;
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::PathBuf;
 
-use rustix::fs::{Access, access};
-
+use crate::supervisor::find;
 use roundtable_core::table::Cells;
 
 /// Bytes at the beginning of each file that count for a command's version, beside the file's length.
@@ -40,7 +39,7 @@ pub(super) struct CommandLine {
 }
 
 impl CommandLine {
-    /// Finds the executable as a shell does. It may come and go while the node runs.
+    /// Finds the executable, which may come and go while the node runs.
     pub(super) fn find(&self) -> Result<PathBuf, String> {
         find(&self.executable)
     }
@@ -97,18 +96,6 @@ impl CommandLine {
         };
         self.arguments.iter().find(|word| Placeholder::of(word).is_none() && has_cell(word))
     }
-}
-
-fn find(typed: &str) -> Result<PathBuf, String> {
-    let is_executable = |path: &PathBuf| path.is_file() && access(path, Access::EXEC_OK).is_ok();
-    let found = if typed.contains('/') {
-        Some(PathBuf::from(typed)).filter(is_executable).ok_or("is no executable file (see `chmod +x`)")
-    } else {
-        let directories = std::env::var_os("PATH").unwrap_or_default();
-        let found = std::env::split_paths(&directories).map(|it| it.join(typed)).find(is_executable);
-        found.ok_or("is not in PATH (a file here is ./NAME)")
-    };
-    std::path::absolute(found.map_err(|why| format!("`{typed}` {why}"))?).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

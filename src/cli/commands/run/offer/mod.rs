@@ -5,14 +5,12 @@
 mod guard;
 mod line;
 mod process;
-mod watchdog;
 
 use std::num::NonZeroU32;
 use std::path::Path;
 use std::sync::Arc;
 
 use clap::Args;
-pub(crate) use watchdog::run_helper;
 
 use crate::options::words;
 use crate::output::exit::{Code, Failure};

@@ -6,21 +6,22 @@
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
-use std::os::unix::process::ExitStatusExt as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::pin::pin;
-use std::process::{ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
+use futures::future::{join, maybe_done, try_join};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::process::{Child, Command};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::line::CommandLine;
-use super::watchdog::{Event, GRACE, Watchdog};
+use crate::supervisor::{Supervised, Watchdog, exit_code};
 use roundtable_client::jobs::Launcher;
 use roundtable_core::compute::ProgramError;
 use roundtable_core::future::{Boxed, boxed, spawn_blocking};
@@ -35,6 +36,8 @@ const MARK: &str = "ROUNDTABLE_TASK";
 const MAX_STDERR_BYTES: usize = 256 * 1024;
 /// Bytes at the end of standard error that become a part of an error.
 const ERROR_BYTES: usize = 900;
+/// Time from SIGTERM to SIGKILL.
+const GRACE: Duration = Duration::from_secs(3);
 /// How long a child that is no filter may keep the output open after its command has exited.
 const LINGER: Duration = Duration::from_secs(2);
 const LEFT_BEHIND: &str = "roundtable: a background process still had the output open, and was ended: if it prints \
@@ -49,11 +52,11 @@ pub(super) struct Processes {
 
 impl Processes {
     pub(super) fn new(line: CommandLine) -> Self {
-        Self { line: line.into(), watchdog: Watchdog::new().into() }
+        Self { line: line.into(), watchdog: Watchdog::new(GRACE, None).into() }
     }
 
     /// Blocks the thread until the executable is loaded.
-    fn start(self, record: &[u8], cells: Option<Cells>) -> Result<(Child, Running), WorkError> {
+    fn start(self, record: &[u8], cells: Option<Cells>) -> Result<Supervised, WorkError> {
         let Self { line, watchdog } = self;
         let arguments = line.arguments_for(record, cells);
         let arguments =
@@ -65,14 +68,11 @@ impl Processes {
         let mut command = Command::new(line.find().map_err(WorkError::Refused)?);
         command.env_clear().envs(std::env::vars_os().filter(|(name, _)| is_inherited(name))).env(MARK, &mark);
         command.args(arguments).stdin(if line.reads_input() { Stdio::piped() } else { Stdio::null() });
-        command.arg0(&line.executable).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
-        let child = command.spawn().map_err(|error| match error.kind() {
+        command.arg0(&line.executable).stdout(Stdio::piped()).stderr(Stdio::piped());
+        Supervised::start(command, mark, watchdog, GRACE).map_err(|error| match error.kind() {
             io::ErrorKind::ArgumentListTooLong => of_record(ProgramError::failed(error)),
             _ => of_machine(&error),
-        })?;
-        let group = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(WorkError::Ended)?;
-        watchdog.tell(Event::Started, group, &mark);
-        Ok((child, Running { group, mark, watchdog, end: Event::Unwanted }))
+        })
     }
 
     async fn run_once(
@@ -84,12 +84,12 @@ impl Processes {
     ) -> CommandEnd {
         let (processes, copy) = (self.clone(), record.clone());
         let started = stop.run_until_cancelled(spawn_blocking(move || processes.start(&copy, cells))).await;
-        let (child, running) = match started.and_then(Result::ok).unwrap_or(Err(WorkError::Ended)) {
+        let command = match started.and_then(Result::ok).unwrap_or(Err(WorkError::Ended)) {
             Ok(started) => started,
             Err(error) => return Err(error).into(),
         };
         let mut printed = Printed::default();
-        let status = running.attend(child, &record, &mut printed, limit, &stop).await;
+        let status = attend(command, &record, &mut printed, limit, &stop).await;
         let failure = match &status {
             _ if printed.output.len() as u64 > limit => {
                 Some(of_record(ProgramError::TooMuchOutput { limit }))
@@ -97,7 +97,7 @@ impl Processes {
             Ok(status) => (!status.success()).then(|| failure(*status, &printed.errors)),
             Err(error) => Some(of_machine(error)),
         };
-        let exit_code = status.ok().and_then(|it| it.code().or_else(|| Some(128 + it.signal()?)));
+        let exit_code = status.ok().map(exit_code);
         CommandEnd {
             output: printed.output.into(),
             errors: printed.errors.into(),
@@ -130,88 +130,65 @@ struct Printed {
     errors: Vec<u8>,
 }
 
-/// The processes of one run. Dropping this ends them.
-struct Running {
-    group: Pid,
-    mark: String,
-    watchdog: Arc<Watchdog>,
-    end: Event,
-}
-
-impl Running {
-    /// Feeds and reads the command until it has ended. Ends it at `stop`, or after `limit` bytes of output.
-    async fn attend(
-        mut self,
-        mut child: Child,
-        record: &[u8],
-        Printed { output, errors }: &mut Printed,
-        limit: u64,
-        stop: &CancellationToken,
-    ) -> io::Result<ExitStatus> {
-        let (group, stdin) = (self.group, child.stdin.take());
-        let (stdout, stderr) =
-            child.stdout.take().zip(child.stderr.take()).ok_or(io::ErrorKind::BrokenPipe)?;
-        let own_input = stdin.as_ref().and_then(|pipe| Some(rustix::fs::fstat(pipe).ok()?.st_ino));
-        let own_output = rustix::fs::fstat(&stdout)?.st_ino;
-        let feeding = async {
-            if let Some(mut stdin) = stdin {
-                // A command need not read its input.
-                drop(stdin.write_all(&[record, b"\n"].concat()).await);
-            }
-            std::future::pending::<()>().await;
-        };
-        let (exited, printed) = (CancellationToken::new(), CancellationToken::new());
-        let printing = async {
-            if stdout.take(limit + 1).read_to_end(output).await? as u64 > limit {
-                stop.cancel();
-            }
-            printed.cancel();
-            Ok(())
-        };
-        let lingering = async {
-            exited.cancelled().await;
-            tokio::time::sleep(LINGER).await;
-            while !printed.is_cancelled()
-                && spawn_blocking(move || has_filter(group, own_input, own_output)).await.unwrap_or(true)
-            {
-                tokio::time::sleep(LINGER).await;
-            }
-        };
+/// Feeds and reads the command until it has ended. Ends it at `stop`, or after `limit` bytes of output.
+async fn attend(
+    mut command: Supervised,
+    record: &[u8],
+    Printed { output, errors }: &mut Printed,
+    limit: u64,
+    stop: &CancellationToken,
+) -> io::Result<ExitStatus> {
+    let (group, stdin, child) = (command.group, command.child.stdin.take(), &mut command.child);
+    let (stdout, stderr) = child.stdout.take().zip(child.stderr.take()).ok_or(io::ErrorKind::BrokenPipe)?;
+    let own_input = stdin.as_ref().and_then(|pipe| Some(rustix::fs::fstat(pipe).ok()?.st_ino));
+    let own_output = rustix::fs::fstat(&stdout)?.st_ino;
+    let feeding = async {
+        if let Some(mut stdin) = stdin {
+            // A command need not read its input.
+            drop(stdin.write_all(&[record, b"\n"].concat()).await);
+        }
+        std::future::pending::<()>().await;
+    };
+    let (exited, printed) = (CancellationToken::new(), CancellationToken::new());
+    let printing = async {
+        if stdout.take(limit + 1).read_to_end(output).await? as u64 > limit {
+            stop.cancel();
+        }
+        printed.cancel();
+        Ok(())
+    };
+    let lingering = async {
+        exited.cancelled().await;
+        tokio::time::sleep(LINGER).await;
+        while !printed.is_cancelled()
+            && spawn_blocking(move || has_filter(group, own_input, own_output)).await.unwrap_or(true)
         {
-            let exiting = child.wait().inspect(|_| exited.cancel());
-            let mut ending = pin!(futures::future::try_join3(exiting, printing, keep_end(stderr, errors)));
-            tokio::select! {
-                biased;
-                ended = &mut ending => {
-                    self.end = Event::Exited;
-                    return ended.map(|(status, ..)| status);
-                }
-                () = feeding => {}
-                () = stop.cancelled() => {}
-                () = lingering => {}
+            tokio::time::sleep(LINGER).await;
+        }
+    };
+    {
+        let mut reading = pin!(maybe_done(try_join(printing, keep_end(stderr, errors))));
+        tokio::select! {
+            biased;
+            (status, ()) = join(command.wait().inspect(|_| exited.cancel()), &mut reading) => {
+                // The watchdog takes its time, but the next command may need what a child holds. An error means
+                // that the group has ended already.
+                let _ = kill_process_group(group, Signal::TERM);
+                return reading.take_output().transpose().and(status);
             }
-            drop(self);
-            // Read on: a closed pipe would kill a command that prints while it cleans up.
-            if tokio::time::timeout(GRACE, ending).await.is_err() {
-                // An error means that the group has ended already.
-                let _ = kill_process_group(group, Signal::KILL);
-            }
+            () = feeding => {}
+            () = stop.cancelled() => {}
+            () = lingering => {}
         }
-        if !stop.is_cancelled() {
-            errors.extend_from_slice(LEFT_BEHIND.as_bytes());
-        }
-        Ok(child.try_wait()?.unwrap_or(ExitStatus::from_raw(Signal::KILL.as_raw())))
+        command.end_within(GRACE);
+        // Read on: a closed pipe would kill a command that prints while it cleans up. A process that cannot be
+        // killed must not keep the node from stopping.
+        drop(join(timeout(2 * GRACE, command.wait()), timeout(GRACE, reading)).await);
     }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // After an exit, the watchdog takes its time, but the next command may need what a child holds.
-        if !self.watchdog.tell(self.end, self.group, &self.mark) || self.end == Event::Exited {
-            // An error means that the group has ended already.
-            let _ = kill_process_group(self.group, Signal::TERM);
-        }
+    if !stop.is_cancelled() {
+        errors.extend_from_slice(LEFT_BEHIND.as_bytes());
     }
+    Ok(command.child.try_wait()?.unwrap_or(ExitStatus::from_raw(Signal::KILL.as_raw())))
 }
 
 /// Whether a process may still pass on what another has printed, as in `exec > >(sort)`. It is in the command's group or

@@ -1,34 +1,17 @@
-//! Runs a command while this process holds a lock: what `lock`, `elect` and `shards` share.
-//!
-//! The command runs in its own process group, so that all of it can be ended when the lock is lost (`group`). A second
-//! process ends it if this one is killed or stopped (`watchdog`). If this process is in the foreground of a terminal, it
-//! lends the terminal to the command, which then reads the input and gets Ctrl-C (`terminal`). Otherwise this process
-//! forwards termination signals.
-
-mod family;
-mod group;
-mod shard;
-mod terminal;
-mod watchdog;
+//! Runs a command while this process holds a lock: what `lock` and `elect` share.
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, IsTerminal as _};
 use std::num::NonZeroU32;
-use std::process::ExitStatus;
 use std::time::Duration;
 
 use clap::Args;
-pub(crate) use {
-    family::Family,
-    group::ProcessGroup,
-    shard::{ShardCommand, cannot_start, has_failed},
-    watchdog::{helper, run_helper},
-};
 
 use crate::connect::{Client, Target, connect};
 use crate::machine::signals::Signals;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
+use crate::supervisor::{Launch, passed_on};
 use roundtable_client::client::{LockError, LockGuard};
 use roundtable_client::report::units::{parse_duration, parse_positive_duration};
 
@@ -36,11 +19,6 @@ use roundtable_client::report::units::{parse_duration, parse_positive_duration};
 const SEND_TIME: Duration = Duration::from_millis(100);
 /// A wait that takes longer is explained on a terminal.
 const SILENT_WAIT: Duration = Duration::from_millis(300);
-/// The default grace time is the lease divided by this: half of the lease that is left when the lock is lost.
-pub(super) const GRACE_SHARE: u32 = 20;
-/// A shell's exit codes for a command that cannot be run, and for one that does not exist.
-const CANNOT_RUN: u8 = 126;
-const COMMAND_NOT_FOUND: u8 = 127;
 
 // No doc comment: clap would show it as the command's description.
 #[derive(Debug, Args)]
@@ -82,13 +60,12 @@ impl Hold {
             }
         };
         let outcome = self.supervise(&guard, &mut signals, output).await;
-        match guard.release().await {
-            Ok(()) => {}
-            Err(LockError::Lost) => {
-                let message = "the lock was lost while the command ran";
-                return Err(Failure::new(Code::LockLost, message));
-            }
-            Err(error) => note(&format!("roundtable: {error}: the lock is free when its lease ends")),
+        let was_held = guard.is_held();
+        let released = guard.release().await;
+        if !was_held || matches!(released, Err(LockError::Lost)) {
+            return Err(Failure::new(Code::LockLost, "the lock was lost while the command ran"));
+        } else if let Err(error) = released {
+            note(&format!("roundtable: {error}: the lock is free when its lease ends"));
         }
         outcome
     }
@@ -132,21 +109,17 @@ impl Hold {
         signals: &mut Signals,
         output: Output,
     ) -> Result<(), Failure> {
-        let grace = self.grace.unwrap_or(self.lease / GRACE_SHARE);
-        let mut group = ProcessGroup::start(&self.command, None, Some(guard), self.lease, grace, output)
+        let Self { lease, grace, .. } = *self;
+        let mut command = Launch { words: self.command.clone(), has_input: true, lease, grace, output }
+            .start(Some(guard), &[])
             .map_err(|error| Failure::other(format!("the command was not run: {error}")))?;
         loop {
             tokio::select! {
                 biased;
-                () = guard.lost() => break,
-                signal = signals.next() => group.signal(signal),
-                ended = group.attend(Some(guard)) => if let Some(status) = ended? {
-                    return passed_on(status);
-                },
+                signal = signals.next() => command.signal(signal),
+                status = command.wait() => return passed_on(status?),
             }
         }
-        group.end().await;
-        Err(ended())
     }
 }
 
@@ -164,42 +137,4 @@ async fn say_who_holds(name: &[u8], client: &Client) -> std::convert::Infallible
         }
     }
     std::future::pending().await
-}
-
-fn ended() -> Failure {
-    Failure::new(Code::LockLost, "the lock was lost while the command ran; the command was ended")
-}
-
-fn cannot_run(program: &OsStr, error: &io::Error) -> Failure {
-    let code = if error.kind() == io::ErrorKind::NotFound { COMMAND_NOT_FOUND } else { CANNOT_RUN };
-    Failure::new(Code::Command(code), format!("`{}`: {error}", program.to_string_lossy()))
-}
-
-/// The exit code of the command; 128 plus the signal that ended it, as in a shell.
-pub(crate) fn passed_on(status: ExitStatus) -> Result<(), Failure> {
-    let code = match status.code() {
-        Some(0) => return Ok(()),
-        Some(code) => u8::try_from(code).unwrap_or(u8::MAX),
-        None => 128 + signal_of(status),
-    };
-    Err(Failure::new(Code::Command(code), ""))
-}
-
-fn signal_of(status: ExitStatus) -> u8 {
-    use std::os::unix::process::ExitStatusExt as _;
-    status.signal().and_then(|signal| u8::try_from(signal).ok()).unwrap_or(0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_exit_code_is_passed_on() {
-        use std::os::unix::process::ExitStatusExt as _;
-        let code = |raw| passed_on(ExitStatus::from_raw(raw)).map_err(|failure| failure.code);
-        assert_eq!(code(0), Ok(()));
-        assert_eq!(code(7 << 8), Err(Code::Command(7)));
-        assert_eq!(code(9), Err(Code::Command(137)));
-    }
 }

@@ -1,0 +1,217 @@
+//! Ends commands in time, even if the process that runs them is killed or stopped.
+//!
+//! That process starts this program once more, and tells it through a pipe until when each command may run. The
+//! watchdog ends a command at that time, and all of them when the pipe closes. It has a process group and a name of its
+//! own, so that signals for its parent miss it.
+//!
+//! It also ends the children that exited commands leave behind. To find them means to read all processes of the
+//! machine, so it searches once for many commands.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
+use std::io::{self, Write as _};
+use std::process::{Child, ExitCode, Stdio};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
+
+use rustix::fs::{OFlags, fcntl_setfl};
+use rustix::process::{Pid, test_kill_process_group};
+
+use super::family::{Family, MARK_BYTES};
+use super::{helper, parse_pid, terminal};
+use roundtable_core::sync::lock;
+use roundtable_core::time::{Clock, Timestamp};
+
+/// The first argument that selects the watchdog.
+const ROLE: &str = "--watchdog";
+/// The watchdog reads the clock this often while anything is due: timers stand still while the machine sleeps.
+const TICK: Duration = Duration::from_millis(50);
+/// After a search, the children of commands that have exited wait this many times as long for the next one.
+const SEARCH_PAUSE_FACTOR: u32 = 100;
+const MAX_SEARCH_PAUSE: Duration = Duration::from_secs(5);
+/// Most lines that wait during a search.
+const MAX_WAITING_LINES: usize = 16 * 1024;
+
+/// When the watchdog sends SIGTERM, and SIGKILL at the latest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Deadlines {
+    pub(super) terminate: Timestamp,
+    pub(super) kill: Timestamp,
+}
+
+impl Deadlines {
+    pub(super) const NEVER: Self = Self { terminate: Timestamp::NEVER, kill: Timestamp::NEVER };
+
+    fn first(self) -> Timestamp {
+        self.terminate.min(self.kill)
+    }
+}
+
+/// The handle of a watchdog, which starts with the first command. Dropping it ends all commands.
+#[derive(Debug)]
+pub(crate) struct Watchdog {
+    /// The first half of the marks of all its commands.
+    prefix: String,
+    grace: Duration,
+    /// The process group that gets the terminal back from a command.
+    caller: Option<Pid>,
+    process: Mutex<Option<Child>>,
+    is_dismissed: AtomicBool,
+}
+
+impl Watchdog {
+    /// Its commands have `grace` between SIGTERM and SIGKILL.
+    pub(crate) fn new(grace: Duration, caller: Option<Pid>) -> Self {
+        let prefix = format!("{:016x}", rand::random::<u64>());
+        Self { prefix, grace, caller, process: Mutex::default(), is_dismissed: false.into() }
+    }
+
+    /// A mark for a command that is about to start. Starts the watchdog first, which can then find the command.
+    pub(crate) fn new_mark(&self) -> io::Result<String> {
+        self.send("\n")?;
+        Ok(format!("{}{:016x}", self.prefix, rand::random::<u64>()))
+    }
+
+    /// Says until when a command may run. `None`: it has exited.
+    pub(super) fn tell(&self, group: Pid, mark: &str, deadlines: Option<Deadlines>) -> io::Result<()> {
+        let times = deadlines.map(|it| format!("{} {}", it.terminate.as_micros(), it.kill.as_micros()));
+        self.send(&format!("{mark} {group} {}\n", times.unwrap_or_default()))
+    }
+
+    /// Ends the watchdog for good, and leaves its commands alone.
+    pub(super) fn dismiss(&self) {
+        self.is_dismissed.store(true, Ordering::Relaxed);
+        stop(&mut lock(&self.process));
+    }
+
+    /// Sends a line; to a new watchdog if none works.
+    fn send(&self, line: &str) -> io::Result<()> {
+        let mut process = lock(&self.process);
+        let pipe = process.as_mut().and_then(|child| child.stdin.as_mut());
+        if self.is_dismissed.load(Ordering::Relaxed)
+            || pipe.is_some_and(|it| it.write_all(line.as_bytes()).is_ok())
+        {
+            return Ok(());
+        }
+        // One that has missed a line might kill a group whose id belongs to others by then.
+        stop(&mut process);
+        let mut command = helper(ROLE)?;
+        let grace = (Timestamp::ZERO + self.grace).as_micros();
+        command.args([&self.prefix, &grace.to_string(), &Pid::as_raw(self.caller).to_string()]);
+        let child = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+        let pipe = process.insert(child).stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?;
+        // A watchdog that is stopped must not stop this process.
+        fcntl_setfl(&*pipe, OFlags::NONBLOCK)?;
+        pipe.write_all(line.as_bytes())
+    }
+}
+
+fn stop(process: &mut Option<Child>) {
+    if let Some(mut child) = process.take() {
+        // It may have ended already.
+        drop(child.kill());
+        drop(child.wait());
+    }
+}
+
+/// Does the work of a watchdog, if these are the arguments of one.
+pub(super) fn run(args: &[OsString]) -> Option<ExitCode> {
+    let [_, role, prefix, grace, caller] = args else { return None };
+    // A short mark would be found in any environment.
+    let prefix = prefix.to_str().filter(|prefix| role == ROLE && prefix.len() == MARK_BYTES / 2)?;
+    let (grace, caller) = (Duration::from_micros(grace.to_str()?.parse().ok()?), parse_pid(caller.to_str()?));
+    let mut commands = Commands { prefix, grace, caller, ..Commands::default() };
+    let (sender, lines) = mpsc::sync_channel(MAX_WAITING_LINES);
+    std::thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|it| sender.send(it)));
+    'open: loop {
+        for _ in 0..MAX_WAITING_LINES {
+            // Deadlines that have piled up in the pipe are old: act only after a moment without a newer one.
+            let left = commands.pause();
+            match lines.recv_timeout(left.max(Duration::from_millis(1))) {
+                Ok(line) => _ = commands.note(&line),
+                Err(RecvTimeoutError::Timeout) if left.is_zero() => break,
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => break 'open,
+            }
+        }
+        commands.tick(false);
+    }
+    commands.tick(true);
+    while !commands.terminated.is_empty() {
+        std::thread::sleep(commands.pause());
+        commands.tick(false);
+    }
+    Some(ExitCode::SUCCESS)
+}
+
+/// What the watchdog knows.
+#[derive(Debug, Default)]
+struct Commands<'a> {
+    prefix: &'a str,
+    grace: Duration,
+    caller: Option<Pid>,
+    running: BTreeMap<Vec<u8>, (Pid, Deadlines)>,
+    /// The commands for the next search, and those of their groups that still exist.
+    ended_marks: BTreeSet<Vec<u8>>,
+    ended_groups: Vec<Pid>,
+    search_at: Timestamp,
+    ticked_at: Timestamp,
+    /// They have got SIGTERM, and get SIGKILL at that time.
+    terminated: Vec<(Family, Timestamp)>,
+}
+
+impl Commands<'_> {
+    /// Takes in a line of [`Watchdog::tell`].
+    fn note(&mut self, line: &str) -> Option<()> {
+        let mut words = line.split(' ');
+        let (mark, group) = (Vec::from(words.next()?), parse_pid(words.next()?).filter(|it| !it.is_init())?);
+        let mut time = || words.next()?.parse().ok().map(Timestamp::from_micros);
+        if let (Some(terminate), Some(kill)) = (time(), time()) {
+            self.running.insert(mark, (group, Deadlines { terminate, kill }));
+        } else {
+            self.running.remove(&mark);
+            self.ended_marks.insert(mark);
+            self.ended_groups.push(group);
+        }
+        Some(())
+    }
+
+    /// Time until the next tick.
+    fn pause(&self) -> Duration {
+        let due = self.running.values().map(|(_, due)| due.first());
+        let due = due.chain(self.terminated.iter().map(|(_, at)| *at)).min().unwrap_or(Timestamp::NEVER);
+        if due == Timestamp::NEVER && self.ended_marks.is_empty() && self.terminated.is_empty() {
+            return Duration::MAX;
+        }
+        due.min(self.ticked_at + TICK).since(Clock.now())
+    }
+
+    /// Sends the signals that are due.
+    fn tick(&mut self, ends_all: bool) {
+        let now = Clock.now();
+        let mut kill_at = now + self.grace;
+        for (mark, (group, due)) in self.running.extract_if(.., |_, (_, due)| ends_all || due.first() <= now)
+        {
+            terminal::give_back(group, self.caller);
+            self.ended_marks.insert(mark);
+            self.ended_groups.push(group);
+            (kill_at, self.search_at) = (kill_at.min(due.kill), now);
+        }
+        // The id of a group that has ended may soon belong to others.
+        self.ended_groups.retain(|group| test_kill_process_group(*group).is_ok());
+        if ends_all || !self.ended_marks.is_empty() && now >= self.search_at {
+            let (groups, marks) =
+                (std::mem::take(&mut self.ended_groups), std::mem::take(&mut self.ended_marks));
+            // Without marks, the search also finds a command that could not be reported any more.
+            let mut family = Family::of(groups, self.prefix, if ends_all { [].into() } else { marks });
+            family.terminate();
+            self.search_at =
+                Clock.now() + (Clock.now().since(now) * SEARCH_PAUSE_FACTOR).min(MAX_SEARCH_PAUSE);
+            self.terminated.push((family, kill_at));
+        }
+        self.terminated.retain_mut(|(family, at)| !family.is_gone_or_kill(*at) && now < *at);
+        self.ticked_at = now;
+    }
+}
