@@ -5,6 +5,7 @@ use std::pin::pin;
 use futures::TryStreamExt as _;
 use tokio::io::{AsyncRead, AsyncSeek, AsyncWrite};
 
+use super::temporary::folder_of;
 use super::{Dataset, DatasetError};
 use crate::client::backup::{
     BackupReader, Section, Writer, end_restore, fetch_copies, fetch_keys, restore_keys,
@@ -61,7 +62,8 @@ impl<R: Rpc> Client<R> {
         mut progress: impl FnMut(BackupProgress) + Send,
     ) -> Result<BackupSummary, BackupError> {
         let client = self.erased().stale();
-        let (mut writer, summary, names) = fetch_copies(&client, file, &mut progress).await?;
+        let (mut writer, summary, mut names) = fetch_copies(&client, file, &mut progress).await?;
+        names.retain(|name| folder_of(name).is_none());
         let BackupSummary { partitions, keys, .. } = summary;
         let mut written = |bytes| progress(BackupProgress { partitions, of: partitions, keys, bytes });
         let mut copied = Copied::default();
@@ -157,7 +159,10 @@ async fn copy<W: AsyncWrite + Unpin + Send>(
     let mut copied = Copied::default();
     // All names first: a request must not wait while a large dataset is copied.
     let listed: Vec<_> = client.datasets().try_collect().await?;
-    for (name, sealed) in listed.into_iter().filter(|(_, sealed)| !sealed.summary.id.is_scratch()) {
+    for (name, sealed) in listed {
+        if sealed.summary.id.is_scratch() || folder_of(&name).is_some() {
+            continue;
+        }
         if !wants(is_script(&name)) {
             copied.left_out += 1;
             continue;

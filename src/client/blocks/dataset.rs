@@ -11,7 +11,9 @@ use crate::client::{AnyRpc, Client, Error, failure, unexpected};
 use crate::handle::Via;
 use roundtable_core::dataset::{CutError, Format, Manifest};
 use roundtable_core::id::DatasetId;
-use roundtable_core::state_machine::{Answer, MAX_LISTED_DATASETS, Operation, Query, Reply, SealedDataset};
+use roundtable_core::state_machine::{
+    Answer, KeyBytes, MAX_LISTED_DATASETS, Operation, Query, Reply, SealedDataset,
+};
 use roundtable_core::wire::{BlockRefusal, BlockRequest, Request, Rpc};
 
 /// How long to wait for a node to note that a dataset is given up. Nodes that miss it find out by themselves.
@@ -33,13 +35,15 @@ impl<R: Rpc> Client<R> {
     /// Streams all datasets, partition by partition, in byte order of their names within each. This is not a snapshot.
     /// The stream ends after its first error.
     pub fn datasets(&self) -> impl Stream<Item = Result<(Vec<u8>, SealedDataset), Error>> + Send + 'static {
-        self.erased().list_named(
-            |after| Query::Datasets { after, limit: MAX_LISTED_DATASETS },
-            |answer| match answer {
-                Answer::Datasets { datasets, more } => Some((datasets, more)),
-                _ => None,
-            },
-        )
+        self.erased()
+            .list_named(|after| Query::Datasets { after, limit: MAX_LISTED_DATASETS }, page_of_datasets)
+    }
+}
+
+pub(super) fn page_of_datasets(answer: Answer) -> Option<(Vec<(KeyBytes, SealedDataset)>, bool)> {
+    match answer {
+        Answer::Datasets { datasets, more } => Some((datasets, more)),
+        _ => None,
     }
 }
 

@@ -11,7 +11,8 @@
 //! **Method.** Raft replicates only a dataset's *manifest*, which describes its blocks. A block counts as written when
 //! a majority of its replicas has stored it. Then one write *seals* the dataset: it stores the manifest under its name.
 //! A dataset never changes, so a block with the right checksum is valid wherever it is. One write removes the manifest,
-//! and each node then deletes its blocks. An unfinished dataset goes 15 minutes after its last block.
+//! and each node then deletes its blocks. An unfinished dataset goes 15 minutes after its last block, and one
+//! that is `temporary` goes with its owner.
 
 mod backup;
 mod copies;
@@ -22,6 +23,7 @@ mod reader;
 mod repair;
 mod scrub;
 mod service;
+mod temporary;
 #[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
 pub mod testing;
@@ -39,6 +41,7 @@ pub use reader::DatasetReader;
 pub use repair::Repair;
 pub use scrub::Scrub;
 pub use service::Blocks;
+pub use temporary::Temporary;
 pub(crate) use transfer::{BLOCK_LIMIT, BlockTransfer};
 pub use writer::DatasetWriter;
 pub(crate) use writer::seal;

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
+use super::temporary::remove_abandoned;
 use super::transfer::BLOCK_LIMIT;
 use super::{Blocks, Placement};
 use crate::client::Client;
@@ -73,19 +74,18 @@ struct KnownDataset {
 impl Repair {
     pub async fn run(self) {
         let mut known = Known::default();
-        let stop = self.stop.clone();
-        loop {
-            let look = async {
+        let repairing = async {
+            loop {
                 tokio::select! {
                     () = self.blocks.check_requested() => known.settled = None,
                     () = tokio::time::sleep(LOOK_INTERVAL) => {}
                 }
                 self.look(&mut known).await;
-            };
-            if stop.run_until_cancelled(look).await.is_none() {
-                return;
             }
-        }
+        };
+        self.stop
+            .run_until_cancelled(futures::future::join(repairing, remove_abandoned(&self.client, self.me)))
+            .await;
     }
 
     async fn look(&self, known: &mut Known) {

@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::testing::{Members, SWARM};
-use super::{Blocks, Repair, incomplete_on};
+use super::{Blocks, Repair, Temporary, incomplete_on};
 use crate::client::Client;
 use crate::client::testing::{Net, client_over, node};
 use roundtable_core::dataset::{BlockId, Format};
@@ -139,6 +139,34 @@ async fn the_blocks_of_a_removed_dataset_are_dropped() {
     let _repairing = members.repair();
     assert!(client.dataset("text").remove().await.unwrap());
     members.wait_until(|members| members.holders(block).is_empty()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn temporary_datasets_live_as_long_as_their_owner_and_are_in_no_backup() {
+    const PROMISED: Duration = Duration::from_secs(15 * 60);
+    let members = Members { net: Net::new().upgraded(), ..Members::new() };
+    let (client, _repairing) = (members.client(), members.repair());
+    // A user's, and that of an older client, which may still need it.
+    let others = [".sort/mine/input", ".run/0123456789abcdef/input"];
+    for name in others {
+        write(&client, name, "one\n").await;
+    }
+    let count = async || client.datasets().try_collect::<Vec<_>>().await.unwrap().len();
+    let killed = CancellationToken::new();
+    let owner = Temporary::during(&client, "sort", async |Temporary { input, output }| {
+        write(&client, str::from_utf8(input).unwrap(), "one\n").await;
+        write(&client, str::from_utf8(output).unwrap(), "").await;
+        sleep(PROMISED).await;
+        let backup = client.backup(&mut Vec::new(), |_| {}).await.unwrap();
+        assert_eq!((count().await, backup.datasets, backup.left_out), (4, 1, 0));
+        killed.cancel();
+        std::future::pending::<()>().await;
+    });
+    killed.run_until_cancelled(owner).await;
+    sleep(PROMISED / 2).await;
+    assert_eq!(count().await, 4, "the owner may only be paused");
+    sleep(PROMISED / 2).await;
+    assert_eq!(count().await, others.len());
 }
 
 #[test]

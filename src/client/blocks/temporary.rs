@@ -1,0 +1,105 @@
+//! The datasets that `sort` and `job run` need only while they run.
+//!
+//! Their owner removes them when it ends. In case it is killed, it also holds the lock that is named as their folder, and
+//! the leader of a name's partition removes a dataset whose lock stays free. No backup has them.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::dataset::page_of_datasets;
+use crate::client::{Client, Error};
+use roundtable_core::id::NodeId;
+use roundtable_core::state_machine::{MAX_LISTED_DATASETS, Query};
+
+/// Ends the name of a folder whose owner holds its lock. Clients up to version 0.1.4 hold none.
+const LEASED: &str = "-leased";
+/// Time before each attempt to take the lock. Most commands end sooner, and never need it.
+const CLAIM_PAUSE: Duration = Duration::from_secs(10);
+/// Time between two looks of a member at the locks.
+const LOOK_INTERVAL: Duration = Duration::from_secs(240);
+/// A dataset goes when so many looks in a row find no owner. So its owner may be paused or cut off for 8 minutes.
+const LOOKS: u32 = 3;
+
+/// The names of a command's temporary datasets.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Temporary {
+    pub input: Vec<u8>,
+    pub output: Vec<u8>,
+}
+
+impl Temporary {
+    /// Gives `work` new names, and removes their datasets afterwards. The command is `sort` or `run`.
+    pub async fn during<T>(client: &Client, command: &str, work: impl AsyncFnOnce(&Self) -> T) -> T {
+        let folder = format!(".{command}/{:016x}{LEASED}", rand::random::<u64>());
+        let [input, output] = ["input", "output"].map(|name| format!("{folder}/{name}").into_bytes());
+        debug_assert_eq!(folder_of(&input), Some(&*folder));
+        let names = Self { input, output };
+        let done = tokio::select! {
+            biased;
+            done = Box::pin(work(&names)) => done,
+            never = claim(client, &folder) => match never {},
+        };
+        // They may not exist. The members remove what cannot be removed now.
+        let (input, output) = (client.dataset(names.input), client.dataset(names.output));
+        drop(tokio::join!(input.remove(), output.remove()));
+        done
+    }
+}
+
+async fn claim(client: &Client, folder: &str) -> Infallible {
+    loop {
+        sleep(CLAIM_PAUSE).await;
+        if let Ok(guard) = client.lock(folder).note("temporary datasets").acquire().await {
+            guard.lost().await;
+        }
+    }
+}
+
+/// The folder of a temporary dataset. `None`: the dataset is a user's.
+pub(super) fn folder_of(name: &[u8]) -> Option<&str> {
+    let (folder, "input" | "output") = str::from_utf8(name).ok()?.rsplit_once('/')? else { return None };
+    let (".sort" | ".run", id) = folder.strip_suffix(LEASED).unwrap_or(folder).split_once('/')? else {
+        return None;
+    };
+    (id.len() == 16 && id.bytes().all(|digit| digit.is_ascii_hexdigit())).then_some(folder)
+}
+
+/// Removes the temporary datasets without an owner, in the partitions that this member leads.
+pub(super) async fn remove_abandoned(client: &Client, me: NodeId) -> Infallible {
+    let mut looks = BTreeMap::new();
+    loop {
+        sleep(LOOK_INTERVAL).await;
+        let before = std::mem::take(&mut looks);
+        // During an outage, no owner can hold its lock, so the count starts again.
+        for name in unowned(client, me).await.unwrap_or_default() {
+            let count = before.get(&name).unwrap_or(&0) + 1;
+            if count < LOOKS || client.dataset(name.clone()).remove().await.is_err() {
+                looks.insert(name, count);
+            }
+        }
+    }
+}
+
+async fn unowned(client: &Client, me: NodeId) -> Result<Vec<Vec<u8>>, Error> {
+    let (map, mut names) = (client.map().await?, Vec::new());
+    for (place, _) in map.places().zip(&map.leaders).filter(|(_, leader)| **leader == Some(me)) {
+        let mut next = Some(b".".to_vec());
+        while let Some(after) = next.filter(|after| after.starts_with(b".")) {
+            let query = Query::Datasets { after: after.clone(), limit: MAX_LISTED_DATASETS };
+            let (page, more) = client.read_page(place, &after, &query, page_of_datasets).await?;
+            next = page.last().filter(|_| more).map(|(last, _)| last.clone());
+            for (name, _) in page {
+                if let Some(folder) = folder_of(&name).filter(|folder| folder.ends_with(LEASED))
+                    && client.lock_state(folder).await?.is_none()
+                {
+                    names.push(name);
+                }
+            }
+        }
+    }
+    Ok(names)
+}
