@@ -51,7 +51,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
             }
         };
     output::log::start(output::log::usual(is_server), log_format);
-    let runtime = match runtime(threads.unwrap_or_else(default_threads)) {
+    let runtime = match runtime(threads.unwrap_or_else(default_threads), is_server) {
         Ok(runtime) => runtime,
         Err(error) => {
             return Failure::other(format!("cannot start threads: {error}")).report(format);
@@ -82,10 +82,14 @@ fn default_threads() -> usize {
 
 /// With a single thread, tokio's current-thread scheduler saves 5 % of the cost of an operation, and a system call for
 /// each timer that fires in an idle node.
-fn runtime(threads: usize) -> io::Result<tokio::runtime::Runtime> {
+fn runtime(threads: usize, is_server: bool) -> io::Result<tokio::runtime::Runtime> {
     let mut builder = match threads {
         1 => tokio::runtime::Builder::new_current_thread(),
         _ => tokio::runtime::Builder::new_multi_thread(),
     };
+    // A node commits no input, and its offered commands would inherit the mask.
+    if !is_server {
+        builder.on_thread_start(|| machine::signals::set_blocked(true));
+    }
     builder.worker_threads(threads).enable_all().build()
 }

@@ -2,10 +2,10 @@
 
 pub(super) mod directories;
 pub(super) mod paced;
-pub(super) mod partial;
 pub(super) mod service;
 pub(super) mod signals;
 pub(super) mod state;
+pub(super) mod user_file;
 
 use roundtable_core::wire::NodeName;
 

@@ -1,6 +1,19 @@
-//! The signals that ask this process to end.
+//! The signals that ask this process to end, and the record that one has come.
+//!
+//! Ctrl-C also ends the program that writes our input, so an input may look complete before any task has heard of the
+//! signal. The handler itself therefore sets the record, and each commit of a file or a dataset [checks](check) it.
 
 use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock, OnceLock};
+
+use nix::sys::signal::{SIGHUP, SIGINT, SIGTERM, SigSet};
+
+use crate::output::exit::{Code, Failure};
+
+/// The number of the last signal, or 0. Unset until signals are caught.
+static TOLD: OnceLock<Arc<AtomicUsize>> = OnceLock::new();
+static IGNORES_HANGUP: LazyLock<bool> = LazyLock::new(ignores_hangup);
 
 /// A signal.
 pub(crate) type Signal = rustix::process::Signal;
@@ -16,7 +29,15 @@ impl Signals {
     /// Catches them from now on.
     pub(crate) fn new() -> io::Result<Self> {
         use tokio::signal::unix::{SignalKind, signal};
-        let hangup = (!ignores_hangup()).then(|| signal(SignalKind::hangup())).transpose()?;
+        let hangup = (!*IGNORES_HANGUP).then_some(SignalKind::hangup());
+        let told = Arc::default();
+        if TOLD.set(Arc::clone(&told)).is_ok() {
+            for kind in [SignalKind::interrupt(), SignalKind::terminate()].into_iter().chain(hangup) {
+                let number = kind.as_raw_value();
+                signal_hook::flag::register_usize(number, Arc::clone(&told), number.unsigned_abs() as usize)?;
+            }
+        }
+        let hangup = hangup.map(signal).transpose()?;
         Ok(Self { streams: [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?], hangup })
     }
 
@@ -40,6 +61,44 @@ impl Signals {
             Some(()) = async { self.hangup.as_mut()?.recv().await } => Signal::HUP,
         }
     }
+}
+
+/// Fails if this process was told to end, with the exit code that a shell has for the signal.
+pub(crate) fn check() -> Result<(), Failure> {
+    let code = match TOLD.get().map_or(0, |told| told.load(Ordering::SeqCst)) {
+        0 => return Ok(()),
+        number if number == SIGINT as usize => Code::Interrupted,
+        number => u8::try_from(128 + number).map_or(Code::Interrupted, Code::Command),
+    };
+    Err(Failure::new(code, "interrupted"))
+}
+
+/// Does `work`, unless this process was or is told to end. Catches the signals from now on.
+pub(crate) fn interruptible<T>(work: impl Future<Output = T>) -> impl Future<Output = Result<T, Failure>> {
+    // An `async fn` would hold a large future twice.
+    let mut work = Box::pin(work);
+    async move {
+        let mut signals = Signals::new()?;
+        loop {
+            // Check before each step of the work, which may be its commit.
+            let checked = std::future::poll_fn(|context| {
+                check()?;
+                work.as_mut().poll(context).map(Ok)
+            });
+            tokio::select! {
+                done = checked => return done,
+                _ = signals.next() => {}
+            }
+        }
+    }
+}
+
+/// Keeps the signals from this thread and its children, or lets them in again. If another thread than the main one ran
+/// the handler, the main one could commit meanwhile.
+pub(crate) fn set_blocked(is_blocked: bool) {
+    let all = SigSet::from_iter([SIGHUP, SIGINT, SIGTERM]);
+    // This fails only for an invalid argument.
+    let _ = if is_blocked { all.thread_block() } else { all.thread_unblock() };
 }
 
 /// Whether this process ignores SIGHUP. Asking the kernel directly would need unsafe code.

@@ -83,20 +83,22 @@ fn owner_of_new_files(directory: &Path) -> io::Result<u32> {
 
 /// Writes a secret into a file that only its owner can read. Replaces the file if there is one.
 pub(crate) fn write_private(path: &Path, secret: &Hidden<String>) -> io::Result<()> {
-    let mut unfinished = path.as_os_str().to_owned();
-    unfinished.push(format!(".{:016x}", rand::random::<u64>()));
-    let unfinished = Path::new(&unfinished);
-    let written = create_private(unfinished, secret).and_then(|()| fs::rename(unfinished, path));
-    if written.is_err() {
-        // It may not exist.
-        drop(fs::remove_file(unfinished));
-    }
-    written
+    // An existing file could be open in another program, so it must be new.
+    replace(path, |new| writeln!(private::file().create_new(true).open(new)?, "{}", secret.0))
 }
 
-/// An existing file could be open in another program, so it must be new.
-fn create_private(path: &Path, secret: &Hidden<String>) -> io::Result<()> {
-    let mut file = private::file().create_new(true).open(path)?;
-    writeln!(file, "{}", secret.0)?;
-    file.sync_all()
+/// Replaces a file of this program's own by the one that `create` makes, at once and durably.
+pub(crate) fn replace(path: &Path, create: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
+    let new = path.with_added_extension(format!("{:016x}", rand::random::<u64>()));
+    let replaced =
+        create(&new).and_then(|()| fs::File::open(&new)?.sync_all()).and_then(|()| fs::rename(&new, path));
+    // The name is left after a failure, and if both names were links to one file.
+    drop(fs::remove_file(new));
+    replaced.and_then(|()| sync_name(path))
+}
+
+/// Syncs the directory of a file. Not every system can open a directory, or sync one.
+pub(super) fn sync_name(path: &Path) -> io::Result<()> {
+    let synced = fs::File::open(path.with_file_name(".")).map_or(Ok(()), |directory| directory.sync_all());
+    synced.or_else(|error| if error.kind() == io::ErrorKind::InvalidInput { Ok(()) } else { Err(error) })
 }

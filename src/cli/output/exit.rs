@@ -111,6 +111,16 @@ impl Failure {
         if changes > 0 { failure.partly() } else { failure }
     }
 
+    /// Adds what has happened to the data.
+    pub(crate) fn so(self, outcome: &str) -> Self {
+        // A closed output stays silent.
+        if self.message.is_empty() {
+            self
+        } else {
+            Self { message: format!("{}: {outcome}", self.message), ..self }
+        }
+    }
+
     /// A failure without a code of its own.
     pub(crate) fn other(message: impl Into<String>) -> Self {
         Self::new(Code::Failed, message)

@@ -31,6 +31,8 @@ pub(crate) struct Output {
     /// Whether it is a terminal.
     pub(crate) terminal: bool,
     colour: bool,
+    /// Standard output carries data, so answers go to standard error.
+    is_taken: bool,
 }
 
 impl Output {
@@ -38,18 +40,23 @@ impl Output {
     pub(crate) fn stdout(format: Format) -> Self {
         let terminal = io::stdout().is_terminal();
         let no_colour = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-        Self { format, terminal, colour: terminal && !no_colour }
+        Self { format, terminal, colour: terminal && !no_colour, is_taken: false }
     }
 
     /// An output that is no terminal.
     #[cfg(test)]
     pub(crate) fn plain(format: Format) -> Self {
-        Self { format, terminal: false, colour: false }
+        Self { format, terminal: false, colour: false, is_taken: false }
     }
 
     /// From now on, this process neither waits for its output nor ends because of it: see [`outlet`].
     pub(crate) fn detach(self) -> io::Result<()> {
         outlet::detach([self.format, super::log::format()])
+    }
+
+    /// Sends answers to standard error if `is_taken`: standard output has the command's data, and nothing else.
+    pub(crate) fn beside_data(self, is_taken: bool) -> Self {
+        Self { is_taken, ..self }
     }
 
     /// Whether answers are JSON.
@@ -73,6 +80,10 @@ impl Output {
         text: impl FnOnce() -> String,
         json: impl FnOnce() -> Value,
     ) -> io::Result<()> {
+        if self.is_taken {
+            note(&if self.json() { json().to_string() } else { text() });
+            return Ok(());
+        }
         match self.format {
             Format::Text => write_line(&outlet::timed_text(Stream::Out, harmless(&text()))),
             Format::Json => write_line(&outlet::timed_json(json()).to_string()),
@@ -211,7 +222,7 @@ impl Table {
 mod tests {
     use super::*;
 
-    const PLAIN: Output = Output { format: Format::Text, terminal: false, colour: false };
+    const PLAIN: Output = Output { format: Format::Text, terminal: false, colour: false, is_taken: false };
 
     #[test]
     fn bytes_that_could_move_a_cursor_are_escaped() {

@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::secret::CHANGED;
-use super::{failure, report, save};
+use super::{failure, prepare, report, save};
 use crate::commands::Command;
 use crate::connect::select::choose;
 use crate::connect::{Client, Target, connect};
@@ -42,6 +42,7 @@ pub(crate) struct Expel {
 
 impl Command for Expel {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let output = prepare(self.save.as_deref(), output)?;
         let session = connect(target).await?;
         let client = &session.client;
         let node = self.find(client).await?;
@@ -53,7 +54,7 @@ impl Command for Expel {
             json!({"expelled": node.to_string()}),
             output,
         )?;
-        self.save.map_or(Ok(()), |path| save(&path, changed.ticket.to_string()))
+        save(self.save.as_deref(), changed.ticket).await
     }
 }
 

@@ -19,13 +19,12 @@ pub(crate) use ticket::Ticket;
 
 use crate::connect::Client;
 use crate::connect::logins::with_members;
-use crate::machine::state::write_private;
+use crate::machine::user_file::{Readers, UserFile, is_stdout};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use roundtable_client::client::{AccessChanged, Error, Rights};
 use roundtable_client::net;
 use roundtable_client::report::view::name;
-use roundtable_core::hidden::Hidden;
 
 // Which ticket to make. No doc comment: clap would show it as the command's description.
 #[derive(Debug, Args)]
@@ -91,9 +90,16 @@ fn warn(changed: &AccessChanged) {
     }
 }
 
-fn save(path: &Path, ticket: String) -> Result<(), Failure> {
-    write_private(path, &Hidden(ticket))
-        .map_err(|error| Failure::other(format!("the ticket is not saved: {}: {error}", path.display())))
+/// Fails if a new ticket could not be saved, before it is made. Returns the output for the command's answer.
+fn prepare(file: Option<&Path>, output: Output) -> Result<Output, Failure> {
+    file.map_or(Ok(()), UserFile::check)?;
+    Ok(output.beside_data(file.is_some_and(is_stdout)))
+}
+
+async fn save(file: Option<&Path>, ticket: impl std::fmt::Display) -> Result<(), Failure> {
+    let Some(file) = file else { return Ok(()) };
+    let saved = UserFile::save(file, Readers::Owner, format!("{ticket}\n").as_bytes()).await;
+    saved.map_err(|failure| failure.so("the ticket is not saved"))
 }
 
 pub(crate) fn failure(error: Error) -> Failure {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::{failure, report, save};
+use super::{failure, prepare, report, save};
 use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::output::exit::Failure;
@@ -41,8 +41,9 @@ out, use `expel`.")]
 impl Command for Secret {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let Sub::Rotate { save: path } = self.command;
+        let output = prepare(path.as_deref(), output)?;
         let changed = connect(target).await?.client.rotate_secret().await.map_err(failure)?;
         report(&changed, CHANGED.to_owned(), json!({"rotated": true}), output)?;
-        path.map_or(Ok(()), |path| save(&path, changed.ticket.to_string()))
+        save(path.as_deref(), changed.ticket).await
     }
 }

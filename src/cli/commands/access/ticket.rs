@@ -6,7 +6,7 @@ use clap::{ArgMatches, Args};
 use serde::Serialize;
 use serde_json::json;
 
-use super::{Terms, save};
+use super::{Terms, prepare, save};
 use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
 use crate::output::exit::Failure;
@@ -40,6 +40,7 @@ impl Command for Ticket {
     }
 
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let output = prepare(self.save.as_deref(), output)?;
         let session = connect(target).await?;
         if self.list {
             return list(&session.client, output).await;
@@ -51,7 +52,7 @@ impl Command for Ticket {
         let Some(path) = self.save else {
             return Ok(output.answer(|| ticket.clone(), || json!({"ticket": ticket}))?);
         };
-        save(&path, ticket)?;
+        save(Some(&path), ticket).await?;
         Ok(output
             .answer(|| format!("the ticket is in {}: {advice}", path.display()), || json!({"file": path}))?)
     }

@@ -10,9 +10,10 @@ use futures::StreamExt as _;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::copy::interrupted;
+use super::copy::seal;
 use super::location::{Input, Location};
 use crate::connect::Client;
+use crate::machine::signals::{self, interruptible};
 use crate::output::exit::Failure;
 use crate::output::progress::copying;
 use crate::output::render::note;
@@ -57,16 +58,9 @@ pub(crate) async fn converted(
         }
         Ok(())
     };
-    match convert(client, inputs, converter, write).await {
-        Ok((converter, ())) => {
-            writer.finish().await?;
-            Ok((temporary, converter))
-        }
-        Err(failure) => {
-            writer.abort().await;
-            Err(failure)
-        }
-    }
+    let written = convert(client, inputs, converter, write).await;
+    let ((converter, ()), _) = seal(writer, written).await?;
+    Ok((temporary, converter))
 }
 
 /// Passes the converted records to `take`, in pieces of whole records.
@@ -87,12 +81,9 @@ pub(crate) async fn convert<T>(
         }
         Ok(converter)
     });
-    let done = tokio::select! {
-        done = futures::future::try_join(converting, take(pieces)) => done,
-        _ = tokio::signal::ctrl_c() => Err(interrupted()),
-    };
+    let done = interruptible(futures::future::try_join(converting, take(pieces))).await;
     bar.finish_and_clear();
-    done
+    signals::check().and(done?)
 }
 
 /// See [`Converter::finish`].

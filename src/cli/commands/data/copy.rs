@@ -1,7 +1,7 @@
 //! Copies records between the swarm and files or pipes.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -9,13 +9,14 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::connect::Client;
-use crate::machine::partial::Partial;
+use crate::machine::signals::{self, interruptible};
+use crate::machine::user_file::{Readers, UserFile};
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::copying;
-use crate::output::render::{note, visible};
+use crate::output::render::visible;
 use roundtable_client::blocks::{DatasetError, DatasetWriter};
 use roundtable_client::client::{Error, Outcome};
 pub(crate) use roundtable_client::report::json::summary_json;
@@ -42,79 +43,64 @@ pub(crate) async fn upload(
 ) -> Result<DatasetSummary, Failure> {
     let mut writer = client.dataset(name).create(records).await?;
     let bar = copying(input.length);
-    let copied = tokio::select! {
-        copied = copy_in(input.reader, &mut writer, &bar) => copied,
-        _ = tokio::signal::ctrl_c() => Err(interrupted()),
-    };
+    let copied = interruptible(copy_in(input.reader, &mut writer, &bar)).await.flatten();
     bar.finish_and_clear();
-    if let Err(failure) = copied {
-        writer.abort().await;
-        return Err(failure);
-    }
-    Ok(writer.finish().await?)
+    Ok(seal(writer, copied).await?.1)
 }
 
-/// Writes a dataset to a file, or to standard output (`-`). The file gets its name only when it is complete.
-pub(crate) async fn download(client: &Client, name: &[u8], file: &Path) -> Result<DatasetSummary, Failure> {
-    let is_stdout = file.as_os_str() == "-";
-    let to =
-        if is_stdout { Destination::Stdout(tokio::io::stdout()) } else { Destination::file(file).await? };
-    let reader = client.dataset(name).read().await?;
-    deliver((reader.summary(), reader.blocks()), to, None, Encoder::default()).await
+/// Commits a dataset, unless the work of writing it has failed, or a signal has come.
+pub(super) async fn seal<T>(
+    writer: DatasetWriter,
+    work: Result<T, Failure>,
+) -> Result<(T, DatasetSummary), Failure> {
+    match signals::check().and(work) {
+        Ok(done) => Ok((done, writer.finish().await?)),
+        Err(failure) => {
+            writer.abort().await;
+            Err(failure)
+        }
+    }
 }
 
 /// Where the records of a dataset are copied to.
 pub(crate) enum Destination {
-    Stdout(tokio::io::Stdout),
+    File(Box<UserFile>),
     /// Standard output, with control characters escaped.
-    Terminal(tokio::io::Stdout),
-    File(Box<Partial>, PathBuf),
+    Terminal(Box<UserFile>),
     Dataset(Box<DatasetWriter>),
 }
 
 impl Destination {
-    /// Waits for a reader if the file is a pipe.
     pub(crate) async fn file(file: &Path) -> Result<Self, Failure> {
-        let partial = tokio::select! {
-            partial = Partial::begin(file) => partial.map_err(|error| unwritable(file, &error, true))?,
-            _ = tokio::signal::ctrl_c() => return Err(interrupted()),
-        };
-        Ok(Self::File(Box::new(partial), file.to_owned()))
-    }
-
-    /// Fails if a file cannot be written, before any work is done for it.
-    pub(crate) fn check(file: &Path) -> Result<(), Failure> {
-        Partial::check(file).map_err(|error| unwritable(file, &error, true))
+        Ok(Self::File(UserFile::create(file, Readers::AsBefore).await?.into()))
     }
 
     pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         match self {
-            Self::Stdout(out) => Ok(out.write_all(bytes).await?),
-            Self::Terminal(out) => Ok(out.write_all(visible_lines(bytes).as_bytes()).await?),
-            Self::File(partial, file) => {
-                let written = partial.file.write_all(bytes).await;
-                written.map_err(|error| unwritable(file, &error, !partial.is_stream()))
-            }
+            Self::File(file) => file.write(bytes).await,
+            Self::Terminal(file) => file.write(visible_lines(bytes).as_bytes()).await,
             Self::Dataset(writer) => Ok(writer.write(bytes).await?),
         }
     }
 
-    /// Lets the reader of standard output see all that was written.
-    pub(crate) async fn flush_stream(&mut self) -> io::Result<()> {
-        if let Self::Stdout(out) | Self::Terminal(out) = self { out.flush().await } else { Ok(()) }
+    /// The file, if a reader sees each write at once.
+    pub(crate) fn stream(&mut self) -> Option<&mut UserFile> {
+        match self {
+            Self::File(file) | Self::Terminal(file) if file.is_stream() => Some(file),
+            _ => None,
+        }
     }
 
-    pub(crate) async fn finish(self) -> Result<Option<DatasetSummary>, Failure> {
+    /// Commits what was written, unless that has failed.
+    pub(crate) async fn finish(
+        self,
+        written: Result<DatasetSummary, Failure>,
+    ) -> Result<DatasetSummary, Failure> {
         match self {
-            Self::Stdout(mut out) | Self::Terminal(mut out) => out.flush().await?,
-            Self::File(partial, file) => {
-                let is_unchanged = !partial.is_stream() && !partial.has_other_names();
-                let finished = partial.finish_for_all_names().await;
-                finished.map_err(|error| unwritable(&file, &error, is_unchanged))?;
-            }
-            Self::Dataset(writer) => return Ok(Some(writer.finish().await?)),
+            Self::Dataset(writer) => Ok(seal(*writer, written).await?.1),
+            Self::File(file) | Self::Terminal(file) if written.is_ok() => file.finish().await.and(written),
+            Self::File(_) | Self::Terminal(_) => written,
         }
-        Ok(None)
     }
 }
 
@@ -127,11 +113,6 @@ pub(super) fn visible_lines(bytes: &[u8]) -> String {
     bytes.split(|byte| *byte == b'\n').map(line).collect::<Vec<_>>().join("\n")
 }
 
-fn unwritable(file: &Path, error: &io::Error, is_unchanged: bool) -> Failure {
-    let outcome = if is_unchanged { "the file was not changed" } else { "the output is incomplete" };
-    Failure::other(format!("{}: {error}: {outcome}", file.display()))
-}
-
 /// Copies the blocks of a dataset, restored and encoded. Returns what was written.
 pub(crate) async fn deliver(
     dataset: (DatasetSummary, impl Stream<Item = Result<Bytes, impl Into<Failure>>>),
@@ -139,24 +120,10 @@ pub(crate) async fn deliver(
     restorer: Option<&mut Restorer>,
     encoder: Encoder,
 ) -> Result<DatasetSummary, Failure> {
-    let bar = if matches!(to, Destination::Stdout(_) | Destination::Terminal(_)) {
-        ProgressBar::hidden()
-    } else {
-        copying(Some(0))
-    };
-    let copied = tokio::select! {
-        copied = copy_out(dataset, &mut to, restorer, encoder, &bar) => copied,
-        _ = tokio::signal::ctrl_c() => Err(interrupted()),
-    };
+    let bar = if to.stream().is_some() { ProgressBar::hidden() } else { copying(Some(0)) };
+    let copied = interruptible(copy_out(dataset, &mut to, restorer, encoder, &bar)).await.flatten();
     bar.finish_and_clear();
-    match (copied, to) {
-        (Ok(summary), to) => Ok(to.finish().await?.unwrap_or(summary)),
-        (Err(failure), Destination::Dataset(writer)) => {
-            writer.abort().await;
-            Err(failure)
-        }
-        (Err(failure), _) => Err(failure),
-    }
+    to.finish(copied).await
 }
 
 async fn copy_in(
@@ -229,12 +196,6 @@ pub(crate) fn timed_json(summary: &DatasetSummary, took: Duration) -> Value {
     json
 }
 
-/// The failure of a command that was ended by Ctrl-C.
-pub(crate) fn interrupted() -> Failure {
-    note("interrupted");
-    Failure::new(Code::Interrupted, "")
-}
-
 impl From<DatasetError> for Failure {
     fn from(error: DatasetError) -> Self {
         let (code, advice) = match &error {
@@ -276,17 +237,6 @@ impl From<DatasetError> for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn checking_an_output_changes_no_file() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = |name: &str| directory.path().join(name);
-        std::fs::write(path("data.partial"), "an input").unwrap();
-        let are_writable = ["data", "new", "none/new"].map(|name| Destination::check(&path(name)).is_ok());
-        assert_eq!(are_writable, [true, true, false]);
-        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1);
-        assert_eq!(std::fs::read(path("data.partial")).unwrap(), b"an input");
-    }
 
     #[test]
     fn records_cannot_control_a_terminal() {

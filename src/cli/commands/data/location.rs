@@ -1,23 +1,21 @@
 //! Where `sort` and `job run` read and write: a dataset, a file, or a pipe.
 //!
 //! The command converts its input into a temporary dataset, unless it is a dataset that needs no change, and fetches
-//! its output from another. It removes both when it ends, also after a failure; if it is killed, `dataset list` shows
-//! them.
+//! its output from another.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use futures::Stream;
-use serde_json::Value;
 
 use super::convert::{converted, restorer};
 use super::copy::{Destination, deliver};
 use crate::connect::Client;
-use crate::machine::partial::is_stream;
+use crate::machine::user_file::{Readers, STDOUT, UserFile, is_at, is_stdout, is_stream};
 use crate::output::exit::{Code, Failure};
-use crate::output::render::{Output, note, printable};
-use roundtable_client::blocks::DatasetError;
+use crate::output::render::{note, printable};
+use roundtable_client::blocks::{DatasetError, Temporary};
 use roundtable_client::report::plural::counted;
 use roundtable_core::dataset::{DatasetSummary, Format};
 use roundtable_core::state_machine::MAX_KEY_BYTES;
@@ -50,6 +48,12 @@ impl Location {
         matches!(self, Self::File(file) if !is_stream(file))
     }
 
+    /// The file of this output, if it is one of these inputs.
+    pub(crate) fn replaced(&self, inputs: &[Input]) -> Option<&Path> {
+        let Self::File(file) = self else { return None };
+        inputs.iter().any(|input| input.is_at(file)).then_some(file)
+    }
+
     /// The name of an input in a message.
     pub(crate) fn shown(&self) -> String {
         printable(self.name())
@@ -61,7 +65,7 @@ impl Location {
             Self::Dataset(name) if client.dataset(name.clone()).info().await?.is_some() => {
                 Err(DatasetError::Exists.into())
             }
-            Self::File(file) => Destination::check(file),
+            Self::File(file) => UserFile::check(file),
             Self::Dataset(_) | Self::Pipe => Ok(()),
         }
     }
@@ -85,20 +89,12 @@ impl Location {
                 let is_packed = file.extension().is_some_and(|ending| ending == "gz");
                 (Destination::file(file).await?, Encoder::new(encoding, is_packed))
             }
-            Self::Pipe if std::io::IsTerminal::is_terminal(&std::io::stdout()) => {
-                (Destination::Terminal(tokio::io::stdout()), Encoder::default())
-            }
-            Self::Pipe => (Destination::Stdout(tokio::io::stdout()), Encoder::new(encoding, false)),
+            Self::Pipe if std::io::IsTerminal::is_terminal(&std::io::stdout()) => (
+                Destination::Terminal(UserFile::create(STDOUT.as_ref(), Readers::AsBefore).await?.into()),
+                Encoder::default(),
+            ),
+            Self::Pipe => (Destination::file(STDOUT.as_ref()).await?, Encoder::new(encoding, false)),
         })
-    }
-
-    /// Reports the result; on standard error if the output went through standard output.
-    pub(crate) fn report(&self, output: Output, text: String, json: Value) -> Result<(), Failure> {
-        if *self == Self::Pipe {
-            note(&if output.json() { json.to_string() } else { text });
-            return Ok(());
-        }
-        Ok(output.answer(|| text, || json)?)
     }
 }
 
@@ -151,6 +147,18 @@ impl Input {
         }
     }
 
+    /// Whether writing this file would replace the input.
+    pub(crate) fn is_at(&self, path: &Path) -> bool {
+        !is_stream(path)
+            && match &self.location {
+                Location::File(file) => {
+                    file.is_file() && std::fs::File::open(file).is_ok_and(|file| is_at(file, path))
+                }
+                Location::Pipe => is_at(std::io::stdin(), path),
+                Location::Dataset(_) => false,
+            }
+    }
+
     /// The kind that its name tells.
     pub(crate) fn named_kind(&self) -> InputKind {
         InputKind::of_name(self.location.name())
@@ -164,7 +172,7 @@ fn is_path(name: &[u8]) -> bool {
 /// Where the output goes: the same kind as the input. A name with a slash is a file, unless the input is a dataset with
 /// a slash and there is no such directory.
 pub(crate) fn output_location(output: Option<&OsStr>, input: &Location) -> Location {
-    let Some(output) = output.filter(|output| *output != "-" && *output != "/dev/stdout") else {
+    let Some(output) = output.filter(|output| *output != "-") else {
         return Location::Pipe;
     };
     let (name, file) = (output.as_encoded_bytes(), Path::new(output));
@@ -181,7 +189,13 @@ pub(crate) fn output_location(output: Option<&OsStr>, input: &Location) -> Locat
     if is_dataset && file.is_file() {
         note(&format!("writing the dataset `{0}`; ./{0} is the file of that name", printable(name)));
     }
-    if is_dataset { Location::Dataset(name.to_vec()) } else { Location::File(file.into()) }
+    if is_dataset {
+        Location::Dataset(name.to_vec())
+    } else if is_stdout(file) {
+        Location::Pipe
+    } else {
+        Location::File(file.into())
+    }
 }
 
 /// How records get to a job and back.
@@ -194,98 +208,67 @@ pub(crate) enum Passage<'a> {
     Converted { inputs: &'a [Input], converter: Box<Converter>, are_rows: bool, format: Format },
 }
 
-/// The temporary datasets of a command.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Temporary {
-    /// The beginning of their names.
-    pub(crate) prefix: &'static str,
-    /// The input needs no replicas, because the command begins anew after a failure that [is of blocks](Failure::is_of_blocks).
-    pub(crate) is_scratch: bool,
-}
-
-impl Temporary {
-    /// The beginning of the names of one attempt.
-    pub(crate) fn fresh_prefix(self) -> String {
-        format!("{}{:016x}/", self.prefix, rand::random::<u64>())
-    }
-}
-
 /// What a job reads and writes.
-pub(crate) struct Staged {
+pub(crate) struct Staged<'a> {
+    client: &'a Client,
+    temporary: &'a Temporary,
     pub(crate) from: Vec<u8>,
     pub(crate) into: Vec<u8>,
-    /// The format to write, if the input was converted.
-    pub(crate) format: Option<Format>,
-    /// What has converted it.
+    /// What has converted the input.
     pub(crate) converter: Option<Converter>,
+    pub(crate) restorer: Option<Restorer>,
+    encoding: Encoding,
 }
 
-/// Runs a job that reads one dataset and writes another. Also returns the output and its number of rows, if it is not
-/// as the job wrote it.
-pub(crate) async fn with_datasets<T>(
-    client: &Client,
-    temporary: Temporary,
-    passage: Passage<'_>,
-    output: &Location,
-    job: impl AsyncFnOnce(Staged) -> Result<T, Failure>,
-) -> Result<(T, Option<(DatasetSummary, u64)>), Failure> {
-    output.check_output(client).await?;
-    let (prefix, is_scratch) = (temporary.fresh_prefix(), temporary.is_scratch);
-    let temporary = |what| format!("{prefix}{what}").into_bytes();
-    // It may not exist. `dataset list` shows what cannot be removed now.
-    let remove = async |what| drop(client.dataset(temporary(what)).remove().await);
-    let mut encoding = Encoding::default();
-    let made = async {
-        let (from, restorer, converter) = match passage {
-            Passage::Direct(name, direct) => {
-                encoding = direct;
-                (name, None, None)
-            }
-            Passage::Keys(prefix) => (prefix, Some(Restorer::of_values()), None),
+impl<'a> Staged<'a> {
+    /// Makes the dataset that a job reads. If `is_scratch`, that has no replicas, and the command must begin anew after a
+    /// failure that [is of blocks](Failure::is_of_blocks).
+    pub(crate) async fn new(
+        client: &'a Client,
+        temporary: &'a Temporary,
+        is_scratch: bool,
+        passage: Passage<'_>,
+        output: &Location,
+    ) -> Result<Self, Failure> {
+        output.check_output(client).await?;
+        let (from, restorer, converter, encoding) = match passage {
+            Passage::Direct(name, encoding) => (name, None, None, encoding),
+            Passage::Keys(prefix) => (prefix, Some(Restorer::of_values()), None, Encoding::default()),
             Passage::Converted { inputs, converter, are_rows, format } => {
                 let (name, converter) =
-                    converted(client, inputs, *converter, temporary("input"), is_scratch).await?;
-                (name, Some(restorer(converter.clone(), are_rows, format)?), Some(converter))
+                    converted(client, inputs, *converter, temporary.input.clone(), is_scratch).await?;
+                (
+                    name,
+                    Some(restorer(converter.clone(), are_rows, format)?),
+                    Some(converter),
+                    Encoding::default(),
+                )
             }
         };
         let into = match output {
-            Location::Dataset(name) if restorer.as_ref().is_none_or(Restorer::changes_nothing) => {
-                name.clone()
-            }
-            _ => temporary("output"),
+            Location::Dataset(name) if restorer.as_ref().is_none_or(Restorer::changes_nothing) => name,
+            _ => &temporary.output,
         };
-        let format = restorer.as_ref().map(|restorer| restorer.formats().0);
-        Ok((job(Staged { from, into, format, converter }).await?, restorer))
-    };
-    let made: Result<_, Failure> = made.await;
-    remove("input").await;
-    let result = async {
-        let (summary, restorer) = made?;
-        let mut fetched = fetch(client, &temporary("output"), restorer, encoding, output).await;
-        if let Err(failure) = &mut fetched {
+        Ok(Self { client, temporary, from, into: into.clone(), converter, restorer, encoding })
+    }
+
+    /// Writes the output from its temporary dataset, unless the job wrote it. Returns as [`write_output`].
+    pub(crate) async fn fetch(self, output: &Location) -> Result<Option<(DatasetSummary, u64)>, Failure> {
+        let Self { client, temporary, into, restorer, encoding, .. } = self;
+        if into != temporary.output {
+            return Ok(None);
+        }
+        // The output may need its room. A failure is made up for at the end.
+        drop(client.dataset(temporary.input.clone()).remove().await);
+        let reader = client.dataset(into).read().await?;
+        let written =
+            write_output(client, (reader.summary(), reader.blocks()), restorer, encoding, output).await;
+        written.map_err(|mut failure| {
             // The output had replicas already, and what has gone into a pipe cannot be taken back.
             failure.is_of_blocks = false;
-        }
-        Ok((summary, fetched?))
-    };
-    let result = result.await;
-    remove("output").await;
-    result
-}
-
-/// Writes the output from a temporary dataset, unless the job wrote it.
-async fn fetch(
-    client: &Client,
-    temporary: &[u8],
-    restorer: Option<Restorer>,
-    encoding: Encoding,
-    output: &Location,
-) -> Result<Option<(DatasetSummary, u64)>, Failure> {
-    if matches!(output, Location::Dataset(_)) && restorer.as_ref().is_none_or(Restorer::changes_nothing) {
-        return Ok(None);
+            failure
+        })
     }
-    let reader = client.dataset(temporary).read().await?;
-    write_output(client, (reader.summary(), reader.blocks()), restorer, encoding, output).await
 }
 
 /// Writes the output from the blocks of a result. Returns it and its number of rows, if it is not as in the blocks.

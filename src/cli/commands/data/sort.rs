@@ -9,16 +9,17 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::convert::{convert, converted, keyed, restorer};
-use super::copy::{Destination, interrupted, summary_json};
-use super::location::{
-    Input, Location, Passage, Staged, Temporary, output_location, with_datasets, write_output,
-};
+use super::copy::summary_json;
+use super::location::{Input, Location, Passage, Staged, output_location, write_output};
 use super::table::{TableOptions, format_of_rows};
 use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
+use crate::machine::signals::interruptible;
+use crate::machine::user_file::UserFile;
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::bar;
 use crate::output::render::{Output, note};
+use roundtable_client::blocks::Temporary;
 use roundtable_client::jobs::{self, SortError, SortProgress, SortStage, SortStream, SortSummary};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
@@ -28,7 +29,6 @@ use roundtable_core::table::{By, Compare, Converter, DateOrder, Purpose, Reading
 use roundtable_core::text::Encoding;
 use roundtable_core::wire::WorkError;
 
-const TEMPORARY: Temporary = Temporary { prefix: ".sort/", is_scratch: false };
 /// Why a sort on the nodes begins anew.
 const LOST: &str = "a node has failed or is full: sorting once more, with replicas of the temporary data";
 
@@ -114,15 +114,14 @@ impl Command for Sort {
             let with = async |is_scratch| {
                 let converter = converter.clone().into();
                 let passage = Passage::Converted { inputs: &inputs, converter, are_rows: true, format };
-                Self::through_command(client, Temporary { is_scratch, ..TEMPORARY }, passage, order, &to)
-                    .await
+                Self::through_command(client, is_scratch, passage, order, &to).await
             };
             let can_repeat = inputs.iter().all(|input| input.location.is_ordinary_file());
             let is_scratch = can_repeat && client.allows_scratch().await;
             let (sorted, is_alone) = match &to {
                 // Only a file stays hidden until its last record is verified.
                 Location::File(file) if is_scratch && to.is_ordinary_file() => {
-                    Destination::check(file)?;
+                    UserFile::check(file)?;
                     let (converter, how) = (converter.clone(), (order, format));
                     if client.view().await?.members.len() == 1 {
                         (Self::alone(client, &inputs, converter, how, &to).await, true)
@@ -145,7 +144,7 @@ impl Command for Sort {
             }
         };
         let json = json(&summary, start.elapsed().as_secs_f64());
-        to.report(output, text(&summary, start), json)
+        Ok(output.beside_data(to == Location::Pipe).answer(|| text(&summary, start), || json)?)
     }
 }
 
@@ -200,42 +199,40 @@ impl Sort {
         let Some((rows, encoding, mut converter)) = keyed(client, name, converter, format).await else {
             return Ok(None);
         };
-        let mut has_keys = true;
-        let sort = async |staged: Staged| {
-            let sort = client.sort(staged.from, staged.into, Order::default()).of_rows(rows);
-            let sorted = Self::watched(&sort, async |progress| sort.run(progress).await).await?;
-            has_keys = !matches!(sorted, Err(SortError::Task { error: WorkError::NoKeys, .. }));
-            let summary = sorted?;
+        let sort = async |temporary: &Temporary| {
+            let staged =
+                Staged::new(client, temporary, false, Passage::Direct(name.clone(), encoding), to).await?;
+            let sort = client.sort(&*staged.from, &*staged.into, Order::default()).of_rows(rows);
+            let mut summary = match Self::watched(&sort, async |progress| sort.run(progress).await).await? {
+                Err(SortError::Task { error: WorkError::NoKeys, .. }) => return Ok(None),
+                sorted => sorted?,
+            };
             for text in converter.notes_of(summary.tally) {
                 note(&format!("{}: {text}", from.shown()));
             }
-            Ok(summary)
+            staged.fetch(to).await?;
+            if !matches!(to, Location::Dataset(_)) {
+                summary.output.records = summary.records - summary.dropped;
+            }
+            Ok(Some(summary))
         };
-        let sorted =
-            with_datasets(client, TEMPORARY, Passage::Direct(name.clone(), encoding), to, sort).await;
-        if !has_keys {
-            return Ok(None);
-        }
-        let (mut summary, _) = sorted?;
-        if !matches!(to, Location::Dataset(_)) {
-            summary.output.records = summary.records - summary.dropped;
-        }
-        Ok(Some(summary))
+        Temporary::during(client, "sort", sort).await
     }
 
     async fn through_command(
         client: &Client,
-        temporary: Temporary,
+        is_scratch: bool,
         passage: Passage<'_>,
         order: Order,
         to: &Location,
     ) -> Result<SortSummary, Failure> {
-        let sort = async |staged: Staged| {
-            let sort = client.sort(staged.from, staged.into, order);
-            Ok(Self::watched(&sort, async |progress| sort.run(progress).await).await??)
+        let sort = async |temporary: &Temporary| {
+            let staged = Staged::new(client, temporary, is_scratch, passage, to).await?;
+            let sort = client.sort(&*staged.from, &*staged.into, order);
+            let summary = Self::watched(&sort, async |progress| sort.run(progress).await).await??;
+            Ok(restored(summary, staged.fetch(to).await?))
         };
-        let (summary, output) = with_datasets(client, temporary, passage, to, sort).await?;
-        Ok(restored(summary, output))
+        Temporary::during(client, "sort", sort).await
     }
 
     /// Lets the nodes sort a scratch copy of the inputs into runs, and merges these into a file.
@@ -246,20 +243,15 @@ impl Sort {
         (order, format): (Order, Format),
         to: &Location,
     ) -> Result<SortSummary, Failure> {
-        let name = format!("{}input", TEMPORARY.fresh_prefix()).into_bytes();
-        let sort = client.sort(name.clone(), Vec::new(), order);
-        let begun = async {
-            let (_, converter) = converted(client, inputs, converter, name.clone(), true).await?;
-            let restorer = restorer(converter, true, format)?;
-            Ok((Self::watched(&sort, async |progress| sort.stream(progress).await).await??, restorer))
+        let begin = async |temporary: &Temporary| {
+            let (name, converter) =
+                converted(client, inputs, converter, temporary.input.clone(), true).await?;
+            let (sort, restorer) = (client.sort(name, Vec::new(), order), restorer(converter, true, format)?);
+            let stream = Self::watched(&sort, async |progress| sort.stream(progress).await).await?;
+            Ok::<_, Failure>((sort, stream, restorer))
         };
-        let begun: Result<_, Failure> = begun.await;
-        // It may not exist. `dataset list` shows what cannot be removed now.
-        drop(client.dataset(name).remove().await);
-        let summary = match begun {
-            Ok((stream, restorer)) => written(client, stream, restorer, to).await,
-            Err(failure) => Err(failure),
-        };
+        let (sort, stream, restorer) = Temporary::during(client, "sort", begin).await?;
+        let summary = async { written(client, stream?, restorer, to).await }.await;
         sort.cancel().await;
         summary
     }
@@ -296,10 +288,7 @@ impl Sort {
                 if progress.again > 0 { format!(" ({} repeated)", progress.again) } else { String::new() };
             bar.set_message(format!("{stage}{again}"));
         };
-        let summary = tokio::select! {
-            summary = run(&progress) => Ok(summary),
-            _ = tokio::signal::ctrl_c() => Err(interrupted()),
-        };
+        let summary = interruptible(run(&progress)).await;
         bar.finish_and_clear();
         if summary.is_err() {
             sort.cancel().await;

@@ -17,7 +17,8 @@ pub(crate) struct TableOptions {
     /// The character between cells, or `tab`; by default it is found
     #[arg(long, short = 't', value_name = "CHARACTER", value_parser = parse_separator)]
     separator: Option<u8>,
-    /// The input has a header, perhaps below a title; both stay on top
+    /// The input has a header, perhaps below a title. Both stay on top in `sort`, `top`, `grep` and `distinct`; other
+    /// programs and commands don't get them, and their output lacks them
     #[arg(long)]
     header: bool,
     /// The decimal mark of a table's numbers, `.` or `,`; by default it is found

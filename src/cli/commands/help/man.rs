@@ -12,6 +12,7 @@ use clap::{Arg, ArgAction, Args};
 
 use crate::commands::Guide;
 use crate::connect::Target;
+use crate::machine::user_file::{Readers, UserFile};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, write_line};
 
@@ -54,7 +55,8 @@ impl Guide for Man {
         };
         std::fs::create_dir_all(&directory)?;
         for page in pages {
-            std::fs::write(directory.join(page.name + ".1"), page.text)?;
+            UserFile::save(&directory.join(page.name + ".1"), Readers::AsBefore, page.text.as_bytes())
+                .await?;
         }
         Ok(())
     }

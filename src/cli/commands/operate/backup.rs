@@ -1,7 +1,7 @@
 //! `backup`: writes the keys and datasets of a swarm to a file.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use serde::Serialize;
@@ -12,7 +12,8 @@ use tokio::time::Instant;
 use crate::commands::Command;
 use crate::connect::{Session, Target, connect};
 use crate::machine::paced::Paced;
-use crate::machine::partial::{Partial, make_private};
+use crate::machine::signals::interruptible;
+use crate::machine::user_file::{Readers, UserFile, is_stdout, or_stdout};
 use crate::output::exit::{Code, Failure, unlisted};
 use crate::output::progress::bar;
 use crate::output::render::{Output, note};
@@ -87,7 +88,7 @@ pub(crate) enum BackupDetailsJson {
 
 impl Command for Backup {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
-        let to_stdout = self.file.as_os_str() == "-";
+        let to_stdout = is_stdout(or_stdout(&self.file));
         if to_stdout && output.terminal {
             return Err(Failure::new(
                 Code::Usage,
@@ -96,12 +97,10 @@ impl Command for Backup {
         }
         let session = connect(target).await?;
         let start = Instant::now();
-        let summary = tokio::select! {
-            summary = self.write(&session, to_stdout) => summary?,
-            _ = tokio::signal::ctrl_c() => {
-                return Err(Failure::new(Code::Interrupted, "interrupted: no backup was written"));
-            }
-        };
+        let mut file = UserFile::create(or_stdout(&self.file), Readers::Owner).await?;
+        let written = interruptible(self.write(&session, &mut file)).await;
+        let summary = written.map_err(|failure| failure.so("no backup was written"))??;
+        file.finish().await?;
         let took = start.elapsed();
         let BackupSummary {
             swarm,
@@ -159,11 +158,7 @@ impl Command for Backup {
                  program, or the leaders answer too slowly. Stop the writers first, or back up closer to the nodes",
             );
         }
-        if to_stdout {
-            note(&if output.json() { json().to_string() } else { text() });
-        } else {
-            output.answer(text, json)?;
-        }
+        output.beside_data(to_stdout).answer(text, json)?;
         if !missing.is_empty() {
             return Err(Failure::new(Code::NoQuorum, "the backup was written, but is incomplete").partly());
         }
@@ -172,7 +167,7 @@ impl Command for Backup {
 }
 
 impl Backup {
-    async fn write(&self, session: &Session, to_stdout: bool) -> Result<BackupSummary, Failure> {
+    async fn write(&self, session: &Session, to: &mut UserFile) -> Result<BackupSummary, BackupError> {
         let bar = bar("{bar:40} {pos}/{len} partitions, {msg}");
         let progress = |progress: BackupProgress| {
             bar.set_length(u64::from(progress.of));
@@ -180,38 +175,17 @@ impl Backup {
             let (keys, bytes) = (counted(progress.keys, "key"), units::bytes(progress.bytes));
             bar.set_message(format!("{keys}, {bytes}"));
         };
-        let summary = if to_stdout {
-            make_private(&io::stdout());
-            self.write_to(session, &mut tokio::io::stdout(), progress).await?
-        } else {
-            let unwritable = |error| unwritable(&self.file, &error);
-            let mut partial = Partial::begin_private(&self.file).await.map_err(unwritable)?;
-            let summary = if partial.is_stream() {
-                self.write_to(session, &mut partial.file, progress).await?
-            } else {
-                let mut file = Paced::new(&mut partial.file).await.map_err(unwritable)?;
-                self.write_to(session, &mut file, progress).await?
-            };
-            partial.finish().await.map_err(unwritable)?;
-            summary
-        };
-        bar.finish_and_clear();
-        Ok(summary)
-    }
-
-    async fn write_to(
-        &self,
-        session: &Session,
-        mut file: &mut (dyn AsyncWrite + Unpin + Send),
-        progress: impl FnMut(BackupProgress) + Send,
-    ) -> Result<BackupSummary, BackupError> {
-        if self.stale {
+        let mut file: &mut (dyn AsyncWrite + Unpin + Send) =
+            if to.is_stream() { &mut to.file } else { &mut Paced::new(&mut to.file).await? };
+        let summary = if self.stale {
             session.client.backup_stale(&mut file, !self.no_datasets, progress).await
         } else if self.no_datasets {
             session.client.backup_without_datasets(&mut file, progress).await
         } else {
             session.client.backup(&mut file, progress).await
-        }
+        };
+        bar.finish_and_clear();
+        summary
     }
 }
 
@@ -248,17 +222,16 @@ fn without(summary: &BackupSummary) -> String {
     }
 }
 
-fn unwritable(path: &Path, error: &io::Error) -> Failure {
-    Failure::other(format!("{}: {error}: no backup was written", path.display()))
-}
-
 impl From<BackupError> for Failure {
     #[deny(clippy::wildcard_enum_match_arm)]
     fn from(error: BackupError) -> Self {
         let message = format!("{error}: no backup was written");
         match error {
             BackupError::Partition { error: Error::NoQuorum, .. } | BackupError::Store(Error::NoQuorum) => {
-                Self::new(Code::NoQuorum, format!("{message}; --stale saves the copies that are left"))
+                Self::new(
+                    Code::NoQuorum,
+                    format!("{message}; --stale saves the copies that are left: give it a new file"),
+                )
             }
             BackupError::Partition { error, .. } | BackupError::Store(error) => {
                 Self::new(Self::from(error).code, message)

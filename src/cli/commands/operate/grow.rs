@@ -6,6 +6,7 @@ use tokio::time::Instant;
 
 use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
+use crate::machine::signals::interruptible;
 use crate::output::exit::{Code, Failure, unlisted};
 use crate::output::render::{Output, note};
 use roundtable_client::client::GrowError;
@@ -83,12 +84,10 @@ impl Grow {
             ));
             std::future::pending().await
         };
+        let interrupted = |it: Failure| it.so("if the growth has begun, the members complete it").partly();
         tokio::select! {
-            grown = grown => grown.map_err(|error| failure(&error)),
+            grown = interruptible(grown) => grown.map_err(interrupted)?.map_err(|error| failure(&error)),
             never = reminder => never,
-            _ = tokio::signal::ctrl_c() => {
-                Err(Failure::new(Code::Interrupted, "interrupted: if the growth has begun, the members complete it").partly())
-            }
         }
     }
 }

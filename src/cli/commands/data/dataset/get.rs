@@ -6,13 +6,15 @@ use clap::Args;
 use tokio::time::Instant;
 
 use crate::commands::Command;
-use crate::commands::data::copy::{download, timed_json};
+use crate::commands::data::copy::{Destination, deliver, timed_json};
 use crate::connect::{Target, connect};
+use crate::machine::user_file::{is_stdout, or_stdout};
 use crate::options::input::Key;
 use crate::output::exit::Failure;
 use crate::output::render::Output;
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
+use roundtable_core::text::Encoder;
 
 /// Read a dataset
 #[derive(Debug, Args)]
@@ -30,8 +32,11 @@ impl Command for Get {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
         let start = Instant::now();
-        let summary = download(&session.client, &self.name.0, &self.file).await?;
-        if self.file.as_os_str() == "-" {
+        let file = or_stdout(&self.file);
+        let to = Destination::file(file).await?;
+        let reader = session.client.dataset(self.name.0).read().await?;
+        let summary = deliver((reader.summary(), reader.blocks()), to, None, Encoder::default()).await?;
+        if is_stdout(file) {
             return Ok(());
         }
         let took = start.elapsed();

@@ -3,7 +3,8 @@
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-use crate::commands::data::copy::Destination;
+use crate::commands::data::location::{Input, Location};
+use crate::machine::user_file::{Readers, UserFile};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{note, visible};
 use roundtable_client::jobs::{FailedRecord, JobSummary};
@@ -29,6 +30,24 @@ pub(super) fn list(summary: &JobSummary) {
     }
 }
 
+/// Where the output goes. One that lacks records never replaces the input, which a retry needs: it gets a new file.
+pub(super) async fn output(
+    to: &Location,
+    inputs: &[Input],
+    is_incomplete: bool,
+) -> Result<Location, Failure> {
+    let Some(file) = to.replaced(inputs).filter(|_| is_incomplete) else { return Ok(to.clone()) };
+    let name = file.file_name().unwrap_or_default().display();
+    let spare = file.with_file_name(format!("incomplete-{:08x}-{name}", rand::random::<u32>()));
+    // The input may be private.
+    UserFile::save(&spare, Readers::Owner, b"").await?;
+    note(&format!(
+        "some records failed, so the input stays as it is: the output goes into {}",
+        spare.display()
+    ));
+    Ok(Location::File(spare))
+}
+
 /// Saves the failed records; by default in a new file, if there are any.
 ///
 /// # Errors
@@ -45,15 +64,16 @@ pub(super) async fn save(
     };
     let saved = async {
         let bytes = form.encode(&summary.failed, file.extension().is_some_and(|ending| ending == "gz"))?;
-        let mut destination = Destination::file(&file).await?;
-        destination.write(&bytes).await?;
-        destination.finish().await
+        UserFile::save(&file, Readers::AsBefore, &bytes).await
     };
     let place = match saved.await {
-        Ok(_) if summary.failed.is_empty() => return Ok(()),
-        Ok(_) => {
+        Ok(()) if summary.failed.is_empty() => return Ok(()),
+        Ok(()) => {
             let resume = if summary.is_command { "--resume, or " } else { "" };
-            format!("to run them again, give {resume}--input {}", Path::new(".").join(&file).display())
+            format!(
+                "to run them again, give {resume}another output and --input {}",
+                Path::new(".").join(&file).display()
+            )
         }
         Err(failure) => format!("their list was not saved: {}", failure.message),
     };

@@ -17,15 +17,16 @@ use super::builtin::Call;
 use super::command::{CommandOptions, CommandRun};
 use super::failed::{self, InputForm};
 use crate::commands::Command;
-use crate::commands::data::copy::{Destination, interrupted, summary_json};
-use crate::commands::data::location::{
-    Input, Location, Passage, Staged, Temporary, output_location, with_datasets,
-};
+use crate::commands::data::copy::summary_json;
+use crate::commands::data::location::{Input, Location, Passage, Staged, output_location};
 use crate::commands::data::table::TableOptions;
 use crate::connect::{Target, connect};
+use crate::machine::signals::interruptible;
+use crate::machine::user_file::{UserFile, is_stdout};
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::bar;
-use crate::output::render::Output;
+use crate::output::render::{Output, note};
+use roundtable_client::blocks::Temporary;
 use roundtable_client::jobs::{FailedRecord, Job, JobError, JobProgress, JobStage, JobSummary, UploadError};
 use roundtable_client::report::json::ids;
 use roundtable_client::report::plural::counted;
@@ -33,9 +34,6 @@ use roundtable_client::report::units::{self, parse_bytes, parse_positive_duratio
 use roundtable_core::compute::{Limits, MAX_COMPONENT_BYTES, ProgramName};
 use roundtable_core::dataset::Format;
 use roundtable_core::text::Encoding;
-
-/// They have replicas: a job may take hours.
-const TEMPORARY: Temporary = Temporary { prefix: ".run/", is_scratch: false };
 
 const OFFER_IT: &str = "To run a script, offer it on each machine with `roundtable up --program NAME=./SCRIPT`, \
     and give `job run` that name";
@@ -157,7 +155,7 @@ fn parse_program(text: &str) -> Result<Program, String> {
 }
 
 impl Command for Run {
-    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+    async fn run(mut self, target: &Target, output: Output) -> Result<(), Failure> {
         let program = self.program.find()?;
         let session = connect(target).await?;
         let client = &session.client;
@@ -170,6 +168,11 @@ impl Command for Run {
         let to =
             output_location(self.output.as_deref(), inputs.first().map_or(&keys, |input| &input.location));
         self.check_files(&to)?;
+        if self.failed.take_if(|file| inputs.iter().any(|input| input.is_at(file))).is_some() {
+            note(
+                "warning: --failed names the input, which stays as it is: failed records go into a new file",
+            );
+        }
         let name = if let Found::Named(name) = &program { name.as_str() } else { "" };
         let mut call = Call::new(name, &self.arguments);
         let passage = match &self.keys {
@@ -189,22 +192,23 @@ impl Command for Run {
         let format = self.table.reading(&inputs, &[], command.is_some())?.kind.format();
         let (summary, converter) = if let Some(job) = command {
             let (options, output_as) = (&self.command, self.output_records);
-            let command = CommandRun { job, client, options, to: &to, output_as, output };
-            Box::pin(command.run(&target.swarm, &inputs, &self.table)).await?
+            let command = CommandRun { job, client, inputs: &inputs, options, to: &to, output_as, output };
+            Box::pin(command.run(&target.swarm, &self.table)).await?
         } else if self.command != CommandOptions::default() {
             return Err(Failure::new(
                 Code::Usage,
                 "--resume, --journal and --exact are for offered commands: not run",
             ));
         } else {
-            let compute = async |mut staged: Staged| {
-                let converter = staged.converter.take();
-                Ok((self.compute(job, staged).await?, converter))
+            let compute = async |temporary: &Temporary| {
+                // The input has replicas: a job may take hours.
+                let mut staged = Staged::new(client, temporary, false, passage, &to).await?;
+                let (mut summary, converter) = (self.compute(job, &staged).await?, staged.converter.take());
+                let to = failed::output(&to, &inputs, !summary.failed.is_empty()).await?;
+                summary.output = staged.fetch(&to).await?.map(|(output, _)| output).or(summary.output);
+                Ok::<_, Failure>((summary, converter))
             };
-            let ((mut summary, converter), restored) =
-                with_datasets(client, TEMPORARY, passage, &to, compute).await?;
-            summary.output = restored.map(|(output, _)| output).or(summary.output);
-            (summary, converter)
+            Temporary::during(client, "run", compute).await?
         };
         let json = json(&summary, start.elapsed().as_secs_f64());
         if !output.json() {
@@ -216,7 +220,10 @@ impl Command for Run {
         });
         let saved =
             failed::save(&summary, self.failed.as_deref(), InputForm { file, format, converter }).await;
-        to.report(output, text(&summary, start), json).and(saved)
+        let output =
+            output.beside_data(to == Location::Pipe || self.failed.as_deref().is_some_and(is_stdout));
+        output.answer(|| text(&summary, start), || json)?;
+        saved
     }
 }
 
@@ -236,7 +243,7 @@ impl Run {
         } else if journal.is_some() && [to, failed].contains(&journal) {
             return Err(Failure::new(Code::Usage, "--journal needs a file of its own: not run"));
         }
-        self.failed.as_deref().map_or(Ok(()), Destination::check)
+        self.failed.as_deref().map_or(Ok(()), UserFile::check)
     }
 
     fn limits(&self) -> Limits {
@@ -255,26 +262,24 @@ impl Run {
     }
 
     /// The job with its input and output.
-    fn described(&self, job: Job, Staged { from, into, format, .. }: Staged) -> Job {
-        let job = job.output(into);
+    fn described(&self, job: Job, Staged { from, into, restorer, .. }: &Staged<'_>) -> Job {
+        let (job, from) = (job.output(into.clone()), from.clone());
         let job = if self.keys.is_some() { job.keys(from) } else { job.input(from) };
+        let format = restorer.as_ref().map(|restorer| restorer.formats().0);
         format.or(self.output_records).into_iter().fold(job, Job::format)
     }
 
-    async fn compute(&self, job: Job, staged: Staged) -> Result<JobSummary, Failure> {
+    async fn compute(&self, job: Job, staged: &Staged<'_>) -> Result<JobSummary, Failure> {
         let bar = bar("{bar:40} {percent:>3}% {msg}");
         bar.set_message("asking for the program");
         let start = Instant::now();
         let job = self.described(job, staged);
-        let summary = tokio::select! {
-            summary = job.run(|progress| show(&bar, &progress, start)) => summary.map_err(Failure::from),
-            _ = tokio::signal::ctrl_c() => Err(interrupted()),
-        };
+        let summary = interruptible(job.run(|progress| show(&bar, &progress, start))).await;
         bar.finish_and_clear();
-        if summary.as_ref().is_err_and(|failure| failure.code == Code::Interrupted) {
+        if summary.is_err() {
             job.cancel().await;
         }
-        summary
+        Ok(summary??)
     }
 }
 

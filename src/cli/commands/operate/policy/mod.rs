@@ -12,6 +12,7 @@ pub(crate) use remove::Remove;
 pub(crate) use replicas::{Replicas, note_other_count, parse_count};
 
 use crate::connect::Client;
+use crate::machine::signals::interruptible;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::note;
 use holdup::Holdup;
@@ -73,12 +74,9 @@ async fn apply(
             }
         }
     };
-    tokio::select! {
-        statuses = followed => statuses,
-        _ = tokio::signal::ctrl_c() => {
-            Err(Failure::new(Code::Interrupted, "interrupted: the members complete the change by themselves").partly())
-        }
-    }
+    interruptible(followed)
+        .await
+        .map_err(|it| it.so("the members complete the change by themselves").partly())?
 }
 
 #[cfg(test)]

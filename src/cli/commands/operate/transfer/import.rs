@@ -15,7 +15,6 @@ use super::redis::{RedisAddress, RedisSource};
 use super::writer::{ImportTally, ImportWriter, named};
 use crate::commands::Command;
 use crate::connect::{Target, connect};
-use crate::machine::signals::Signals;
 use crate::output::exit::Failure;
 use crate::output::progress::counting;
 use crate::output::render::Output;
@@ -72,7 +71,7 @@ impl Command for Import {
         let (queue, total) = opened.map_err(|why| Failure::other(format!("not imported: {why}")))?;
         let writer = ImportWriter::new(&session.client, if_absent, counting("imported", total));
         let ImportTally { written, kept, left_out, lacking, incomplete, failure } =
-            writer.write_all(queue, Signals::new()?).await;
+            writer.write_all(queue).await;
         let keys = counted(written, "key");
         if let Some(mut failure) = failure {
             if !incomplete.is_empty() {

@@ -9,7 +9,7 @@ use indicatif::ProgressBar;
 use super::queue::{ImportQueue, SourceItem};
 use super::record::ImportWrite;
 use crate::connect::Client;
-use crate::machine::signals::Signals;
+use crate::machine::signals::interruptible;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{note, printable};
 use roundtable_client::client::{Error, PartitionRef, unexpected};
@@ -55,29 +55,19 @@ impl<'a> ImportWriter<'a> {
     }
 
     /// After a failure or a signal, it begins no further write, and waits for those under way.
-    pub(super) async fn write_all(self, mut queue: ImportQueue, mut signals: Signals) -> ImportTally {
-        let interrupted = || self.fail(Failure::new(Code::Interrupted, "interrupted"));
+    pub(super) async fn write_all(self, mut queue: ImportQueue) -> ImportTally {
+        let interrupted = |it: Failure| self.fail(Failure::new(Code::Interrupted, it.message));
         // The collection that the source may be in the middle of.
         let mut open = None;
         while !self.has_failed() {
-            let (found, end) = tokio::select! {
-                taken = queue.take() => taken,
-                _ = signals.next() => {
-                    interrupted();
-                    break;
-                }
-            };
+            let Ok((found, end)) = interruptible(queue.take()).await.map_err(interrupted) else { break };
             let writes: Vec<_> = found.into_iter().filter_map(|found| self.report(found)).collect();
             if let Some(last) = writes.last() {
                 open = last.is_open.then(|| last.key.clone());
             }
             let mut round = std::pin::pin!(self.write_round(writes));
-            tokio::select! {
-                () = &mut round => {}
-                _ = signals.next() => {
-                    interrupted();
-                    round.await;
-                }
+            if interruptible(&mut round).await.map_err(interrupted).is_err() {
+                round.await;
             }
             match end {
                 Some(Ok(())) => return self.tally.take(),

@@ -284,10 +284,5 @@ fn words(up: &Up, data_dir: Option<&Path>) -> Result<Vec<String>, Failure> {
 
 /// Replaces the service's copy of the program, which may be running.
 fn copy_program(from: &Path, to: &Path) -> io::Result<()> {
-    let unfinished = to.with_extension(format!("{:016x}", rand::random::<u64>()));
-    let copy = |_| fs::copy(from, &unfinished).and_then(|_| fs::File::open(&unfinished)?.sync_all());
-    let copied = fs::hard_link(from, &unfinished).or_else(copy).and_then(|()| fs::rename(&unfinished, to));
-    // The name is left after a failure, and if both names were links to one file.
-    drop(fs::remove_file(&unfinished));
-    copied
+    state::replace(to, |new| fs::hard_link(from, new).or_else(|_| fs::copy(from, new).map(drop)))
 }

@@ -178,10 +178,7 @@ impl NodeService {
     /// Saves a record and the text of its unit, and then [starts](Self::start) the service.
     async fn start_as(&self, record: &Record, text: &str) -> Result<bool, String> {
         record.write(&self.directory).map_err(|error| format!("{}: {error}", self.directory.display()))?;
-        let unfinished = self.unit.with_extension("new");
-        fs::write(&unfinished, text)
-            .and_then(|()| fs::File::open(&unfinished)?.sync_all())
-            .and_then(|()| fs::rename(&unfinished, &self.unit))
+        crate::machine::state::replace(&self.unit, |new| fs::write(new, text))
             .map_err(|error| format!("{}: {error}", self.unit.display()))?;
         self.manager.control(&["daemon-reload"])?;
         self.control("enable")?;

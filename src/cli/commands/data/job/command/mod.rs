@@ -14,11 +14,11 @@ use serde_json::json;
 use tokio::sync::mpsc;
 
 use crate::commands::data::convert::convert;
-use crate::commands::data::copy::visible_lines;
+use crate::commands::data::copy::{Destination, visible_lines};
 use crate::commands::data::location::{Input, Location};
 use crate::commands::data::table::TableOptions;
 use crate::connect::Client;
-use crate::machine::signals::{Signal, Signals};
+use crate::machine::signals::interruptible;
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::bar;
 use crate::output::render::{Output, visible, write_error_line};
@@ -29,7 +29,7 @@ use roundtable_client::jobs::{
 };
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::{names, units, view};
-use roundtable_core::dataset::Format;
+use roundtable_core::dataset::{DatasetSummary, Format};
 use roundtable_core::future::spawn_blocking;
 use roundtable_core::table::{Converter, InputKind, Purpose};
 use roundtable_core::text::Encoding;
@@ -59,6 +59,7 @@ pub(super) struct CommandOptions {
 pub(super) struct CommandRun<'a> {
     pub(super) job: CommandJob,
     pub(super) client: &'a Client,
+    pub(super) inputs: &'a [Input],
     pub(super) options: &'a CommandOptions,
     pub(super) to: &'a Location,
     pub(super) output_as: Option<Format>,
@@ -70,21 +71,24 @@ impl CommandRun<'_> {
     pub(super) async fn run(
         &self,
         swarm: &str,
-        inputs: &[Input],
         table: &TableOptions,
     ) -> Result<(JobSummary, Option<Converter>), Failure> {
         self.to.check_output(self.client).await?;
-        let (input, converter) = self.read(inputs, table).await?;
-        let joiner = self.joiner(table.reading(inputs, &[], true)?.kind);
-        let (mut signals, records) = (Signals::new()?, input.records);
+        let (input, converter) = self.read(table).await?;
+        let joiner = self.joiner(table.reading(self.inputs, &[], true)?.kind);
+        let records = input.records;
         let journals = Journals::new(self.options.journal.clone(), swarm, self.job.subject(&input))?;
         let (journal, path) =
             if self.options.resume { self.resume(&journals).await? } else { journals.create(self.output)? };
         let bar = bar("{bar:40} {percent:>3}% {msg}");
-        let ended = tokio::select! {
-            ended = self.work(input, &journal, joiner, &bar) => ended,
-            signal = signals.next() => Err(interrupted(signal)),
+        let ended = async {
+            let (mut summary, written) = interruptible(self.work(input, &journal, joiner, &bar)).await??;
+            if let Some((destination, written)) = written {
+                summary.records = summary.output.insert(destination.finish(Ok(written)).await?).records;
+            }
+            Ok(summary)
         };
+        let ended: Result<_, Failure> = ended.await;
         bar.finish_and_clear();
         self.job.end(&journal).await;
         if ended.as_ref().is_ok_and(|summary| summary.failed.is_empty()) {
@@ -109,14 +113,10 @@ impl CommandRun<'_> {
     }
 
     /// Reads a table as `sort` does, and lines as their bytes.
-    async fn read(
-        &self,
-        inputs: &[Input],
-        table: &TableOptions,
-    ) -> Result<(CommandInput, Option<Converter>), Failure> {
-        let mut reading = table.reading(inputs, &[], true)?;
+    async fn read(&self, table: &TableOptions) -> Result<(CommandInput, Option<Converter>), Failure> {
+        let mut reading = table.reading(self.inputs, &[], true)?;
         if !reading.kind.is_table() {
-            if let [Input { location: Location::Dataset(name), .. }] = inputs
+            if let [Input { location: Location::Dataset(name), .. }] = self.inputs
                 && *table == TableOptions::default()
             {
                 return Ok((self.job.dataset(name).await?, None));
@@ -129,7 +129,7 @@ impl CommandRun<'_> {
             Failure::other(format!("the temporary directory cannot keep the input: {error}: not run"))
         };
         let copy = async |pieces| CommandInput::copy(format, pieces).await.map_err(failure);
-        let (converter, mut input) = convert(self.client, inputs, converter, copy).await?;
+        let (converter, mut input) = convert(self.client, self.inputs, converter, copy).await?;
         input.cells = converter.cells();
         Ok((input, Some(converter)))
     }
@@ -159,21 +159,21 @@ impl CommandRun<'_> {
         Ok((journal, path))
     }
 
-    /// Runs the records, and meanwhile writes the output and the notices.
+    /// Runs the records, and meanwhile writes the notices and the output, which the caller commits.
     async fn work(
         &self,
         input: CommandInput,
         journal: &Journal,
         joiner: Joiner,
         bar: &ProgressBar,
-    ) -> Result<JobSummary, Failure> {
+    ) -> Result<(JobSummary, Option<(Destination, DatasetSummary)>), Failure> {
         names::learn(self.client).await;
         let (records, resumed) = (input.records, journal.results());
         let (notices, mut told) = mpsc::channel(WAITING_NOTICES);
         let mut progress = |progress| show(bar, &progress, resumed);
         // If the job fails, the two others still write what they have got.
         let running = async { Ok(self.job.run(input, journal, notices, &mut progress).await) };
-        let writing = results::write(self.client, journal, records, joiner, self.to, bar);
+        let writing = results::write(self, journal, records, joiner, bar);
         let telling = async {
             while let Some(notice) = told.recv().await {
                 let (line, bar) = (shown(&notice, self.output), bar.clone());
@@ -183,14 +183,8 @@ impl CommandRun<'_> {
             Ok(())
         };
         let (summary, written, ()) = tokio::try_join!(running, writing, telling)?;
-        let mut summary = summary.map_err(ended_early)?;
-        (summary.output, summary.records) = (written, written.map_or(0, |written| written.records));
-        Ok(summary)
+        Ok((summary.map_err(ended_early)?, written))
     }
-}
-
-fn interrupted(signal: Signal) -> Failure {
-    Failure::new(u8::try_from(128 + signal.as_raw()).map_or(Code::Interrupted, Code::Command), "interrupted")
 }
 
 fn ended_early(error: JobError) -> Failure {
@@ -206,10 +200,9 @@ fn ended_early(error: JobError) -> Failure {
 
 /// Why a job has ended early. The failure speaks only of one operation, but commands have run before it.
 fn cause(failure: &Failure) -> String {
-    match (&*failure.message, failure.code) {
-        ("", Code::Interrupted) => "interrupted".to_owned(),
-        ("", _) => "the output was closed".to_owned(),
-        (message, _) => message.replace("nothing was changed", "the job has stopped"),
+    match &*failure.message {
+        "" => "the output was closed".to_owned(),
+        message => message.replace("nothing was changed", "the job has stopped"),
     }
 }
 

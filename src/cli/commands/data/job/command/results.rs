@@ -4,34 +4,36 @@ use std::io::IsTerminal as _;
 
 use indicatif::{ProgressBar, ProgressDrawTarget};
 
+use super::CommandRun;
+use crate::commands::data::copy::Destination;
+use crate::commands::data::job::failed;
 use crate::commands::data::location::Location;
-use crate::connect::Client;
 use crate::output::exit::Failure;
 use roundtable_client::jobs::Journal;
 use roundtable_core::dataset::{DatasetSummary, Format, MAX_BLOCK_BYTES};
 use roundtable_core::id::DatasetId;
 use roundtable_core::text::Encoding;
 
-/// Writes each result as soon as those before it are written. `None`: the job has ended before its last record, so no
-/// file and no dataset was made.
+/// Writes each result as soon as those before it are written. `None`: the job has ended before its last record.
 pub(super) async fn write(
-    client: &Client,
+    &CommandRun { client, inputs, to, .. }: &CommandRun<'_>,
     journal: &Journal,
     records: u64,
     mut joiner: Joiner,
-    to: &Location,
     bar: &ProgressBar,
-) -> Result<Option<DatasetSummary>, Failure> {
+) -> Result<Option<(Destination, DatasetSummary)>, Failure> {
     let records = usize::try_from(records).unwrap_or(usize::MAX);
     let unreadable = |error| Failure::other(format!("the journal cannot be read: {error}"));
-    if matches!(to, Location::Dataset(_)) {
-        // Results may come hours apart, and nodes would give up a dataset that is written so slowly.
+    if matches!(to, Location::Dataset(_)) || to.replaced(inputs).is_some() {
+        // Results may come hours apart, and nodes would give up a dataset that is written so slowly. And only the last
+        // result tells whether the output may replace the input.
         for record in 0..records {
             let Some(_) = journal.output(record).await.map_err(unreadable)? else { return Ok(None) };
         }
     }
+    let to = failed::output(to, inputs, journal.results() < records as u64).await?;
     let (mut destination, mut encoder) = to.open_output(client, joiner.format, Encoding::Plain).await?;
-    let is_terminal = *to == Location::Pipe && std::io::stdout().is_terminal();
+    let is_terminal = to == Location::Pipe && std::io::stdout().is_terminal();
     let (mut lines, mut bytes) = (0, 0);
     for record in 0..records {
         let Some(output) = journal.output(record).await.map_err(unreadable)? else { return Ok(None) };
@@ -42,14 +44,16 @@ pub(super) async fn write(
             bar.set_draw_target(ProgressDrawTarget::hidden());
         }
         destination.write(&encoder.encode(&output)?).await?;
-        destination.flush_stream().await?;
+        if let Some(stream) = destination.stream() {
+            stream.flush().await?;
+        }
         lines += joiner.format.records(&output).count() as u64;
         bytes += output.len() as u64;
     }
     destination.write(&encoder.finish()?).await?;
     let blocks = u32::try_from(bytes.div_ceil(MAX_BLOCK_BYTES as u64)).unwrap_or(u32::MAX);
     let local = DatasetSummary { id: DatasetId(0), format: joiner.format, blocks, records: lines, bytes };
-    Ok(Some(destination.finish().await?.unwrap_or(local)))
+    Ok(Some((destination, local)))
 }
 
 /// Which outputs are lines, and get their last line end if they lack it.

@@ -1,0 +1,299 @@
+//! The one way to write a file that a user has named.
+//!
+//! An ordinary file gets its content only when that is complete, and no signal has come. It keeps its links, owner, mode
+//! and ACL. Standard output, a pipe or a device is written as it is.
+
+use std::fs::{self, File, Permissions, TryLockError};
+use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::os::fd::AsFd;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Mode, OFlags, XattrFlags};
+use tokio::io::AsyncWriteExt as _;
+
+use super::signals::{self, interruptible};
+use super::state::sync_name;
+use crate::output::exit::Failure;
+use roundtable_core::future::spawn_blocking;
+use roundtable_core::private;
+
+/// Standard output, as a file.
+pub(crate) const STDOUT: &str = "/dev/stdout";
+/// Suffix of the file's name until the file is complete. The next writer deletes such a file, so no file of a user may
+/// have this name.
+const PARTIAL: &str = ".roundtable.partial";
+/// Longest name of a file, in bytes.
+const MAX_NAME_BYTES: usize = 255;
+/// Most links in a row, and longest extended attribute, as in Linux.
+const MAX_LINKS: usize = 40;
+const MAX_ATTRIBUTE_BYTES: usize = 64 * 1024;
+/// The extended attributes that say who may use a file.
+const RIGHTS: [&str; 3] = ["system.posix_acl_access", "system.nfs4_acl", "security.selinux"];
+/// The mode of a file that only its owner reads and writes.
+const PRIVATE: u32 = 0o600;
+
+/// Who may read a file afterwards.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Readers {
+    AsBefore,
+    /// Only this user. Hard links keep the old content, because others may have it open.
+    Owner,
+}
+
+/// A file that is being written. Dropping it leaves an ordinary file as it was.
+#[derive(Debug)]
+pub(crate) struct UserFile {
+    pub(crate) file: tokio::fs::File,
+    path: PathBuf,
+    /// Where the bytes wait. `None`: it is a stream.
+    partial: Option<PathBuf>,
+    /// The file whose rights and links stay.
+    replaced: Option<File>,
+}
+
+impl UserFile {
+    /// Waits for a reader if the file is a pipe.
+    pub(crate) async fn create(path: &Path, readers: Readers) -> Result<Self, Failure> {
+        let owned = path.to_owned();
+        let opened = interruptible(async { spawn_blocking(move || Self::open(owned, readers)).await? });
+        opened.await?.map_err(|error| unchanged(path, &error))
+    }
+
+    /// Writes a whole file.
+    pub(crate) async fn save(path: &Path, readers: Readers, bytes: &[u8]) -> Result<(), Failure> {
+        let mut file = Self::create(path, readers).await?;
+        interruptible(file.write(bytes)).await??;
+        file.finish().await
+    }
+
+    /// Fails if a file cannot be written, before any work is done for it. It opens no stream, whose reader would end.
+    pub(crate) fn check(path: &Path) -> Result<(), Failure> {
+        let checked = if path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/") {
+            Err(io::ErrorKind::IsADirectory.into())
+        } else if is_stream(path) || is_stdout(path) {
+            Ok(0)
+        } else {
+            // A full disk still takes an empty file.
+            Self::open(path.into(), Readers::Owner).and_then(|it| Ok(rustix::io::write(&it.file, b"\n")?))
+        };
+        checked.map(drop).map_err(|error| unchanged(path, &error))
+    }
+
+    fn open(path: PathBuf, readers: Readers) -> io::Result<Self> {
+        let Some(path) = followed(&path).filter(|_| !is_stream(&path) && !is_stdout(&path)) else {
+            let file = if is_stdout(&path) {
+                io::stdout().as_fd().try_clone_to_owned()?.into()
+            } else {
+                File::options().append(true).open(&path)?
+            };
+            if readers == Readers::Owner && file.metadata()?.is_file() {
+                // FAT has no modes.
+                drop(file.set_permissions(Permissions::from_mode(PRIVATE)));
+            }
+            return Ok(Self { file: file.into(), path, partial: None, replaced: None });
+        };
+        // A rename would replace a write-protected file too.
+        let replaced = match File::options().write(true).open(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            found => Some(found?).filter(|_| readers == Readers::AsBefore),
+        };
+        let partial = with_suffix(&path, PARTIAL);
+        let file = create_locked(&partial, readers == Readers::Owner || replaced.is_some())?.into();
+        Ok(Self { file, path, partial: Some(partial), replaced })
+    }
+
+    /// Whether it takes each write at once, and cannot be synced.
+    pub(crate) fn is_stream(&self) -> bool {
+        self.partial.is_none()
+    }
+
+    pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        self.file.write_all(bytes).await.map_err(|error| self.failure(&error))
+    }
+
+    /// Waits until all that was written has reached the system.
+    pub(crate) async fn flush(&mut self) -> Result<(), Failure> {
+        self.file.flush().await.map_err(|error| self.failure(&error))
+    }
+
+    pub(crate) fn failure(&self, error: &io::Error) -> Failure {
+        match error.kind() {
+            kind @ io::ErrorKind::BrokenPipe if is_stdout(&self.path) => io::Error::from(kind).into(),
+            _ if self.is_stream() => {
+                Failure::other(format!("{}: {error}: the output is incomplete", self.path.display()))
+            }
+            _ => unchanged(&self.path, error),
+        }
+    }
+
+    /// Syncs the content, and commits it unless a signal has come.
+    pub(crate) async fn finish(mut self) -> Result<(), Failure> {
+        interruptible(self.flush()).await??;
+        let Some(partial) = self.partial.clone() else { return Ok(()) };
+        let new = self.file.try_clone().await.map_err(|error| self.failure(&error))?.into_std().await;
+        // A new file could lose a link or a right of the old one.
+        let kept = self.replaced.take().filter(|old| !take_rights(&new, old).unwrap_or(false));
+        self.file.sync_all().await.map_err(|error| self.failure(&error))?;
+        signals::check()?;
+        // Nothing is awaited from here on, so the commit cannot be cancelled halfway. While an old file is overwritten,
+        // the new one is the only complete copy, and needs a name that no later writer deletes.
+        let spare =
+            kept.is_some().then(|| with_suffix(&self.path, &format!(".{:08x}", rand::random::<u32>())));
+        let whole = spare.unwrap_or_else(|| self.path.clone());
+        fs::rename(partial, &whole).map_err(|error| self.failure(&error))?;
+        self.partial = None;
+        let commit = || {
+            sync_name(&whole)?;
+            kept.map_or(Ok(()), |old| overwrite(&old, &new).and_then(|()| fs::remove_file(&whole)))
+        };
+        let (path, whole) = (self.path.display(), whole.display());
+        commit().map_err(|error| {
+            Failure::other(format!("{path}: {error}: {whole} has the whole output")).partly()
+        })
+    }
+}
+
+impl Drop for UserFile {
+    fn drop(&mut self) {
+        // If this fails, the next writer deletes the file.
+        drop(self.partial.as_ref().map(fs::remove_file));
+    }
+}
+
+fn unchanged(path: &Path, error: &io::Error) -> Failure {
+    Failure::other(format!("{}: {error}: the file was not changed", path.display()))
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    path.with_file_name(format!(
+        "{}{suffix}",
+        &name[..name.floor_char_boundary(MAX_NAME_BYTES - suffix.len())]
+    ))
+}
+
+/// The file of an argument for which `-` means standard output.
+pub(crate) fn or_stdout(path: &Path) -> &Path {
+    if path.as_os_str() == "-" { STDOUT.as_ref() } else { path }
+}
+
+/// Whether a path leads to standard output. The null device mixes nothing, and macOS hides what its `/dev/fd` leads to.
+pub(crate) fn is_stdout(path: &Path) -> bool {
+    path == STDOUT || path == "/dev/fd/1" || path != "/dev/null" && is_at(io::stdout(), path)
+}
+
+/// Whether a path leads to an open file.
+pub(crate) fn is_at(file: impl AsFd, path: &Path) -> bool {
+    let [ours, theirs] =
+        [rustix::fs::fstat(file), rustix::fs::stat(path)].map(|it| it.map(|it| (it.st_dev, it.st_ino)));
+    ours.is_ok() && ours == theirs
+}
+
+/// Whether a path is no ordinary file but a pipe, a device or an open file: its bytes pass only once.
+pub(crate) fn is_stream(path: &Path) -> bool {
+    followed(path).is_none() || fs::metadata(path).is_ok_and(|found| !found.is_file())
+}
+
+/// The path at the end of any links, which need not exist; `None`: it is an open file of a process, as `/dev/fd/3` is.
+fn followed(path: &Path) -> Option<PathBuf> {
+    let mut path = path.to_owned();
+    for _ in 0..MAX_LINKS {
+        if path.starts_with("/proc") || path.starts_with("/dev/fd") {
+            return None;
+        }
+        let Ok(target) = fs::read_link(&path) else { break };
+        path = path.parent()?.join(target);
+    }
+    Some(path)
+}
+
+/// Gives a private file the owner, ACL and mode of another. Returns whether it can stand in for that one.
+fn take_rights(new: &File, old: &File) -> io::Result<bool> {
+    let (ours, theirs) = (new.metadata()?, old.metadata()?);
+    if (ours.uid(), ours.gid()) != (theirs.uid(), theirs.gid()) {
+        fchown(new, Some(theirs.uid()), Some(theirs.gid()))?;
+    }
+    for name in RIGHTS {
+        let read = |file| {
+            let mut value = vec![0; MAX_ATTRIBUTE_BYTES];
+            rustix::fs::fgetxattr(file, name, &mut value[..]).map(|length| value[..length].to_vec())
+        };
+        match read(old) {
+            value if value == read(new) => {}
+            Ok(value) => rustix::fs::fsetxattr(new, name, &value, XattrFlags::empty())?,
+            // The directory has passed it on.
+            Err(rustix::io::Errno::NODATA) => rustix::fs::fremovexattr(new, name)?,
+            Err(error) => return Err(error.into()),
+        }
+    }
+    if new.metadata()?.mode() != theirs.mode() {
+        new.set_permissions(Permissions::from_mode(theirs.mode() & 0o777))?;
+    }
+    Ok(theirs.nlink() == 1)
+}
+
+/// Copies a file over another. What makes that longer comes first, so that a full disk leaves it as it was.
+fn overwrite(old: &File, new: &File) -> io::Result<()> {
+    let (before, after) = (old.metadata()?.len(), new.metadata()?.len());
+    let copy = |mut old: &File, mut new: &File, from, bytes| {
+        old.seek(SeekFrom::Start(new.seek(SeekFrom::Start(from))?))?;
+        io::copy(&mut new.take(bytes), &mut old)
+    };
+    copy(old, new, before, after).inspect_err(|_| drop(old.set_len(before)))?;
+    copy(old, new, 0, before)?;
+    old.set_len(after)?;
+    old.sync_all()
+}
+
+/// Creates a file that no other process writes to. That of an ended process is deleted: others may have it open.
+fn create_locked(path: &Path, is_private: bool) -> io::Result<File> {
+    loop {
+        let mut options = if is_private { private::file() } else { File::options() };
+        let (file, is_new) = match options.read(true).write(true).create_new(true).open(path) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => (
+                rustix::fs::open(path, OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?
+                    .into(),
+                false,
+            ),
+            created => (created?, true),
+        };
+        match file.try_lock() {
+            // Before it was locked, another process has renamed or deleted it.
+            Ok(()) if !is_at(&file, path) => {}
+            Ok(()) if is_new => return Ok(file),
+            Ok(()) => fs::remove_file(path)?,
+            Err(TryLockError::WouldBlock) => return Err(io::Error::other("another process writes to it")),
+            Err(TryLockError::Error(error)) => return Err(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_file_has_its_name_only_when_it_is_whole() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
+        let state = || (fs::read_dir(&directory).unwrap().count(), fs::read_to_string(path("file")).unwrap());
+        fs::write(path("file"), "before").unwrap();
+        fs::write(path("file.partial"), "a user's").unwrap();
+        let are_writable = ["file", "new", "none/new"].map(|name| UserFile::check(&path(name)).is_ok());
+        assert_eq!(are_writable, [true, true, false]);
+
+        let mut failing = UserFile::create(&path("file"), Readers::AsBefore).await.unwrap();
+        failing.write(b"half").await.unwrap();
+        assert!(UserFile::check(&path("file")).unwrap_err().message.contains("another process"));
+        drop(failing);
+        assert_eq!(state(), (2, "before".to_owned()));
+
+        fs::write(with_suffix(&path("file"), PARTIAL), "of a killed process, and readable by all").unwrap();
+        UserFile::save(&path("file"), Readers::Owner, b"whole").await.unwrap();
+        assert_eq!(state(), (2, "whole".to_owned()));
+        assert_eq!(path("file").metadata().unwrap().mode() & 0o777, PRIVATE);
+        assert_eq!(fs::read(path("file.partial")).unwrap(), b"a user's");
+        UserFile::save(&path(&"é".repeat(127)), Readers::AsBefore, b"").await.unwrap();
+    }
+}
