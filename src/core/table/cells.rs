@@ -17,8 +17,9 @@ impl Cells {
         Self(if format == Format::Csv { Syntax::Table(b',') } else { Syntax::Lines })
     }
 
-    /// A cell without its quotes, counted from 0.
+    /// A cell without its quotes, counted from 0. A row with a quote that is not closed has none.
     pub fn get(self, row: &[u8], index: usize) -> Option<Cow<'_, [u8]>> {
-        Row { bytes: row, line: 1, syntax: self.0 }.cells().nth(index)
+        let row = Row { bytes: row, line: 1, syntax: self.0 };
+        row.cells().nth(index).filter(|_| !row.has_open_quote())
     }
 }

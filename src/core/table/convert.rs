@@ -151,11 +151,20 @@ impl Converter {
         let cut = self.begin(&mut rows, encoding)?;
         let is_as_read = self.format() == Format::Lines && self.reading.is_plain() && cut.end != LineEnd::Cr;
         let mut records = Vec::with_capacity(2 * READ_BYTES);
+        let (needs_cells, mut is_noted) = (self.purpose != Purpose::Rows || !self.by.is_empty(), false);
         loop {
             if is_as_read && self.has_seen_all() {
                 records.extend_from_slice(rows.plain_lines(cut.end));
             }
-            let Some(row) = rows.next(cut)? else { break };
+            let row = if needs_cells { rows.next(cut) } else { rows.next_or_line(cut) };
+            let Some(row) = row? else { break };
+            if row.syntax != cut.syntax && !std::mem::replace(&mut is_noted, true) {
+                self.notes.push(format!(
+                    "line {}: a quote is not closed, so the line is a record without cells; if quotes are text, give \
+                     `--as lines -t tab`",
+                    row.line
+                ));
+            }
             if let Err(why) = self.convert(row, &mut records) {
                 self.note_unreadable();
                 self.note_joined();

@@ -189,6 +189,20 @@ impl<R: Read> Rows<R> {
         }
     }
 
+    /// As [`next`](Self::next), but a line of a table with tabs whose quote is not closed is a row of [`Syntax::Tabs`].
+    pub(super) fn next_or_line(&mut self, cut: Cut) -> Result<Option<Row<'_>>, String> {
+        while cut.syntax == Syntax::Table(b'\t') {
+            match cut.first(self.ahead(), self.has_ended) {
+                Ok(found) if found.is_some() || self.has_ended => break,
+                Ok(_) if self.ahead().len() <= MAX_RECORD_BYTES => {
+                    self.fill().map_err(|error| error.to_string())?;
+                }
+                _ => return self.next(Cut { syntax: Syntax::Tabs, ..cut }),
+            }
+        }
+        self.next(cut)
+    }
+
     /// Takes, all at once, the lines ahead that end with a plain LF.
     pub(super) fn plain_lines(&mut self, end: LineEnd) -> &[u8] {
         let ahead = &self.buffer[self.at..];
@@ -296,6 +310,11 @@ impl<'a> Row<'a> {
             rest = text.get(end + 1..);
             Some(cell)
         })
+    }
+
+    /// Whether a quote at the beginning of a cell is not closed.
+    pub(super) fn has_open_quote(self) -> bool {
+        matches!(self.syntax, Syntax::Table(separator) if table_row(self.bytes, separator, b'\n', true).is_err())
     }
 
     /// The number of cells, up to the last one that is not empty.

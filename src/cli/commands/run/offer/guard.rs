@@ -1,44 +1,20 @@
 //! Finds offers that would run a record as code.
 //!
-//! No list of dangerous options can be complete. So the lists here name the harmless ones, and an unknown option may take
-//! a value, which may be code. A record is safe only after a fixed script: a word that no option can take for its value.
+//! No list of options can be complete, and a word such as `node1` or `yash` may name a host or a user. So only a command
+//! that is itself a shell or an interpreter can be certain, and only up to the first word that may be a fixed script.
 
 use super::line::Placeholder;
 
 const SHELLS: [&str; 13] =
     ["sh", "ash", "bash", "csh", "dash", "fish", "ksh", "mksh", "posh", "rbash", "tcsh", "yash", "zsh"];
-/// Long options that take no value, or the script.
-const PLAIN_OPTIONS: [&str; 20] = [
-    "--",
-    "--bignum",
-    "--check",
-    "--command",
-    "--csv",
-    "--debug",
-    "--debugger",
-    "--file",
-    "--lint",
-    "--login",
-    "--noprofile",
-    "--norc",
-    "--posix",
-    "--project",
-    "--restricted",
-    "--sandbox",
-    "--slave",
-    "--syntax-check",
-    "--vanilla",
-    "--verbose",
-];
-const INTERPRETERS: [Interpreter; 8] = [
-    Interpreter { names: &AWKS, code: "e", data: "Fv", plain: "bcEfkMnNOPrsSt" },
-    Interpreter { names: &["julia"], code: "eE", data: "", plain: "gOq" },
-    Interpreter { names: &["lua", "Rscript"], code: "e", data: "l", plain: "EvW" },
-    Interpreter { names: &["node", "nodejs"], code: "ep", data: "r", plain: "c" },
-    Interpreter { names: &["perl"], code: "eE", data: "IM", plain: "aciCflnpsStTwWX" },
-    Interpreter { names: &["php"], code: "rBRE", data: "cd", plain: "fFlnqsw" },
-    Interpreter { names: &["python"], code: "c", data: "WX", plain: "bBdEIOPqRsSuvx" },
-    Interpreter { names: &["ruby"], code: "e", data: "CEIr", plain: "acdilnpsSvwW" },
+/// Programs that run code, with the letters of their options that take it.
+const INTERPRETERS: [(&[&str], &str); 6] = [
+    (&AWKS, "e"),
+    (&["lua", "Rscript", "ruby"], "e"),
+    (&["julia", "perl"], "eE"),
+    (&["node", "nodejs"], "ep"),
+    (&["php"], "rBRE"),
+    (&["python"], "c"),
 ];
 /// Their first operand is the code itself, and not its file.
 const AWKS: [&str; 3] = ["awk", "gawk", "mawk"];
@@ -46,15 +22,16 @@ const AWKS: [&str; 3] = ["awk", "gawk", "mawk"];
 const WRAPPERS: [&str; 10] =
     ["busybox", "doas", "env", "ionice", "nice", "nohup", "setsid", "stdbuf", "sudo", "timeout"];
 
-/// Whether a record could become the command or its code, as an argument or on standard input.
-pub(super) fn runs_record(words: &[String]) -> bool {
+/// How sure it is that a record becomes the command or its code, as an argument or on standard input.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Risk {
+    None,
+    Unclear,
+    Certain,
+}
+
+pub(super) fn risk(words: &[String]) -> Risk {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    // Any program may pass its last words on to a shell or an interpreter.
-    if words.iter().position(|word| is_one_of(word, &SHELLS)).is_some_and(|at| !has_script(&words[at + 1..]))
-        || (0..words.len()).any(|at| way_to_code(&words[at..]) == Some(Way::CodeOption))
-    {
-        return true;
-    }
     let belongs_to_wrapper = |(before, word): &(&&str, &&str)| {
         is_one_of(word, &WRAPPERS)
             || word.contains('=')
@@ -63,104 +40,86 @@ pub(super) fn runs_record(words: &[String]) -> bool {
             || ["-u", "-g", "-s", "--user", "--group", "--signal"].contains(before) && !is_record(word)
     };
     let own_words = words.iter().zip(&words[1..]).take_while(belongs_to_wrapper).count();
-    let wrapping = if is_one_of(words[0], &WRAPPERS) { 1 + own_words } else { 0 };
-    words.get(wrapping).is_some_and(|command| is_record(command)) || way_to_code(&words[wrapping..]).is_some()
-}
-
-/// Whether the arguments of a shell have a fixed script.
-fn has_script(arguments: &[&str]) -> bool {
-    let mut values = 0;
-    for word in arguments.iter().take_while(|word| !is_record(word)) {
-        if word.starts_with("--") {
-            values += usize::from(may_take_value(word, ""));
-        } else if let Some(letters) = word.strip_prefix(['-', '+']) {
-            // With `-s`, the script is standard input.
-            if letters.contains('s') {
-                return false;
-            }
-            values += letters.matches(['o', 'O']).count();
-        } else if values > 0 {
-            values -= 1;
-        } else {
-            return !is_input(word);
-        }
-    }
-    false
-}
-
-/// A program that runs code, and is no shell.
-struct Interpreter {
-    names: &'static [&'static str],
-    /// The letters of its options that take code.
-    code: &'static str,
-    /// The letters of those that take another value.
-    data: &'static str,
-    /// The letters of those that take no value, or the script.
-    plain: &'static str,
-}
-
-/// How a record may reach an interpreter as code.
-#[derive(PartialEq)]
-enum Way {
-    CodeOption,
-    OtherArgument,
-    Input,
-}
-
-/// Reads words as the command line of an interpreter. `None`: it is none, or its code is fixed.
-fn way_to_code(words: &[&str]) -> Option<Way> {
-    let (command, arguments) = words.split_first()?;
-    let Interpreter { code, data, plain, .. } =
-        INTERPRETERS.iter().find(|it| is_one_of(command, it.names))?;
-    let mut words = arguments.iter().copied().peekable();
-    let (mut has_code, mut may_have_script) = (false, false);
-    while let Some(word) = words.next() {
-        let operand = words.next_if(|_| word == "--");
-        let Some(option) = word.strip_prefix('-').filter(|option| !option.is_empty() && operand.is_none())
-        else {
-            let word = operand.unwrap_or(word);
-            // Further words are for the script.
-            let is_code = is_input(word) || is_record(word) && is_one_of(command, &AWKS);
-            return (is_code && !has_code).then_some(Way::OtherArgument);
+    let command = if is_one_of(words[0], &WRAPPERS) { 1 + own_words } else { 0 };
+    // After a wrapper's option, the word may be that option's value.
+    let is_command = command == 0 || !words[command - 1].starts_with('-') || words[command - 1] == "--";
+    let risk_at = |at: usize| {
+        let (word, arguments) = (words[at], &words[at + 1..]);
+        let risk = match INTERPRETERS.iter().find(|(names, _)| is_one_of(word, names)) {
+            Some((_, code)) => of_interpreter(code, is_one_of(word, &AWKS), arguments),
+            None if is_one_of(word, &SHELLS) => of_shell(arguments),
+            // With more words, the record may be a wrapper's own operand, as in `timeout {1} tool`.
+            None if at == command && is_record(word) && arguments.is_empty() => Risk::Certain,
+            None if at == command && is_record(word) => Risk::Unclear,
+            None => Risk::None,
         };
-        if word == "--version" || option.starts_with('m') && is_one_of(command, &["python"]) {
-            return None;
-        }
-        let mut value = || words.next_if(|next| !next.starts_with('-') && !is_input(next));
-        // The first letter with a value ends a group of options. If it is the last one, the value is the next word.
-        let mut letters = option.chars().take_while(char::is_ascii_alphanumeric);
-        let letter = letters.find(|it| code.contains(*it) || data.contains(*it));
-        if matches!(word, "--eval" | "--print") || letter.is_some_and(|it| code.contains(it)) {
-            if value().is_some_and(is_record) && option.chars().skip(1).all(char::is_alphanumeric) {
-                return Some(Way::CodeOption);
-            }
-            has_code = true;
-        } else if let Some(letter) = letter {
-            words.next_if(|_| option.find(letter) == Some(option.len() - 1));
-        } else if may_take_value(word, plain)
-            && let Some(value) = value()
-        {
-            // After what may be the script, an unknown option is most likely the script's own.
-            if is_record(value) && !has_code && !may_have_script {
-                return Some(Way::OtherArgument);
-            }
-            may_have_script |= !value.contains('=') && !value.chars().all(char::is_alphanumeric);
-        }
-    }
-    (!has_code && !may_have_script).then_some(Way::Input)
+        // Any program may pass its last words on to a shell or an interpreter.
+        if at == command && is_command { risk } else { risk.min(Risk::Unclear) }
+    };
+    (0..words.len()).map(risk_at).max().unwrap_or(Risk::None)
 }
 
-/// Whether the word after an option may be its value, if these letters are known to be `plain`.
-fn may_take_value(option: &str, plain: &str) -> bool {
-    match option.strip_prefix("--") {
-        Some(name) => {
-            !PLAIN_OPTIONS.contains(&option)
-                && !["no-", "enable-"].iter().any(|it| name.starts_with(it))
-                && !name.contains('=')
+fn of_shell(arguments: &[&str]) -> Risk {
+    let (mut values, mut after_long_option) = (0, false);
+    for (at, word) in arguments.iter().enumerate().take_while(|(_, word)| !is_record(word) && !is_input(word))
+    {
+        match word.strip_prefix(['-', '+']) {
+            Some(long) if long.starts_with('-') => after_long_option = long != "-" && !long.contains('='),
+            // With `-s`, the script is standard input.
+            Some(letters) if letters.contains('s') => break,
+            Some(letters) => (values, after_long_option) = (letters.matches(['o', 'O']).count(), false),
+            None if values > 0 => values -= 1,
+            None if after_long_option && arguments[at..].iter().any(|it| it.starts_with('-')) => {
+                return of_shell(&arguments[at + 1..]).min(Risk::Unclear);
+            }
+            None => return Risk::None,
         }
-        None => {
-            option[1..].trim_start_matches(|it| plain.contains(it)).parse().is_ok_and(char::is_alphabetic)
+    }
+    Risk::Certain
+}
+
+/// `code` has the letters of the options that take code.
+fn of_interpreter(code: &str, is_awk: bool, arguments: &[&str]) -> Risk {
+    let (mut sure, mut has_script, mut before) = (Risk::Certain, false, "");
+    for word in arguments {
+        if *word == "--" && has_script {
+            return Risk::None;
         }
+        let option = std::mem::replace(&mut before, word)
+            .strip_prefix('-')
+            .filter(|it| *it != "-" && !it.contains('='));
+        let takes_code =
+            |it: &str| it.ends_with(|last| code.contains(last)) && it.chars().all(char::is_alphanumeric);
+        match option {
+            _ if word.starts_with('-') && !is_input(word) => has_script |= word.contains(['.', ' ']),
+            Some(option) if takes_code(option) || matches!(option, "-eval" | "-print" | "-run") => {
+                if is_record(word) {
+                    // More letters may be an option with its value, as in `-rdate`.
+                    return if option.len() <= 2 || option.starts_with('-') { sure } else { Risk::Unclear };
+                }
+                has_script = true;
+            }
+            _ if !has_script && (is_input(word) || is_awk && is_record(word)) => {
+                return if arguments[0].starts_with('-') && arguments[0] != *word {
+                    Risk::Unclear
+                } else {
+                    sure
+                };
+            }
+            // It is the option's value or the script.
+            Some(option) => {
+                let is_like_script =
+                    word.contains(['.', '/', '{']) && !word.contains('=') || matches!(option, "f" | "m");
+                (sure, has_script) = (Risk::Unclear, has_script || is_like_script);
+            }
+            // Further words are for the script.
+            None => return Risk::None,
+        }
+    }
+    match arguments {
+        [] => Risk::Certain,
+        _ if has_script => Risk::None,
+        _ => Risk::Unclear,
     }
 }
 
@@ -180,85 +139,108 @@ fn is_input(word: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    fn runs_record(line: &str) -> bool {
-        super::runs_record(&crate::options::words::split(line).unwrap())
+    use super::*;
+
+    #[track_caller]
+    fn all_have(expected: Risk, lines: &[&str]) {
+        let found = lines.iter().map(|line| (line, risk(&crate::options::words::split(line).unwrap())));
+        assert_eq!(found.filter(|(_, risk)| *risk != expected).collect::<Vec<_>>(), []);
     }
 
     #[test]
-    fn a_record_is_never_code() {
-        for line in [
-            "sh",
-            "sh {1}",
-            "sh +e -c {}",
-            "sh -s name",
-            "sh /dev/stdin",
-            "bash -o pipefail",
-            "bash -euo pipefail -c {}",
-            "bash -oO errexit extglob -c -- {}",
-            "bash --rcfile my.rc -c {}",
-            "zsh-5.9 --unknown value -c {}",
-            "docker run -i image /bin/sh",
-            "python3",
-            "python3 - a",
-            "nice -n 5 python3.12 -W ignore -c {}",
-            "perl -e 1 -e {}",
-            "perl -I./lib -e {}",
-            "node -r ./x.js -pe {}",
-            "node --input-type module -e {}",
-            "node --require ./x.js -e {}",
-            "julia -t 4 -e {}",
-            "node --input-type module",
-            "awk -- {}",
-            "php --define a=1 --run {}",
-            "gawk --assign a=1.5 {}",
-            "taskset -c 0 python3 -c {}",
-            "uv run python -c {}",
-            "sudo -u bob python3 -c {}",
-            "timeout -s KILL 5 {}",
-            "python3 -W ignore",
-            "awk -F, {}",
-            "awk {} file",
-            "env A=b timeout 5s {}",
-        ] {
-            assert!(runs_record(line), "{line}");
-        }
+    fn a_record_that_is_code_is_refused() {
+        all_have(
+            Risk::Certain,
+            &[
+                "sh",
+                "env /bin/bash -ec {}",
+                "sh {1}",
+                "sh +e -c {}",
+                "sh -s name",
+                "sh /dev/stdin",
+                "bash -o pipefail",
+                "bash -euo pipefail -c {}",
+                "bash -oO errexit extglob -c -- {}",
+                "python3",
+                "python3 - a",
+                "perl -e 1 -e {}",
+                "perl -I./lib -e {}",
+                "sudo -u bob python3 -c {}",
+                "timeout -s KILL 5 {}",
+                "awk {} file",
+                "env A=b timeout 5s {}",
+            ],
+        );
+    }
+
+    #[test]
+    fn words_with_two_meanings_get_a_warning() {
+        all_have(
+            Risk::Unclear,
+            &[
+                "bash --rcfile my.rc -c {}",
+                "zsh-5.9 --unknown value -c {}",
+                "docker run -i image /bin/sh",
+                "nice -n 5 python3.12 -W ignore -c {}",
+                "node -r ./x.js -pe {}",
+                "node --input-type module -e {}",
+                "node --require ./x.js -e {}",
+                "julia -t 4 -e {}",
+                "node --input-type module",
+                "awk -- {}",
+                "php --define a=1 --run {}",
+                "gawk --assign a=1.5 {}",
+                "taskset -c 0 python3 -c {}",
+                "uv run python -c {}",
+                "python3 -W ignore",
+                "awk -F, {}",
+                "bash --norc script -c {}",
+                "python3 -m tool -c {}",
+                "python3 -mgzip",
+                "node --no-warnings tool.js -e {}",
+                "Rscript --vanilla tool.R -e {}",
+                "pg_isready -h node1 -p {}",
+                "report --user yash {}",
+                "rg --type ruby -e {}",
+                "node --expose-gc resize.js -p {}",
+                "timeout {1} tool",
+                "ionice -p {}",
+            ],
+        );
     }
 
     #[test]
     fn a_fixed_script_may_take_records() {
-        for line in [
-            "bash -euo pipefail script {}",
-            "bash --norc script -c {}",
-            "sh -c 'echo \"$1\"' sh {}",
-            "gzip -c {}",
-            "grep python {}",
-            "python3 -u train.py -e {1} -r {2}",
-            "python3 -m tool -c {}",
-            "python3 -mgzip",
-            "python3 train -c {}",
-            "php -l {}",
-            "node --check {}",
-            "node --require ./x.js tool.js -e {}",
-            "node --no-warnings tool.js -e {}",
-            "node --expose-gc tool.js",
-            "node --expose-gc tool.js --in {}",
-            "julia -t 4 tool.jl {}",
-            "Rscript --vanilla tool.R -e {}",
-            "uv run python tool.py -c {}",
-            "awk -f sum.awk {}",
-            "node --expose-gc -- tool.js -e {}",
-            "node -e fixed -- -e {}",
-            "python3 -c fixed --input {}",
-            "gawk --sandbox '{print $1}' {}",
-            "ruby -c {}",
-            "perl -pe s/a/b/",
-            "perl -e'print 1' {}",
-            "perl -Mfeature=say -ne 'say 1' {}",
-            "awk -F, '{print $2}' {}",
-            "timeout 5 7z l {}",
-            "env",
-        ] {
-            assert!(!runs_record(line), "{line}");
-        }
+        all_have(
+            Risk::None,
+            &[
+                "bash -euo pipefail script {}",
+                "sh -c 'echo \"$1\"' sh {}",
+                "gzip -c {}",
+                "grep python {}",
+                "python3 -u train.py -e {1} -r {2}",
+                "python3 train -c {}",
+                "php -l {}",
+                "node --check {}",
+                "node --require ./x.js tool.js -e {}",
+                "node --expose-gc tool.js",
+                "node --expose-gc tool.js --in {}",
+                "julia -t 4 tool.jl {}",
+                "uv run python tool.py -c {}",
+                "awk -f sum.awk {}",
+                "node --expose-gc -- tool.js -e {}",
+                "node -e fixed -- -e {}",
+                "python3 -c fixed --input {}",
+                "gawk --sandbox '{print $1}' {}",
+                "ruby -c {}",
+                "perl -pe s/a/b/",
+                "perl -e'print 1' {}",
+                "perl -Mfeature=say -ne 'say 1' {}",
+                "awk -F, '{print $2}' {}",
+                "timeout 5 7z l {}",
+                "env",
+                "gawk --file=sum.awk {}",
+            ],
+        );
     }
 }

@@ -15,6 +15,7 @@ use clap::Args;
 use crate::options::words;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::note;
+use guard::Risk;
 use line::CommandLine;
 use process::Processes;
 use roundtable_client::jobs::{MAX_SLOTS, Offer, Offers};
@@ -24,6 +25,7 @@ use roundtable_core::wire::Callers;
 /// The word of a command that stands for the record.
 const RECORD: &str = "{}";
 const SHELL_OPERATORS: [&str; 6] = ["|", "||", "&&", ">", ">>", "<"];
+const RUNS_RECORD: &str = "the record would run as code";
 const USE_A_SCRIPT: &str = "offer a script that takes the record as \"$1\", as in './script.sh {}'";
 
 // No doc comment: clap would show it as the command's description.
@@ -45,24 +47,34 @@ struct TypedOffer {
     name: String,
     callers: Callers,
     line: CommandLine,
+    risk: Risk,
 }
 
 impl OfferOptions {
     pub(crate) fn offers(&self) -> Offers {
-        let offer = |TypedOffer { name, callers, line }| Offer {
+        let offer = |TypedOffer { name, callers, line, .. }| Offer {
             name,
             callers,
             launcher: Arc::new(Processes::new(line)),
         };
         Offers {
-            all: self.program.iter().cloned().map(offer).collect(),
+            all: self.program.iter().filter(|it| it.risk != Risk::Certain).cloned().map(offer).collect(),
             slots: self.program_slots.and_then(NonZeroU32::new),
         }
     }
 
     /// Warns of likely mistakes. A missing script must not keep a node from serving its keys.
     pub(crate) fn warn(&self) {
-        for TypedOffer { name, line, .. } in &self.program {
+        for TypedOffer { name, line, risk, .. } in &self.program {
+            match risk {
+                Risk::Certain => {
+                    note(&format!("warning: --program {name} is not offered: {RUNS_RECORD}: {USE_A_SCRIPT}"));
+                }
+                Risk::Unclear => note(&format!(
+                    "warning: --program {name}: if the command can run its record as code, {USE_A_SCRIPT}"
+                )),
+                Risk::None => {}
+            }
             if let Err(why) = line.find() {
                 note(&format!(
                     "warning: --program {name}: {why}: this node runs no record until it is there"
@@ -76,8 +88,20 @@ impl OfferOptions {
         }
     }
 
-    /// Fails if a command is not on this machine.
+    /// Fails if an offer is refused.
+    pub(crate) fn check(&self) -> Result<(), Failure> {
+        let Some(TypedOffer { name, .. }) = self.program.iter().find(|it| it.risk == Risk::Certain) else {
+            return Ok(());
+        };
+        Err(Failure::new(
+            Code::Usage,
+            format!("not started: --program {name}: {RUNS_RECORD}: {USE_A_SCRIPT}"),
+        ))
+    }
+
+    /// Also fails if a command is not on this machine.
     pub(crate) fn check_for_service(&self) -> Result<(), Failure> {
+        self.check()?;
         self.program.iter().try_for_each(|TypedOffer { name, line, .. }| {
             line.find()
                 .map(drop)
@@ -108,11 +132,8 @@ fn parse(text: &str) -> Result<TypedOffer, String> {
     if executable.contains(RECORD) || arguments.iter().any(|word| word != RECORD && word.contains(RECORD)) {
         return Err(format!("{RECORD} must be an argument by itself: {USE_A_SCRIPT}"));
     }
-    if guard::runs_record(&words) {
-        return Err(format!("the record could run as code: {USE_A_SCRIPT}, or put `--` before your script"));
-    }
     let line = CommandLine { executable: executable.clone(), arguments: arguments.to_vec() };
-    Ok(TypedOffer { name: name.to_owned(), callers, line })
+    Ok(TypedOffer { name: name.to_owned(), callers, line, risk: guard::risk(&words) })
 }
 
 #[cfg(test)]
@@ -138,8 +159,6 @@ mod tests {
             ("a=cat {} | wc", "no shell"),
             ("a={}", "by itself"),
             ("a=sh -c 'cat {}'", "by itself"),
-            ("a=env /bin/bash -ec {}", "as code"),
-            ("a=sh", "as code"),
         ] {
             assert!(parse(offer).unwrap_err().contains(cause), "{offer}");
         }

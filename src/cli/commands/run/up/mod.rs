@@ -544,6 +544,12 @@ impl Up {
     /// Reads what `--join` names, and exchanges a code for its ticket.
     async fn redeem(&mut self, target: &Target) -> Result<(), Failure> {
         self.lan &= self.listen.is_empty();
+        // No offer keeps a node from serving its data.
+        if let Err(refusal) = self.offers.check()
+            && self.is_new(target)?
+        {
+            return Err(refusal);
+        }
         self.offers.warn();
         let typed = given(&self.join)?;
         let by_code = has_code(&typed);
@@ -654,14 +660,20 @@ impl Up {
         if !self.lan || self.open || self.no_mdns || !self.join.is_empty() || secret(target)?.is_some() {
             return Ok(false);
         }
+        let (directory, swarm) = (target.runtime_dir.as_deref(), &target.swarm);
+        Ok(self.is_new(target)?
+            && running_here(directory, swarm).is_empty()
+            && swarms_here(directory, swarm).is_empty())
+    }
+
+    /// Whether the node begins without data.
+    fn is_new(&self, target: &Target) -> Result<bool, Failure> {
         let has_nothing = |path: &Path| KeptNode::read(path).is_ok_and(|node| node.swarm.is_none());
-        let is_new = match &self.data_dir {
+        Ok(match &self.data_dir {
             Some(path) => !path.exists() || has_nothing(path),
             None if self.in_memory || self.new => true,
             None => Candidates::open(&self.request(target)?)?.is_new(),
-        };
-        let (directory, swarm) = (target.runtime_dir.as_deref(), &target.swarm);
-        Ok(is_new && running_here(directory, swarm).is_empty() && swarms_here(directory, swarm).is_empty())
+        })
     }
 
     /// Where the node listens; `None`: as at its last start.
