@@ -178,7 +178,7 @@ async fn failed_records_can_be_the_next_input() {
     desk.save("b", "");
     desk.save("d", "mended\n");
     let (code, out, _) = desk.typed(&format!("job run show -i {failed} --keep-going --failed {failed}"));
-    assert_eq!((code, &*out, &*desk.file(failed)), (0, "mended\n", ""));
+    assert_eq!((code, &*out, &*desk.file(failed)), (0, "mended\n", "b\nd\n"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -484,19 +484,18 @@ async fn the_command_of_a_watch_of_members_ends_before_it() {
     until("the watch ends", || watch.0.try_wait().unwrap().is_some()).await;
     assert_eq!((watch.0.wait().unwrap().code(), &*desk.file("out")), (Some(0), "tidy\n"));
 
-    // The terminal sends Ctrl-C to both, so the watch must not pass it on.
+    // The command has its own process group, so it gets Ctrl-C once, from the watch.
     desk.script(
         "deaf",
         "trap 'echo int' INT; echo $$ > deaf.id; while [ -e deaf.id ]; do sleep 0.1 & wait; done",
     );
     let mut watch = desk.begin(&mut desk.command("members --watch -- ./deaf"), "out");
     let id = desk.family("deaf.id").await;
-    let is_over = || {
-        kill_process(Pid::from_child(&watch.0), Signal::INT).unwrap();
-        watch.0.try_wait().unwrap().is_some()
-    };
-    until("a second signal ends the watch", is_over).await;
-    assert_eq!((watch.0.wait().unwrap().code(), &*desk.file("out")), (Some(130), ""));
+    kill_process(Pid::from_child(&watch.0), Signal::INT).unwrap();
+    until("the command gets it", || desk.file("out") == "int\n").await;
+    kill_process(Pid::from_child(&watch.0), Signal::INT).unwrap();
+    until("a second signal ends the watch", || watch.0.try_wait().unwrap().is_some()).await;
+    assert_eq!((watch.0.wait().unwrap().code(), &*desk.file("out")), (Some(130), "int\n"));
     all_end(&id).await;
 }
 

@@ -14,9 +14,10 @@ use crate::lab::{LIMIT, PORT, address, binary, now, within};
 /// Opens a way to the lock of a name.
 type Open = fn(&'static str) -> Box<dyn Way>;
 
-pub(super) const WAYS: [Open; 4] = [
+pub(super) const WAYS: [Open; 5] = [
     |lock| Box::new(Library::connect(lock)),
-    |lock| Box::new(Shell { lock, holder: None }),
+    |lock| Box::new(Shell { lock, holder: None, is_wrapped: false }),
+    |lock| Box::new(Shell { lock, holder: None, is_wrapped: true }),
     |lock| Box::new(Claimant { port: Http(lock), claim: String::new(), trusted_until: Duration::ZERO }),
     |lock| Box::new(Claimant { port: Redis(lock), claim: String::new(), trusted_until: Duration::ZERO }),
 ];
@@ -105,6 +106,8 @@ struct Shell {
     lock: &'static str,
     /// Holds the lock until its input ends.
     holder: Option<Child>,
+    /// It runs behind a wrapper script, and does its section after `lock` has got SIGTERM.
+    is_wrapped: bool,
 }
 
 fn roundtable(command: &str, words: &[&str]) -> Child {
@@ -116,7 +119,12 @@ fn roundtable(command: &str, words: &[&str]) -> Child {
 
 impl Way for Shell {
     fn acquire(&mut self, _: &str) -> Option<FencingToken> {
-        let (lease, script) = (format!("{LEASE:?}"), "echo $ROUNDTABLE_LOCK_TOKEN; cat");
+        let lease = format!("{LEASE:?}");
+        let script = if self.is_wrapped {
+            "(trap '' TERM; kill $PPID; echo $ROUNDTABLE_LOCK_TOKEN; cat; echo saved); true"
+        } else {
+            "echo $ROUNDTABLE_LOCK_TOKEN; cat; echo saved"
+        };
         let holder =
             self.holder.insert(roundtable("lock", &[self.lock, "--lease", &lease, "--", "sh", "-c", script]));
         let Some(line) = BufReader::new(holder.stdout.as_mut().unwrap()).lines().next() else {
@@ -143,7 +151,8 @@ impl Way for Shell {
     }
 
     fn release(&mut self) -> bool {
-        self.holder.take().unwrap().wait().unwrap().success()
+        let ended = self.holder.take().unwrap().wait_with_output().unwrap();
+        ended.status.code() == Some(if self.is_wrapped { 143 } else { 0 }) && ended.stdout == b"saved\n"
     }
 }
 

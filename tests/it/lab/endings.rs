@@ -1,0 +1,332 @@
+//! Every command that runs a child or writes a file, against every way to end and every kind of file.
+
+use std::fs::{self, File};
+use std::io::{Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use rustix::fs::{XattrFlags, getxattr, setxattr};
+use rustix::process::{Signal, kill_process};
+
+use super::process::{Detached, Process};
+use super::{LIMIT, Lab, binary, within};
+use crate::skip::skip;
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum End {
+    Signal(Signal),
+    CtrlC,
+    ClosedTerminal,
+}
+
+const KILL: End = End::Signal(Signal::KILL);
+const TERM: End = End::Signal(Signal::TERM);
+const ENDS: [End; 6] =
+    [End::Signal(Signal::INT), TERM, End::Signal(Signal::HUP), End::CtrlC, End::ClosedTerminal, KILL];
+
+/// Starts a server without `exec`, and hides Ctrl-C behind an ordinary exit code.
+const WRAPPER: &str = "trap 'exit 1' INT; echo $$ >wrapper.id; $AWAY sh ../server >/dev/null 2>&1 & wait";
+/// Needs a moment to save, and saves only if its lock is still held then.
+const SERVER: &str = r#"trap 'asked=1; trap "" TERM HUP' TERM HUP; echo $$ >server.id
+while [ ! "$asked" -a -e server.id ]; do sleep 0.1; done
+sleep ${SAVING:-0.5}; [ ! "$ROUNDTABLE_LOCK_NAME" ] || "$RT" locks "$ROUNDTABLE_LOCK_NAME" && : >saved"#;
+
+/// A node with the offer `copy`, and with `numbers` as a file and a dataset. They are more than a pipe takes.
+fn lab() -> Lab {
+    let mut lab = Lab::this_machine();
+    lab.up(0, &["--partitions", "1", "--program", "copy=cat", "--program", "odd=grep -v 2"]);
+    lab.ready(0);
+    let numbers: Vec<_> = (1..=8).map(|number| number.to_string().repeat(20_000) + "\n").collect();
+    for (name, text) in [("wrapper", WRAPPER), ("server", SERVER), ("numbers", &numbers.concat())] {
+        fs::write(lab.file(name), text).unwrap();
+    }
+    Cell::new(&lab, "set-up").holds("$RT dataset put numbers ../numbers");
+    lab
+}
+
+/// A cell of a table, with a directory of its own. In its scripts, `$RT` is the program, and `$NAME` is unique.
+struct Cell<'a> {
+    lab: &'a Lab,
+    what: String,
+    directory: PathBuf,
+}
+
+impl<'a> Cell<'a> {
+    fn new(lab: &'a Lab, what: impl std::fmt::Debug) -> Self {
+        let directory = lab.file(&format!("cell{}", rand::random::<u64>()));
+        fs::create_dir(&directory).unwrap();
+        Self { lab, what: format!("{what:?}"), directory }
+    }
+
+    fn command(&self, words: &[&str]) -> Command {
+        let mut command = self.lab.command(0, Path::new("env"));
+        command.arg("--default-signal").args(words).current_dir(&self.directory);
+        command
+            .env("RT", binary())
+            .env("NAME", self.directory.file_name().unwrap())
+            .env("SHELL", "/bin/bash");
+        command
+    }
+
+    #[track_caller]
+    fn holds(&self, script: &str) {
+        let said = Lab::said(self.command(&["bash", "-exo", "pipefail", "-c", script]));
+        assert!(said.code == Some(0), "{}: {said:?}: {}", self.what, self.output());
+    }
+
+    fn output(&self) -> String {
+        fs::read_to_string(self.directory.join("said")).unwrap_or_default()
+    }
+
+    /// Waits for the process that writes its id into this file.
+    fn process(&self, file: &str) -> Detached {
+        let process = Detached(self.directory.join(file));
+        within(LIMIT, &format!("{}: there is a {file}", self.what), || process.pid());
+        process
+    }
+
+    fn outlives(&self, process: &Detached) {
+        within(LIMIT, &format!("{}: {} ends", self.what, process.0.display()), || {
+            (!process.runs()).then_some(())
+        });
+    }
+
+    /// Both ends of a new pipe with this name.
+    fn pipe(&self, name: &str) -> File {
+        self.holds(&format!("mkfifo {name}"));
+        File::options().read(true).write(true).open(self.directory.join(name)).unwrap()
+    }
+
+    /// Starts a command line; on a terminal if its end needs one.
+    fn start(&self, line: &str, end: End) -> Process {
+        let line = format!("echo $$ >id; exec {line}");
+        let command = match end {
+            End::Signal(_) => self.command(&["bash", "-c", &line]),
+            End::CtrlC | End::ClosedTerminal => self.command(&["script", "-qec", &line, "/dev/null"]),
+        };
+        Process::spawn(command, &self.directory.join("said"))
+    }
+
+    /// Ends the started program. It finds a signal together with the end of its `input`, as on a busy machine.
+    fn end(&self, started: &mut Process, end: End, input: Option<File>) -> Option<i32> {
+        let program = self.process("id");
+        match end {
+            End::Signal(signal) => {
+                started.signal(Signal::STOP);
+                started.signal(signal);
+                drop(input);
+                started.signal(Signal::CONT);
+            }
+            End::CtrlC => started.types("\x03"),
+            End::ClosedTerminal => started.kill(),
+        }
+        self.outlives(&program);
+        started.ended(LIMIT).code()
+    }
+}
+
+/// Runs the cells of a row at once.
+fn row<T: Send>(cells: impl IntoIterator<Item = T>, check: impl Fn(T) + Sync) {
+    std::thread::scope(|scope| {
+        for cell in cells {
+            scope.spawn(|| check(cell));
+        }
+    });
+}
+
+#[test]
+fn a_server_behind_a_wrapper_saves_and_is_gone_before_anything_is_released() {
+    let lab = lab();
+    for command in [
+        "$RT lock $NAME -- sh ../wrapper",
+        "env AWAY=setsid $RT elect $NAME -- sh ../wrapper",
+        "$RT register $NAME here -- sh ../wrapper",
+        "$RT shards $NAME --count 1 -- sh ../wrapper",
+        "$RT members --watch -- sh ../wrapper",
+        "$RT up --runtime-dir run --in-memory --port 0 --partitions 1 --program 'it=sh ../wrapper'",
+    ] {
+        let broken = [(TERM, "&>/dev/full"), (TERM, "&> >(true)")];
+        row(ENDS.map(|end| (end, "")).into_iter().chain(broken), |(end, output)| {
+            let cell = Cell::new(&lab, (command, end, output));
+            let mut started = cell.start(&format!("{command} {output}"), end);
+            let _job = command.contains("--program").then(|| {
+                let job = "set -- $RT --runtime-dir run job; until $@ offers | grep ^it; do sleep 0.2; done; exec $@ run it -i id";
+                Process::spawn(cell.command(&["sh", "-c", job]), &cell.directory.join("job"))
+            });
+            let server = cell.process("server.id");
+            cell.end(&mut started, end, None);
+            if end == KILL {
+                cell.outlives(&server);
+            } else {
+                assert!(
+                    !server.runs() && cell.directory.join("saved").exists(),
+                    "{}: {}",
+                    cell.what,
+                    cell.output()
+                );
+            }
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_lease_is_renewed_for_a_slow_server_and_a_deaf_one_is_killed() {
+    let lab = lab();
+    row([("7", "--grace 1m", "[ -e saved ]"), ("600", "", "[ ! -e saved ]")], |(saving, grace, outcome)| {
+        let cell = Cell::new(&lab, saving);
+        let mut lock = cell
+            .start(&format!("env SAVING={saving} $RT lock $NAME --lease 5s {grace} -- sh ../wrapper"), TERM);
+        let (server, wrapper) = (cell.process("server.id"), cell.process("wrapper.id"));
+        kill_process(wrapper.pid().unwrap(), Signal::PIPE).unwrap();
+        cell.holds(&format!("$RT lock $NAME -- {outcome}"));
+        assert_eq!((server.runs(), lock.ended(LIMIT).code()), (false, Some(141)));
+    });
+    let cell = Cell::new(&lab, "a command that ends by itself may leave a daemon");
+    cell.holds(
+        "$RT lock it -- sh -c 'sleep 600 >/dev/null 2>&1 & echo $! >id'; $RT lock it --wait 0s -- true",
+    );
+    assert!(cell.process("id").runs());
+}
+
+#[test]
+fn half_an_input_becomes_no_result() {
+    let lab = lab();
+    for command in [
+        "sort -o out",
+        "sort -o dataset:$NAME",
+        "job run distinct -i - -o out",
+        "job run copy -i - -o out",
+        "dataset put $NAME -",
+        "import -",
+    ] {
+        row(ENDS, |end| {
+            let cell = Cell::new(&lab, (command, end));
+            cell.holds("echo old >out");
+            let mut input = cell.pipe("in");
+            let mut started = cell.start(&format!("$RT {command} <in"), end);
+            writeln!(input, r#"{{"key": "k", "value": "{}"}}"#, "v".repeat(100_000)).unwrap();
+            assert_ne!(cell.end(&mut started, end, Some(input)), Some(0), "{}", cell.what);
+            cell.holds("[ $(<out) = old -a ! -e out.roundtable.partial ]");
+        });
+        Cell::new(&lab, command).holds("$RT dataset list >list; ! grep -E 'cell|put' list");
+    }
+}
+
+/// Each writes the file that follows it. Its script succeeds if `got` is the whole of that, and nothing else.
+const WRITERS: [(&str, &str); 7] = [
+    ("sort ../numbers -o", "cmp got ../numbers"),
+    ("job run distinct -i ../numbers -o", "sort got | cmp - ../numbers"),
+    ("job run copy -i ../numbers -o", "cmp got ../numbers"),
+    ("dataset get numbers", "cmp got ../numbers"),
+    ("backup", "$RT export --from got --summary"),
+    ("ticket --save", "$RT ticket | cmp - got"),
+    ("job run odd -i ../numbers --keep-going -o /dev/null --failed", "grep 2 ../numbers | cmp - got"),
+];
+
+#[test]
+fn a_command_that_is_ended_while_it_writes_fails_and_leaves_no_temporary_dataset() {
+    let lab = lab();
+    for (command, _) in &WRITERS[..5] {
+        // `None`: the reader closes the pipe.
+        row(ENDS.map(|end| (end != KILL).then_some(end)), |end| {
+            let cell = Cell::new(&lab, (command, end));
+            let mut pager = cell.pipe("pager");
+            let mut started = cell.start(&format!("$RT {command} - >pager"), end.unwrap_or(TERM));
+            pager.read_exact(&mut [0]).unwrap();
+            let code = if let Some(end) = end {
+                cell.end(&mut started, end, None)
+            } else {
+                drop(pager);
+                started.ended(LIMIT).code()
+            };
+            let expected = end.map_or(Some(1), |end| match end {
+                End::Signal(signal) => Some(128 + signal.as_raw()),
+                End::CtrlC => Some(130),
+                End::ClosedTerminal => None,
+            });
+            assert_eq!(code, expected, "{}: {}", cell.what, cell.output());
+        });
+        Cell::new(&lab, command).holds("$RT dataset list >list; ! grep put list");
+    }
+}
+
+/// Runs a script for each writer: `write FILE` starts it, `refused FILE` expects a failure, and `whole` checks `got`.
+fn each_writer(lab: &Lab, before: &str, script: &str) {
+    row(WRITERS, |(command, whole)| {
+        let cell = Cell::new(lab, command);
+        let functions = format!(
+            "write() {{ $RT {command} $1 || [ $? = 10 ]; }}; whole() {{ {whole}; rm got; }}
+            refused() {{ ! $RT {command} $1 2>why && grep -E 'No space|Permission denied' why; }}"
+        );
+        fs::write(cell.directory.join("script"), format!("{functions}\n{script}")).unwrap();
+        cell.holds(&format!("{before} bash -exo pipefail script"));
+    });
+}
+
+#[test]
+fn standard_output_gets_only_the_data_and_links_and_pipes_stay() {
+    let script = "ln -s /proc/self/fd/1 alias; write alias >got; [ -L alias ]; whole
+        write /dev/stdout | cat >got; whole
+        ln -s got link; write link; [ -L link ]; whole
+        mkfifo pipe; cat pipe >got & write pipe; [ -p pipe ] || { kill $!; false; }; wait; whole
+        refused /dev/fd/3 3>/dev/full";
+    each_writer(&lab(), "", script);
+}
+
+#[test]
+fn a_protected_file_and_one_on_a_full_disk_stay_as_they_are() {
+    if !Command::new("unshare").args(["--mount", "true"]).output().is_ok_and(|it| it.status.success()) {
+        return skip("no file system can be mounted here");
+    }
+    // The second disk fills up during the write, unless that is a ticket.
+    let script = r#"echo old >raw; chmod a-w raw; refused raw; [ $(<raw) = old ]
+        mkdir disk; mount -t tmpfs -o size=4k none disk; echo old >disk/it
+        refused disk/it; [ "$(cat disk/*)" = old ]
+        mount -o remount,size=8k disk
+        if refused disk/it; then [ "$(cat disk/*)" = old ]; else cp disk/* got; whole; fi"#;
+    each_writer(&lab(), "unshare --mount setpriv --bounding-set -dac_override --inh-caps -all", script);
+}
+
+#[test]
+fn a_file_keeps_its_mode_hard_links_and_acl_and_inherits_none() {
+    const ACL: &str = "system.posix_acl_access";
+    let lab = lab();
+    let cell = Cell::new(&lab, "rights");
+    cell.holds("touch listed plain short; seq 99999 >long; chmod 640 plain; ln short a; ln long b");
+    // Version 2. The owner and user 7 may read and write, the group and the others nothing.
+    let acl = [2, 0x6_0001, !0, 0x6_0002, 7, 0x4, !0, 0x6_0010, !0, 0x20, !0].map(u32::to_le_bytes).concat();
+    if setxattr(cell.directory.join("listed"), ACL, &acl, XattrFlags::empty()).is_err() {
+        return skip("the temporary directory has no ACLs");
+    }
+    let write = |files| cell.holds(&format!("for file in {files}; do $RT sort ../numbers -o $file; done"));
+    write("listed short long");
+    setxattr(&cell.directory, "system.posix_acl_default", &acl, XattrFlags::empty()).unwrap();
+    write("plain");
+    cell.holds(
+        "for file in *; do cmp $file ../numbers; done; [ $(stat -c %a plain) = 640 -a $(ls | wc -l) = 6 ]",
+    );
+    let acl_of = |file| {
+        let mut found = [0; 64];
+        getxattr(cell.directory.join(file), ACL, &mut found).ok().map(|length| found[..length].to_vec())
+    };
+    assert_eq!(["listed", "plain"].map(acl_of), [Some(acl), None]);
+}
+
+#[test]
+fn a_job_with_failed_records_keeps_its_input() {
+    let lab = lab();
+    let ways = [
+        ("-i in -o out --failed in", "out"),
+        ("-i in -o twin", "incomplete-*"),
+        ("-i - -o in <in", "incomplete-*"),
+    ];
+    row(ways, |(files, output)| {
+        Cell::new(&lab, files).holds(&format!(
+            "seq 3 >in; ln in twin; $RT job run odd --keep-going {files} 2>why || [ $? = 10 ]
+            seq 3 | cmp - in; seq 1 2 3 | cmp - {output}; [ $(cat failed-*) = 2 ]; grep 'another output and --input' why"
+        ));
+    });
+    Cell::new(&lab, "a whole output")
+        .holds("printf a >in; $RT job run copy --keep-going -i in -o in; echo a | cmp - in");
+}
