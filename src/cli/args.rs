@@ -154,6 +154,8 @@ pub(super) struct Invocation {
     pub(super) reads_join_variable: bool,
     /// It runs unattended, often with its options in variables.
     pub(super) is_server: bool,
+    /// It catches signals, and may commit what it has read from a pipe.
+    pub(super) commits_input: bool,
     pub(super) command: Ready,
 }
 
@@ -190,6 +192,7 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
         threads: threads.map(usize::from),
         reads_join_variable,
         is_server: ["up", "serve"].contains(&entry.name),
+        commits_input: ["dataset", "import", "job", "sort"].contains(&entry.name),
         command,
     })
 }

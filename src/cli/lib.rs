@@ -41,17 +41,25 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     if let Some(code) = supervisor::run_helper(&args) {
         return code;
     }
-    let Invocation { mut target, format, log_format, threads, reads_join_variable, is_server, command } =
-        match args::parse(args) {
-            Ok(invocation) => invocation,
-            Err(rejected) => {
-                // Ignore a closed output.
-                let _ = rejected.print();
-                return if rejected.use_stderr() { Code::Usage.into() } else { ExitCode::SUCCESS };
-            }
-        };
+    let Invocation {
+        mut target,
+        format,
+        log_format,
+        threads,
+        reads_join_variable,
+        is_server,
+        commits_input,
+        command,
+    } = match args::parse(args) {
+        Ok(invocation) => invocation,
+        Err(rejected) => {
+            // Ignore a closed output.
+            let _ = rejected.print();
+            return if rejected.use_stderr() { Code::Usage.into() } else { ExitCode::SUCCESS };
+        }
+    };
     output::log::start(output::log::usual(is_server), log_format);
-    let runtime = match runtime(threads.unwrap_or_else(default_threads), is_server) {
+    let runtime = match runtime(threads.unwrap_or_else(default_threads), commits_input) {
         Ok(runtime) => runtime,
         Err(error) => {
             return Failure::other(format!("cannot start threads: {error}")).report(format);
@@ -82,14 +90,13 @@ fn default_threads() -> usize {
 
 /// With a single thread, tokio's current-thread scheduler saves 5 % of the cost of an operation, and a system call for
 /// each timer that fires in an idle node.
-fn runtime(threads: usize, is_server: bool) -> io::Result<tokio::runtime::Runtime> {
+fn runtime(threads: usize, commits_input: bool) -> io::Result<tokio::runtime::Runtime> {
     let mut builder = match threads {
         1 => tokio::runtime::Builder::new_current_thread(),
         _ => tokio::runtime::Builder::new_multi_thread(),
     };
-    // A node commits no input, and its offered commands would inherit the mask.
-    if !is_server {
-        builder.on_thread_start(|| machine::signals::set_blocked(true));
+    if commits_input {
+        machine::signals::confine()?;
     }
     builder.worker_threads(threads).enable_all().build()
 }

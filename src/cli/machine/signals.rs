@@ -5,7 +5,7 @@
 
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock, mpsc};
 
 use nix::sys::signal::{SIGHUP, SIGINT, SIGTERM, SigSet};
 
@@ -13,6 +13,8 @@ use crate::output::exit::{Code, Failure};
 
 /// The number of the last signal, or 0. Unset until signals are caught.
 static TOLD: OnceLock<Arc<AtomicUsize>> = OnceLock::new();
+/// The thread of [`confine`], which drops what it is sent.
+static RECEIVER: OnceLock<mpsc::SyncSender<mpsc::SyncSender<()>>> = OnceLock::new();
 static IGNORES_HANGUP: LazyLock<bool> = LazyLock::new(ignores_hangup);
 
 /// A signal.
@@ -65,6 +67,11 @@ impl Signals {
 
 /// Fails if this process was told to end, with the exit code that a shell has for the signal.
 pub(crate) fn check() -> Result<(), Failure> {
+    // A thread runs the handlers of its signals before it does anything else.
+    let (probe, dropped) = mpsc::sync_channel(0);
+    if RECEIVER.get().is_some_and(|thread| thread.send(probe).is_ok()) {
+        let _ = dropped.recv();
+    }
     let code = match TOLD.get().map_or(0, |told| told.load(Ordering::SeqCst)) {
         0 => return Ok(()),
         number if number == SIGINT as usize => Code::Interrupted,
@@ -80,25 +87,24 @@ pub(crate) fn interruptible<T>(work: impl Future<Output = T>) -> impl Future<Out
     async move {
         let mut signals = Signals::new()?;
         loop {
-            // Check before each step of the work, which may be its commit.
-            let checked = std::future::poll_fn(|context| {
-                check()?;
-                work.as_mut().poll(context).map(Ok)
-            });
+            check()?;
             tokio::select! {
-                done = checked => return done,
+                biased;
                 _ = signals.next() => {}
+                done = &mut work => return Ok(done),
             }
         }
     }
 }
 
-/// Keeps the signals from this thread and its children, or lets them in again. If another thread than the main one ran
-/// the handler, the main one could commit meanwhile.
-pub(crate) fn set_blocked(is_blocked: bool) {
-    let all = SigSet::from_iter([SIGHUP, SIGINT, SIGTERM]);
-    // This fails only for an invalid argument.
-    let _ = if is_blocked { all.thread_block() } else { all.thread_unblock() };
+/// Lets one thread take all signals, so that [`check`] can wait for it. Otherwise any thread may take one, and be
+/// preempted before its handler. Call this before other threads start, and start no child, which would inherit the mask.
+pub(crate) fn confine() -> io::Result<()> {
+    LazyLock::force(&IGNORES_HANGUP);
+    let (sender, probes) = mpsc::sync_channel(1);
+    std::thread::Builder::new().spawn(move || probes.into_iter().for_each(drop))?;
+    RECEIVER.get_or_init(|| sender);
+    Ok(SigSet::from_iter([SIGHUP, SIGINT, SIGTERM]).thread_block()?)
 }
 
 /// Whether this process ignores SIGHUP. Asking the kernel directly would need unsafe code.

@@ -210,7 +210,6 @@ pub(crate) fn cannot_start(status: ExitStatus) -> Option<u8> {
 pub(super) fn run_gate(args: &[OsString]) -> Option<ExitCode> {
     let [_, role, holder, format, program, args @ ..] = args else { return None };
     let holder = parse_pid(holder.to_str()?).filter(|_| role == GATE)?;
-    crate::machine::signals::set_blocked(false);
     let is_held = || getppid() == Some(holder);
     // The kernel lets a stopped process continue when its parent dies.
     if !(is_held() && kill_process(getpid(), Signal::STOP).is_ok() && is_held()) {

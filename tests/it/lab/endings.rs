@@ -113,6 +113,7 @@ impl<'a> Cell<'a> {
         match end {
             End::Signal(signal) => {
                 started.signal(Signal::STOP);
+                within(LIMIT, "it stops", || started.is_stopped().then_some(()));
                 started.signal(signal);
                 drop(input);
                 started.signal(Signal::CONT);
@@ -200,12 +201,14 @@ fn half_an_input_becomes_no_result() {
         "dataset put $NAME -",
         "import -",
     ] {
-        row(ENDS, |end| {
+        // The signal races with the end of the input, so one try proves little.
+        row(ENDS.into_iter().chain([End::Signal(Signal::INT); 6]), |end| {
             let cell = Cell::new(&lab, (command, end));
             cell.holds("echo old >out");
             let mut input = cell.pipe("in");
             let mut started = cell.start(&format!("$RT {command} <in"), end);
-            writeln!(input, r#"{{"key": "k", "value": "{}"}}"#, "v".repeat(100_000)).unwrap();
+            writeln!(input, r#"{{"key": "k", "value": "v"}}"#).unwrap();
+            within(LIMIT, "it has read all", || (rustix::io::ioctl_fionread(&input) == Ok(0)).then_some(()));
             assert_ne!(cell.end(&mut started, end, Some(input)), Some(0), "{}", cell.what);
             cell.holds("[ $(<out) = old -a ! -e out.roundtable.partial ]");
         });
