@@ -99,7 +99,13 @@ impl UserFile {
             found => Some(found?).filter(|_| readers == Readers::AsBefore),
         };
         let partial = with_suffix(&path, PARTIAL);
-        let file = create_locked(&partial, readers == Readers::Owner || replaced.is_some())?.into();
+        let file = create_locked(&partial, readers == Readers::Owner || replaced.is_some());
+        let file = file
+            .map_err(|error| match error.kind() {
+                io::ErrorKind::PermissionDenied => io::Error::other(format!("{error} in its directory")),
+                _ => error,
+            })?
+            .into();
         Ok(Self { file, path, partial: Some(partial), replaced })
     }
 
@@ -149,7 +155,8 @@ impl UserFile {
         };
         let (path, whole) = (self.path.display(), whole.display());
         commit().map_err(|error| {
-            Failure::other(format!("{path}: {error}: {whole} has the whole output")).partly()
+            Failure::other(format!("{path}: {error}: it may be incomplete; {whole} has the whole output"))
+                .partly()
         })
     }
 }

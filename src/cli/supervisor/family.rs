@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
+use rustix::process::{Pid, Signal, getppid, kill_process_group, test_kill_process_group};
 
 use super::parse_pid;
 use roundtable_core::time::{Clock, Timestamp};
@@ -13,14 +13,17 @@ pub(super) const MARK_BYTES: usize = 32;
 
 /// The process group of a command, and the groups that its children have started, as `timeout`, shells and daemons do.
 ///
-/// Only Linux shows the latter. A daemon has left its parent, and is known by the command's mark in its environment.
+/// Only Linux shows the latter. A daemon has left its parent, and is known by the command's mark in its environment. Servers
+/// that set their title overwrite that, so the mark is also in the limit on file locks, which Linux only passes on.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Family {
     groups: Vec<Pid>,
     mark: String,
     /// Of the marks that begin with `mark`, only these count. Empty: all do.
     only: BTreeSet<Vec<u8>>,
-    /// Its processes at the last search. They stay in the family when their parents end.
+    /// The marks as limits.
+    limits: BTreeSet<u64>,
+    /// Its processes at the last search.
     known: Vec<Process>,
     /// The groups that have had SIGTERM. Many servers take a second one as an order to drop their work.
     terminated: Vec<Pid>,
@@ -32,7 +35,6 @@ struct Process {
     id: Pid,
     parent: Pid,
     group: Pid,
-    /// Tells it from a later process with the same id.
     started: u64,
     /// It has ended, but its parent has not noticed. In a container, that may never happen.
     is_zombie: bool,
@@ -40,19 +42,38 @@ struct Process {
 }
 
 impl Family {
-    /// One command, or several for one search.
-    pub(super) fn of(groups: Vec<Pid>, mark: &str, only: BTreeSet<Vec<u8>>) -> Self {
-        Self { groups, mark: mark.to_owned(), only, ..Self::default() }
+    /// Of a command that has just started.
+    pub(super) fn new(group: Pid, mark: &str) -> Self {
+        #[cfg(target_os = "linux")]
+        {
+            use rustix::process::{Resource, Rlimit, prlimit};
+            // Under a hard limit, only the environment has the mark.
+            let _ = prlimit(
+                Some(group),
+                Resource::Locks,
+                Rlimit { current: as_limit(mark.as_bytes()), maximum: None },
+            );
+        }
+        Self::of_many(vec![group], mark, [mark.into()].into(), false)
+    }
+
+    /// Several commands, for one search. With `takes_all`, any other mark with this prefix counts too.
+    pub(super) fn of_many(
+        groups: Vec<Pid>,
+        prefix: &str,
+        mut only: BTreeSet<Vec<u8>>,
+        takes_all: bool,
+    ) -> Self {
+        let limits = only.iter().filter_map(|mark| as_limit(mark)).collect();
+        only.retain(|_| !takes_all);
+        Self { groups, mark: prefix.to_owned(), only, limits, ..Self::default() }
     }
 
     /// Signals the command's own group, as a terminal would.
     pub(super) fn pass_on(&mut self, signal: Signal) {
-        let own = self.groups.clone();
-        self.search();
-        self.groups.retain(|group| own.contains(group));
         send(signal, &self.groups);
         if signal == Signal::TERM {
-            self.terminated = own;
+            self.terminated.clone_from(&self.groups);
         }
     }
 
@@ -65,9 +86,8 @@ impl Family {
     }
 
     pub(super) fn kill(&mut self) {
-        // Stop them at once, because the search takes time. Kill them only after it: it finds children through their
-        // parents.
-        send(Signal::STOP, &self.groups);
+        // The search takes time, so the known groups don't wait for it.
+        send(Signal::KILL, &self.groups);
         self.search();
         send(Signal::KILL, &self.groups);
     }
@@ -91,10 +111,12 @@ impl Family {
 
     /// Finds new groups, and forgets those that have ended, whose ids may soon belong to others.
     fn search(&mut self) {
+        // Deadlines leave little time, and most processes are older than any command.
+        let since = getppid().and_then(read).map_or(0, |parent| parent.started);
         let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
         let mut all: Vec<_> = entries
             .filter_map(|entry| read(parse_pid(entry.file_name().to_str()?)?))
-            .map(|process| Process { is_marked: self.has(process), ..process })
+            .map(|process| Process { is_marked: process.started >= since && self.has(process), ..process })
             .collect();
         self.find_groups(&all);
         self.groups.retain(|group| {
@@ -105,13 +127,17 @@ impl Family {
         self.known = all;
     }
 
-    /// Whether a process has the mark, or is known from an earlier search.
+    /// Whether a process has a mark of the family.
     fn has(&self, process: Process) -> bool {
+        let limits = std::fs::read_to_string(format!("/proc/{}/limits", process.id)).unwrap_or_default();
+        let limit = limits
+            .split_once("Max file locks")
+            .and_then(|(_, it)| it.split_whitespace().next()?.parse().ok());
         let environment = std::fs::read(format!("/proc/{}/environ", process.id)).unwrap_or_default();
         let found = memchr::memmem::find(&environment, self.mark.as_bytes());
         let found = found.and_then(|at| environment.get(at..at + MARK_BYTES));
         found.is_some_and(|mark| self.only.is_empty() || self.only.contains(mark))
-            || self.known.iter().any(|known| (known.id, known.started) == (process.id, process.started))
+            || limit.is_some_and(|limit| self.limits.contains(&limit))
     }
 
     fn find_groups(&mut self, processes: &[Process]) {
@@ -138,6 +164,11 @@ impl Family {
             next += 1;
         }
     }
+}
+
+/// The last 60 bits of a mark.
+fn as_limit(mark: &[u8]) -> Option<u64> {
+    u64::from_str_radix(str::from_utf8(mark.last_chunk::<15>()?).ok()?, 16).ok()
 }
 
 fn send<'a>(signal: Signal, groups: impl IntoIterator<Item = &'a Pid>) {
@@ -185,7 +216,7 @@ mod tests {
         for at in [0, 4, 6] {
             processes[at].is_marked = true;
         }
-        let mut family = Family::of(vec![processes[0].id], "", [].into());
+        let mut family = Family { groups: vec![processes[0].id], ..Family::default() };
         family.find_groups(&processes);
         assert_eq!(family.groups, [0, 6, 2, 3].map(|at| processes[at].group));
     }

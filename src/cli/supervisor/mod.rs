@@ -3,7 +3,7 @@
 //! **Guarantee.** Once a command is being ended, [`Supervised::wait`] returns only when all its processes are gone. So
 //! its caller releases no lock, shard or slot beside a server that a wrapper script has left running.
 //!
-//! **Method.** A command runs in its own process group, and a mark in its environment shows the children that leave
+//! **Method.** A command runs in its own process group, and an inherited mark shows the children that leave
 //! the group (`family`). A second process ends them if this one is killed or stopped (`watchdog`). A command in the
 //! user's session also needs its lock's deadlines and the terminal (`attended`).
 
@@ -73,7 +73,7 @@ impl Supervised {
         let started = Self {
             child,
             group,
-            family: Family::of(vec![group], &mark, [].into()),
+            family: Family::new(group, &mark),
             mark,
             watchdog,
             patience,

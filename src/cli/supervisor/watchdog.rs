@@ -204,8 +204,8 @@ impl Commands<'_> {
         if ends_all || !self.ended_marks.is_empty() && now >= self.search_at {
             let (groups, marks) =
                 (std::mem::take(&mut self.ended_groups), std::mem::take(&mut self.ended_marks));
-            // Without marks, the search also finds a command that could not be reported any more.
-            let mut family = Family::of(groups, self.prefix, if ends_all { [].into() } else { marks });
+            // In the end, the search also finds a command that could not be reported any more.
+            let mut family = Family::of_many(groups, self.prefix, marks, ends_all);
             family.terminate();
             self.search_at =
                 Clock.now() + (Clock.now().since(now) * SEARCH_PAUSE_FACTOR).min(MAX_SEARCH_PAUSE);

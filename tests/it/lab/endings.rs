@@ -25,7 +25,8 @@ const ENDS: [End; 6] =
     [End::Signal(Signal::INT), TERM, End::Signal(Signal::HUP), End::CtrlC, End::ClosedTerminal, KILL];
 
 /// Starts a server without `exec`, and hides Ctrl-C behind an ordinary exit code.
-const WRAPPER: &str = "trap 'exit 1' INT; echo $$ >wrapper.id; $AWAY sh ../server >/dev/null 2>&1 & wait";
+const WRAPPER: &str =
+    "trap 'exit 1' INT; echo $$ >wrapper.id; $AWAY sh ../server >/dev/null 2>&1 & sleep 600 & wait";
 /// Needs a moment to save, and saves only if its lock is still held then.
 const SERVER: &str = r#"trap 'asked=1; trap "" TERM HUP' TERM HUP; echo $$ >server.id
 while [ ! "$asked" -a -e server.id ]; do sleep 0.1; done
@@ -140,7 +141,7 @@ fn a_server_behind_a_wrapper_saves_and_is_gone_before_anything_is_released() {
     let lab = lab();
     for command in [
         "$RT lock $NAME -- sh ../wrapper",
-        "env AWAY=setsid $RT elect $NAME -- sh ../wrapper",
+        "env AWAY='setsid -f env -u ROUNDTABLE_LOCK_MARKS' $RT elect $NAME -- sh ../wrapper",
         "$RT register $NAME here -- sh ../wrapper",
         "$RT shards $NAME --count 1 -- sh ../wrapper",
         "$RT members --watch -- sh ../wrapper",

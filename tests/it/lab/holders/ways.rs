@@ -125,8 +125,10 @@ impl Way for Shell {
         } else {
             "echo $ROUNDTABLE_LOCK_TOKEN; cat; echo saved"
         };
-        let holder =
-            self.holder.insert(roundtable("lock", &[self.lock, "--lease", &lease, "--", "sh", "-c", script]));
+        let holder = self.holder.insert(roundtable(
+            "lock",
+            &[self.lock, "--wait=1m", "--lease", &lease, "--", "sh", "-c", script],
+        ));
         let Some(line) = BufReader::new(holder.stdout.as_mut().unwrap()).lines().next() else {
             self.release();
             return None;
