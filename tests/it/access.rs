@@ -18,8 +18,8 @@ use roundtable::wire::{
     AccessChange, AccessRequest, ChannelRequest, Consistency, Discard, InviteRequest, JoinTicket, Leave,
     Recover, Refusal, Renewal, Request, Response, Rpc, ShardMessage, Stop, View,
 };
-use tempfile::TempDir;
 
+use super::program::Machine;
 use super::redis::{Redis, serve};
 use super::swarm::{client_of, event, machine, on, settled, start, within};
 
@@ -186,7 +186,7 @@ async fn the_bearer_of_one_ticket_cannot_pose_as_a_node_for_another() {
 }
 
 /// A durable node on a machine of its own, always started with the same options.
-async fn service(machine: &TempDir, ticket: &Ticket) -> Node {
+async fn service(machine: &Machine, ticket: &Ticket) -> Node {
     start(on(machine).data_dir(machine.path().join("data")).join([ticket.to_string()])).await
 }
 

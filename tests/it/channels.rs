@@ -4,7 +4,6 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use roundtable::{Client, KeyErrorKind, MAX_DEADLINE, Node, Subscription, TestSwarm};
 use serde_json::Value;
 
-use super::durable::roundtable;
 use super::redis::{Redis, serve};
 use super::swarm::{client_of, machine, on, start, within};
 
@@ -117,13 +116,8 @@ async fn bench_measures_messages_and_requests_and_leaves_no_key() {
     let machine = machine();
     let node = start(on(&machine).partitions(1)).await;
     for op in ["publish", "request"] {
-        let mut bench = roundtable(&machine);
-        bench
-            .args(["bench", "--op", op])
-            .args("--clients 4 --keys 1000 --seconds 1 --format json".split(' '));
-        let output = bench.output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        let out = machine.out(&format!("bench --op {op} --clients 4 --keys 1000 --seconds 1 --format json"));
+        let report: Value = serde_json::from_str(&out).unwrap();
         assert!(report["fewest_per_lane"].as_u64() > Some(0) && report["failed"] == 0, "{report}");
     }
     assert_eq!(client_of(&node).scan("").try_collect::<Vec<_>>().await.unwrap(), []);

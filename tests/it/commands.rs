@@ -1,8 +1,7 @@
 //! Commands that nodes offer as programs, with real processes.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,13 +15,13 @@ use roundtable::wire::{
     Callers, CommandCall, Refusal, Request, Response, Rpc, WorkError, WorkRequest, WorkResponse,
 };
 use roundtable_core::future::{Boxed, boxed};
-use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use rustix::process::{Pid, Signal, test_kill_process};
 use serde_json::Value;
-use tempfile::TempDir;
 
 use super::access::knock;
 use super::datasets::put;
-use super::swarm::{client_of, machine, on, settled, start, within, without_settings};
+use super::program::{Machine, Running, finish};
+use super::swarm::{client_of, machine, on, settled, start, until, within};
 
 /// Starts two children, one of which leaves its session where it can, and notes all three ids in the file `$1`.
 const FAMILY: &str = r#"sleep 600 & one=$!
@@ -30,80 +29,19 @@ $(command -v setsid) sleep 600 >/dev/null 2>&1 &
 echo $$ $one $! > "$1.new"; mv "$1.new" "$1"
 "#;
 
-/// A process that ends with its test.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
+/// Starts a node that offers these commands. They must not see its variable `A_TOKEN`.
+async fn up(desk: &Machine, name: &str, options: &str, offers: &[&str]) -> Running {
+    let mut command = desk.command(&format!("up --in-memory --port 0 --partitions 4 {options}"));
+    command.env("A_TOKEN", "secret").args(offers.iter().flat_map(|offer| ["--program", offer]));
+    let mut node = desk.begin(&mut command, name);
+    node.says("ed the swarm").await;
+    node
 }
 
-/// A directory in which nodes and commands run.
-struct Desk(TempDir);
-
-impl Desk {
-    fn save(&self, name: &str, text: &str) {
-        fs::write(self.0.path().join(name), text).unwrap();
-    }
-
-    fn script(&self, name: &str, text: &str) {
-        self.save(name, &format!("#!/bin/sh\n{text}\n"));
-        fs::set_permissions(self.0.path().join(name), fs::Permissions::from_mode(0o755)).unwrap();
-    }
-
-    fn file(&self, name: &str) -> String {
-        fs::read_to_string(self.0.path().join(name)).unwrap_or_default()
-    }
-
-    fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_roundtable"));
-        without_settings(&mut command).current_dir(self.0.path()).env("A_TOKEN", "secret");
-        command.args(["--runtime-dir", "run", "--timeout", "60s"]).args(line.split_whitespace());
-        command.env("XDG_STATE_HOME", self.0.path().join("state")).stdin(Stdio::null());
-        command
-    }
-
-    /// The exit code, standard output and standard error of a command.
-    fn typed(&self, line: &str) -> (i32, String, String) {
-        let output = self.command(line).output().unwrap();
-        let text = |bytes| String::from_utf8(bytes).unwrap();
-        (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
-    }
-
-    fn says(&self, line: &str, code: i32, text: &str) {
-        let said = self.typed(line);
-        assert!(said.0 == code && said.2.contains(text), "{line}: {said:?}");
-    }
-
-    /// Starts a command whose standard output goes to this file.
-    fn begin(&self, command: &mut Command, file: &str) -> Running {
-        Running(command.stdout(fs::File::create(self.0.path().join(file)).unwrap()).spawn().unwrap())
-    }
-
-    async fn up(&self, name: &str, options: &str, offers: &[&str]) -> Running {
-        let mut command = self.command(&format!("up --in-memory --port 0 --partitions 4 {options}"));
-        command.args(offers.iter().flat_map(|offer| ["--program", offer]));
-        let node = self.begin(&mut command, name);
-        until("the node has a swarm", || self.file(name).contains("ed the swarm")).await;
-        node
-    }
-
-    /// Waits until a [`FAMILY`] has noted its ids in this file, and returns them.
-    async fn family(&self, file: &str) -> String {
-        until("the command runs", || !self.file(file).is_empty()).await;
-        self.file(file)
-    }
-}
-
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let waiting = async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    within(what, waiting).await;
+/// Waits until a [`FAMILY`] has noted its ids in this file, and returns them.
+async fn family(desk: &Machine, file: &str) -> String {
+    until("the command runs", || !desk.file(file).is_empty()).await;
+    desk.file(file)
 }
 
 async fn all_end(ids: &str) {
@@ -117,15 +55,15 @@ async fn all_end(ids: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_input_is_once_in_the_output_although_a_laptop_and_a_member_are_killed() {
-    let desk = Desk(machine());
+    let desk = machine();
     desk.script("work", r#"read n; echo >> "on$1"; until [ -e go ]; do sleep 0.1; done; echo "did $n""#);
     desk.script("hang", &format!("{FAMILY}wait"));
     let lines = |before: &str| (0..1000).map(|n| format!("{before}{n}\n")).collect::<Vec<_>>().concat();
-    desk.save("list.txt", &lines(""));
+    desk.save("list.txt", lines(""));
     let mut nodes = Vec::new();
     for node in 0..3 {
         nodes.push(
-            desk.up(&format!("node{node}"), "--program-slots 4", &[&format!("it=./work {node}")]).await,
+            up(&desk, &format!("node{node}"), "--program-slots 4", &[&format!("it=./work {node}")]).await,
         );
     }
     let mut job = desk.command("job run it --input list.txt --output out.txt --task-time 1h --format json");
@@ -133,15 +71,15 @@ async fn each_input_is_once_in_the_output_although_a_laptop_and_a_member_are_kil
     let runs = || (0..3).map(|node| desk.file(&format!("on{node}")).len()).collect::<Vec<_>>();
     until("each slot has a record", || runs() == [4; 3]).await;
 
-    let laptop = desk.up("laptop", "--weight 0 --program-slots 1", &["it=./hang ids"]).await;
-    let ids = desk.family("ids").await;
+    let laptop = up(&desk, "laptop", "--weight 0 --program-slots 1", &["it=./hang ids"]).await;
+    let ids = family(&desk, "ids").await;
     drop(laptop);
     all_end(&ids).await;
     assert_eq!(runs(), [4; 3]);
     drop(nodes.remove(0));
     desk.save("go", "");
 
-    assert!(job.0.wait().unwrap().success());
+    assert!(job.ended().await.success());
     assert!(desk.file("out.txt") == lines("did "));
     let summary: Value = serde_json::from_str(&desk.file("summary")).unwrap();
     assert_eq!((&summary["tasks"], summary["members"].as_array().unwrap().len()), (&1000.into(), 2));
@@ -150,14 +88,14 @@ async fn each_input_is_once_in_the_output_although_a_laptop_and_a_member_are_kil
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_records_can_be_the_next_input() {
-    let desk = Desk(machine());
+    let desk = machine();
     desk.script("show", r#"read n; cat "${n%,*}""#);
-    let _node = desk.up("node", "", &["show=./show", "flood=yes"]).await;
+    let _node = up(&desk, "node", "", &["show=./show", "flood=yes"]).await;
     desk.save("list.txt", "a\nb\nc\nd\n");
     desk.save("a", "one\ntwo\n");
     desk.save("c", "no line end");
     desk.says("job run show -i list.txt -o out.txt", 1, "--keep-going keeps");
-    assert!(!desk.0.path().join("out.txt").exists());
+    assert!(!desk.path().join("out.txt").exists());
 
     let (code, out, error) = desk.typed("job run show -i list.txt --keep-going");
     assert_eq!((code, &*out), (10, "one\ntwo\nno line end\n"));
@@ -183,9 +121,9 @@ async fn failed_records_can_be_the_next_input() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_command_runs_if_its_results_cannot_be_saved() {
-    let desk = Desk(machine());
+    let desk = machine();
     desk.script("work", "touch ran");
-    let _node = desk.up("node", "", &["work=./work"]).await;
+    let _node = up(&desk, "node", "", &["work=./work"]).await;
     desk.save("list.txt", "a\n");
     desk.says("job run work -i list.txt --output none/out.txt", 1, "none/out.txt: No such file");
     desk.says(
@@ -198,24 +136,24 @@ async fn no_command_runs_if_its_results_cannot_be_saved() {
     desk.says("job run work -i list.txt --journal list.txt --resume", 4, "not the journal of a job");
     desk.says("job run work -i list.txt --journal same -o run/../same", 2, "a file of its own");
     desk.says("job run ./work -i list.txt", 1, "offer it on each machine");
-    assert!(!desk.0.path().join("ran").exists());
+    assert!(!desk.path().join("ran").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_caller_decides_nothing_but_the_record() {
-    let desk = Desk(machine());
-    let _node = desk.up("node", "", &["quote=printf [%s] {}", "env=env", "copy,write=cat"]).await;
+    let desk = machine();
+    let _node = up(&desk, "node", "", &["quote=printf [%s] {}", "env=env", "copy,write=cat"]).await;
     desk.save("list.txt", "a  b; echo $(id) *\n--version\n+x\n\n");
     let (code, out, error) = desk.typed("job run quote -i list.txt --keep-going --failed left");
     assert_eq!((code, &*out, &*desk.file("left")), (10, "[a  b; echo $(id) *]\n[]\n", "--version\n+x\n"));
     assert!(error.contains("could be read as an option"), "{error}");
     desk.says("job run quote --arg x -i list.txt", 2, "takes no arguments");
-    let (_, variables, _) = desk.typed("job run env -i list.txt");
+    let (_, variables, _) = finish(desk.command("job run env -i list.txt").env("A_TOKEN", "secret"));
     assert!(variables.contains("PATH=") && !variables.contains("A_TOKEN"), "{variables}");
 
     assert_eq!(desk.typed("ticket --rights write --save ticket").0, 0);
-    let elsewhere = Desk(machine());
-    elsewhere.save("ticket", &desk.file("ticket"));
+    let elsewhere = machine();
+    elsewhere.save("ticket", desk.file("ticket"));
     elsewhere.save("list.txt", "-a\n");
     elsewhere.says("job run env -i list.txt --server @ticket", 1, "the ticket has write rights");
     assert_eq!(elsewhere.typed("job run copy -i list.txt --server @ticket").1, "-a\n");
@@ -230,10 +168,10 @@ async fn the_two_lines_of_readme_work() {
     let (offer, run) = ("sum=cksum {}", "job run sum --input -");
     let readme = include_str!("../../README.md");
     assert!(readme.contains(&format!("up --program '{offer}'`")) && readme.contains(&format!("{run}`")));
-    let desk = Desk(machine());
-    let _node = desk.up("node", "", &[offer]).await;
+    let desk = machine();
+    let _node = up(&desk, "node", "", &[offer]).await;
     desk.save("list", "/bin/sh\n/bin/ls\n");
-    let sums = desk.command(run).stdin(fs::File::open(desk.0.path().join("list")).unwrap()).output().unwrap();
+    let sums = desk.command(run).stdin(fs::File::open(desk.path().join("list")).unwrap()).output().unwrap();
     assert_eq!(sums.stdout, Command::new("cksum").args(["/bin/sh", "/bin/ls"]).output().unwrap().stdout);
 }
 
@@ -308,13 +246,13 @@ async fn the_node_checks_the_rights_whatever_a_request_claims() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_and_its_children_end_with_their_task() {
-    let desk = Desk(machine());
+    let desk = machine();
     desk.script("leave", FAMILY);
     desk.script("hang", &format!("{FAMILY}wait"));
-    let _node = desk.up("node", "", &["leave=./leave {}", "hang=./hang {}"]).await;
+    let _node = up(&desk, "node", "", &["leave=./leave {}", "hang=./hang {}"]).await;
     desk.save("list.txt", "left");
     desk.says("job run leave -i list.txt", 0, "a background process still had the output open");
-    all_end(&desk.family("left").await).await;
+    all_end(&family(&desk, "left").await).await;
 
     // A filter that has only standard error open holds up no result.
     desk.script("leave", "sleep 600 | cat >/dev/null & echo result");
@@ -324,7 +262,7 @@ async fn a_command_and_its_children_end_with_their_task() {
     desk.script("leave", &format!("exec >/dev/null 2>&1; trap '' TERM; {FAMILY}"));
     desk.save("list.txt", "deaf");
     assert_eq!(desk.typed("job run leave -i list.txt").0, 0);
-    all_end(&desk.family("deaf").await).await;
+    all_end(&family(&desk, "deaf").await).await;
 
     desk.save("list.txt", "late");
     desk.says("job run hang -i list.txt --task-time 500ms", 1, "took longer than 500 ms");
@@ -332,29 +270,29 @@ async fn a_command_and_its_children_end_with_their_task() {
 
     desk.save("list.txt", "interrupted");
     let mut job = desk.begin(&mut desk.command("job run hang -i list.txt --task-time 1h"), "out");
-    let ids = desk.family("interrupted").await;
-    kill_process(Pid::from_child(&job.0), Signal::INT).unwrap();
-    assert_eq!(job.0.wait().unwrap().code(), Some(130));
+    let ids = family(&desk, "interrupted").await;
+    job.signal(Signal::INT);
+    assert_eq!(job.ended().await.code(), Some(130));
     all_end(&ids).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_goes_on_from_its_journal_whatever_has_ended_it() {
-    let desk = Desk(machine());
+    let desk = machine();
     let step = "until [ -e go$1 ]; do sleep 0.1; done; echo $1 >> ran; [ ! -e bad$1 ] && echo $1";
     desk.script("step", step);
-    let _node = desk.up("node", "--program-slots 1", &["step=./step {}"]).await;
+    let _node = up(&desk, "node", "--program-slots 1", &["step=./step {}"]).await;
     let all = "1\n2\n3\n4\n5\n";
     desk.save("list", all);
     for (done, signal, resume) in
         [(1, Signal::INT, ""), (2, Signal::TERM, "--resume"), (3, Signal::KILL, "--resume")]
     {
         let mut job = desk.command(&format!("job run step -i list --task-time 1h {resume}"));
-        let mut job = desk.begin(job.stderr(fs::File::create(desk.0.path().join("said")).unwrap()), "out");
+        let mut job = desk.begin(job.stderr(fs::File::create(desk.path().join("said")).unwrap()), "out");
         desk.save(&format!("go{done}"), "");
         until("the results so far are printed", || desk.file("out") == all[..2 * done]).await;
-        kill_process(Pid::from_child(&job.0), signal).unwrap();
-        assert!(!job.0.wait().unwrap().success());
+        job.signal(signal);
+        assert!(!job.ended().await.success());
         let said = desk.file("said");
         assert!(signal == Signal::KILL || said.contains(&format!("{done} of 5 commands ran")), "{said}");
     }
@@ -364,10 +302,10 @@ async fn a_job_goes_on_from_its_journal_whatever_has_ended_it() {
         desk.save(file, "");
     }
     desk.says("job run step -i list --resume -o whole", 1, "4 of 5 commands ran to the end, and 1 failed");
-    assert!(!desk.0.path().join("whole").exists());
+    assert!(!desk.path().join("whole").exists());
     desk.says("job run step -i list --resume --keep-going", 10, "--resume");
 
-    let journals = || fs::read_dir(desk.0.path().join("state/roundtable/jobs")).unwrap().flatten();
+    let journals = || fs::read_dir(desk.path().join("state/roundtable/jobs")).unwrap().flatten();
     let journal = fs::read_to_string(journals().next().unwrap().path()).unwrap();
     assert!(journal.contains(r#"{"record":3,"exit_code":1,"machine":""#), "{journal}");
     desk.script("step", &step.replace("bad", "worse"));
@@ -379,14 +317,14 @@ async fn a_job_goes_on_from_its_journal_whatever_has_ended_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn output_and_errors_arrive_as_they_were_printed() {
-    let desk = Desk(machine());
+    let desk = machine();
     desk.script("bytes", r#"printf "$1\n\000"; printf "odd $1\033\n" >&2"#);
     // The filter takes longer than a background process may, and that of record b leaves the process group.
     desk.save(
         "filter",
         "[ $1 = a ] || away=setsid; exec > >(exec $away sh -c 'sleep 3; sort'); echo z$1; echo $1",
     );
-    let _node = desk.up("node", "--program-slots 2", &["bytes=./bytes {}", "filter=bash filter {}"]).await;
+    let _node = up(&desk, "node", "--program-slots 2", &["bytes=./bytes {}", "filter=bash filter {}"]).await;
     desk.save("list", "a\nb\n");
     let (code, out, error) = desk.typed("job run bytes -i list");
     assert_eq!((code, &*out), (0, "a\n\0b\n\0"));
@@ -398,8 +336,8 @@ async fn output_and_errors_arrive_as_they_were_printed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_cells_of_a_table_are_arguments() {
-    let desk = Desk(machine());
-    let _node = desk.up("node", "", &["quote=printf [%s] {2} {1}"]).await;
+    let desk = machine();
+    let _node = up(&desk, "node", "", &["quote=printf [%s] {2} {1}"]).await;
     desk.save("a.csv", "\u{feff}n;note\r\n1;\"a;\"\"b\"\"\"\r\n\r\n2;\"c\nd\"\r\n3;\r\n4\r\n5;-x\r\n");
     let (code, out, error) = desk.typed("job run quote -i a.csv --header --keep-going");
     assert_eq!((code, &*out), (10, "[a;\"b\"][1]\n[c\nd][2]\n[][3]\n"));
@@ -408,10 +346,10 @@ async fn the_cells_of_a_table_are_arguments() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_pass_a_machine_that_lacks_its_script_or_is_busy() {
-    let desk = Desk(machine());
+    let desk = machine();
     desk.script("hang", &format!("{FAMILY}wait"));
-    let _oak = desk.up("oak", "--name oak --program-slots 1", &["it=cat", "hang=./hang {}"]).await;
-    let _elm = desk.up("elm", "--name elm --program-slots 1", &["it=./late"]).await;
+    let _oak = up(&desk, "oak", "--name oak --program-slots 1", &["it=cat", "hang=./hang {}"]).await;
+    let _elm = up(&desk, "elm", "--name elm --program-slots 1", &["it=./late"]).await;
     let offers = || desk.typed("job offers").1;
     until("both are listed", || offers().lines().filter(|line| line.starts_with("it")).count() == 2).await;
     until("the cause is listed", || offers().contains("`./late` is no executable file")).await;
@@ -429,7 +367,7 @@ async fn records_pass_a_machine_that_lacks_its_script_or_is_busy() {
     desk.script("late", "cat");
     desk.save("one", "ids");
     let _long = desk.begin(&mut desk.command("job run hang -i one --task-time 1h"), "out");
-    desk.family("ids").await;
+    family(&desk, "ids").await;
     let _short = desk.begin(&mut desk.command("job run it -i list"), "short");
     until("the idle machine has run all", || desk.file("short") == desk.file("list")).await;
     until("oak is listed as busy", || offers().contains("1 of 1")).await;
@@ -437,7 +375,7 @@ async fn records_pass_a_machine_that_lacks_its_script_or_is_busy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_warns_once_if_its_machines_run_different_scripts() {
-    let desk = Desk(machine());
+    let desk = machine();
     // No record ends before each machine has one.
     for name in ["oak", "elm"] {
         desk.script(
@@ -445,8 +383,8 @@ async fn a_job_warns_once_if_its_machines_run_different_scripts() {
             &format!("touch {name}.runs; until [ -e oak.runs -a -e elm.runs ]; do sleep 0.1; done; cat"),
         );
     }
-    let _oak = desk.up("oak.log", "--program-slots 1", &["it=./oak", "same=cat"]).await;
-    let _elm = desk.up("elm.log", "--program-slots 1", &["it=./elm", "same=cat"]).await;
+    let _oak = up(&desk, "oak.log", "--program-slots 1", &["it=./oak", "same=cat"]).await;
+    let _elm = up(&desk, "elm.log", "--program-slots 1", &["it=./elm", "same=cat"]).await;
     desk.save("list", "a\nb\nc\nd\ne\nf\n");
     for (program, warnings) in [("it", 1), ("same", 0)] {
         let (code, out, error) = desk.typed(&format!("job run {program} -i list"));
@@ -457,14 +395,14 @@ async fn a_job_warns_once_if_its_machines_run_different_scripts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_command_cleans_up_when_its_job_or_its_node_ends() {
-    let desk = Desk(machine());
+    let desk = machine();
     desk.script("tidy", &format!("trap 'echo tidy; rm $1' TERM; {FAMILY}wait"));
-    let node = desk.up("node", "", &["tidy=./tidy {}"]).await;
+    let node = up(&desk, "node", "", &["tidy=./tidy {}"]).await;
     desk.save("list", "ids");
     for ends_node in [false, true] {
         let job = desk.begin(&mut desk.command("job run tidy -i list --task-time 1h"), "out");
-        let ids = desk.family("ids").await;
-        kill_process(Pid::from_child(if ends_node { &node.0 } else { &job.0 }), Signal::TERM).unwrap();
+        let ids = family(&desk, "ids").await;
+        (if ends_node { &node } else { &job }).signal(Signal::TERM);
         all_end(&ids).await;
         assert_eq!(desk.file("ids"), "", "{ends_node}");
     }
@@ -472,17 +410,16 @@ async fn a_command_cleans_up_when_its_job_or_its_node_ends() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_of_a_watch_of_members_ends_before_it() {
-    let desk = Desk(machine());
+    let desk = machine();
     desk.script(
         "balance",
         "trap 'sleep 0.2; echo tidy; exit 1' TERM; echo $$ > id; while [ -e id ]; do sleep 0.1; done",
     );
-    let _node = desk.up("node", "", &[]).await;
+    let _node = up(&desk, "node", "", &[]).await;
     let mut watch = desk.begin(&mut desk.command("members --watch -- ./balance"), "out");
-    desk.family("id").await;
-    kill_process(Pid::from_child(&watch.0), Signal::TERM).unwrap();
-    until("the watch ends", || watch.0.try_wait().unwrap().is_some()).await;
-    assert_eq!((watch.0.wait().unwrap().code(), &*desk.file("out")), (Some(0), "tidy\n"));
+    family(&desk, "id").await;
+    watch.signal(Signal::TERM);
+    assert_eq!((watch.ended().await.code(), &*desk.file("out")), (Some(0), "tidy\n"));
 
     // The command has its own process group, so it gets Ctrl-C once, from the watch.
     desk.script(
@@ -490,22 +427,21 @@ async fn the_command_of_a_watch_of_members_ends_before_it() {
         "trap 'echo int' INT; echo $$ > deaf.id; while [ -e deaf.id ]; do sleep 0.1 & wait; done",
     );
     let mut watch = desk.begin(&mut desk.command("members --watch -- ./deaf"), "out");
-    let id = desk.family("deaf.id").await;
-    kill_process(Pid::from_child(&watch.0), Signal::INT).unwrap();
-    until("the command gets it", || desk.file("out") == "int\n").await;
-    kill_process(Pid::from_child(&watch.0), Signal::INT).unwrap();
-    until("a second signal ends the watch", || watch.0.try_wait().unwrap().is_some()).await;
-    assert_eq!((watch.0.wait().unwrap().code(), &*desk.file("out")), (Some(130), "int\n"));
+    let id = family(&desk, "deaf.id").await;
+    watch.signal(Signal::INT);
+    watch.says("int").await;
+    watch.signal(Signal::INT);
+    assert_eq!((watch.ended().await.code(), &*desk.file("out")), (Some(130), "int\n"));
     all_end(&id).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_command_of_register_ends_with_it() {
-    let desk = Desk(machine());
+    let desk = machine();
     desk.script("hang", &format!("{FAMILY}wait"));
-    let _node = desk.up("node", "", &[]).await;
+    let _node = up(&desk, "node", "", &[]).await;
     let register = desk.begin(&mut desk.command("register web/1 here -- ./hang ids"), "out");
-    let ids = desk.family("ids").await;
+    let ids = family(&desk, "ids").await;
     drop(register);
     all_end(&ids).await;
 }
@@ -513,13 +449,13 @@ async fn the_command_of_register_ends_with_it() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn a_command_runs_as_long_as_its_caller_lives() {
-    let desk = Desk(machine());
+    let desk = machine();
     desk.script("hang", &format!("{FAMILY}wait"));
-    let _node = desk.up("node", "--program-slots 2", &["hang=./hang {}", "nap=sleep {}"]).await;
+    let _node = up(&desk, "node", "--program-slots 2", &["hang=./hang {}", "nap=sleep {}"]).await;
     desk.save("list.txt", "ids");
     desk.save("naps.txt", "35");
     let job = desk.begin(&mut desk.command("job run hang -i list.txt --task-time 1h"), "out");
-    let ids = desk.family("ids").await;
+    let ids = family(&desk, "ids").await;
     drop(job);
     desk.says("job run nap -i naps.txt", 0, "0 lines of output: in");
     all_end(&ids).await;

@@ -14,7 +14,7 @@ use roundtable::node::{Connection, Node, NodeBuilder, StartError};
 use roundtable::wire::{Rpc, Site, WorkError};
 
 use super::datasets::{get, lines, put};
-use super::sorting::{fits_repeatedly, roundtable};
+use super::sorting::fits_repeatedly;
 use super::swarm::{client_of, machine, on, settled, start, within};
 
 /// Interval between checks of a condition.
@@ -382,34 +382,33 @@ async fn programs_run_from_the_command_line() {
     let node = start(on(&machine).program(panics)).await;
     let file = |name: &str| machine.path().join(name);
     std::fs::write(file("in.txt"), "a rose is a rose\nis a rose\n").unwrap();
-    let typed = |line: &str| roundtable(&machine, &line.split(' ').collect::<Vec<_>>());
-    assert_eq!(typed("dataset put text in.txt").0, 0);
+    machine.out("dataset put text in.txt");
     let counted = "a\t3\nis\t2\nrose\t3\n";
     let lines = |text: &str| {
         let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
         lines.sort();
         lines.concat()
     };
-    let (code, counts) = typed("job run word-count --input text");
+    let (code, counts, _) = machine.typed("job run word-count --input text");
     assert_eq!((code, lines(&counts)), (0, lines(counted)));
     // To a dataset and from it; from a file and to one.
-    let (code, summary) = typed("job run word-count --input text --output counts --format json");
+    let (code, summary, _) = machine.typed("job run word-count --input text --output counts --format json");
     let summary: serde_json::Value = serde_json::from_str(&summary).unwrap();
     assert_eq!((code, &summary["records"], &summary["local"]), (0, &3.into(), &summary["tasks"]));
-    assert_eq!(typed("job run top --arg 2 --arg 2 --input counts").1, "a\t3\nrose\t3\n");
-    assert_eq!(typed("job run grep --arg a --input in.txt -o out.txt").0, 0);
+    assert_eq!(machine.typed("job run top --arg 2 --arg 2 --input counts").1, "a\t3\nrose\t3\n");
+    machine.out("job run grep --arg a --input in.txt -o out.txt");
     assert_eq!(std::fs::read_to_string(file("out.txt")).unwrap(), "a rose is a rose\nis a rose\n");
     client_of(&node).put("city/rome", "old").await.unwrap();
-    assert_eq!(typed("job run distinct --keys city/"), (0, "city/rome\told\n".to_owned()));
+    assert_eq!(machine.out("job run distinct --keys city/"), "city/rome\told\n");
     // After each of these errors, there is no output.
-    assert_eq!(typed("job run none --input text").0, 3);
-    assert_eq!(typed("job run word-count@2 --input text").0, 3);
-    assert_eq!(typed("job run count --input none").0, 3);
-    assert_eq!(typed("job run count --input text --output counts").0, 4);
-    assert_eq!(typed("job run panics@3 --input text --output other").0, 1);
-    assert_eq!(typed("job run grep --input text --output other").0, 1);
-    assert_eq!(typed("job run count").0, 2);
-    assert_eq!(typed("job run @ --input text").0, 2);
+    assert_eq!(machine.typed("job run none --input text").0, 3);
+    assert_eq!(machine.typed("job run word-count@2 --input text").0, 3);
+    assert_eq!(machine.typed("job run count --input none").0, 3);
+    assert_eq!(machine.typed("job run count --input text --output counts").0, 4);
+    assert_eq!(machine.typed("job run panics@3 --input text --output other").0, 1);
+    assert_eq!(machine.typed("job run grep --input text --output other").0, 1);
+    assert_eq!(machine.typed("job run count").0, 2);
+    assert_eq!(machine.typed("job run @ --input text").0, 2);
     let left: Vec<_> = client_of(&node).datasets().try_collect().await.unwrap();
     assert_eq!(left.len(), 2);
 }

@@ -13,8 +13,8 @@ use roundtable::client::Client;
 use roundtable::dataset::{DatasetSummary, Format, MAX_BLOCK_BYTES};
 use roundtable::node::{Connection, Node};
 use roundtable::wire::{BlockRefusal, Rpc};
-use tempfile::TempDir;
 
+use super::program::Machine;
 use super::swarm::{client_of, machine, on, settled, start, within};
 
 /// Interval between checks of a condition.
@@ -47,7 +47,7 @@ pub(super) async fn get<R: Rpc>(client: &Client<R>, name: &str) -> Result<Vec<u8
 }
 
 /// The data directories of durable nodes.
-struct Disks(TempDir);
+struct Disks(Machine);
 
 impl Disks {
     fn new() -> Self {
@@ -89,7 +89,7 @@ fn collect(directory: &Path, found: &mut BTreeMap<String, PathBuf>) {
     }
 }
 
-async fn durable(machine: &TempDir, disks: &Disks, count: usize) -> Vec<Node> {
+async fn durable(machine: &Machine, disks: &Disks, count: usize) -> Vec<Node> {
     let mut nodes = Vec::new();
     for number in 0..count {
         let builder = on(machine).data_dir(disks.of(number)).replace_after(Duration::from_secs(1));

@@ -3,22 +3,21 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use roundtable::client::Error;
 use roundtable::id::{NodeId, PartitionId, Version};
 use roundtable::net::Secret;
 use roundtable::node::{Node, NodeBuilder};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
-use tempfile::TempDir;
 
-use super::swarm::{client_of, machine, on, settled, start, within, without_settings};
+use super::program::{Machine, Running};
+use super::swarm::{client_of, machine, on, settled, start, until, within};
 
 /// A node on this machine with its own data directory.
-pub(super) fn durable(machine: &TempDir, name: &str) -> NodeBuilder {
+pub(super) fn durable(machine: &Machine, name: &str) -> NodeBuilder {
     on(machine).data_dir(machine.path().join(name)).partitions(16).replace_after(Duration::from_secs(3))
 }
 
@@ -84,33 +83,8 @@ async fn read_all(node: &Node, keys: std::ops::Range<u32>) {
     }
 }
 
-/// Runs a command on this machine.
-async fn command(machine: &TempDir, line: &str) -> Output {
-    let mut command = roundtable(machine);
-    command.args(line.split_whitespace());
-    let what = format!("roundtable {line}");
-    let ended = tokio::task::spawn_blocking(move || command.output().unwrap());
-    within(&what, ended).await.unwrap()
-}
-
-pub(super) fn roundtable(machine: &TempDir) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_roundtable"));
-    without_settings(&mut command).env("ROUNDTABLE_TIMEOUT", "60s");
-    command.arg("--runtime-dir").arg(machine.path().join("run")).stdin(Stdio::null());
-    command.env("XDG_STATE_HOME", machine.path().join("state"));
-    command
-}
-
-fn code(output: &Output) -> Option<i32> {
-    output.status.code()
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
-
-fn json_lines(output: &Output) -> Vec<Value> {
-    text(&output.stdout).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+fn json_lines(out: &str) -> Vec<Value> {
+    out.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -173,9 +147,8 @@ async fn when_two_of_three_are_gone_for_good_the_third_goes_on() {
     fill(&survivor, 0..60).await;
     let before = client_of(&survivor).put("last", "word").await.unwrap();
 
-    let output = command(&machine, "recover").await;
-    assert_eq!(code(&output), Some(0), "{output:?}");
-    assert!(text(&output.stdout).contains("nothing to recover"), "{output:?}");
+    let said = machine.out("recover");
+    assert!(said.contains("nothing to recover"), "{said}");
 
     let lost_id = lost.id();
     drop((lost, gone));
@@ -188,9 +161,7 @@ async fn when_two_of_three_are_gone_for_good_the_third_goes_on() {
     let refused = within("put", client_of(&survivor).put("key", "value")).await;
     assert!(matches!(refused, Err(Error::NoQuorum)), "{refused:?}");
 
-    let output = command(&machine, "status").await;
-    assert_eq!(code(&output), Some(5), "{output:?}");
-    let said = text(&output.stdout);
+    let said = machine.says("status", 5, "").0;
     assert!(
         said.contains("partitions 0-15: voters") && said.contains("..") && said.contains("missing"),
         "{said}"
@@ -199,26 +170,19 @@ async fn when_two_of_three_are_gone_for_good_the_third_goes_on() {
     assert!(said.contains(&format!("..{short} at 127.0.0.1:")), "{said}");
 
     // Without --force, it explains and changes nothing.
-    let output = command(&machine, "recover").await;
-    let said = text(&output.stdout);
-    assert_eq!(code(&output), Some(5), "{output:?}");
+    let (said, _) = machine.says("recover", 5, "nothing was changed");
     assert!(said.contains("partitions 0-15 (16): no quorum") && said.contains("the freshest"), "{said}");
     assert!(said.contains(&format!("missing   ..{short}")) && said.contains("Then try to bring"), "{said}");
-    assert!(text(&output.stderr).contains("nothing was changed"), "{output:?}");
     assert!(client_of(&survivor).put("key", "value").await.is_err());
 
     // One partition, then all.
-    let output = command(&machine, "recover --force --partition 3 --format json").await;
-    assert_eq!(code(&output), Some(0), "{output:?}");
-    let lines = json_lines(&output);
+    let lines = json_lines(&machine.out("recover --force --partition 3 --format json"));
     assert_eq!(lines[0]["groups"][0]["partitions"], serde_json::json!([3]));
     assert_eq!((&lines[1]["event"], &lines[1]["partition"]), (&"recovered".into(), &3.into()));
     assert_eq!((&lines[2]["event"], &lines[2]["serving"]), (&"done".into(), &1.into()));
-    let output = command(&machine, "recover --force").await;
-    assert_eq!(code(&output), Some(0), "{output:?}");
-    assert!(text(&output.stdout).contains("15 partitions serve again"), "{output:?}");
-    let output = command(&machine, "status").await;
-    assert_eq!(code(&output), Some(0), "{output:?}");
+    let said = machine.out("recover --force");
+    assert!(said.contains("15 partitions serve again"), "{said}");
+    machine.out("status");
 
     read_all(&survivor, 0..60).await;
     let after = client_of(&survivor).put("last", "again").await.unwrap();
@@ -258,13 +222,12 @@ async fn damage_on_the_only_disk_loses_the_entries_after_it_once_the_user_agrees
     let refused = within("put", client_of(&node).put("key", "value")).await;
     assert!(matches!(refused, Err(Error::NoQuorum)), "{refused:?}");
     for (key, left) in [("key99", true), ("key100", false), ("key199", false)] {
-        let output = command(&machine, &format!("get --stale {key}")).await;
-        assert_eq!(output.status.success(), left, "{key}: {output:?}");
+        let output = machine.typed(&format!("get --stale {key}"));
+        assert_eq!(output.0 == 0, left, "{key}: {output:?}");
     }
-    let output = command(&machine, "recover").await;
-    assert!(text(&output.stdout).contains("100 keys"), "{output:?}");
-    let output = command(&machine, "recover --force").await;
-    assert_eq!(code(&output), Some(0), "{output:?}");
+    let said = machine.typed("recover").1;
+    assert!(said.contains("100 keys"), "{said}");
+    machine.out("recover --force");
     read_all(&node, 0..100).await;
 
     // The last node leaves, and keeps the last copy.
@@ -329,9 +292,7 @@ async fn a_lost_partition_restarts_empty_only_on_request() {
     assert!(held.len() < 16 && kept < 60);
     drop(nodes);
 
-    let output = command(&machine, "recover --force --format json").await;
-    assert_eq!(code(&output), Some(5), "{output:?}");
-    let lines = json_lines(&output);
+    let lines = json_lines(&machine.says("recover --force --format json", 5, "").0);
     let groups = lines[0]["groups"].as_array().unwrap();
     let lost = groups.iter().find(|group| group["condition"] == "lost").unwrap();
     assert_eq!(lost["heir"], survivor.id().to_string());
@@ -340,138 +301,81 @@ async fn a_lost_partition_restarts_empty_only_on_request() {
     let keys = async |node: &Node| holds(node).await.values().sum::<u64>();
     assert_eq!(keys(&survivor).await, kept);
 
-    let output = command(&machine, "recover --force").await;
-    assert_eq!(code(&output), Some(5), "{output:?}");
-    assert!(text(&output.stderr).contains("--abandon-lost"), "{output:?}");
-    let output = command(&machine, "recover --force --abandon-lost").await;
-    assert_eq!(code(&output), Some(0), "{output:?}");
-    assert!(text(&output.stdout).contains("starts empty"), "{output:?}");
+    machine.says("recover --force", 5, "--abandon-lost");
+    let said = machine.out("recover --force --abandon-lost");
+    assert!(said.contains("starts empty"), "{said}");
     assert_eq!((holds(&survivor).await.len(), keys(&survivor).await), (16, kept));
     fill(&survivor, 0..60).await;
     read_all(&survivor, 0..60).await;
 }
 
-/// A node in its own process.
-struct Up {
-    child: Child,
-    node: NodeId,
-    output: BufReader<std::process::ChildStdout>,
-}
-
-impl Up {
-    /// In memory, unless the flags name a directory.
-    fn start(machine: &TempDir, flags: &str) -> Self {
-        let mut command = roundtable(machine);
-        command.arg("up").args(flags.split_whitespace());
-        if !flags.contains("--data-dir") {
-            command.arg("--in-memory");
-        }
-        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-        let mut output = BufReader::new(child.stdout.take().unwrap());
-        let first = line_with(&mut output, "listens on");
-        let node = first.split_whitespace().nth(1).unwrap().parse().unwrap();
-        Self { child, node, output }
-    }
-
-    fn says(&mut self, what: &str) {
-        line_with(&mut self.output, what);
-    }
-}
-
-impl Drop for Up {
-    fn drop(&mut self) {
-        // It may have ended already.
-        drop(self.child.kill());
-        drop(self.child.wait());
-    }
-}
-
-fn line_with(output: &mut impl BufRead, what: &str) -> String {
-    let mut line = String::new();
-    while !line.contains(what) {
-        line.clear();
-        assert_ne!(output.read_line(&mut line).unwrap(), 0, "it ended before it said {what:?}");
-    }
-    line
+/// Starts a node in its own process, and waits until it says this. Its output goes to the file `log`.
+async fn up(machine: &Machine, log: &str, flags: &str, text: &str) -> (Running, NodeId) {
+    let mut node = machine.begin(machine.command(&format!("up {flags}")).stderr(Stdio::null()), log);
+    let id = node.says("listens on").await.split_whitespace().nth(1).unwrap().parse().unwrap();
+    node.says(text).await;
+    (node, id)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stop_returns_when_the_node_has_stopped() {
     let machine = machine();
     let directory = |name| format!("--partitions 8 --data-dir {}", machine.path().join(name).display());
-    let mut first = Up::start(&machine, &directory("a"));
-    first.says("created");
-    let mut second = Up::start(&machine, &directory("b"));
-    second.says("joined");
-    assert_eq!(code(&command(&machine, "put greeting hello").await), Some(0));
+    let mut first = up(&machine, "first", &directory("a"), "created").await;
+    let mut second = up(&machine, "second", &directory("b"), "joined").await;
+    machine.out("put greeting hello");
 
     // Two nodes run here, so `stop` needs to know which one.
-    let output = command(&machine, "stop").await;
-    assert_eq!(code(&output), Some(2), "{output:?}");
-    let said = text(&output.stderr);
-    assert!(said.contains("which one to stop") && said.contains(&second.node.short()), "{said}");
+    let (_, said) = machine.says("stop", 2, "which one to stop");
+    assert!(said.contains(&second.1.short()), "{said}");
 
-    for (round, node) in [&mut first, &mut second].into_iter().enumerate() {
-        let line = format!("stop {}{}", node.node, [" --format json", ""][round]);
-        let output = command(&machine, &line).await;
-        assert_eq!(code(&output), Some(0), "{output:?}");
-        let said = text(&output.stdout);
+    for (round, (node, id)) in [&mut first, &mut second].into_iter().enumerate() {
+        let line = format!("stop {id}{}", [" --format json", ""][round]);
+        let said = machine.out(&line);
         if round == 0 {
-            let events: Vec<_> = json_lines(&output).iter().map(|line| line["event"].clone()).collect();
+            let events: Vec<_> = json_lines(&said).iter().map(|line| line["event"].clone()).collect();
             assert_eq!(events, ["stopping", "stopped"]);
         } else {
             assert!(said.contains("take over what it leads") && said.contains("has stopped"), "{said}");
         }
-        node.says("stopping: asked by a client");
-        assert!(node.child.wait().unwrap().success());
-        let id = node.node;
-        *node = Up::start(&machine, &directory(["a", "b"][round]));
-        assert_eq!(node.node, id);
-        node.says("back in the swarm");
+        node.says("stopping: asked by a client").await;
+        assert!(node.ended().await.success());
+        let back = up(&machine, &id.short(), &directory(["a", "b"][round]), "back in the swarm").await;
+        assert_eq!(back.1, *id);
+        *node = back.0;
     }
-    within("both serve", async { while code(&command(&machine, "status").await) != Some(0) {} }).await;
-    let output = command(&machine, "get greeting").await;
-    assert_eq!((code(&output), text(&output.stdout)), (Some(0), "hello".to_owned()), "{output:?}");
+    until("both serve", || machine.typed("status").0 == 0).await;
+    assert_eq!(machine.out("get greeting"), "hello");
 
     // A node without a data directory could not come back, so `stop` refuses.
-    let mut fleeting = Up::start(&machine, "");
-    fleeting.says("joined");
+    let (mut fleeting, id) = up(&machine, "fleeting", "--in-memory", "joined").await;
     for format in ["", " --format json"] {
-        let output = command(&machine, &format!("stop {}{format}", fleeting.node)).await;
-        assert_eq!(code(&output), Some(1), "{output:?}");
-        let said = text(&output.stderr);
-        assert!(said.contains("keeps nothing on disk") && said.contains("let it leave instead"), "{said}");
+        let (_, said) = machine.says(&format!("stop {id}{format}"), 1, "keeps nothing on disk");
+        assert!(said.contains("let it leave instead"), "{said}");
     }
-    let output = command(&machine, &format!("leave {}", fleeting.node)).await;
-    assert_eq!(code(&output), Some(0), "{output:?}");
-    assert!(text(&output.stdout).contains("has left"), "{output:?}");
-    fleeting.says("left");
-    assert!(fleeting.child.wait().unwrap().success());
+    let said = machine.out(&format!("leave {id}"));
+    assert!(said.contains("has left"), "{said}");
+    fleeting.says("left").await;
+    assert!(fleeting.ended().await.success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_node_does_not_leave_with_the_only_copy() {
     let machine = machine();
     let directory = machine.path().join("a");
-    for flags in [format!("--data-dir {}", directory.display()), String::new()] {
-        let mut last = Up::start(&machine, &flags);
-        last.says("created");
-        assert_eq!(code(&command(&machine, "put greeting hello").await), Some(0));
-        let output = command(&machine, "leave").await;
-        assert_eq!(code(&output), Some(1), "{output:?}");
-        let said = text(&output.stderr);
-        assert!(said.contains("not left: this node has the only copy of 1 key"), "{said}");
+    for flags in [format!("--data-dir {}", directory.display()), "--in-memory".to_owned()] {
+        let (mut last, _) = up(&machine, "last", &flags, "created").await;
+        machine.out("put greeting hello");
+        let (_, said) = machine.says("leave", 1, "not left: this node has the only copy of 1 key");
         assert!(said.contains("--discard-data"), "{said}");
-        let output = command(&machine, "get greeting").await;
-        assert_eq!((code(&output), text(&output.stdout)), (Some(0), "hello".to_owned()), "{output:?}");
-        if flags.is_empty() {
-            kill_process(Pid::from_child(&last.child), Signal::TERM).unwrap();
+        assert_eq!(machine.out("get greeting"), "hello");
+        if flags == "--in-memory" {
+            last.signal(Signal::TERM);
         } else {
-            let output = command(&machine, "leave --discard-data").await;
-            assert_eq!(code(&output), Some(0), "{output:?}");
+            machine.out("leave --discard-data");
         }
-        last.says("lost: no other node could take over 1 key");
-        assert!(last.child.wait().unwrap().success());
+        last.says("lost: no other node could take over 1 key").await;
+        assert!(last.ended().await.success());
     }
     assert!(!directory.join("swarm").exists());
 }

@@ -5,17 +5,17 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use roundtable::storage::OpenError;
 use roundtable::{Client, DataError, MAX_DEADLINE, Node, StartError, TestSwarm};
-use tempfile::TempDir;
 use tokio::time::Instant;
 
 use super::durable::{durable, port};
+use super::program::Machine;
 use super::swarm::{client_of, machine, on, private_swarm, start, within};
 
 /// How long `ready` waits for replicas.
 const SHARE_LIMIT: Duration = Duration::from_secs(2);
 
 /// Three nodes that were ready in time. On a busy machine, `ready` may reach its limit, and then promises nothing.
-async fn three_ready_nodes() -> (TempDir, Vec<Node>) {
+async fn three_ready_nodes() -> (Machine, Vec<Node>) {
     'swarms: for _ in 0..10 {
         let (machine, mut nodes) = (machine(), Vec::new());
         for _ in 0..3 {

@@ -15,7 +15,6 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpStream;
 
 use super::datasets::put;
-use super::durable::roundtable;
 use super::swarm::{client_of, machine, on, private_swarm, start, within};
 
 #[track_caller]
@@ -69,9 +68,7 @@ async fn one_ticket_too_many_names_the_limit() {
 #[test]
 fn an_option_beyond_a_limit_names_it() {
     for (line, limit) in [("up --program-slots 129", "1..=128"), ("invite --count 17", "1..=16")] {
-        let output = roundtable(&machine()).args(line.split(' ')).output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(2) && said.contains(limit), "{line}: {said}");
+        machine().says(line, 2, limit);
     }
 }
 

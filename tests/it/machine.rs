@@ -4,10 +4,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use tempfile::TempDir;
 
+use super::program::{Machine, PROGRAM, finish};
 use super::skip::skip;
-use super::swarm::{client_of, machine, on, start, without_settings};
+use super::swarm::{client_of, machine, on, start};
 
 /// Whether the machine has this program. If not, that counts as a [`skip`].
 pub(super) fn has(program: &str) -> bool {
@@ -19,28 +19,19 @@ pub(super) fn has(program: &str) -> bool {
 }
 
 /// A program on the machine where `roundtable` is installed: its standard output.
-fn run(machine: &TempDir, program: &str, arguments: &[&str]) -> String {
-    let installed = Path::new(env!("CARGO_BIN_EXE_roundtable")).parent().unwrap();
+fn run(machine: &Machine, program: &str, arguments: &[&str]) -> String {
+    let installed = Path::new(PROGRAM).parent().unwrap();
     let path = format!("{}:{}", installed.display(), std::env::var("PATH").unwrap());
-    let mut command = Command::new(program);
-    let output = without_settings(&mut command)
-        .args(arguments)
-        .current_dir(machine.path())
-        .env("PATH", path)
-        .env("HOME", machine.path())
-        .env("XDG_STATE_HOME", machine.path().join("state"))
-        .env("ROUNDTABLE_RUNTIME_DIR", machine.path().join("run"))
-        .env("ROUNDTABLE_COMPLETION_WAIT", "5m")
-        .stdin(Stdio::null())
-        .output()
-        .unwrap();
-    let error = String::from_utf8(output.stderr).unwrap();
+    let mut command = machine.program(program);
+    command.args(arguments).env("PATH", path).env("HOME", machine.path());
+    command.env("ROUNDTABLE_RUNTIME_DIR", machine.path().join("run")).env("ROUNDTABLE_COMPLETION_WAIT", "5m");
+    let (_, out, error) = finish(&mut command);
     assert_eq!(error, "", "{program} {arguments:?}");
-    String::from_utf8(output.stdout).unwrap()
+    out
 }
 
 /// What a shell offers for the end of a line.
-fn completed(machine: &TempDir, shell: &str, line: &str) -> Vec<String> {
+fn completed(machine: &Machine, shell: &str, line: &str) -> Vec<String> {
     let offered = match shell {
         "bash" => {
             let script = r#"

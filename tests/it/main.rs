@@ -29,6 +29,7 @@ mod machine;
 mod memory;
 mod old_programs;
 mod openapi;
+mod program;
 mod redis;
 mod redis_bank;
 mod redis_databases;

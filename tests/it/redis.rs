@@ -9,12 +9,11 @@ use roundtable::redis::{Address, Listener, Server};
 use roundtable::state_machine::MAX_DEADLINE;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::Child;
 
-use super::durable::roundtable;
+use super::program::Machine;
 use super::skip::skip;
 use super::swarm::{client_of, machine, on, settled, start, within};
 
@@ -107,13 +106,9 @@ async fn through_any_member_nothing_acknowledged_is_lost_when_one_crashes() {
 }
 
 /// A command that answers Redis clients, and its address.
-async fn command(machine: &TempDir, arguments: &[&str]) -> (Child, String) {
-    let mut command = roundtable(machine);
-    command
-        .args(["--format", "json"])
-        .args(arguments)
-        .args(["--redis", "0", "--redis-timeout", "1m"])
-        .stdout(Stdio::piped());
+async fn command(machine: &Machine, arguments: &[&str]) -> (Child, String) {
+    let mut command = machine.command("--format json");
+    command.args(arguments).args(["--redis", "0", "--redis-timeout", "1m"]).stdout(Stdio::piped());
     let mut child = tokio::process::Command::from(command).kill_on_drop(true).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let address = async {
@@ -219,16 +214,9 @@ async fn who_listens_is_told_what_happens_to_a_key_whoever_does_it() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn other_machines_need_a_password() {
-    let machine = machine();
-    let mut command = roundtable(&machine);
-    command.args(["up", "--in-memory", "--redis", "0.0.0.0"]);
-    let output =
-        within("it refuses", tokio::task::spawn_blocking(move || command.output().unwrap())).await.unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(2));
-    assert!(said.contains("--redis-password-file"), "{said}");
+#[test]
+fn other_machines_need_a_password() {
+    machine().says("up --in-memory --redis 0.0.0.0", 2, "--redis-password-file");
 }
 
 /// The examples in Python that are complete programs.

@@ -2,9 +2,7 @@
 
 use std::io::Cursor;
 
-use tempfile::TempDir;
-
-use super::durable::{durable, roundtable};
+use super::durable::durable;
 use super::redis::{Redis, serve};
 use super::redis_databases::{converse, strings};
 use super::swarm::{client_of, machine, on, private_swarm, start};
@@ -37,13 +35,6 @@ async fn workers_wait_through_a_crash_and_each_gets_one_job() {
     assert_eq!(producer.ask(&["dbsize"]).await.unwrap(), ":0");
 }
 
-/// What a command prints.
-async fn run(machine: &TempDir, words: &[&str]) -> String {
-    let output = tokio::process::Command::from(roundtable(machine)).args(words).output().await.unwrap();
-    assert!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn collections_survive_a_crash_a_backup_and_an_export() {
     let (old, restored, imported) = (machine(), machine(), machine());
@@ -62,29 +53,25 @@ async fn collections_survive_a_crash_a_backup_and_an_export() {
         );
     }
     converse(&node, &lines.iter().map(|line| (&line[..], "")).collect::<Vec<_>>()).await;
-    assert_eq!(run(&old, &["get", "list"]).await, r#"["b","a"]"#);
-    assert_eq!(run(&old, &["get", "zset"]).await, r#"[["a",1.5]]"#);
-    assert!(run(&old, &["get", "long"]).await.ends_with(r#"x"],"length":3}"#));
-    let exported = run(&old, &["export"]).await;
+    assert_eq!(old.out("get list"), r#"["b","a"]"#);
+    assert_eq!(old.out("get zset"), r#"[["a",1.5]]"#);
+    assert!(old.out("get long").ends_with(r#"x"],"length":3}"#));
+    let exported = old.out("export");
     assert_eq!(exported.matches(r#""continues":true"#).count(), 5);
 
     drop(node);
     let node = start(durable(&old, "data")).await;
-    assert!(run(&old, &["export"]).await == exported, "after a crash");
+    assert!(old.out("export") == exported, "after a crash");
 
     let mut backup = Vec::new();
     client_of(&node).backup(&mut backup, |_| {}).await.unwrap();
     let node = start(on(&restored).partitions(3)).await;
     assert_eq!(client_of(&node).restore(&mut Cursor::new(&backup), |_| {}).await.unwrap().keys, 8);
-    assert!(run(&restored, &["export"]).await == exported, "after a restore");
+    assert!(restored.out("export") == exported, "after a restore");
 
-    let (_node, file) = (start(on(&imported).partitions(1)).await, imported.path().join("keys.jsonl"));
-    std::fs::write(&file, &exported).unwrap();
-    let file = file.to_str().unwrap();
-    assert_eq!(run(&imported, &["import", file]).await, "imported 8 keys\n");
-    assert_eq!(
-        run(&imported, &["import", "--if-absent", file]).await,
-        "imported 0 keys, kept 8 keys that existed\n"
-    );
-    assert!(run(&imported, &["export"]).await == exported, "after an import");
+    let _node = start(on(&imported).partitions(1)).await;
+    imported.save("keys.jsonl", &exported);
+    assert_eq!(imported.out("import keys.jsonl"), "imported 8 keys\n");
+    assert_eq!(imported.out("import --if-absent keys.jsonl"), "imported 0 keys, kept 8 keys that existed\n");
+    assert!(imported.out("export") == exported, "after an import");
 }

@@ -3,8 +3,8 @@
 use futures::future::join_all;
 use roundtable::node::{Node, NodeBuilder};
 use roundtable::redis::Server;
-use tempfile::TempDir;
 
+use super::program::Machine;
 use super::redis::{Redis, serve};
 use super::swarm::{machine, on, settled, start, within};
 
@@ -15,12 +15,12 @@ const DELETE_IF_MINE: &str =
 const TRANSFER: &str = "if tonumber(redis.call('get', KEYS[1])) < 1 then return 0 end \
                         redis.call('decr', KEYS[1]) return redis.call('incr', KEYS[2])";
 
-fn durable(machine: &TempDir, name: usize) -> NodeBuilder {
+fn durable(machine: &Machine, name: usize) -> NodeBuilder {
     let directory = machine.path().join(name.to_string());
     on(machine).data_dir(directory).partitions(16)
 }
 
-async fn start_all(machine: &TempDir) -> Vec<Node> {
+async fn start_all(machine: &Machine) -> Vec<Node> {
     let nodes = join_all((0..3).map(|name| start(durable(machine, name)))).await;
     settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
     nodes

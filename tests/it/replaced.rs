@@ -4,9 +4,9 @@ use std::io::Cursor;
 use std::time::Duration;
 
 use roundtable::{Client, Connection, Error, LockError, LockGuard, MAX_DEADLINE, Node, Secret};
-use tempfile::TempDir;
 use tokio::time::Instant;
 
+use super::program::Machine;
 use super::shards::LEASE;
 use super::swarm::{client_of, machine, on, start, within};
 
@@ -18,10 +18,10 @@ struct Site {
     secret: Secret,
     is_durable: bool,
     connection: Connection,
-    machine: TempDir,
+    machine: Machine,
 }
 
-async fn new_swarm(secret: &Secret, is_durable: bool, port: u16) -> (Node, TempDir) {
+async fn new_swarm(secret: &Secret, is_durable: bool, port: u16) -> (Node, Machine) {
     let machine = machine();
     let node = on(&machine).secret(secret.clone()).port(port);
     (start(if is_durable { node.data_dir(machine.path().join("data")) } else { node }).await, machine)

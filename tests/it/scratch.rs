@@ -1,13 +1,13 @@
 //! A sort from file to file keeps one copy of its temporary data, and begins anew if that is lost.
 
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use roundtable::dataset::Format;
 
 use super::datasets::lines;
-use super::swarm::{client_of, machine, on, settled, start, within, without_settings};
+use super::program::finish;
+use super::swarm::{client_of, machine, on, settled, start, within};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
@@ -19,9 +19,8 @@ async fn a_file_is_sorted_although_a_node_dies_with_the_only_copy_of_a_part() {
     settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
     let (client, data) = (client_of(&nodes[0]), lines(16 << 20, 13));
     std::fs::write(machine.path().join("in"), &data).unwrap();
-    let mut sort = Command::new(env!("CARGO_BIN_EXE_roundtable"));
-    without_settings(&mut sort).current_dir(machine.path()).stdout(Stdio::null()).stderr(Stdio::piped());
-    let sort = sort.args("--runtime-dir run --timeout 20s sort in --output out".split(' ')).spawn().unwrap();
+    let mut sort = machine.command("--timeout 20s sort in --output out");
+    let sort = tokio::task::spawn_blocking(move || finish(&mut sort));
     let listed =
         async || client.datasets().map_ok(|(_, it)| it.summary.id).try_collect::<Vec<_>>().await.unwrap();
     let uploaded = async {
@@ -35,9 +34,8 @@ async fn a_file_is_sorted_although_a_node_dies_with_the_only_copy_of_a_part() {
     let input = within("the input is stored", uploaded).await;
     drop(nodes.pop());
 
-    let ended = tokio::task::spawn_blocking(|| sort.wait_with_output()).await.unwrap().unwrap();
-    let said = String::from_utf8(ended.stderr).unwrap();
-    assert!(input.is_scratch() && ended.status.success() && said.contains("sorting once more"), "{said}");
+    let (code, _, said) = sort.await.unwrap();
+    assert!(input.is_scratch() && code == 0 && said.contains("sorting once more"), "{said}");
     let mut expected: Vec<_> = Format::Lines.records(&data).collect();
     expected.sort_unstable();
     assert!(Format::Lines.records(&std::fs::read(machine.path().join("out")).unwrap()).eq(expected));
@@ -50,14 +48,11 @@ async fn a_file_is_sorted_alike_by_the_command_by_one_node_and_by_two() {
     let file = |name: &str| machine.path().join(name);
     // Returns the number of dropped records, and the notes.
     let sort = |temporary: &str, options: &str, expected: &[u8]| {
-        let mut sort = Command::new(env!("CARGO_BIN_EXE_roundtable"));
-        without_settings(&mut sort).current_dir(machine.path()).env("TMPDIR", file(temporary));
-        sort.args("--runtime-dir run --timeout 60s --format json sort -o out".split(' '));
-        let ended = sort.args(options.split(' ')).output().unwrap();
-        let said = String::from_utf8(ended.stderr).unwrap();
-        assert!(ended.status.success() && std::fs::read(file("out")).unwrap() == expected, "{said}");
+        let mut sort = machine.command(&format!("--format json sort -o out {options}"));
+        let (code, out, said) = finish(sort.env("TMPDIR", file(temporary)));
+        assert!(code == 0 && std::fs::read(file("out")).unwrap() == expected, "{said}");
         std::fs::remove_file(file("out")).unwrap();
-        let json: serde_json::Value = serde_json::from_slice(&ended.stdout).unwrap();
+        let json: serde_json::Value = serde_json::from_str(&out).unwrap();
         assert_eq!(json["output"]["bytes"], expected.len());
         (json["dropped"].clone(), said)
     };

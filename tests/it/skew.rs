@@ -15,6 +15,7 @@ use roundtable::wire::{RANGE_BLOCKS, Rpc};
 use tempfile::TempDir;
 
 use super::datasets::{get, put};
+use super::program::Machine;
 use super::swarm::{client_of, machine, on, settled, start, within};
 
 const NODES: usize = 5;
@@ -95,7 +96,7 @@ fn disk(disks: &TempDir, node: usize) -> Disk {
 
 /// Five nodes with their own disks, the least memory for jobs, and a program without `combine`, which maps each line
 /// to its key and joins both again.
-async fn five(machine: &TempDir, disks: &TempDir) -> Vec<Node> {
+async fn five(machine: &Machine, disks: &TempDir) -> Vec<Node> {
     let regroup = || {
         Program::new("regroup", 1)
             .map(|line, out| {

@@ -8,7 +8,6 @@ use roundtable::jobs::JobError;
 
 use super::computing::run;
 use super::datasets::{get, put};
-use super::sorting::roundtable;
 use super::swarm::{client_of, machine, on, settled, start, within};
 
 fn numbers(keep: impl Fn(&u32) -> bool) -> String {
@@ -123,11 +122,13 @@ async fn values_may_have_line_ends() {
     client.put("note", "two\nlines").await.unwrap();
     let (records, _) = client.job("grep").argument("two").keys("").collect(|_| {}).await.unwrap();
     assert_eq!(records, [b"note\ttwo\nlines"]);
-    let typed = |line: &str| roundtable(&machine, &line.split(' ').collect::<Vec<_>>());
-    assert_eq!(typed("job run grep --arg two --keys n"), (0, "note\ttwo\\nlines\n".to_owned()));
-    assert_eq!(typed("job run distinct --keys n --output kept").0, 0);
+    assert_eq!(machine.out("job run grep --arg two --keys n"), "note\ttwo\\nlines\n");
+    machine.out("job run distinct --keys n --output kept");
     assert_eq!(get(&client, "kept").await.unwrap(), b"note\ttwo\\nlines\n");
-    assert_eq!(typed("job run distinct --keys n --output-as records").1, "\x0e\0\0\0note\ttwo\nlines");
+    assert_eq!(
+        machine.typed("job run distinct --keys n --output-as records").1,
+        "\x0e\0\0\0note\ttwo\nlines"
+    );
 }
 
 #[test]

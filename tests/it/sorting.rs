@@ -13,12 +13,13 @@ use roundtable::sort::{Key, Order};
 use roundtable::wire::Rpc;
 
 use super::datasets::{get, lines, put};
+use super::program::Machine;
 use super::swarm::{client_of, machine, on, settled, start, within};
 
 /// Interval between checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-async fn three(machine: &tempfile::TempDir) -> Vec<Node> {
+async fn three(machine: &Machine) -> Vec<Node> {
     let mut nodes = Vec::new();
     for _ in 0..3 {
         nodes.push(start(on(machine).replace_after(Duration::from_secs(1))).await);
@@ -204,45 +205,32 @@ pub(super) async fn fits_repeatedly<R: Rpc>(client: &Client<R>, data: &[u8]) {
     }
 }
 
-/// Runs a command; returns its exit code and standard output.
-pub(super) fn roundtable(machine: &tempfile::TempDir, words: &[&str]) -> (i32, String) {
-    let output = std::process::Command::new(env!("CARGO_BIN_EXE_roundtable"))
-        .current_dir(machine.path())
-        .arg("--runtime-dir")
-        .arg(machine.path().join("run"))
-        .args(words)
-        .output()
-        .unwrap();
-    (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap())
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn datasets_and_sorts_run_from_the_command_line() {
     let machine = machine();
     let _node = start(on(&machine)).await;
     let file = |name: &str| machine.path().join(name);
     std::fs::write(file("in.txt"), "pear 3\napple 20\nfig 100\n").unwrap();
-    let typed = |line: &str| roundtable(&machine, &line.split(' ').collect::<Vec<_>>());
-    assert_eq!(typed("dataset put fruit in.txt").0, 0);
-    assert_eq!(typed("dataset put fruit in.txt").0, 4);
-    assert_eq!(typed("dataset get none").0, 3);
-    assert_eq!(typed("dataset put other none.txt").0, 1);
-    assert_eq!(typed("dataset get fruit").1, "pear 3\napple 20\nfig 100\n");
-    assert_eq!(typed("sort fruit").1, "apple 20\nfig 100\npear 3\n");
+    machine.out("dataset put fruit in.txt");
+    assert_eq!(machine.typed("dataset put fruit in.txt").0, 4);
+    assert_eq!(machine.typed("dataset get none").0, 3);
+    assert_eq!(machine.typed("dataset put other none.txt").0, 1);
+    assert_eq!(machine.typed("dataset get fruit").1, "pear 3\napple 20\nfig 100\n");
+    assert_eq!(machine.typed("sort fruit").1, "apple 20\nfig 100\npear 3\n");
     // From a dataset to a dataset, from a file to a file, and from a dataset to a path.
-    assert_eq!(typed("sort fruit --by 2 -n --output sorted").0, 0);
-    assert_eq!(typed("dataset get sorted copy.txt").0, 0);
+    machine.out("sort fruit --by 2 -n --output sorted");
+    machine.out("dataset get sorted copy.txt");
     assert_eq!(std::fs::read_to_string(file("copy.txt")).unwrap(), "pear 3\napple 20\nfig 100\n");
-    assert_eq!(typed("sort in.txt --by 2 -nr --output out.txt").0, 0);
+    machine.out("sort in.txt --by 2 -nr --output out.txt");
     assert_eq!(std::fs::read_to_string(file("out.txt")).unwrap(), "fig 100\napple 20\npear 3\n");
-    assert_eq!(typed("sort fruit --output ./fruit.txt").0, 0);
+    machine.out("sort fruit --output ./fruit.txt");
     assert_eq!(std::fs::read_to_string(file("fruit.txt")).unwrap(), "apple 20\nfig 100\npear 3\n");
-    assert_eq!(typed("sort none --output x").0, 3);
-    let (code, listed) = typed("dataset list --format json");
+    assert_eq!(machine.typed("sort none --output x").0, 3);
+    let (code, listed, _) = machine.typed("dataset list --format json");
     let listed: serde_json::Value = serde_json::from_str(&listed).unwrap();
     let names: Vec<_> = listed.as_array().unwrap().iter().map(|row| row["name"].clone()).collect();
     assert_eq!((code, names), (0, vec!["fruit".into(), "sorted".into()]));
     assert_eq!(listed[0]["records"], 3);
-    assert_eq!(typed("dataset del fruit").0, 0);
-    assert_eq!(typed("dataset del fruit").0, 3);
+    machine.out("dataset del fruit");
+    assert_eq!(machine.typed("dataset del fruit").0, 3);
 }

@@ -1,6 +1,5 @@
 //! Real nodes in this process, linked over loopback: they create, join, refuse, dissolve and leave swarms.
 
-use std::process::Command;
 use std::time::Duration;
 
 use roundtable::client::Client;
@@ -8,28 +7,19 @@ use roundtable::net::{Net, Secret};
 use roundtable::node::{Connection, Node, NodeBuilder, NodeEvent, NodeRpc, TestSwarm};
 use roundtable::state_machine::MAX_DEADLINE;
 use roundtable::wire::Rpc;
-use tempfile::TempDir;
 use tokio::sync::broadcast;
 
+use super::program::Machine;
+
 /// Time limit of every step, for a slow machine with other work; not a wait.
-const LIMIT: Duration = Duration::from_secs(300);
+pub(super) const LIMIT: Duration = Duration::from_secs(300);
 
 /// A separate machine: nodes on it find each other through its runtime directory.
-pub(super) fn machine() -> TempDir {
-    tempfile::tempdir().unwrap()
+pub(super) fn machine() -> Machine {
+    Machine(tempfile::tempdir().unwrap())
 }
 
-/// Removes the settings of the user who runs the tests from a command's environment.
-pub(super) fn without_settings(command: &mut Command) -> &mut Command {
-    for (name, _) in std::env::vars_os() {
-        if name.to_str().is_some_and(|name| name.starts_with("ROUNDTABLE_")) {
-            command.env_remove(name);
-        }
-    }
-    command
-}
-
-pub(super) fn on(machine: &TempDir) -> NodeBuilder {
+pub(super) fn on(machine: &Machine) -> NodeBuilder {
     Node::builder().port(0).runtime_directory(machine.path().join("run"))
 }
 
@@ -61,6 +51,16 @@ impl Process for Connection {
 pub(super) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     let result = tokio::time::timeout(LIMIT, future).await;
     result.unwrap_or_else(|_| panic!("not within {LIMIT:?}: {what}"))
+}
+
+/// Waits until a condition holds.
+pub(super) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let waiting = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    within(what, waiting).await;
 }
 
 /// Starts a node, and waits until it has a swarm. Its replicas come meanwhile: [`settled`] waits for them.

@@ -1,69 +1,27 @@
 //! `sort` and `job run` on files as spreadsheets and Windows save them.
 
-use std::io::Write as _;
-use std::process::{Command, Stdio};
-
 use encoding_rs::{GBK, SHIFT_JIS, WINDOWS_1252};
 use futures::TryStreamExt as _;
 use roundtable::node::Node;
-use tempfile::TempDir;
 
-use super::swarm::{client_of, machine, on, start, without_settings};
+use super::program::Machine;
+use super::swarm::{client_of, machine, on, start};
 
 const GZIP: &[u8] = b"\x1f\x8b\x08\0\0\0\0\0\0\x03K\xe2J\xe4\x02\0\xba\xd6\xcf!\x04\0\0\0";
 
-/// A directory with a node.
-struct Desk {
-    node: Node,
-    machine: TempDir,
+async fn machine_with_node() -> (Machine, Node) {
+    let machine = machine();
+    let node = start(on(&machine)).await;
+    (machine, node)
 }
 
-impl Desk {
-    async fn new() -> Self {
-        let machine = machine();
-        Self { node: start(on(&machine)).await, machine }
-    }
-
-    fn save(&self, name: &str, bytes: impl AsRef<[u8]>) {
-        std::fs::write(self.machine.path().join(name), bytes).unwrap();
-    }
-
-    fn file(&self, name: &str) -> Vec<u8> {
-        std::fs::read(self.machine.path().join(name)).unwrap()
-    }
-
-    /// The exit code, standard output and standard error of a command.
-    fn piped(&self, line: &str, input: &[u8]) -> (i32, Vec<u8>, String) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_roundtable"));
-        without_settings(&mut command).current_dir(self.machine.path());
-        command.args(["--runtime-dir", "run", "--timeout", "60s"]).args(line.split(' '));
-        let mut child =
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        child.stdin.take().unwrap().write_all(input).unwrap();
-        let output = child.wait_with_output().unwrap();
-        (output.status.code().unwrap(), output.stdout, String::from_utf8(output.stderr).unwrap())
-    }
-
-    /// The standard output of a command that must succeed.
-    fn out(&self, line: &str) -> String {
-        let (code, out, error) = self.piped(line, b"");
-        assert_eq!(code, 0, "{line}: {error}");
-        String::from_utf8(out).unwrap()
-    }
-
-    fn says(&self, line: &str, code: i32, text: &str) {
-        let said = self.piped(line, b"");
-        assert!(said.0 == code && said.2.contains(text), "{line}: {said:?}");
-    }
-
-    async fn datasets(&self) -> usize {
-        client_of(&self.node).datasets().try_collect::<Vec<_>>().await.unwrap().len()
-    }
+async fn datasets(node: &Node) -> usize {
+    client_of(node).datasets().try_collect::<Vec<_>>().await.unwrap().len()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_are_sorted_as_they_come() {
-    let desk = Desk::new().await;
+    let (desk, node) = machine_with_node().await;
     let cases: [(&str, &[u8], &str, &[u8]); 14] = [
         ("a.txt", b"a;30\nb;4\nc;100\n", "--as csv --by 2 -n", b"b;4\na;30\nc;100\n"),
         ("a.csv", b"a;30\nb;4\nc;100\nd;4\n", "--by 2 -nu", b"b;4\na;30\nc;100\n"),
@@ -83,7 +41,7 @@ async fn files_are_sorted_as_they_come() {
     for (name, input, options, expected) in cases {
         desk.save(name, input);
         desk.out(&format!("sort {name} {options} -o {name}"));
-        assert_eq!(desk.file(name).escape_ascii().to_string(), expected.escape_ascii().to_string());
+        assert_eq!(desk.bytes(name).escape_ascii().to_string(), expected.escape_ascii().to_string());
     }
 
     desk.save("a.txt", "d\nb");
@@ -91,7 +49,7 @@ async fn files_are_sorted_as_they_come() {
     assert_eq!(desk.piped("sort a.txt - a.gz", b"c").1, b"a\nb\nb\nc\nd\n");
     assert_eq!(desk.piped("sort -r", b"a\nb\n").1, b"b\na\n");
     desk.out("sort a.gz -r -o a.gz");
-    assert!(desk.file("a.gz").starts_with(&GZIP[..3]));
+    assert!(desk.bytes("a.gz").starts_with(&GZIP[..3]));
     assert_eq!(desk.out("sort a.gz --header"), "b\na\n");
 
     let table = "name;amount\nZoe;30\nBob;4\n";
@@ -99,13 +57,13 @@ async fn files_are_sorted_as_they_come() {
     desk.says("sort a.csv --by 1 -nu -o a.csv", 1, "give --header");
     desk.says("sort a.csv --by 3 -u -o a.csv", 1, "no record has a field 3");
     desk.says("sort a.csv --as lines --by 2 -u -o a.csv", 1, "no record has a field 2");
-    assert_eq!(desk.file("a.csv"), table.as_bytes());
-    assert_eq!(desk.datasets().await, 0);
+    assert_eq!(desk.bytes("a.csv"), table.as_bytes());
+    assert_eq!(datasets(&node).await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn datasets_are_read_as_files_are() {
-    let desk = Desk::new().await;
+    let (desk, node) = machine_with_node().await;
     // Three blocks, which are cut at line ends within cells.
     let row = |number: usize| format!("\"{}\";{number},5\r\n", format!("{}\n", "x".repeat(999)).repeat(10));
     let table =
@@ -125,13 +83,13 @@ async fn datasets_are_read_as_files_are() {
     desk.save("packed", GZIP);
     desk.out("dataset put z packed");
     assert_eq!(desk.out("sort z"), "a\nb\n");
-    assert_eq!(desk.datasets().await, 4);
+    assert_eq!(datasets(&node).await, 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_sort_a_dataset_themselves_if_its_beginning_tells_how() {
-    let desk = Desk::new().await;
-    let summary = async |name| client_of(&desk.node).dataset(name).info().await.unwrap().unwrap().summary;
+    let (desk, node) = machine_with_node().await;
+    let summary = async |name| client_of(&node).dataset(name).info().await.unwrap().unwrap().summary;
     desk.save("t", "\u{feff}what;n\r\ntv 55\" wide;30,5\r\n\"a\nb\";4\r\n;\r\npan;n/a\r\nradio;4,0\r\n");
     desk.out("dataset put a t --as csv");
     assert_eq!(summary("a").await.records, 6);
@@ -151,12 +109,12 @@ async fn nodes_sort_a_dataset_themselves_if_its_beginning_tells_how() {
     desk.save("t", format!("{rows}y;?\n"));
     desk.out("dataset put d.csv t");
     desk.says("sort d.csv --by 2 -n -o e", 1, "line 301: `?` is not a number");
-    assert_eq!(desk.datasets().await, 4);
+    assert_eq!(datasets(&node).await, 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn built_in_programs_read_tables_and_any_text() {
-    let desk = Desk::new().await;
+    let (desk, _node) = machine_with_node().await;
     let cities = "name;city;n\r\nAnn Lee;Paris;3,5\r\n;;\r\nBob;Paris;4E1\r\nCy;\"New York\";5\r\n";
     for (name, input, program, expected) in [
         ("a.csv", cities, "frequency --arg City", "New York\t1\nParis\t2\n"),
@@ -183,7 +141,7 @@ async fn built_in_programs_read_tables_and_any_text() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_in_code_pages_give_the_result_of_utf8_and_keep_their_bytes() {
-    let desk = Desk::new().await;
+    let (desk, _node) = machine_with_node().await;
     for (page, table, command, expected) in [
         (WINDOWS_1252, "name,city|a,Zürich|b,Bern|", "job run grep --arg Zürich -i", "a,Zürich|"),
         (GBK, "name,city|a,北京|b,上海|", "job run grep --arg 北京 -i", "a,北京|"),
@@ -219,7 +177,7 @@ async fn tables_in_code_pages_give_the_result_of_utf8_and_keep_their_bytes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn text_with_tabs_is_a_table_if_a_column_is_named() {
-    let desk = Desk::new().await;
+    let (desk, _node) = machine_with_node().await;
     let [header, york, oslo, delhi] =
         ["id\tcity\tamount\r\n", "1\tNew York\t20\r\n", "2\tOslo\t3\r\n", "3\tNew Delhi\t100\r\n"];
     let (table, sorted) = ([header, york, oslo, delhi].concat(), [header, oslo, york, delhi].concat());
@@ -236,7 +194,7 @@ async fn text_with_tabs_is_a_table_if_a_column_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dates_and_accounts_are_sorted_by_their_value() {
-    let desk = Desk::new().await;
+    let (desk, node) = machine_with_node().await;
     let ids = |line: &str| desk.out(line).lines().skip(1).map(|row| &row[..1]).collect::<String>();
     for (table, options) in [
         ("id,sum\nc,\" $1,200.00 \"\na,\" $(12,500.00)\"\nb, $5.00 \n", "sum:n"),
@@ -257,12 +215,12 @@ async fn dates_and_accounts_are_sorted_by_their_value() {
     desk.out("sort days.csv --by day:dr -o sorted");
     assert_eq!(ids("dataset get sorted"), "cba");
     // Nodes have made the keys: the command has written only the header, as a block of its own.
-    assert_eq!(client_of(&desk.node).dataset("sorted").info().await.unwrap().unwrap().summary.blocks, 2);
+    assert_eq!(client_of(&node).dataset("sorted").info().await.unwrap().unwrap().summary.blocks, 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn command_lines_of_the_first_release_give_their_result() {
-    let desk = Desk::new().await;
+    let (desk, _node) = machine_with_node().await;
     desk.save("people.csv", "name,city,age\nzoe,Rome,9\nann,Oslo,31\nbob,Bern,4\n");
     desk.save("tags.csv", "red;blue,2\nred;green,1\ngrey;white,3\n");
     for (line, expected, hint) in [

@@ -10,7 +10,6 @@ use roundtable::wire::{ProgramRef, Rpc, Site, WorkError};
 
 use super::computing::{nodes, run, sorted_lines, text};
 use super::datasets::{get, lines, put};
-use super::sorting::roundtable;
 use super::swarm::{client_of, machine, on, within};
 use super::written::{NO_BATCH, component};
 
@@ -176,23 +175,25 @@ async fn put_program<R: Rpc>(
 async fn uploaded_programs_run_from_the_command_line() {
     let machine = machine();
     let node = super::swarm::start(on(&machine)).await;
-    let typed = |line: &str| roundtable(&machine, &line.split(' ').collect::<Vec<_>>());
     let write = |name: &str, bytes: &[u8]| std::fs::write(machine.path().join(name), bytes).unwrap();
     write("in.txt", b"a rose is a rose\nis a rose\n");
     write("count.wasm", WORD_COUNT);
     write("loop", &component(&[("map", "(loop $again (br $again)) unreachable")]));
     write("bad.wasm", b"(component)");
-    let (code, counts) = typed("job run count.wasm --input in.txt");
+    let (code, counts, _) = machine.typed("job run count.wasm --input in.txt");
     assert_eq!(
         (code, sorted_lines(counts.as_bytes())),
         (0, vec!["a\t3".into(), "is\t2".into(), "rose\t3".into()])
     );
-    assert_eq!(typed("job run ./loop --input in.txt --task-fuel 1000000").0, 1);
-    assert_eq!(typed("job run ./loop --input in.txt --task-fuel 1000000000000 --task-time 20ms").0, 1);
-    assert_eq!(typed("job run ./loop --input in.txt --task-memory 2GiB").0, 2);
-    assert_eq!(typed("job run bad.wasm --input in.txt").0, 1);
-    assert_eq!(typed("job run none.wasm --input in.txt").0, 1);
-    let (code, counts) = typed("job run count.wasm --input in.txt");
+    assert_eq!(machine.typed("job run ./loop --input in.txt --task-fuel 1000000").0, 1);
+    assert_eq!(
+        machine.typed("job run ./loop --input in.txt --task-fuel 1000000000000 --task-time 20ms").0,
+        1
+    );
+    assert_eq!(machine.typed("job run ./loop --input in.txt --task-memory 2GiB").0, 2);
+    assert_eq!(machine.typed("job run bad.wasm --input in.txt").0, 1);
+    assert_eq!(machine.typed("job run none.wasm --input in.txt").0, 1);
+    let (code, counts, _) = machine.typed("job run count.wasm --input in.txt");
     assert_eq!((code, counts.lines().count()), (0, 3));
     // Only the two programs remain.
     let left: Vec<_> = client_of(&node).datasets().map_ok(|(name, _)| name).try_collect().await.unwrap();

@@ -73,8 +73,8 @@ use rustix::time::{ClockId, clock_gettime};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use super::program::{PROGRAM, isolated};
 use super::skip::skip;
-use super::swarm::without_settings;
 use memory::MemoryGroup;
 use network::{Network, address};
 use process::Process;
@@ -260,17 +260,13 @@ impl Lab {
         let host = &self.hosts[host];
         let mut command = match &host.namespace {
             Some(namespace) => {
-                let mut command = Command::new("ip");
+                let mut command = isolated("ip", &host.state_dir);
                 command.args(["netns", "exec", namespace]).arg(program);
                 command
             }
-            None => Command::new(program),
+            None => isolated(program, &host.state_dir),
         };
-        without_settings(&mut command);
         command.env("ROUNDTABLE_RUNTIME_DIR", &host.runtime_dir).env("NO_COLOR", "1");
-        command.env("XDG_STATE_HOME", &host.state_dir);
-        // A busy machine must not decide a test. A test that expects a command to give up says after how long.
-        command.env("ROUNDTABLE_TIMEOUT", "60s");
         if let Some(log) = setting("ROUNDTABLE_LOG") {
             command.env("ROUNDTABLE_LOG", log);
         }
@@ -592,7 +588,7 @@ impl Drop for Lab {
 
 /// The program under test.
 fn binary() -> String {
-    setting("ROUNDTABLE_LAB_BIN").unwrap_or_else(|| env!("CARGO_BIN_EXE_roundtable").to_owned())
+    setting("ROUNDTABLE_LAB_BIN").unwrap_or_else(|| PROGRAM.to_owned())
 }
 
 /// Whether processes can have their own clocks here.

@@ -83,7 +83,7 @@ async fn three_nodes_serve_after_four_programs_have_ended_beside_them() {
 
 #[test]
 fn the_chat_example_goes_on_after_the_other_user_presses_ctrl_c() {
-    let example = Path::new(env!("CARGO_BIN_EXE_roundtable")).with_file_name("examples/chat");
+    let example = Path::new(crate::program::PROGRAM).with_file_name("examples/chat");
     if !example.exists() {
         return skip("the example is not built; `cargo build --example chat` does that");
     }
