@@ -35,6 +35,10 @@ pub const MAX_FRAME_MESSAGES: usize = FRAME_BYTES / MIN_WEIGHT + 1;
 pub const MAX_MESSAGE_ENTRIES: usize = 128 * 1024;
 
 impl GroupMessage {
+    pub(super) fn new(partition: PartitionId, from: ReplicaId, to: ReplicaId, body: Body) -> Self {
+        Self { partition, from, to, body }
+    }
+
     /// Whether it appends to a log. Such messages of one group should arrive in order.
     pub(crate) fn is_append(&self) -> bool {
         matches!(&self.body, Body::Raft(message) if message.kind == RaftKind::Append)

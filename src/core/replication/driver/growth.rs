@@ -138,7 +138,7 @@ impl Driver {
         let Some(child) = self.cx.child_of(partition, depth).map(Span::id) else { return };
         let founder = self.replica_of(partition);
         let voters = match self.groups.get(child) {
-            Some(child) if child.has_applied_beyond(index) => child.voters(),
+            Some(child) if child.has_applied_beyond(index) => child.replicas().voters(),
             // Only a group that has committed entries removes a replica.
             _ if self.destroyed.get(&child).copied() >= founder => Vec::new(),
             // A damaged replica of the child can't be created from the half again. The leader still keeps it for the

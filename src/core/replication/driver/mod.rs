@@ -526,8 +526,9 @@ impl Driver {
         let group = self.groups.get(partition);
         if (group.is_none() || message.body == Body::Inquiry) && message.body != Body::Retired {
             let mut knowing = group.into_iter().chain(self.unsplit_ancestor(partition));
-            if let Some(me) = knowing.find(|group| group.has_removed(message.from)).map(Group::id) {
-                return self.cx.send(from, Group::message(partition, me, message.from, Body::Retired));
+            if let Some(me) = knowing.find(|group| group.replicas().has_removed(message.from)).map(Group::id)
+            {
+                return self.cx.send(from, GroupMessage::new(partition, me, message.from, Body::Retired));
             }
         }
         if message.body == Body::Inquiry {
@@ -555,10 +556,13 @@ impl Driver {
                 // The group has added this node again under a new id, so it has removed the replica here. Only the
                 // group can confirm that; then the new replica is created.
                 self.with(partition, Group::ask_membership);
-            } else if to < group.id() && group.has_removed(message.from) && message.body != Body::Retired {
+            } else if to < group.id()
+                && group.replicas().has_removed(message.from)
+                && message.body != Body::Retired
+            {
                 // The message is from an older generation to a replica that no longer exists. The replicas of that
                 // generation may have a majority of their own, and would then never ask.
-                let answer = Group::message(partition, group.id(), message.from, Body::Retired);
+                let answer = GroupMessage::new(partition, group.id(), message.from, Body::Retired);
                 self.cx.send(from, answer);
             }
             return;
@@ -581,7 +585,7 @@ impl Driver {
         if self.destroyed.get(&partition).is_some_and(|destroyed| to <= *destroyed) {
             // The message may be late. But a replica that never received its state deletes itself without the group's
             // consent, and the sender may still count on it: tell the sender.
-            self.cx.send(from, Group::message(partition, to, message.from, Body::Lost));
+            self.cx.send(from, GroupMessage::new(partition, to, message.from, Body::Lost));
             return;
         }
         let Ok(group) = Group::blank(partition, to, &mut self.cx) else {
@@ -606,7 +610,7 @@ impl Driver {
         if removed || successor {
             self.destroy(partition);
         } else if message.to == replica {
-            let answer = Group::message(partition, replica, message.from, Body::Lost);
+            let answer = GroupMessage::new(partition, replica, message.from, Body::Lost);
             self.cx.send(from, answer);
         }
         !successor
@@ -635,7 +639,7 @@ impl Driver {
             group.link_changed(node, up, &mut self.cx);
             if up && group.machine().is_some() {
                 // The linked node may have a later generation of the group, of which no voter of this one would hear.
-                self.cx.send(node, Group::message(partition, group.id(), ReplicaId(0), Body::Inquiry));
+                self.cx.send(node, GroupMessage::new(partition, group.id(), ReplicaId(0), Body::Inquiry));
             }
             self.touched.insert(partition);
         }
@@ -750,7 +754,7 @@ impl Driver {
             for (partition, damaged) in &self.damaged {
                 for node in self.cx.linked.clone() {
                     let inquiry =
-                        Group::message(*partition, damaged.stored.replica, ReplicaId(0), Body::Inquiry);
+                        GroupMessage::new(*partition, damaged.stored.replica, ReplicaId(0), Body::Inquiry);
                     self.cx.send(node, inquiry);
                 }
             }
@@ -847,7 +851,7 @@ impl Driver {
     /// The voters and learners of a partition, as this node's sound replica knows them.
     #[doc(hidden)]
     pub fn quorum(&self, partition: PartitionId) -> Option<Quorum> {
-        self.groups.get(partition).map(Group::quorum)
+        self.groups.get(partition).map(|group| group.replicas().quorum())
     }
 
     /// The leader of a partition, if this node has a replica of it, knows the leader, and is linked to it.

@@ -43,7 +43,7 @@ impl Group {
 
     fn may_promise(&self, now: Timestamp) -> bool {
         self.holds_leader_lease(now)
-            && self.quorum_linked
+            && self.replicas.quorum_linked()
             && !self.is_changing()
             && self.machine.sealed().is_none()
             && self.lead.as_ref().is_some_and(|lead| lead.grants_paused_until <= now)

@@ -18,10 +18,9 @@ use super::clock::MAX_UNLOGGED_AT_STOP;
 use super::{Group, GroupContext};
 use crate::codec::{self, DecodeError};
 use crate::id::{NodeId, ReplicaId};
-use crate::mutation::{Mutation, planted};
-use crate::replication::config::{ConfigStep, VoterConfig};
+use crate::replication::config::ConfigStep;
 use crate::replication::message::Body;
-use crate::replication::{Change, ChangeError, MAX_REPLICAS, convert};
+use crate::replication::{Change, ChangeError, convert};
 use crate::time::Timestamp;
 
 /// The leader cancels a leadership transfer after this time.
@@ -46,8 +45,8 @@ impl Group {
         if !self.is_leader() {
             return Err(ChangeError::NotLeader);
         }
-        if based_on != self.roster.config {
-            return Err(ChangeError::Stale { current: self.roster.config });
+        if based_on != self.replicas.roster().config {
+            return Err(ChangeError::Stale { current: self.replicas.roster().config });
         }
         // Before it applies the first entry of its term, a leader may not know its predecessor's changes.
         if self.is_changing()
@@ -57,13 +56,15 @@ impl Group {
         {
             return Err(ChangeError::Pending);
         }
-        if !self.quorum_linked {
+        if !self.replicas.quorum_linked() {
             return Err(ChangeError::NoQuorum);
         }
         let steps = match change {
-            Change::AddLearners(nodes) => self.learner_steps(nodes)?,
+            Change::AddLearners(nodes) => self.replicas.learner_steps(nodes)?,
             Change::Replace { promote, remove } => {
-                let steps = self.replace_steps(promote, remove, cx)?;
+                let is_live = |id| self.is_live(id, cx);
+                let is_caught_up = |id| self.is_caught_up(id, cx);
+                let steps = self.replicas.replace_steps(promote, remove, is_live, is_caught_up)?;
                 self.note_dates_of(promote, cx).ok_or(ChangeError::Pending)?;
                 if !self.drain_caches(cx) {
                     return Err(ChangeError::Pending);
@@ -74,72 +75,6 @@ impl Group {
         self.append_queued(cx);
         let context = codec::encode(&steps);
         self.raw.propose_conf_change(context, convert::conf_change(&steps)).map_err(|_| ChangeError::Pending)
-    }
-
-    fn learner_steps(&self, nodes: &[NodeId]) -> Result<Vec<ConfigStep>, ChangeError> {
-        let unique: BTreeSet<_> = nodes.iter().collect();
-        if nodes.is_empty()
-            || unique.len() != nodes.len()
-            || self.roster.replicas.len() + nodes.len() > MAX_REPLICAS
-        {
-            return Err(ChangeError::Size);
-        }
-        let mut next = self.roster.last_replica;
-        nodes
-            .iter()
-            .map(|node| {
-                if self.roster.replica_on(*node).is_some() {
-                    return Err(ChangeError::AlreadyThere(*node));
-                }
-                next += 1;
-                if planted(Mutation::ReplicaIdReused) {
-                    next = (1..=next)
-                        .find(|id| !self.roster.replicas.contains_key(&ReplicaId(*id)))
-                        .unwrap_or(next);
-                }
-                Ok(ConfigStep::AddLearner(ReplicaId(next), *node))
-            })
-            .collect()
-    }
-
-    fn replace_steps(
-        &self,
-        promote: &[NodeId],
-        remove: &[NodeId],
-        cx: &GroupContext,
-    ) -> Result<Vec<ConfigStep>, ChangeError> {
-        let unique: BTreeSet<_> = promote.iter().chain(remove).collect();
-        if unique.is_empty() || unique.len() != promote.len() + remove.len() {
-            return Err(ChangeError::Size);
-        }
-        let mut steps = Vec::new();
-        let mut voters: BTreeSet<u64> = self.voting.voters.iter().copied().collect();
-        for node in promote {
-            let id = self
-                .roster
-                .replica_on(*node)
-                .filter(|id| self.voting.learners.contains(&id.0))
-                .ok_or(ChangeError::NoSuchReplica(*node))?;
-            if !self.is_caught_up(id, cx) {
-                return Err(ChangeError::NotCaughtUp(*node));
-            }
-            voters.insert(id.0);
-            steps.push(ConfigStep::Promote(id));
-        }
-        for node in remove {
-            let id = self.roster.replica_on(*node).ok_or(ChangeError::NoSuchReplica(*node))?;
-            if id == self.id {
-                return Err(ChangeError::RemovesLeader);
-            }
-            steps.push(if voters.remove(&id.0) { ConfigStep::Demote(id) } else { ConfigStep::Remove(id) });
-        }
-        // The new configuration must have a live quorum, or the joint configuration would never end. A link is not
-        // enough: a damaged replica does not respond.
-        let after = VoterConfig { voters: voters.into_iter().collect(), ..VoterConfig::default() };
-        if !after.has_quorum(|id| id == self.id.0 || self.is_live(ReplicaId(id), cx)) {
-            return Err(ChangeError::NoQuorum);
-        }
-        Ok(steps)
     }
 
     /// An error means that the entry cannot be read; nothing was changed.
@@ -156,21 +91,13 @@ impl Group {
             return Ok(());
         };
         self.raw.mut_store().set_voting(state);
-        self.voting = self.raw.store().voting();
-        for step in steps {
-            if let ConfigStep::AddLearner(id, node) = step {
-                self.roster.last_replica = self.roster.last_replica.max(id.0);
-                self.roster.replicas.insert(id, node);
-                self.node_hints.remove(&id);
-            }
+        for (id, node) in self.replicas.apply(index, steps, self.raw.store().voting(), cx) {
+            self.retire(id, node, cx);
         }
-        self.roster.config = index;
-        self.retire_removed(cx);
         if let Some(lead) = &mut self.lead {
             // The leader lease was confirmed under the previous configuration; a new round is cheap.
             lead.lease_until = Timestamp::ZERO;
         }
-        self.relink(cx);
         if self.must_delete {
             // The core's last messages.
             let messages = std::mem::take(&mut self.raw.raft.msgs);
@@ -182,7 +109,7 @@ impl Group {
     /// A replica can be elected before it applies the change that takes its vote. The core would let it lead on, and
     /// confirm its reads without asking, if one voter is left. But that voter can elect itself at any time.
     pub(super) fn resign_without_vote(&mut self) {
-        if self.must_delete || !self.is_leader() || self.voting.votes(self.id.0) {
+        if self.must_delete || !self.is_leader() || self.replicas.voting().votes(self.id.0) {
             return;
         }
         // The voters learn that the change is committed. They elect a leader when they no longer hear this one.
@@ -191,29 +118,18 @@ impl Group {
         self.raw.raft.become_follower(term, raft::INVALID_ID);
     }
 
-    /// Removes the replicas that are in no configuration any more, and tells them.
-    fn retire_removed(&mut self, cx: &mut GroupContext) {
-        let voting = &self.voting;
-        let removed: Vec<(ReplicaId, NodeId)> = self
-            .roster
-            .replicas
-            .iter()
-            .filter(|(id, _)| !voting.votes(id.0) && !voting.learners.contains(&id.0))
-            .map(|(id, node)| (*id, *node))
-            .collect();
-        for (id, node) in removed {
-            self.roster.replicas.remove(&id);
+    /// Forgets a replica that is in no configuration any more, and tells it.
+    fn retire(&mut self, id: ReplicaId, node: NodeId, cx: &mut GroupContext) {
+        if let Some(lead) = &mut self.lead {
+            lead.followers.forget(id);
+        }
+        self.snapshots.drop_outgoing(id, cx);
+        if id == self.id {
+            self.must_delete = true;
+        } else if self.is_leader() {
+            self.replicas.send(node, id, Body::Retired, cx);
             if let Some(lead) = &mut self.lead {
-                lead.followers.forget(id);
-            }
-            self.snapshots.drop_outgoing(id, cx);
-            if id == self.id {
-                self.must_delete = true;
-            } else if self.is_leader() {
-                self.send(node, id, Body::Retired, cx);
-                if let Some(lead) = &mut self.lead {
-                    lead.retired.insert(id, (node, cx.now + RETIRED_NOTICES));
-                }
+                lead.retired.insert(id, (node, cx.now + RETIRED_NOTICES));
             }
         }
     }
@@ -222,7 +138,7 @@ impl Group {
     /// transfer started.
     pub(in crate::replication) fn transfer(&mut self, to: NodeId, cx: &mut GroupContext) -> bool {
         self.follow_role(cx);
-        let Some(id) = self.roster.replica_on(to) else {
+        let Some(id) = self.replicas.roster().replica_on(to) else {
             return false;
         };
         self.followers().may_lead(id, cx.now) && self.start_transfer(id, cx)
@@ -234,7 +150,7 @@ impl Group {
         if !self.is_leader()
             || id == self.id
             || self.raw.raft.lead_transferee.is_some()
-            || !self.voting.voters.contains(&id.0)
+            || !self.replicas.voting().voters.contains(&id.0)
             || !self.is_caught_up(id, cx)
             || !self.drain_caches(cx)
         {
@@ -273,10 +189,11 @@ impl Group {
             return false;
         }
         let mut candidates: Vec<(bool, Reverse<u64>, ReplicaId)> = self
-            .roster
+            .replicas
+            .roster()
             .replicas
             .iter()
-            .filter(|(id, node)| self.voting.voters.contains(&id.0) && !stopping.contains(node))
+            .filter(|(id, node)| self.replicas.voting().voters.contains(&id.0) && !stopping.contains(node))
             .filter_map(|(id, _)| {
                 let matched = self.raw.raft.prs().get(id.0)?.matched;
                 Some((self.followers().has_full_disk(*id), Reverse(matched), *id))
@@ -303,7 +220,7 @@ impl Group {
     pub(in crate::replication) fn ask_membership(&mut self, cx: &mut GroupContext) {
         self.inquired_at = cx.now;
         for node in cx.linked.clone() {
-            self.send(node, ReplicaId(0), Body::Inquiry, cx);
+            self.replicas.send(node, ReplicaId(0), Body::Inquiry, cx);
         }
     }
 

@@ -111,11 +111,14 @@ impl Group {
             // No response yet, but it voted for this leader.
             heard => heard.unwrap_or(lead.since),
         };
-        if self.voting.has_quorum(|id| heard(id) >= until) {
+        if self.replicas.voting().has_quorum(|id| heard(id) >= until) {
             return Some(until);
         }
-        let voters = self.voting.voters.iter().chain(&self.voting.outgoing);
-        voters.map(|id| heard(*id)).filter(|moment| self.voting.has_quorum(|id| heard(id) >= *moment)).max()
+        let voters = self.replicas.voting().voters.iter().chain(&self.replicas.voting().outgoing);
+        voters
+            .map(|id| heard(*id))
+            .filter(|moment| self.replicas.voting().has_quorum(|id| heard(id) >= *moment))
+            .max()
     }
 
     /// The latest time that this replica knows of.

@@ -78,22 +78,10 @@ impl Group {
     pub(super) fn learn_date(&self, from: ReplicaId, message: &mut RaftMessage, cx: &mut GroupContext) {
         if has_date(message)
             && let unix_ms @ 1.. = std::mem::take(&mut message.index)
-            && let Some(node) = self.node_of(from).filter(|node| cx.linked.contains(node))
+            && let Some(node) = self.replicas.node_of(from).filter(|node| cx.linked.contains(node))
         {
             cx.wall_clocks.insert(node, WallClock { unix_ms, at: cx.now });
         }
-    }
-
-    /// The latest date that the clocks of a majority have reached, and the earliest date that those of a majority have
-    /// not passed.
-    fn agreed_dates(&self, cx: &GroupContext) -> Option<(u64, u64)> {
-        let shows = |id: u64| Some(cx.wall_clocks.get(&self.node_of(ReplicaId(id))?)?.shows(cx.now));
-        let all = || self.voting.voters.iter().chain(&self.voting.outgoing).filter_map(|id| shows(*id));
-        let reached =
-            all().filter(|date| self.voting.has_quorum(|id| shows(id).is_some_and(|it| it >= *date)));
-        let unpassed =
-            all().filter(|date| self.voting.has_quorum(|id| shows(id).is_some_and(|it| it <= *date)));
-        reached.max().zip(unpassed.min())
     }
 
     /// This replica has just become the leader: its first commands count the time off.
@@ -119,7 +107,9 @@ impl Group {
         if let Some(lead) = &mut self.lead {
             lead.dates.epoch_ms = noted;
         }
-        let (Some(noted), Some((reached, unpassed))) = (noted, self.agreed_dates(cx)) else { return };
+        let (Some(noted), Some((reached, unpassed))) = (noted, self.replicas.agreed_dates(cx)) else {
+            return;
+        };
         let epoch_ms = reached.max(unpassed).saturating_sub(time.0);
         if epoch_ms <= noted.saturating_add(MARGIN_MS) {
             return;
@@ -167,7 +157,8 @@ impl Group {
             && self.raw.raft.lead_transferee.is_none()
             && self.proposals_paused(cx).is_none();
         // A machine without a battery starts in the past, until its clock is set.
-        let agreed = self.agreed_dates(cx).filter(|(_, unpassed)| may_propose && clock_floor(*unpassed) > 0);
+        let agreed =
+            self.replicas.agreed_dates(cx).filter(|(_, unpassed)| may_propose && clock_floor(*unpassed) > 0);
         let (Some((_, unpassed)), Some(lead)) = (agreed, &mut self.lead) else { return };
         let (epoch_ms, dates) = (unpassed.saturating_sub(lead.clock.stamp.0), &mut lead.dates);
         let noted = dates.epoch_ms.unwrap_or(0);
@@ -198,7 +189,7 @@ impl Group {
     /// newcomer is unknown.
     pub(super) fn note_dates_of(&mut self, newcomers: &[NodeId], cx: &mut GroupContext) -> Option<()> {
         let noted = self.lead.as_ref().and_then(|lead| lead.dates.epoch_ms);
-        let Some(noted) = noted.filter(|_| self.voting.voters.len() < 3) else { return Some(()) };
+        let Some(noted) = noted.filter(|_| self.replicas.voting().voters.len() < 3) else { return Some(()) };
         let shows = |node| Some(cx.wall_clocks.get(node)?.shows(cx.now));
         let latest = newcomers.iter().try_fold(0, |latest, node| Some(shows(node)?.max(latest)))?;
         let epoch_ms = latest.saturating_sub(self.stamp(cx)?.0);

@@ -61,7 +61,7 @@ impl FullDisk {
 impl Group {
     /// Whether a majority, without this replica, is live and has free space.
     fn others_have_space(&self, cx: &GroupContext) -> bool {
-        self.voting.has_quorum(|id| {
+        self.replicas.voting().has_quorum(|id| {
             let id = ReplicaId(id);
             id != self.id && self.is_live(id, cx) && !self.followers().has_full_disk(id)
         })
@@ -69,16 +69,16 @@ impl Group {
 
     /// Whether any replica of the group is on a node at its memory limit; only on a leader.
     pub(super) fn lacks_memory(&self, cx: &GroupContext) -> bool {
-        cx.memory.is_full() || self.followers().with_full_memory().any(|id| self.is_linked(id, cx))
+        cx.memory.is_full() || self.followers().with_full_memory().any(|id| self.replicas.is_linked(id, cx))
     }
 
     /// Whether a new proposal could not reach a majority of disks, because those of other replicas are full.
     fn others_lack_space(&self, cx: &GroupContext) -> bool {
         // A quick check first: this runs for every proposal, and disks are rarely full.
         self.followers().any_full_disk()
-            && !self.voting.has_quorum(|id| {
+            && !self.replicas.voting().has_quorum(|id| {
                 let id = ReplicaId(id);
-                id == self.id || (self.is_linked(id, cx) && !self.followers().has_full_disk(id))
+                id == self.id || (self.replicas.is_linked(id, cx) && !self.followers().has_full_disk(id))
             })
     }
 
@@ -107,7 +107,7 @@ impl Group {
             return;
         }
         let Some(lead) = &self.lead else { return };
-        let candidates = self.voting.voters.iter().map(|id| ReplicaId(*id));
+        let candidates = self.replicas.voting().voters.iter().map(|id| ReplicaId(*id));
         let candidates = candidates.filter(|id| *id != self.id && self.followers().may_lead(*id, cx.now));
         let (offered, mut left): (Vec<_>, Vec<_>) = candidates.partition(|id| lead.offered.contains(id));
         // The replica with the longest matching log takes over soonest.

@@ -67,15 +67,9 @@ impl Group {
         }
     }
 
-    pub(super) fn relink(&mut self, cx: &GroupContext) {
-        let is_linked =
-            |id| self.node_of(ReplicaId(id)).is_some_and(|node| node == cx.me || cx.linked.contains(&node));
-        self.quorum_linked = self.initialised && self.voting.has_quorum(is_linked);
-    }
-
     pub(in crate::replication) fn link_changed(&mut self, node: NodeId, up: bool, cx: &mut GroupContext) {
-        self.relink(cx);
-        let Some(id) = self.roster.replica_on(node) else { return };
+        self.replicas.relink(cx);
+        let Some(id) = self.replicas.roster().replica_on(node) else { return };
         if up {
             return;
         }
@@ -87,7 +81,7 @@ impl Group {
             if self.raw.raft.lead_transferee == Some(id.0) {
                 self.cancel_transfer();
             }
-            if !self.quorum_linked {
+            if !self.replicas.quorum_linked() {
                 self.refuse_waiting(Refusal::NoQuorum, cx);
             }
         } else if self.raw.raft.leader_id == id.0 {
@@ -110,20 +104,13 @@ impl Group {
         }
     }
 
-    /// The order of the campaigns: by id among the linked voters; after all of them if the disk is full.
-    fn rank(&self, cx: &GroupContext) -> u32 {
-        let before = self.voting.voters.iter().map(|id| ReplicaId(*id));
-        let before = before.filter(|id| *id < self.id && self.is_linked(*id, cx));
-        let last = if cx.is_disk_full() { self.voting.voters.len() } else { 0 };
-        u32::try_from(before.count() + last).unwrap_or(u32::MAX)
-    }
-
     /// Without a leader: campaigns once the vote guard has passed, unless a survivor with a lower rank has done so.
     pub(super) fn plan_campaign(&mut self, cx: &mut GroupContext) {
-        if !self.voting.votes(self.id.0) || self.is_leader() {
+        if !self.replicas.voting().votes(self.id.0) || self.is_leader() {
             return;
         }
-        let mut at = cx.now.max(self.election.vote_guard_until) + cx.config.campaign_step * self.rank(cx);
+        let mut at =
+            cx.now.max(self.election.vote_guard_until) + cx.config.campaign_step * self.replicas.rank(cx);
         if self.has_voted_for_another(cx) {
             at = at + CAMPAIGN_RETRY;
         }
@@ -142,7 +129,7 @@ impl Group {
     /// leader that transfers its leadership would campaign against its successor.
     fn has_voted_for_another(&self, cx: &GroupContext) -> bool {
         let vote = ReplicaId(self.raw.raft.vote);
-        self.raw.raft.leader_id == 0 && vote != self.id && self.is_linked(vote, cx)
+        self.raw.raft.leader_id == 0 && vote != self.id && self.replicas.is_linked(vote, cx)
     }
 
     pub(in crate::replication) fn on_timer(&mut self, cx: &mut GroupContext) {
@@ -168,7 +155,7 @@ impl Group {
         }
         self.election.campaigns += 1;
         self.write_unstable(cx);
-        if self.quorum_linked && self.may_campaign(cx) {
+        if self.replicas.quorum_linked() && self.may_campaign(cx) {
             // An error means that there is no reason to campaign.
             let _ = self.raw.campaign();
         }
@@ -208,7 +195,7 @@ impl Group {
     /// disk; until then the entries before its end are missing.
     pub(super) fn may_campaign(&mut self, cx: &mut GroupContext) -> bool {
         let reported = self.raw.raft.raft_log.applied;
-        (self.persistence.is_synced() || !self.voting.has_quorum(|id| id == self.id.0))
+        (self.persistence.is_synced() || !self.replicas.voting().has_quorum(|id| id == self.id.0))
             && !self.waits_for_disk(cx)
             && self.raw.store().follows_on(reported)
             && self.can_read_log(cx)

@@ -16,6 +16,8 @@ impl Group {
     pub(in crate::replication) fn check_invariants(&mut self) -> Checked {
         let committed = self.raw.raft.raft_log.committed;
         ensure!(self.applied() <= committed, committed <= self.last_index());
+        ensure!(self.initialised == self.replicas.are_known());
+        self.replicas.check_invariants()?;
         let requests = self.proposals.len() + self.lead.as_ref().map_or(0, LeaderState::table_entries);
         if self.checks.requests.allows(requests * ENTRY_BYTES) {
             self.proposals.check_invariants()?;

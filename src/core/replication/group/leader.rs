@@ -149,7 +149,7 @@ impl Group {
         self.propose_advance(cx);
         self.log_running_time(MAX_UNLOGGED, cx);
         self.note_epoch(cx);
-        let joint = !self.voting.outgoing.is_empty();
+        let joint = !self.replicas.voting().outgoing.is_empty();
         let pending_conf = self.raw.raft.has_pending_conf();
         if self.lead.as_ref().is_some_and(|lead| lead.transfer_until.is_some_and(|until| now >= until)) {
             self.cancel_transfer();
@@ -162,7 +162,7 @@ impl Group {
         let stuck = lead.joint_since.is_some_and(|since| now.since(since) > JOINT_STUCK_AFTER);
         lead.retired.retain(|_, (_, until)| now < *until);
         for (id, (node, _)) in &lead.retired {
-            cx.send(*node, Self::message(self.partition, self.id, *id, Body::Retired));
+            self.replicas.send(*node, *id, Body::Retired, cx);
         }
         if stuck && !pending_conf {
             // The core normally leaves a joint configuration by itself, but not after every change of leaders.

@@ -6,14 +6,11 @@
 
 use super::clock::ReportedTime;
 use super::{Group, GroupContext};
-use crate::id::{NodeId, PartitionId, ReplicaId};
+use crate::id::{NodeId, ReplicaId};
 use crate::mutation::{Mutation, planted};
 use crate::replication::convert;
 use crate::replication::message::{Body, GroupMessage, RaftKind, RaftMessage};
 
-/// Maximum number of replicas whose node is known only from their messages, because the roster does not have them
-/// (yet).
-const MAX_NODE_HINTS: usize = 32;
 /// Longest context of a message, in bytes.
 const MAX_CONTEXT_BYTES: usize = 64;
 /// Terms and indices above this are invalid: far below the point where arithmetic overflows.
@@ -22,15 +19,6 @@ pub(super) const MAX_NUMBER: u64 = 1 << 60;
 const TRANSFER_CONTEXT: &[u8] = raft::CAMPAIGN_TRANSFER;
 
 impl Group {
-    pub(in crate::replication) fn message(
-        partition: PartitionId,
-        from: ReplicaId,
-        to: ReplicaId,
-        body: Body,
-    ) -> GroupMessage {
-        GroupMessage { partition, from, to, body }
-    }
-
     /// Receives a message for this replica. Invalid messages are dropped and counted.
     pub(in crate::replication) fn receive(
         &mut self,
@@ -43,30 +31,27 @@ impl Group {
             cx.dropped += 1;
             return;
         }
-        match self.roster.replicas.get(&from) {
+        match self.replicas.roster().replicas.get(&from) {
             Some(known) if *known != node => {
                 cx.dropped += 1;
                 return;
             }
             Some(_) => {}
-            None if self.has_removed(from) => {
+            None if self.replicas.has_removed(from) => {
                 if message.body != Body::Retired {
-                    self.send(node, from, Body::Retired, cx);
+                    self.replicas.send(node, from, Body::Retired, cx);
                 }
                 return;
             }
             None => {
-                if self.node_hints.len() >= MAX_NODE_HINTS && !self.node_hints.contains_key(&from) {
-                    self.node_hints.pop_first();
-                }
-                self.node_hints.insert(from, node);
+                self.replicas.note_hint(from, node);
             }
         }
         match message.body {
             Body::Raft(_) if self.waits_for_disk(cx) => {}
             Body::Raft(raft) => {
                 if self.has_forgotten(&raft) {
-                    self.send(node, from, Body::Lost, cx);
+                    self.replicas.send(node, from, Body::Lost, cx);
                 }
                 if !self.step(from, raft, cx) {
                     cx.dropped += 1;
@@ -76,14 +61,16 @@ impl Group {
             Body::SnapshotAck(ack) => self.take_ack(from, &ack, cx),
             // Only a replica with a later configuration sends this. A leader learns of configurations from its own log,
             // but not that a later generation of its group exists, whose replicas it never created.
-            Body::Retired => self.must_delete = !self.is_leader() || from.0 > self.roster.last_replica,
+            Body::Retired => {
+                self.must_delete = !self.is_leader() || from.0 > self.replicas.roster().last_replica
+            }
             Body::Lost => {
                 if let Some(lead) = &mut self.lead {
                     lead.followers.note_lost(from);
                 }
             }
             Body::Grown(growth) => {
-                if let Some(lead) = self.lead.as_mut().filter(|_| self.voting.votes(from.0)) {
+                if let Some(lead) = self.lead.as_mut().filter(|_| self.replicas.voting().votes(from.0)) {
                     lead.splitting.grown.insert(from, growth);
                 }
             }

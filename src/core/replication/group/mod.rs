@@ -15,6 +15,7 @@
 //! - `cache_leases`: keeps writes from keys that a cache answers for;
 //! - `blocked_clients`: clients that wait for the elements of a collection;
 //! - `log_readers`: lets backups read the log;
+//! - `replicas`: the voters and learners, and their nodes;
 //! - `changes`: configuration changes, leadership transfers, removed replicas;
 //! - `elections`: votes and campaigns;
 //! - `transfers`: sends and receives snapshots for replicas that lag too far;
@@ -47,6 +48,7 @@ mod proposals;
 mod reads;
 mod recent;
 mod recovery;
+mod replicas;
 mod saving;
 mod split;
 mod status;
@@ -60,13 +62,11 @@ use raft::{RawNode, StateRole};
 use super::config::{Roster, VoterConfig};
 use super::context::GroupContext;
 use super::log::{self, ReplicaLog};
-use super::message::Body;
 use super::{DriverConfig, Refusal};
 use crate::id::{NodeId, PartitionId, ReplicaId};
 use crate::level::Level;
 use crate::state_machine::StateMachine;
 use crate::time::Timestamp;
-use crate::vec_map::VecMap;
 pub use blocked_clients::BlockedClients;
 use committed::CommittedEntries;
 pub(super) use dates::WallClock;
@@ -78,6 +78,7 @@ pub use leases::{ClientWrite, LeaseTable, TableFull};
 use pass::Persistence;
 use proposals::{MAX_UNCOMMITTED_BYTES, Proposals, Readability};
 pub(super) use recovery::{DamagedReplica, Survivor, clock_floor};
+use replicas::Replicas;
 use transfers::SnapshotTransfers;
 
 /// Bytes of entries in one message; a single longer entry is still sent.
@@ -85,23 +86,22 @@ const MAX_APPEND_BYTES: u64 = 1024 * 1024;
 /// Appends sent to one follower without waiting for its responses.
 const MAX_INFLIGHT_APPENDS: usize = 256;
 
+type RaftCore = RawNode<ReplicaLog>;
+
 /// One replica of one group.
 pub(super) struct Group {
     partition: PartitionId,
     id: ReplicaId,
     // Invariant: applied <= committed <= last.
-    raw: RawNode<ReplicaLog>,
+    raw: RaftCore,
     machine: StateMachine,
-    roster: Roster,
-    voting: VoterConfig,
+    replicas: Replicas,
     /// Whether the replica has a state: its leader sends the first one as a snapshot.
+    // Invariant: initialised == replicas.are_known().
     initialised: bool,
-    /// Nodes of replicas that the roster does not have: learned from their messages.
-    node_hints: VecMap<ReplicaId, NodeId>,
     /// When a leader last sent a message, and when this replica last asked whether it is still a member.
     heard_at: Timestamp,
     inquired_at: Timestamp,
-    quorum_linked: bool,
     /// The driver's tick at which this group was last handled.
     ticked: usize,
     /// The core's term and role at the last [`Group::follow_role`].
@@ -155,7 +155,7 @@ impl Group {
     /// Persists the initial state of a group's only voter, and makes it the leader.
     fn begin_alone(&mut self, cx: &mut GroupContext) -> Result<(), raft::Error> {
         self.initialised = true;
-        self.relink(cx);
+        self.replicas.relink(cx);
         self.persist_snapshot(false, cx);
         self.raw.campaign()
     }
@@ -181,13 +181,10 @@ impl Group {
             id,
             raw,
             machine: StateMachine::default(),
-            roster,
-            voting,
+            replicas: Replicas::new(partition, id, roster, voting),
             initialised: false,
-            node_hints: VecMap::new(),
             heard_at: cx.now,
             inquired_at: cx.now,
-            quorum_linked: false,
             ticked: 0,
             seen,
             election: ElectionState::default(),
@@ -210,16 +207,16 @@ impl Group {
         self.id
     }
 
+    pub(super) fn replicas(&self) -> &Replicas {
+        &self.replicas
+    }
+
     pub(super) fn must_delete(&self) -> bool {
         self.must_delete
     }
 
     pub(super) fn machine(&self) -> Option<&StateMachine> {
         (self.initialised && !self.is_halted()).then_some(&self.machine)
-    }
-
-    pub(super) fn has_removed(&self, id: ReplicaId) -> bool {
-        self.initialised && self.roster.has_removed(id)
     }
 
     pub(super) fn is_leader(&self) -> bool {
@@ -231,19 +228,9 @@ impl Group {
         self.raw.raft.term
     }
 
-    fn node_of(&self, id: ReplicaId) -> Option<NodeId> {
-        self.roster.replicas.get(&id).or_else(|| self.node_hints.get(&id)).copied()
-    }
-
-    /// Whether the link to the node of another replica is up; false for this one.
-    fn is_linked(&self, id: ReplicaId, cx: &GroupContext) -> bool {
-        self.node_of(id).is_some_and(|node| cx.linked.contains(&node))
-    }
-
     /// The leader, if it is known and linked.
     pub(super) fn leader(&self, cx: &GroupContext) -> Option<NodeId> {
-        let node = self.node_of(ReplicaId(self.raw.raft.leader_id))?;
-        (node == cx.me || cx.linked.contains(&node)).then_some(node)
+        self.replicas.leader(&self.raw, cx)
     }
 
     fn applied(&self) -> u64 {
@@ -252,10 +239,6 @@ impl Group {
 
     fn last_index(&self) -> u64 {
         self.raw.raft.raft_log.last_index()
-    }
-
-    fn send(&self, node: NodeId, to: ReplicaId, body: Body, cx: &mut GroupContext) {
-        cx.send(node, Self::message(self.partition, self.id, to, body));
     }
 
     /// Closes the replica: answers everything that is still open.

@@ -252,7 +252,8 @@ impl Group {
                 self.send_snapshot(to, cx);
                 continue;
             }
-            let (Some(node), Some(mut raft)) = (self.node_of(to), convert::from_core(&mut message)) else {
+            let (Some(node), Some(mut raft)) = (self.replicas.node_of(to), convert::from_core(&mut message))
+            else {
                 continue;
             };
             match raft.kind {
@@ -270,7 +271,7 @@ impl Group {
             Self::tell_date(&mut raft, cx);
             // A replica without state takes no writes, and must not stop them.
             raft.set_memory_full(self.initialised && cx.memory.is_full());
-            self.send(node, to, Body::Raft(raft), cx);
+            self.replicas.send(node, to, Body::Raft(raft), cx);
         }
     }
 
@@ -302,7 +303,8 @@ impl Group {
             return false;
         }
         let committed = self.raw.raft.raft_log.committed;
-        let followers = self.raw.raft.prs().iter().filter(|(id, _)| self.is_linked(ReplicaId(**id), cx));
+        let followers =
+            self.raw.raft.prs().iter().filter(|(id, _)| self.replicas.is_linked(ReplicaId(**id), cx));
         let by_all =
             followers.map(|(_, progress)| progress.matched.min(committed)).min().unwrap_or(committed);
         let Some(lead) = &mut self.lead else { return false };
@@ -351,7 +353,9 @@ impl Group {
             let progress = self.raw.raft.prs().iter();
             let needed = progress
                 // A follower may be alive although the core has not heard from it since its last check.
-                .filter(|(id, progress)| progress.recent_active || self.is_linked(ReplicaId(**id), cx))
+                .filter(|(id, progress)| {
+                    progress.recent_active || self.replicas.is_linked(ReplicaId(**id), cx)
+                })
                 .filter(|(id, _)| **id != self.id.0 && !self.followers().is_too_large_for(ReplicaId(**id)))
                 .map(|(_, progress)| progress.matched.max(progress.pending_snapshot))
                 .min();
@@ -388,7 +392,7 @@ impl Group {
             || lead.transfer_until.is_some()
             || self.may_offer_leadership(cx)
             || !lead.retired.is_empty()
-            || !self.voting.outgoing.is_empty()
+            || !self.replicas.voting().outgoing.is_empty()
             || self.machine.next_due().is_some_and(|due| due.0 <= soon)
     }
 

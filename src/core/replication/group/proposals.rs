@@ -392,8 +392,9 @@ impl Group {
         let mut what = if is_config { entry.context.to_vec() } else { entry.data.to_vec() };
         what.extend_from_slice(&entry.term.to_be_bytes());
         cx.observed.applied.push((self.partition, entry.index, what));
-        if is_config && self.roster.config == entry.index {
-            let (voters, outgoing) = (self.voting.voters.clone(), self.voting.outgoing.clone());
+        if is_config && self.replicas.roster().config == entry.index {
+            let (voters, outgoing) =
+                (self.replicas.voting().voters.clone(), self.replicas.voting().outgoing.clone());
             let (partition, term, index) = (self.partition, entry.term, entry.index);
             let config = super::super::AppliedConfig { partition, term, index, voters, outgoing };
             cx.observed.configs.push(config);

@@ -87,7 +87,7 @@ impl Group {
     }
 
     fn may_answer(&self, cx: &GroupContext) -> bool {
-        self.holds_leader_lease(cx.now) && self.quorum_linked && !self.leader_lease_is_due(cx)
+        self.holds_leader_lease(cx.now) && self.replicas.quorum_linked() && !self.leader_lease_is_due(cx)
     }
 
     /// Answers from the current state. `None`: a transaction is changing a key.

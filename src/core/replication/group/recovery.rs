@@ -196,7 +196,7 @@ impl Group {
         group.initialised = initialised;
         group.persistence = Persistence::restored(stored.hard_state);
         group.election.renew_vote_guard(cx);
-        group.relink(cx);
+        group.replicas.relink(cx);
         group.plan_campaign(cx);
         // Drop the stored data before the next replica is restored: only the end of its log still needs the bytes that
         // were read.
@@ -247,7 +247,7 @@ impl Group {
     /// Whether the group has lost its majority, as far as this replica can tell.
     pub(in crate::replication) fn is_stranded(&self, cx: &GroupContext) -> bool {
         if self.is_leader() {
-            return !self.quorum_linked;
+            return !self.replicas.quorum_linked();
         }
         // Only silence counts. A learner has no election timeout, so it names its last leader even if that has stepped down.
         cx.now.since(self.heard_at) >= LEADERLESS_FOR
@@ -279,7 +279,7 @@ impl Group {
             machine: self.machine.clone(),
             entries: self.raw.store().unapplied().map(convert::from_core_entry).collect(),
             term: self.raw.raft.term,
-            last_replica: self.roster.last_replica,
+            last_replica: self.replicas.roster().last_replica,
         })
     }
 

@@ -21,7 +21,7 @@ impl Group {
         }
         self.discard_saving(cx);
         let (index, term) = self.raw.store().applied();
-        let header = state_header(&self.voting, &self.roster);
+        let header = state_header(self.replicas.voting(), self.replicas.roster());
         let state = StoredSnapshot { index, term, header, data: self.machine.snapshot() };
         let (partition, replica) = (self.partition, self.id);
         cx.persist(Write::State { partition, replica, replaces_log, state });
@@ -35,7 +35,8 @@ impl Group {
         }
         if Self::is_large(self.machine.bytes(), cx) {
             let at = self.raw.store().applied();
-            self.saving = Some(self.save(at, &self.voting, &self.roster, &self.machine, cx));
+            self.saving =
+                Some(self.save(at, self.replicas.voting(), self.replicas.roster(), &self.machine, cx));
         } else {
             self.persist_snapshot(false, cx);
         }

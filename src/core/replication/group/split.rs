@@ -107,11 +107,13 @@ impl Group {
             return;
         };
         let (index, term) = (half.index(), half.term);
-        let mut roster = self.roster.clone();
+        let mut roster = self.replicas.roster().clone();
         roster.config = index;
         let hard_state = convert::to_core_hard_state(HardState { term, vote: 0, commit: index });
-        let log = ReplicaLog::restored(hard_state, (index, term), &self.voting, []);
-        if let Ok(mut group) = Self::make(child.id(), self.id, log, roster, self.voting.clone(), cx) {
+        let log = ReplicaLog::restored(hard_state, (index, term), self.replicas.voting(), []);
+        if let Ok(mut group) =
+            Self::make(child.id(), self.id, log, roster, self.replicas.voting().clone(), cx)
+        {
             (group.machine, group.initialised) = (half.state.clone(), true);
             cx.children.push(group);
         }
@@ -120,7 +122,7 @@ impl Group {
     /// Puts a child on the disk. Returns whether it can begin: a large one must wait until it is saved.
     pub(in crate::replication) fn found(&mut self, cx: &mut GroupContext) -> bool {
         #[cfg(any(test, feature = "testing"))]
-        cx.observed.found(self.partition, self.raw.store().applied(), &self.voting.voters);
+        cx.observed.found(self.partition, self.raw.store().applied(), &self.replicas.voting().voters);
         if Self::is_large(self.machine.bytes(), cx) {
             self.persist_again(cx);
         } else {
@@ -132,7 +134,7 @@ impl Group {
     /// A child is on the disk, or will be before it sends any message.
     pub(in crate::replication) fn begin(&mut self, cx: &mut GroupContext) {
         self.heard_at = cx.now;
-        self.relink(cx);
+        self.replicas.relink(cx);
     }
 
     /// Whether an entry after this index is committed, and on this node's disk.
@@ -156,11 +158,13 @@ impl Group {
         }
         // A learner that is away or has no room is not being filled, and may stay so for days. An overdue split waits for
         // no learner.
-        let is_waiting =
-            |id: ReplicaId| is_overdue || !self.is_linked(id, cx) || self.followers().is_too_large_for(id);
+        let is_waiting = |id: ReplicaId| {
+            is_overdue || !self.replicas.is_linked(id, cx) || self.followers().is_too_large_for(id)
+        };
         let is_filled = |id: &u64| self.machine.level() < Level::THREE || !is_waiting(ReplicaId(*id));
-        let is_idle =
-            !self.is_changing() && !self.voting.learners.iter().any(is_filled) && !self.is_splitting();
+        let is_idle = !self.is_changing()
+            && !self.replicas.voting().learners.iter().any(is_filled)
+            && !self.is_splitting();
         if !self.agree(Growth::towards(self.machine.depth() + 1), Self::is_live, cx) || !is_idle {
             return;
         }
@@ -205,10 +209,6 @@ impl Group {
         }
     }
 
-    pub(in crate::replication) fn voters(&self) -> Vec<ReplicaId> {
-        self.voting.voters.iter().chain(&self.voting.outgoing).map(|id| ReplicaId(*id)).collect()
-    }
-
     /// This replica has reached a step of the split. A follower reports that to its leader. A leader returns whether it
     /// can go on: every follower that `counts` has reported this step.
     fn agree(
@@ -221,14 +221,14 @@ impl Group {
         let Some(lead) = &self.lead else {
             if let Some(leader) = self.leader(cx) {
                 let to = ReplicaId(self.raw.raft.leader_id);
-                self.send(leader, to, Body::Grown(growth), cx);
+                self.replicas.send(leader, to, Body::Grown(growth), cx);
             }
             return false;
         };
         let is_behind = |id: &ReplicaId| lead.splitting.grown.get(id).is_none_or(|told| *told < growth);
-        let mut others = self.voters().into_iter().filter(|id| *id != self.id);
+        let mut others = self.replicas.voters().into_iter().filter(|id| *id != self.id);
         !others.any(|id| is_behind(&id) && counts(self, id, cx))
-            && self.quorum_linked
+            && self.replicas.quorum_linked()
             && self.raw.store().applied().1 == self.raw.raft.term
             && self.raw.raft.lead_transferee.is_none()
             && self.proposals_paused(cx).is_none()

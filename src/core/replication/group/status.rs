@@ -6,8 +6,8 @@
 use raft::{ProgressState, StateRole};
 
 use super::{Group, GroupContext};
-use crate::id::{NodeId, ReplicaId};
-use crate::replication::{GroupStatus, Quorum, Refusal, ReplicaProgress, Role};
+use crate::id::ReplicaId;
+use crate::replication::{GroupStatus, Refusal, ReplicaProgress, Role};
 
 /// A learner that lacks at most this many entries has caught up.
 const CAUGHT_UP_ENTRIES: u64 = 64;
@@ -17,7 +17,7 @@ impl Group {
         let raft = &self.raw.raft;
         let role = match raft.state {
             StateRole::Leader => Role::Leader,
-            _ if !self.voting.votes(self.id.0) => Role::Learner,
+            _ if !self.replicas.voting().votes(self.id.0) => Role::Learner,
             StateRole::Follower => Role::Follower,
             StateRole::Candidate | StateRole::PreCandidate => Role::Candidate,
         };
@@ -27,13 +27,13 @@ impl Group {
             role,
             term: raft.term,
             leader: self.leader(cx),
-            config: self.roster.config,
+            config: self.replicas.roster().config,
             changing: self.is_changing(),
-            voters: self.nodes_of(&self.voting.voters),
-            outgoing: self.nodes_of(&self.voting.learners_next),
-            learners: self.nodes_of(&self.voting.learners),
+            voters: self.replicas.nodes_of(&self.replicas.voting().voters),
+            outgoing: self.replicas.nodes_of(&self.replicas.voting().learners_next),
+            learners: self.replicas.nodes_of(&self.replicas.voting().learners),
             progress: if role == Role::Leader { self.progress(cx) } else { Vec::new() },
-            has_quorum: if role == Role::Leader { self.quorum_linked } else { hears_leader },
+            has_quorum: if role == Role::Leader { self.replicas.quorum_linked() } else { hears_leader },
             keys: self.machine.len(),
             bytes: self.machine.bytes(),
             applied: self.applied(),
@@ -45,33 +45,20 @@ impl Group {
         }
     }
 
-    pub(in crate::replication) fn quorum(&self) -> Quorum {
-        let voting = &self.voting;
-        Quorum::new(
-            self.nodes_of(&voting.voters),
-            self.nodes_of(&voting.outgoing),
-            self.nodes_of(&voting.learners),
-        )
-    }
-
     /// The term of an entry; `None`: the log doesn't have it.
     pub(in crate::replication) fn term_at(&self, index: u64) -> Option<u64> {
         self.raw.raft.raft_log.term(index).ok().filter(|term| *term > 0)
     }
 
-    fn nodes_of(&self, ids: &[u64]) -> Vec<NodeId> {
-        ids.iter().filter_map(|id| self.node_of(ReplicaId(*id))).collect()
-    }
-
     /// The progress of the other replicas; only on a leader.
     fn progress(&self, cx: &GroupContext) -> Vec<ReplicaProgress> {
-        let others = self.roster.replicas.iter().filter(|(id, _)| **id != self.id);
+        let others = self.replicas.roster().replicas.iter().filter(|(id, _)| **id != self.id);
         others
             .filter_map(|(id, node)| {
                 let matched = self.raw.raft.prs().get(id.0)?.matched;
                 Some(ReplicaProgress {
                     node: *node,
-                    voter: self.voting.votes(id.0),
+                    voter: self.replicas.voting().votes(id.0),
                     matched,
                     lag: self.last_index().saturating_sub(matched),
                     live: self.is_live(*id, cx),
@@ -85,12 +72,12 @@ impl Group {
     }
 
     pub(super) fn is_changing(&self) -> bool {
-        !self.voting.outgoing.is_empty() || (self.is_leader() && self.raw.raft.has_pending_conf())
+        !self.replicas.voting().outgoing.is_empty() || (self.is_leader() && self.raw.raft.has_pending_conf())
     }
 
     pub(super) fn is_live(&self, id: ReplicaId, cx: &GroupContext) -> bool {
         let heard = self.followers().heard_at(id);
-        heard.is_some_and(|at| cx.now.since(at) < cx.config.election_min) && self.is_linked(id, cx)
+        heard.is_some_and(|at| cx.now.since(at) < cx.config.election_min) && self.replicas.is_linked(id, cx)
     }
 
     pub(super) fn is_caught_up(&self, id: ReplicaId, cx: &GroupContext) -> bool {
@@ -106,10 +93,10 @@ impl Group {
     /// Why this replica does not serve requests now, if it does not.
     pub(super) fn refusal(&self, cx: &GroupContext) -> Option<Refusal> {
         if self.is_leader() {
-            return (!self.quorum_linked).then_some(Refusal::NoQuorum);
+            return (!self.replicas.quorum_linked()).then_some(Refusal::NoQuorum);
         }
         let leader = self.leader(cx);
-        if leader.is_none() && self.initialised && !self.quorum_linked {
+        if leader.is_none() && self.initialised && !self.replicas.quorum_linked() {
             return Some(Refusal::NoQuorum);
         }
         Some(Refusal::NotLeader { leader })

@@ -102,7 +102,7 @@ impl Group {
         }
         // Drop the previous transfer before there are two frozen states.
         self.snapshots.drop_outgoing(to, cx);
-        let node = self.node_of(to).filter(|node| cx.linked.contains(node));
+        let node = self.replicas.node_of(to).filter(|node| cx.linked.contains(node));
         let Some(node) = node else {
             return self.end_outgoing(to, SnapshotStatus::Failure, cx);
         };
@@ -116,14 +116,14 @@ impl Group {
             leader_term: self.raw.raft.term,
             index,
             term,
-            voting: self.voting.clone(),
-            roster: self.roster.clone(),
+            voting: self.replicas.voting().clone(),
+            roster: self.replicas.roster().clone(),
             bytes: self.machine.memory() as u64,
         };
         let transfer = cx.next_id();
         let mut outgoing = OutgoingSnapshot::new(node, transfer, &header, &self.machine, cx.now);
         for chunk in outgoing.next_chunks(cx.now) {
-            self.send(node, to, Body::SnapshotChunk(chunk), cx);
+            self.replicas.send(node, to, Body::SnapshotChunk(chunk), cx);
         }
         self.snapshots.outgoing.insert(to, outgoing);
         if let Some(lead) = &mut self.lead {
@@ -186,7 +186,7 @@ impl Group {
             }
         }
         for (id, node, chunk) in resent {
-            self.send(node, id, Body::SnapshotChunk(chunk), cx);
+            self.replicas.send(node, id, Body::SnapshotChunk(chunk), cx);
         }
         for id in failed {
             self.end_outgoing(id, SnapshotStatus::Failure, cx);
@@ -206,7 +206,7 @@ impl Group {
                 outgoing.confirm(bytes, cx.now);
                 for chunk in outgoing.next_chunks(cx.now) {
                     let body = Body::SnapshotChunk(chunk);
-                    self.send(node, from, body, cx);
+                    self.replicas.send(node, from, body, cx);
                 }
             }
             SnapshotState::Installed => self.end_outgoing(from, SnapshotStatus::Finish, cx),
@@ -231,7 +231,7 @@ impl Group {
             return;
         };
         let ack = SnapshotAck { transfer: chunk.transfer, state };
-        self.send(node, from, Body::SnapshotAck(ack), cx);
+        self.replicas.send(node, from, Body::SnapshotAck(ack), cx);
     }
 
     /// Handles a chunk; returns the response, if any.
@@ -297,7 +297,7 @@ impl Group {
         }
         let (from, node, transfer) = (incoming.from, incoming.node, incoming.transfer);
         let ack = SnapshotAck { transfer, state: self.install(cx) };
-        self.send(node, from, Body::SnapshotAck(ack), cx);
+        self.replicas.send(node, from, Body::SnapshotAck(ack), cx);
     }
 
     /// Handles the first chunk of a transfer; it replaces a transfer in progress.
@@ -384,18 +384,15 @@ impl Group {
         };
         let ArrivedSnapshot { header, machine, saved_as } = arrived;
         self.machine = machine;
-        self.voting = header.voting;
-        self.roster = header.roster;
+        self.replicas.adopt(header.roster, header.voting, cx);
         self.initialised = true;
         self.readability = Readability::default();
         self.committed = super::CommittedEntries::default();
-        self.node_hints.retain(|id, _| !self.roster.replicas.contains_key(id));
-        self.raw.mut_store().install(header.index, header.term, &self.voting);
+        self.raw.mut_store().install(header.index, header.term, self.replicas.voting());
         match saved_as {
             Some(id) => self.refer_to(id, true, cx),
             None => self.persist_snapshot(true, cx),
         }
-        self.relink(cx);
         self.offer_child(cx);
         self.proposals.give_up_to(header.index, cx);
     }
