@@ -12,7 +12,8 @@
 use raft::ProgressState;
 use raft::eraftpb::MessageType;
 
-use super::{Group, MAX_APPEND_BYTES, MAX_INFLIGHT_APPENDS};
+use super::followers::Followers;
+use super::{Group, MAX_APPEND_BYTES, MAX_INFLIGHT_APPENDS, RaftCore, SnapshotTransfers};
 use crate::id::ReplicaId;
 use crate::pace::SMALL_BYTES;
 use crate::replication::message::RaftMessage;
@@ -24,18 +25,12 @@ const WINDOW_BYTES: u64 = 4 * 1024 * 1024;
 /// If a replica's backlog grows by more than this many windows, it is falling behind, and gets the usual window again.
 const LOST_WINDOWS: u64 = 8;
 
-impl Group {
-    /// Whether an append is a probe with too many bytes to repeat.
-    pub(super) fn is_large_probe(&self, to: ReplicaId, append: &RaftMessage) -> bool {
-        self.raw.raft.prs().get(to.0).is_some_and(|progress| progress.state == ProgressState::Probe)
-            && append.data_bytes() > SMALL_BYTES
-    }
-
+impl Followers {
     /// Ends the probing of a replica that has accepted an append up to `index`. The Raft core does that by itself only
     /// if the index is higher than the one it knew.
-    pub(super) fn end_probing(&mut self, from: ReplicaId, index: u64) {
-        let (lacks, is_full) = (index < self.last_index(), self.followers().has_full_disk(from));
-        let Some(progress) = self.raw.raft.mut_prs().get_mut(from.0) else { return };
+    pub(super) fn end_probing(&self, from: ReplicaId, index: u64, raw: &mut RaftCore) {
+        let (lacks, is_full) = (index < raw.raft.raft_log.last_index(), self.has_full_disk(from));
+        let Some(progress) = raw.raft.mut_prs().get_mut(from.0) else { return };
         if progress.state != ProgressState::Probe || progress.next_idx != index + 1 || !lacks || is_full {
             return;
         }
@@ -44,28 +39,38 @@ impl Group {
             progress.become_replicate();
         }
         // Drop the probes that are still queued: they would now be sent with their entries.
-        self.raw.raft.msgs.retain(|sent| sent.to != from.0 || sent.get_msg_type() != MessageType::MsgAppend);
+        raw.raft.msgs.retain(|sent| sent.to != from.0 || sent.get_msg_type() != MessageType::MsgAppend);
         if !is_news {
-            self.raw.raft.send_append(from.0);
+            raw.raft.send_append(from.0);
         }
     }
 
     /// Sets the windows of the replicas that were sent a snapshot.
-    pub(super) fn pace_backlogs(&mut self) {
-        let Some(lead) = self.lead.as_mut().filter(|lead| lead.followers.any_paced()) else { return };
-        let (log, committed) = (self.raw.store(), self.raw.raft.raft_log.committed);
+    pub(super) fn pace_backlogs(&mut self, raw: &mut RaftCore, snapshots: &SnapshotTransfers) {
+        if !self.any_paced() {
+            return;
+        }
+        let (log, committed) = (raw.store(), raw.raft.raft_log.committed);
         let entry_bytes = log.bytes().checked_div(log.len()).unwrap_or(1) as u64;
         let window = (WINDOW_BYTES / entry_bytes).clamp(1, WINDOW_ENTRIES);
         let appends = usize::try_from(window * entry_bytes / MAX_APPEND_BYTES).unwrap_or(1).max(1);
-        lead.followers.pace(|id, least| {
-            let Some(progress) = self.raw.raft.mut_prs().get_mut(id.0) else { return false };
+        self.pace(|id, least| {
+            let Some(progress) = raw.raft.mut_prs().get_mut(id.0) else { return false };
             let backlog = committed.saturating_sub(progress.matched);
-            let is_sending = self.snapshots.is_sending(*id);
+            let is_sending = snapshots.is_sending(*id);
             *least = if is_sending { backlog } else { backlog.min(*least) };
             let is_narrow = backlog > window && backlog - *least <= LOST_WINDOWS * window;
             progress.ins.set_cap(if is_narrow { appends } else { MAX_INFLIGHT_APPENDS });
             is_sending || is_narrow
         });
+    }
+}
+
+impl Group {
+    /// Whether an append is a probe with too many bytes to repeat.
+    pub(super) fn is_large_probe(&self, to: ReplicaId, append: &RaftMessage) -> bool {
+        self.raw.raft.prs().get(to.0).is_some_and(|progress| progress.state == ProgressState::Probe)
+            && append.data_bytes() > SMALL_BYTES
     }
 
     /// The core would keep a narrow window until this replica leads again, and beyond.

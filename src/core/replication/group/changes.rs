@@ -62,8 +62,8 @@ impl Group {
         let steps = match change {
             Change::AddLearners(nodes) => self.replicas.learner_steps(nodes)?,
             Change::Replace { promote, remove } => {
-                let is_live = |id| self.is_live(id, cx);
-                let is_caught_up = |id| self.is_caught_up(id, cx);
+                let is_live = |id| self.followers().is_live(id, &self.replicas, cx);
+                let is_caught_up = |id| self.followers().is_caught_up(id, &self.raw, &self.replicas, cx);
                 let steps = self.replicas.replace_steps(promote, remove, is_live, is_caught_up)?;
                 self.note_dates_of(promote, cx).ok_or(ChangeError::Pending)?;
                 if !self.drain_caches(cx) {
@@ -151,7 +151,7 @@ impl Group {
             || id == self.id
             || self.raw.raft.lead_transferee.is_some()
             || !self.replicas.voting().voters.contains(&id.0)
-            || !self.is_caught_up(id, cx)
+            || !self.followers().is_caught_up(id, &self.raw, &self.replicas, cx)
             || !self.drain_caches(cx)
         {
             return false;

@@ -12,7 +12,6 @@
 use std::time::Duration;
 
 use super::{Group, GroupContext};
-use crate::id::ReplicaId;
 use crate::mutation::{Mutation, planted};
 use crate::replication::message::{RaftKind, RaftMessage};
 use crate::state_machine::PartitionTime;
@@ -78,7 +77,9 @@ impl Group {
     /// would end those leases under the next leader.
     pub(super) fn stamp(&mut self, cx: &GroupContext) -> Option<PartitionTime> {
         let (now, half_beat) = (cx.now, cx.config.heartbeat / 2);
-        let quorum_until = self.heard_by_quorum(now - half_beat)? + half_beat * QUORUM_HALF_BEATS;
+        let quorum_until =
+            self.followers().heard_by_quorum(self.lead.as_ref()?.since, now - half_beat, &self.replicas)?
+                + half_beat * QUORUM_HALF_BEATS;
         let state = self.machine.time();
         let lead = self.lead.as_mut()?;
         let step = now.since(lead.clock.counted);
@@ -101,24 +102,6 @@ impl Group {
         }
         lead.clock.stamp = lead.clock.stamp.max(time);
         Some(lead.clock.stamp)
-    }
-
-    /// The latest time since which a quorum has responded, but at most `until`; only on a leader.
-    fn heard_by_quorum(&self, until: Timestamp) -> Option<Timestamp> {
-        let lead = self.lead.as_ref()?;
-        let heard = |id: u64| match lead.followers.heard_at(ReplicaId(id)) {
-            _ if id == self.id.0 => Timestamp::NEVER,
-            // No response yet, but it voted for this leader.
-            heard => heard.unwrap_or(lead.since),
-        };
-        if self.replicas.voting().has_quorum(|id| heard(id) >= until) {
-            return Some(until);
-        }
-        let voters = self.replicas.voting().voters.iter().chain(&self.replicas.voting().outgoing);
-        voters
-            .map(|id| heard(*id))
-            .filter(|moment| self.replicas.voting().has_quorum(|id| heard(id) >= *moment))
-            .max()
     }
 
     /// The latest time that this replica knows of.

@@ -59,32 +59,9 @@ impl FullDisk {
 }
 
 impl Group {
-    /// Whether a majority, without this replica, is live and has free space.
-    fn others_have_space(&self, cx: &GroupContext) -> bool {
-        self.replicas.voting().has_quorum(|id| {
-            let id = ReplicaId(id);
-            id != self.id && self.is_live(id, cx) && !self.followers().has_full_disk(id)
-        })
-    }
-
-    /// Whether any replica of the group is on a node at its memory limit; only on a leader.
-    pub(super) fn lacks_memory(&self, cx: &GroupContext) -> bool {
-        cx.memory.is_full() || self.followers().with_full_memory().any(|id| self.replicas.is_linked(id, cx))
-    }
-
-    /// Whether a new proposal could not reach a majority of disks, because those of other replicas are full.
-    fn others_lack_space(&self, cx: &GroupContext) -> bool {
-        // A quick check first: this runs for every proposal, and disks are rarely full.
-        self.followers().any_full_disk()
-            && !self.replicas.voting().has_quorum(|id| {
-                let id = ReplicaId(id);
-                id == self.id || (self.replicas.is_linked(id, cx) && !self.followers().has_full_disk(id))
-            })
-    }
-
     /// Whether this new leader can serve no reads until full disks have stored its takeover entries.
     pub(super) fn takes_over_on_full_disks(&self, cx: &GroupContext) -> bool {
-        !self.raw.raft.commit_to_current_term() && self.others_lack_space(cx)
+        !self.raw.raft.commit_to_current_term() && self.followers().others_lack_space(&self.replicas, cx)
     }
 
     /// Why this leader refuses proposals, if it does.
@@ -92,13 +69,15 @@ impl Group {
         if self.expects_successor(cx) {
             return Some(ProposalsPaused::AskAgain);
         }
-        (cx.is_disk_full() || self.others_lack_space(cx)).then_some(ProposalsPaused::Full)
+        (cx.is_disk_full() || self.followers().others_lack_space(&self.replicas, cx))
+            .then_some(ProposalsPaused::Full)
     }
 
     /// Whether another replica is likely to take over soon, because this node's disk is full.
     fn expects_successor(&self, cx: &GroupContext) -> bool {
         let Some((full, lead)) = cx.full_disk.zip(self.lead.as_ref()) else { return false };
-        cx.now.since(full.since.max(lead.since)) < SUCCESSOR_WITHIN && self.others_have_space(cx)
+        cx.now.since(full.since.max(lead.since)) < SUCCESSOR_WITHIN
+            && self.followers().others_have_space(&self.replicas, cx)
     }
 
     /// Transfers the leadership if this node's disk is full and another replica can take over.
@@ -131,7 +110,7 @@ impl Group {
         cx.is_disk_full()
             && self.is_leader()
             && self.lead.as_ref().is_some_and(|lead| cx.now >= lead.next_offers_at)
-            && self.others_have_space(cx)
+            && self.followers().others_have_space(&self.replicas, cx)
     }
 }
 

@@ -1,13 +1,23 @@
 //! What a leader knows about the other replicas, beside their progress in the Raft core.
+//!
+//! **Rule.** A replica is *live* if it has responded recently and its link is up, and *caught up* only if it is live.
+//! An older record could make a dead learner a voter, and a group of two voters with a dead one has no quorum.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use raft::ProgressState;
+
+use super::replicas::Replicas;
+use super::{GroupContext, RaftCore};
 use crate::id::ReplicaId;
+use crate::replication::ReplicaProgress;
 use crate::replication::snapshot::ABANDON_AFTER;
 use crate::time::Timestamp;
 use crate::vec_map::VecMap;
 
+/// A learner that lacks at most this many entries has caught up.
+const CAUGHT_UP_ENTRIES: u64 = 64;
 /// A replica that was full receives no leadership before its disk has had free space for this long.
 const SPACE_SETTLED: Duration = Duration::from_secs(10);
 /// A node that had not enough memory for a state is asked again after this time.
@@ -80,12 +90,8 @@ impl Followers {
         self.heard.remove(&id);
     }
 
-    pub(super) fn heard_at(&self, id: ReplicaId) -> Option<Timestamp> {
+    fn heard_at(&self, id: ReplicaId) -> Option<Timestamp> {
         self.heard.get(&id).copied()
-    }
-
-    pub(super) fn with_full_memory(&self) -> impl Iterator<Item = ReplicaId> {
-        self.memory_full.iter().copied()
     }
 
     pub(super) fn note_lost(&mut self, id: ReplicaId) {
@@ -104,16 +110,12 @@ impl Followers {
         *disk = FollowerDisk { full, full_at: full.then_some(now).or(disk.full_at) };
     }
 
-    pub(super) fn any_full_disk(&self) -> bool {
-        self.disks.values().any(|disk| disk.full)
-    }
-
     pub(super) fn has_full_disk(&self, id: ReplicaId) -> bool {
         self.disks.get(&id).is_some_and(|disk| disk.full)
     }
 
     /// Whether a follower's disk is full, or was recently.
-    pub(super) fn had_full_disk(&self, id: ReplicaId, now: Timestamp) -> bool {
+    fn had_full_disk(&self, id: ReplicaId, now: Timestamp) -> bool {
         let is_recent = |at| now.since(at) < SPACE_SETTLED;
         self.disks.get(&id).is_some_and(|disk| disk.full || disk.full_at.is_some_and(is_recent))
     }
@@ -146,12 +148,10 @@ impl Followers {
     }
 
     /// Stops waiting for the replicas that have caught up after a snapshot, and for those that make no progress.
-    pub(super) fn watch_catching_up(
-        &mut self,
-        caught_up: &[ReplicaId],
-        progress: &raft::ProgressTracker,
-        now: Timestamp,
-    ) {
+    pub(super) fn watch_catching_up(&mut self, raw: &RaftCore, replicas: &Replicas, cx: &GroupContext) {
+        let caught_up: Vec<_> =
+            self.catching_up().filter(|id| self.is_caught_up(*id, raw, replicas, cx)).collect();
+        let (progress, now) = (raw.raft.prs(), cx.now);
         self.catching_up.retain(|id, (before, rose_at)| {
             let matched = progress.get(id.0).map_or(0, |known| known.matched);
             if matched > *before {
@@ -174,5 +174,97 @@ impl Followers {
     /// Whether the replica's node has a full disk, or has lately reported that it has no room for the state.
     pub(super) fn refuses_snapshot(&self, id: ReplicaId, now: Timestamp) -> bool {
         self.has_full_disk(id) || self.too_large_for.get(&id).is_some_and(|at| now.since(*at) < ASK_AGAIN)
+    }
+
+    pub(super) fn is_live(&self, id: ReplicaId, replicas: &Replicas, cx: &GroupContext) -> bool {
+        let heard = self.heard_at(id);
+        heard.is_some_and(|at| cx.now.since(at) < cx.config.election_min) && replicas.is_linked(id, cx)
+    }
+
+    pub(super) fn is_caught_up(
+        &self,
+        id: ReplicaId,
+        raw: &RaftCore,
+        replicas: &Replicas,
+        cx: &GroupContext,
+    ) -> bool {
+        self.is_live(id, replicas, cx)
+            && raw.raft.prs().get(id.0).is_some_and(|progress| {
+                progress.state != ProgressState::Snapshot
+                    // Even with a short log: a replica without the state could not vote.
+                    && progress.matched > 0
+                    && progress.matched + CAUGHT_UP_ENTRIES >= raw.raft.raft_log.last_index()
+            })
+    }
+
+    /// The progress of the other replicas; only on a leader.
+    pub(super) fn progress(
+        &self,
+        raw: &RaftCore,
+        replicas: &Replicas,
+        cx: &GroupContext,
+    ) -> Vec<ReplicaProgress> {
+        let others = replicas.roster().replicas.iter().filter(|(id, _)| **id != replicas.id());
+        others
+            .filter_map(|(id, node)| {
+                let matched = raw.raft.prs().get(id.0)?.matched;
+                Some(ReplicaProgress {
+                    node: *node,
+                    voter: replicas.voting().votes(id.0),
+                    matched,
+                    lag: raw.raft.raft_log.last_index().saturating_sub(matched),
+                    live: self.is_live(*id, replicas, cx),
+                    caught_up: self.is_caught_up(*id, raw, replicas, cx),
+                    lost: self.is_lost(*id),
+                    full: self.had_full_disk(*id, cx.now),
+                    too_large: self.is_too_large_for(*id),
+                })
+            })
+            .collect()
+    }
+
+    /// Whether a majority, without this replica, is live and has free space.
+    pub(super) fn others_have_space(&self, replicas: &Replicas, cx: &GroupContext) -> bool {
+        replicas.voting().has_quorum(|id| {
+            let id = ReplicaId(id);
+            id != replicas.id() && self.is_live(id, replicas, cx) && !self.has_full_disk(id)
+        })
+    }
+
+    /// Whether any replica of the group is on a node at its memory limit; only on a leader.
+    pub(super) fn lacks_memory(&self, replicas: &Replicas, cx: &GroupContext) -> bool {
+        cx.memory.is_full() || self.memory_full.iter().any(|id| replicas.is_linked(*id, cx))
+    }
+
+    /// Whether a new proposal could not reach a majority of disks, because those of other replicas are full.
+    pub(super) fn others_lack_space(&self, replicas: &Replicas, cx: &GroupContext) -> bool {
+        // A quick check first: this runs for every proposal, and disks are rarely full.
+        self.disks.values().any(|disk| disk.full)
+            && !replicas.voting().has_quorum(|id| {
+                let id = ReplicaId(id);
+                id == replicas.id() || (replicas.is_linked(id, cx) && !self.has_full_disk(id))
+            })
+    }
+
+    /// The latest time since which a quorum has responded, but at most `until`.
+    pub(super) fn heard_by_quorum(
+        &self,
+        elected: Timestamp,
+        until: Timestamp,
+        replicas: &Replicas,
+    ) -> Option<Timestamp> {
+        let heard = |id: u64| match self.heard_at(ReplicaId(id)) {
+            _ if id == replicas.id().0 => Timestamp::NEVER,
+            // No response yet, but it voted for this leader.
+            heard => heard.unwrap_or(elected),
+        };
+        if replicas.voting().has_quorum(|id| heard(id) >= until) {
+            return Some(until);
+        }
+        let voters = replicas.voting().voters.iter().chain(&replicas.voting().outgoing);
+        voters
+            .map(|id| heard(*id))
+            .filter(|moment| replicas.voting().has_quorum(|id| heard(id) >= *moment))
+            .max()
     }
 }

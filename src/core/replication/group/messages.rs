@@ -190,6 +190,7 @@ impl Group {
                 }
             }
             RaftKind::AppendResponse | RaftKind::HeartbeatResponse => {
+                let leads_term = self.is_leader() && self.raw.raft.term == message.term;
                 if let Some(lead) = &mut self.lead
                     && lead.term == message.term
                     && self.raw.raft.prs().get(from.0).is_some()
@@ -197,8 +198,8 @@ impl Group {
                     lead.followers.note_response(from, message.take_memory_full(), cx.now);
                     if message.kind == RaftKind::HeartbeatResponse {
                         lead.followers.note_disk(from, std::mem::take(&mut message.reject), cx.now);
-                    } else if !message.reject && self.is_leader() && self.raw.raft.term == message.term {
-                        self.end_probing(from, message.index);
+                    } else if !message.reject && leads_term {
+                        lead.followers.end_probing(from, message.index, &mut self.raw);
                     }
                 }
             }

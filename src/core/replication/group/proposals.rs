@@ -199,7 +199,7 @@ impl Group {
         if let Err(refusal) = self.check_numbers(&operation, cx) {
             return cx.refuse(request, refusal);
         }
-        if self.lacks_memory(cx) && self.machine.needs_memory(&operation) {
+        if self.followers().lacks_memory(&self.replicas, cx) && self.machine.needs_memory(&operation) {
             return cx.refuse(request, Refusal::MemoryFull);
         }
         self.raise_before_grant(&operation, cx);

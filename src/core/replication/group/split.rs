@@ -165,7 +165,9 @@ impl Group {
         let is_idle = !self.is_changing()
             && !self.replicas.voting().learners.iter().any(is_filled)
             && !self.is_splitting();
-        if !self.agree(Growth::towards(self.machine.depth() + 1), Self::is_live, cx) || !is_idle {
+        let is_live =
+            |group: &Self, id, cx: &GroupContext| group.followers().is_live(id, &group.replicas, cx);
+        if !self.agree(Growth::towards(self.machine.depth() + 1), is_live, cx) || !is_idle {
             return;
         }
         let (now, term) = (cx.now, self.raw.raft.term);

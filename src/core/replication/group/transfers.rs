@@ -151,15 +151,6 @@ impl Group {
         !self.snapshots.outgoing.is_empty() || self.followers().catching_up().next().is_some()
     }
 
-    /// Forgets the replicas that have caught up after a snapshot, and those that make no progress.
-    pub(super) fn watch_catching_up(&mut self, cx: &GroupContext) {
-        let caught_up: Vec<_> =
-            self.followers().catching_up().filter(|id| self.is_caught_up(*id, cx)).collect();
-        if let Some(lead) = &mut self.lead {
-            lead.followers.watch_catching_up(&caught_up, self.raw.raft.prs(), cx.now);
-        }
-    }
-
     /// The replica's node has no room for this state. Reports it once per leadership.
     fn note_too_large(&mut self, id: ReplicaId, node: NodeId, cx: &mut GroupContext) {
         let Some(lead) = &mut self.lead else { return };
