@@ -51,7 +51,7 @@ impl Group {
 
     /// The time until which a cache lease may run. This replica supports no other leader until then.
     pub(in crate::replication) fn promise_to_cache(&mut self, now: Timestamp) -> Option<Timestamp> {
-        let until = self.lead.as_ref().filter(|_| self.may_promise(now))?.lease_until;
+        let until = self.lead.as_ref().filter(|_| self.may_promise(now))?.lease.until();
         if !planted(Mutation::LeaderWithoutGuard) {
             self.election.guard_until(until);
         }

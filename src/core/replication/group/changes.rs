@@ -23,8 +23,6 @@ use crate::replication::message::Body;
 use crate::replication::{Change, ChangeError, convert};
 use crate::time::Timestamp;
 
-/// The leader cancels a leadership transfer after this time.
-const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 /// A replica that has not heard from a leader for this long asks whether it is still a member.
 const INQUIRE_AFTER: Duration = Duration::from_secs(5);
 /// Minimum time between two questions whether a replica is still a member.
@@ -96,7 +94,7 @@ impl Group {
         }
         if let Some(lead) = &mut self.lead {
             // The leader lease was confirmed under the previous configuration; a new round is cheap.
-            lead.lease_until = Timestamp::ZERO;
+            lead.lease.revoke();
         }
         if self.must_delete {
             // The core's last messages.
@@ -162,9 +160,7 @@ impl Group {
         let Some(lead) = &mut self.lead else {
             return false;
         };
-        lead.transferred = true;
-        lead.lease_until = Timestamp::ZERO;
-        lead.transfer_until = Some(cx.now + TRANSFER_TIMEOUT);
+        lead.lease.begin_transfer(cx.now);
         self.raw.transfer_leader(id.0);
         true
     }
@@ -172,7 +168,7 @@ impl Group {
     /// The leader continues. It may already have told the other replica to campaign.
     pub(super) fn cancel_transfer(&mut self) {
         if let Some(lead) = &mut self.lead {
-            lead.transfer_until = None;
+            lead.lease.cancel_transfer();
         }
         self.raw.raft.abort_leader_transfer();
     }

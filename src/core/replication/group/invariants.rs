@@ -18,6 +18,9 @@ impl Group {
         ensure!(self.applied() <= committed, committed <= self.last_index());
         ensure!(self.initialised == self.replicas.are_known());
         self.replicas.check_invariants()?;
+        if let Some(lead) = &self.lead {
+            lead.lease.check_invariants()?;
+        }
         let requests = self.proposals.len() + self.lead.as_ref().map_or(0, LeaderState::table_entries);
         if self.checks.requests.allows(requests * ENTRY_BYTES) {
             self.proposals.check_invariants()?;

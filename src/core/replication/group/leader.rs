@@ -9,6 +9,7 @@ use super::blocked_clients::BlockedClients;
 use super::clock::{LeaderClock, MAX_UNLOGGED};
 use super::dates::EpochTracker;
 use super::followers::Followers;
+use super::leader_lease::LeaderLease;
 use super::leases::{ClientWrite, LeaseTable};
 use super::log_readers::LogReaders;
 use super::reads::{PendingRead, ReadRound};
@@ -34,11 +35,7 @@ pub(super) struct LeaderState {
     pub(super) since: Timestamp,
     pub(super) clock: LeaderClock,
     pub(super) dates: EpochTracker,
-    pub(super) lease_until: Timestamp,
-    /// A transfer was started in this term: its order to campaign may still be on its way, and votes in a transfer
-    /// override vote guards. So this leader serves no more lease reads.
-    pub(super) transferred: bool,
-    pub(super) transfer_until: Option<Timestamp>,
+    pub(super) lease: LeaderLease,
     pub(super) waits: WaitingRequests,
     /// Keys that refused a plain write because of a transaction, each with the time until which it has priority.
     pub(super) priority_keys: BTreeMap<Vec<u8>, Timestamp>,
@@ -151,7 +148,11 @@ impl Group {
         self.note_epoch(cx);
         let joint = !self.replicas.voting().outgoing.is_empty();
         let pending_conf = self.raw.raft.has_pending_conf();
-        if self.lead.as_ref().is_some_and(|lead| lead.transfer_until.is_some_and(|until| now >= until)) {
+        if self
+            .lead
+            .as_ref()
+            .is_some_and(|lead| lead.lease.transfer_until().is_some_and(|until| now >= until))
+        {
             self.cancel_transfer();
         }
         self.offer_leadership(cx);

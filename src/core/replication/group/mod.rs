@@ -8,7 +8,7 @@
 //! - `dates`: counts for keys the time without a leader, by wall clocks;
 //! - `numbers`: keeps versions and fencing tokens comparable across partitions;
 //! - `committed`: entries that wait until the node has time for them;
-//! - `reads`: decides when the state is recent enough to be read;
+//! - `reads`: decides when the state is recent enough to be read; `leader_lease`: for how long without asking;
 //! - `watchers`: clients that wait for a change of one key or lock;
 //! - `recent`: which keys changed, for clients that watch a prefix;
 //! - `leases`: key leases, which keep writes from keys that a client reads or changes;
@@ -39,6 +39,7 @@ mod elections;
 mod followers;
 mod invariants;
 mod leader;
+mod leader_lease;
 mod leases;
 mod log_readers;
 mod messages;

@@ -389,7 +389,7 @@ impl Group {
             || lead.waits.blocked.has_promises()
             || lead.commit_sent_to_all < self.raw.raft.raft_log.committed
             || lead.waits.round.is_some()
-            || lead.transfer_until.is_some()
+            || lead.lease.transfer_until().is_some()
             || self.may_offer_leadership(cx)
             || !lead.retired.is_empty()
             || !self.replicas.voting().outgoing.is_empty()

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use rand::RngExt as _;
 
+use super::leader::LeaderState;
 use super::recent::EventInterest;
 use super::{Group, GroupContext};
 use crate::id::Version;
@@ -37,8 +38,6 @@ const LOCKED_READ_TIMEOUT: Duration = Duration::from_millis(500);
 const ROUND_RETRY: Duration = Duration::from_millis(100);
 /// Maximum number of attempts of one round that still count.
 const MAX_ROUND_ATTEMPTS: usize = 32;
-/// The share of the vote guard that is the leader lease: the rest allows for clocks that run at different rates.
-const LEADER_LEASE_SHARE: f64 = 0.8;
 
 /// A linearizable read that waits for a round, or a wait before its first check.
 #[derive(Debug)]
@@ -68,6 +67,13 @@ pub(super) struct ReadRound {
     pub(super) confirmed: Option<u64>,
 }
 
+impl LeaderState {
+    /// Whether it is time to renew the leader lease.
+    fn needs_round(&self, cx: &GroupContext) -> bool {
+        self.waits.round.is_none() && self.lease.is_due(cx)
+    }
+}
+
 impl Group {
     /// Reads a key under the leader lease, if that changes nothing in the group. Most reads end here, and need no pass.
     pub(in crate::replication) fn get_at_once(&self, query: &Query, cx: &GroupContext) -> Option<Answer> {
@@ -87,7 +93,9 @@ impl Group {
     }
 
     fn may_answer(&self, cx: &GroupContext) -> bool {
-        self.holds_leader_lease(cx.now) && self.replicas.quorum_linked() && !self.leader_lease_is_due(cx)
+        self.holds_leader_lease(cx.now)
+            && self.replicas.quorum_linked()
+            && !self.lead.as_ref().is_some_and(|lead| lead.needs_round(cx))
     }
 
     /// Answers from the current state. `None`: a transaction is changing a key.
@@ -133,7 +141,7 @@ impl Group {
         }
         self.follow_role(cx);
         if self.holds_leader_lease(cx.now) {
-            if self.leader_lease_is_due(cx) {
+            if self.lead.as_ref().is_some_and(|lead| lead.needs_round(cx)) {
                 self.begin_round(cx);
             }
             return self.serve(read, cx);
@@ -149,19 +157,12 @@ impl Group {
         self.begin_round(cx);
     }
 
-    /// Whether it is time to renew the leader lease.
-    fn leader_lease_is_due(&self, cx: &GroupContext) -> bool {
-        self.lead.as_ref().is_some_and(|lead| {
-            lead.waits.round.is_none()
-                && cx.now + cx.config.lease.mul_f64(LEADER_LEASE_SHARE / 3.0) >= lead.lease_until
-        })
-    }
-
     /// Renews the leader lease while most of it is left, as cache leases end with it. Returns whether a pass is due.
     pub(in crate::replication) fn renew_leader_lease_early(&mut self, cx: &mut GroupContext) -> bool {
-        let needed = cx.now + cx.config.lease.mul_f64(LEADER_LEASE_SHARE * 5.0 / 6.0);
-        let is_due =
-            self.lead.as_ref().is_some_and(|lead| lead.waits.round.is_none() && lead.lease_until < needed);
+        let is_due = self
+            .lead
+            .as_ref()
+            .is_some_and(|lead| lead.waits.round.is_none() && lead.lease.is_due_for_caches(cx));
         if is_due {
             self.follow_role(cx);
             self.begin_round(cx);
@@ -175,11 +176,7 @@ impl Group {
             && self.raw.store().applied().1 == self.raw.raft.term
             && !self.awaits_time_off(now)
             && (!self.is_splitting() || planted(Mutation::LeaseBehindSplit))
-            && self.lead.as_ref().is_some_and(|lead| {
-                let runs = now < lead.lease_until
-                    || (lead.lease_until > Timestamp::ZERO && planted(Mutation::StaleLease));
-                !lead.transferred && lead.term == self.raw.raft.term && runs
-            })
+            && self.lead.as_ref().is_some_and(|lead| lead.term == self.raw.raft.term && lead.lease.runs(now))
     }
 
     /// Asks a quorum whether this replica still leads, unless a round is in progress (reads that arrived after it
@@ -214,12 +211,11 @@ impl Group {
     }
 
     pub(super) fn confirm_round(&mut self, context: &[u8], index: u64, cx: &GroupContext) {
-        let lease = cx.config.lease.mul_f64(LEADER_LEASE_SHARE);
         let Ok(context) = context.try_into().map(u64::from_be_bytes) else { return };
         let Some(lead) = &mut self.lead else { return };
         let Some(round) = &mut lead.waits.round else { return };
         let Some((_, asked)) = round.attempts.iter().find(|(attempt, _)| *attempt == context) else { return };
-        lead.lease_until = lead.lease_until.max(*asked + lease);
+        lead.lease.confirm(*asked, cx);
         round.confirmed = Some(round.confirmed.map_or(index, |earlier| earlier.max(index)));
     }
 
