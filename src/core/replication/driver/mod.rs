@@ -820,7 +820,7 @@ impl Driver {
             return Ok(());
         }
         while let Some(partition) = self.unchecked.pop_first() {
-            self.groups.get_mut(partition).map_or(Ok(()), Group::check_invariants)?;
+            self.groups.get_mut(partition).map_or(Ok(()), |group| group.check_invariants(&self.cx))?;
         }
         let partitions = self.cx.division.map_or(0, |division| division.count().get());
         if self.check_budget.allows((partitions as usize + self.cx.caches.len()) * ENTRY_BYTES) {

@@ -18,6 +18,8 @@
 
 use std::time::Duration;
 
+use super::leader::LeaderState;
+use super::replicas::Replicas;
 use super::{Group, GroupContext};
 use crate::id::ReplicaId;
 use crate::replication::message::Body;
@@ -26,8 +28,6 @@ use crate::time::Timestamp;
 /// For this long after its disk became full, a leader tells proposers to ask again while it looks for a successor;
 /// after that it reports the full disk. Shorter than the timeout of a client.
 const SUCCESSOR_WITHIN: Duration = Duration::from_secs(1);
-/// Pause before the next round, when all replicas with free space were offered the leadership and none took it.
-const OFFER_AGAIN: Duration = Duration::from_secs(5);
 /// Bytes of takeover entries that all replicas of a node together accept on a full disk: half of a store's default
 /// reserve. The rest is for votes and empty entries.
 const TAKEOVER_BYTES: usize = 2 * 1024 * 1024;
@@ -58,6 +58,15 @@ impl FullDisk {
     }
 }
 
+impl LeaderState {
+    /// Whether another replica is likely to take over soon, because this node's disk is full.
+    fn expects_successor(&self, replicas: &Replicas, cx: &GroupContext) -> bool {
+        let Some(full) = cx.full_disk else { return false };
+        cx.now.since(full.since.max(self.since)) < SUCCESSOR_WITHIN
+            && self.followers.others_have_space(replicas, cx)
+    }
+}
+
 impl Group {
     /// Whether this new leader can serve no reads until full disks have stored its takeover entries.
     pub(super) fn takes_over_on_full_disks(&self, cx: &GroupContext) -> bool {
@@ -66,18 +75,11 @@ impl Group {
 
     /// Why this leader refuses proposals, if it does.
     pub(super) fn proposals_paused(&self, cx: &GroupContext) -> Option<ProposalsPaused> {
-        if self.expects_successor(cx) {
+        if self.lead.as_ref().is_some_and(|lead| lead.expects_successor(&self.replicas, cx)) {
             return Some(ProposalsPaused::AskAgain);
         }
         (cx.is_disk_full() || self.followers().others_lack_space(&self.replicas, cx))
             .then_some(ProposalsPaused::Full)
-    }
-
-    /// Whether another replica is likely to take over soon, because this node's disk is full.
-    fn expects_successor(&self, cx: &GroupContext) -> bool {
-        let Some((full, lead)) = cx.full_disk.zip(self.lead.as_ref()) else { return false };
-        cx.now.since(full.since.max(lead.since)) < SUCCESSOR_WITHIN
-            && self.followers().others_have_space(&self.replicas, cx)
     }
 
     /// Transfers the leadership if this node's disk is full and another replica can take over.
@@ -85,23 +87,16 @@ impl Group {
         if !self.may_offer_leadership(cx) || self.raw.raft.lead_transferee.is_some() {
             return;
         }
-        let Some(lead) = &self.lead else { return };
+        let Some(lead) = &mut self.lead else { return };
         let candidates = self.replicas.voting().voters.iter().map(|id| ReplicaId(*id));
-        let candidates = candidates.filter(|id| *id != self.id && self.followers().may_lead(*id, cx.now));
-        let (offered, mut left): (Vec<_>, Vec<_>) = candidates.partition(|id| lead.offered.contains(id));
+        let candidates = candidates.filter(|id| *id != self.id && lead.followers.may_lead(*id, cx.now));
+        let mut left = lead.offers.left(candidates, cx.now);
         // The replica with the longest matching log takes over soonest.
         left.sort_by_key(|id| std::cmp::Reverse(self.raw.raft.prs().get(id.0).map_or(0, |has| has.matched)));
-        if left.is_empty() && !offered.is_empty() {
-            if let Some(lead) = &mut self.lead {
-                lead.offered.clear();
-                lead.next_offers_at = cx.now + OFFER_AGAIN;
-            }
-            return;
-        }
         // A replica that has not caught up gets the offer at the next tick.
         let successor = left.into_iter().find(|id| self.start_transfer(*id, cx));
         if let Some((successor, lead)) = successor.zip(self.lead.as_mut()) {
-            lead.offered.insert(successor);
+            lead.offers.note(successor);
         }
     }
 
@@ -109,7 +104,7 @@ impl Group {
     pub(super) fn may_offer_leadership(&self, cx: &GroupContext) -> bool {
         cx.is_disk_full()
             && self.is_leader()
-            && self.lead.as_ref().is_some_and(|lead| cx.now >= lead.next_offers_at)
+            && self.lead.as_ref().is_some_and(|lead| lead.offers.are_due(cx.now))
             && self.followers().others_have_space(&self.replicas, cx)
     }
 }

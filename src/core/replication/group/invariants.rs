@@ -1,6 +1,6 @@
 //! Checks the invariants of a replica's parts, as often as their size allows.
 
-use super::{Group, LeaderState};
+use super::{Group, GroupContext, LeaderState};
 use crate::invariant::{CheckBudget, Checked, ENTRY_BYTES, ensure};
 
 #[derive(Debug, Default)]
@@ -13,13 +13,14 @@ pub(super) struct CheckSchedule {
 
 impl Group {
     /// Call it after a pass.
-    pub(in crate::replication) fn check_invariants(&mut self) -> Checked {
+    pub(in crate::replication) fn check_invariants(&mut self, cx: &GroupContext) -> Checked {
         let committed = self.raw.raft.raft_log.committed;
         ensure!(self.applied() <= committed, committed <= self.last_index());
         ensure!(self.initialised == self.replicas.are_known());
         self.replicas.check_invariants()?;
         if let Some(lead) = &self.lead {
             lead.lease.check_invariants()?;
+            lead.offers.check_invariants(self.id, cx.now)?;
         }
         let requests = self.proposals.len() + self.lead.as_ref().map_or(0, LeaderState::table_entries);
         if self.checks.requests.allows(requests * ENTRY_BYTES) {

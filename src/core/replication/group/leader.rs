@@ -2,7 +2,7 @@
 //!
 //! **Rule.** All of it is dropped with the leadership, so that a leader never relies on knowledge from an earlier term.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::blocked_clients::BlockedClients;
@@ -12,6 +12,7 @@ use super::followers::Followers;
 use super::leader_lease::LeaderLease;
 use super::leases::{ClientWrite, LeaseTable};
 use super::log_readers::LogReaders;
+use super::offers::LeadershipOffers;
 use super::reads::{PendingRead, ReadRound};
 use super::recent::{ChangeWait, RecentChanges};
 use super::split::SplitProgress;
@@ -59,15 +60,12 @@ pub(super) struct LeaderState {
     /// Removed replicas, each with its node and the time until which the leader tells it so.
     pub(super) retired: VecMap<ReplicaId, (NodeId, Timestamp)>,
     pub(super) followers: Followers,
-    /// Replicas that were offered the leadership in this round, because this node's disk is full.
-    pub(super) offered: BTreeSet<ReplicaId>,
-    /// When the next round of offers starts.
-    pub(super) next_offers_at: Timestamp,
+    pub(super) offers: LeadershipOffers,
 }
 
 impl LeaderState {
     pub(super) fn new(term: u64, now: Timestamp, time: PartitionTime) -> Self {
-        Self { term, since: now, clock: LeaderClock::new(time, now), next_offers_at: now, ..Self::default() }
+        Self { term, since: now, clock: LeaderClock::new(time, now), ..Self::default() }
     }
 
     /// Number of entries that [`LeaderState::check_invariants`] reads.

@@ -23,7 +23,7 @@
 //! - `saving`: snapshots on the disk;
 //! - `split`: splits the partition, and founds its child;
 //! - `messages`: checks the messages of other replicas;
-//! - `disk_full`: leadership and proposals while disks are full;
+//! - `disk_full`, `offers`: leadership and proposals while disks are full;
 //! - `recovery`: restores a replica after a restart, and recovers a group that lost its majority;
 //! - `leader`: the state of a leader; `status`: the status for callers; `invariants`: checks all parts.
 
@@ -44,6 +44,7 @@ mod leases;
 mod log_readers;
 mod messages;
 mod numbers;
+mod offers;
 mod pass;
 mod proposals;
 mod reads;
