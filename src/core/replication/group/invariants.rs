@@ -20,6 +20,7 @@ impl Group {
         self.replicas.check_invariants()?;
         if let Some(lead) = &self.lead {
             lead.lease.check_invariants()?;
+            lead.notices.check_invariants(committed)?;
             lead.offers.check_invariants(self.id, cx.now)?;
         }
         let requests = self.proposals.len() + self.lead.as_ref().map_or(0, LeaderState::table_entries);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::blocked_clients::BlockedClients;
 use super::clock::{LeaderClock, MAX_UNLOGGED};
+use super::commit_notices::CommitNotices;
 use super::dates::EpochTracker;
 use super::followers::Followers;
 use super::leader_lease::LeaderLease;
@@ -52,10 +53,7 @@ pub(super) struct LeaderState {
     pub(super) advancing: bool,
     /// The index of the last entry that this leader proposed to finish a piece of a transaction.
     pub(super) piece_at: u64,
-    /// The commit index when followers were last told.
-    pub(super) commit_sent: u64,
-    /// The part of `commit_sent` that all linked followers had: a follower cannot commit more than its log has.
-    pub(super) commit_sent_to_all: u64,
+    pub(super) notices: CommitNotices,
     pub(super) joint_since: Option<Timestamp>,
     /// Removed replicas, each with its node and the time until which the leader tells it so.
     pub(super) retired: VecMap<ReplicaId, (NodeId, Timestamp)>,

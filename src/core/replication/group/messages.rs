@@ -85,7 +85,7 @@ impl Group {
             && !ack.reject
             && ack.term == raft.term
             && ack.index <= raft.raft_log.committed
-            && self.lead.as_ref().is_some_and(|lead| lead.commit_sent_to_all < ack.index)
+            && self.lead.as_ref().is_some_and(|lead| lead.notices.is_untold(ack.index))
     }
 
     /// Receives a [late acknowledgement](Self::is_late_ack). Returns whether the group needs a pass: only if the core

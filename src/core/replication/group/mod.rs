@@ -7,6 +7,7 @@
 //! - `clock`: carries the partition's time from one leader to the next;
 //! - `dates`: counts for keys the time without a leader, by wall clocks;
 //! - `numbers`: keeps versions and fencing tokens comparable across partitions;
+//! - `commit_notices`: tells followers what is committed;
 //! - `committed`: entries that wait until the node has time for them;
 //! - `reads`: decides when the state is recent enough to be read; `leader_lease`: for how long without asking;
 //! - `watchers`: clients that wait for a change of one key or lock;
@@ -32,6 +33,7 @@ mod blocked_clients;
 mod cache_leases;
 mod changes;
 mod clock;
+mod commit_notices;
 mod committed;
 mod dates;
 mod disk_full;
@@ -263,7 +265,7 @@ fn core_config(id: ReplicaId, log: &ReplicaLog, config: &DriverConfig) -> raft::
         max_election_tick: election_max,
         // The driver sends all heartbeats at once, so that the groups share a frame.
         heartbeat_tick: election_min - 1,
-        // Followers learn of a higher commit index with the next entries, or at the next tick: see `pass`.
+        // Followers learn of a higher commit index with the next entries, or at the next tick: see `commit_notices`.
         skip_bcast_commit: true,
         applied: log.applied().0,
         max_size_per_msg: MAX_APPEND_BYTES,

@@ -295,25 +295,6 @@ impl Group {
         }
     }
 
-    /// Whether this replica leads, and followers can learn of a higher commit index than at the last tick. A separate
-    /// message for each commit would double the number of messages; without further entries, followers apply a tick
-    /// later.
-    fn has_more_committed(&mut self, cx: &GroupContext) -> bool {
-        if self.lead.is_none() {
-            return false;
-        }
-        let committed = self.raw.raft.raft_log.committed;
-        let followers =
-            self.raw.raft.prs().iter().filter(|(id, _)| self.replicas.is_linked(ReplicaId(**id), cx));
-        let by_all =
-            followers.map(|(_, progress)| progress.matched.min(committed)).min().unwrap_or(committed);
-        let Some(lead) = &mut self.lead else { return false };
-        let more = lead.commit_sent < committed || lead.commit_sent_to_all < by_all;
-        lead.commit_sent = committed;
-        lead.commit_sent_to_all = by_all;
-        more
-    }
-
     fn end_lead(&mut self, stepped_down: bool, cx: &mut GroupContext) {
         // A leader steps down within its term only if it lost its quorum.
         let refusal =
@@ -387,7 +368,7 @@ impl Group {
             || !lead.waits.locked_reads.is_empty()
             || !lead.waits.leases.is_empty()
             || lead.waits.blocked.has_promises()
-            || lead.commit_sent_to_all < self.raw.raft.raft_log.committed
+            || lead.notices.is_untold(self.raw.raft.raft_log.committed)
             || lead.waits.round.is_some()
             || lead.lease.transfer_until().is_some()
             || self.may_offer_leadership(cx)
@@ -417,7 +398,8 @@ impl Group {
         // For a follower, only the time since its leader's last message counts.
         let since = if leads { cx.config.heartbeat } else { now.since(self.heard_at) };
         let passed = passed.min(cx.config.ticks(since));
-        if self.has_more_committed(cx) || beat {
+        if self.lead.as_mut().is_some_and(|lead| lead.notices.take_due(&self.raw, &self.replicas, cx)) || beat
+        {
             self.raw.ping();
         }
         if leads || !self.election.in_vote_guard(now) {
