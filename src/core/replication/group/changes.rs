@@ -23,12 +23,6 @@ use crate::replication::message::Body;
 use crate::replication::{Change, ChangeError, convert};
 use crate::time::Timestamp;
 
-/// A replica that has not heard from a leader for this long asks whether it is still a member.
-const INQUIRE_AFTER: Duration = Duration::from_secs(5);
-/// Minimum time between two questions whether a replica is still a member.
-const INQUIRE_AGAIN: Duration = Duration::from_millis(100);
-/// A replica that never received its state deletes itself after this time without messages.
-const UNINITIALISED_AFTER: Duration = Duration::from_secs(30);
 /// A leader repeats the notice to a removed replica for this long.
 const RETIRED_NOTICES: Duration = Duration::from_secs(3);
 
@@ -199,28 +193,11 @@ impl Group {
         candidates.into_iter().any(|(_, _, id)| self.start_transfer(id, cx))
     }
 
-    /// A replica without a leader asks whether it is still a member of the group.
-    pub(super) fn inquire(&mut self, cx: &mut GroupContext) {
-        let now = cx.now;
-        if self.is_leader() || now.since(self.heard_at.max(self.inquired_at)) < INQUIRE_AFTER {
-            return;
-        }
-        if !self.initialised && now.since(self.heard_at) >= UNINITIALISED_AFTER {
-            self.must_delete = true;
-            return;
-        }
-        self.ask_membership(cx);
-    }
-
-    /// Asks all linked nodes: those that this replica knows may all have left the group.
     pub(in crate::replication) fn ask_membership(&mut self, cx: &mut GroupContext) {
-        self.inquired_at = cx.now;
-        for node in cx.linked.clone() {
-            self.replicas.send(node, ReplicaId(0), Body::Inquiry, cx);
-        }
+        self.contact.inquire(&self.replicas, cx);
     }
 
     pub(in crate::replication) fn inquired_lately(&self, now: Timestamp) -> bool {
-        now.since(self.inquired_at) < INQUIRE_AGAIN
+        self.contact.inquired_lately(now)
     }
 }

@@ -174,7 +174,7 @@ impl Group {
 
     /// The leader sent a message: renews the vote guard.
     pub(super) fn hear(&mut self, cx: &GroupContext) {
-        self.heard_at = cx.now;
+        self.contact.hear(cx.now);
         self.election.renew_vote_guard(cx);
     }
 

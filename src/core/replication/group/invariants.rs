@@ -23,6 +23,7 @@ impl Group {
             lead.notices.check_invariants(committed)?;
             lead.offers.check_invariants(self.id, cx.now)?;
         }
+        self.contact.check_invariants(cx.now)?;
         let requests = self.proposals.len() + self.lead.as_ref().map_or(0, LeaderState::table_entries);
         if self.checks.requests.allows(requests * ENTRY_BYTES) {
             self.proposals.check_invariants()?;

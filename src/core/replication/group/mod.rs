@@ -18,7 +18,7 @@
 //! - `log_readers`: lets backups read the log;
 //! - `replicas`: the voters and learners, and their nodes;
 //! - `changes`: configuration changes, leadership transfers, removed replicas;
-//! - `elections`: votes and campaigns;
+//! - `elections`: votes and campaigns; `contact`: the silence of the leader;
 //! - `transfers`: sends and receives snapshots for replicas that lag too far;
 //! - `backlog`: sends replicas the entries that they lack, once and a part at a time;
 //! - `saving`: snapshots on the disk;
@@ -35,6 +35,7 @@ mod changes;
 mod clock;
 mod commit_notices;
 mod committed;
+mod contact;
 mod dates;
 mod disk_full;
 mod elections;
@@ -70,9 +71,9 @@ use super::{DriverConfig, Refusal};
 use crate::id::{NodeId, PartitionId, ReplicaId};
 use crate::level::Level;
 use crate::state_machine::StateMachine;
-use crate::time::Timestamp;
 pub use blocked_clients::BlockedClients;
 use committed::CommittedEntries;
+use contact::LeaderContact;
 pub(super) use dates::WallClock;
 pub(super) use disk_full::FullDisk;
 use elections::ElectionState;
@@ -103,9 +104,7 @@ pub(super) struct Group {
     /// Whether the replica has a state: its leader sends the first one as a snapshot.
     // Invariant: initialised == replicas.are_known().
     initialised: bool,
-    /// When a leader last sent a message, and when this replica last asked whether it is still a member.
-    heard_at: Timestamp,
-    inquired_at: Timestamp,
+    contact: LeaderContact,
     /// The driver's tick at which this group was last handled.
     ticked: usize,
     /// The core's term and role at the last [`Group::follow_role`].
@@ -187,8 +186,7 @@ impl Group {
             machine: StateMachine::default(),
             replicas: Replicas::new(partition, id, roster, voting),
             initialised: false,
-            heard_at: cx.now,
-            inquired_at: cx.now,
+            contact: LeaderContact::new(cx.now),
             ticked: 0,
             seen,
             election: ElectionState::default(),

@@ -396,7 +396,7 @@ impl Group {
         let leads = self.is_leader();
         let passed = tick - std::mem::replace(&mut self.ticked, tick).min(tick);
         // For a follower, only the time since its leader's last message counts.
-        let since = if leads { cx.config.heartbeat } else { now.since(self.heard_at) };
+        let since = if leads { cx.config.heartbeat } else { self.contact.silence(now) };
         let passed = passed.min(cx.config.ticks(since));
         if self.lead.as_mut().is_some_and(|lead| lead.notices.take_due(&self.raw, &self.replicas, cx)) || beat
         {
@@ -417,6 +417,6 @@ impl Group {
             self.lead_tick(cx);
         }
         self.tick_transfers(cx);
-        self.inquire(cx);
+        self.must_delete |= !self.is_leader() && self.contact.tick(&self.replicas, cx);
     }
 }

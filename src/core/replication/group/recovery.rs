@@ -250,7 +250,7 @@ impl Group {
             return !self.replicas.quorum_linked();
         }
         // Only silence counts. A learner has no election timeout, so it names its last leader even if that has stepped down.
-        cx.now.since(self.heard_at) >= LEADERLESS_FOR
+        self.contact.silence(cx.now) >= LEADERLESS_FOR
             && !(planted(Mutation::LearnerAwaitsLeader) && self.leader(cx).is_some())
     }
 

@@ -133,7 +133,7 @@ impl Group {
 
     /// A child is on the disk, or will be before it sends any message.
     pub(in crate::replication) fn begin(&mut self, cx: &mut GroupContext) {
-        self.heard_at = cx.now;
+        self.contact.hear(cx.now);
         self.replicas.relink(cx);
     }
 

@@ -14,7 +14,7 @@ impl Group {
             StateRole::Follower => Role::Follower,
             StateRole::Candidate | StateRole::PreCandidate => Role::Candidate,
         };
-        let hears_leader = self.leader(cx).is_some() && cx.now.since(self.heard_at) < cx.config.election_max;
+        let hears_leader = self.leader(cx).is_some() && self.contact.silence(cx.now) < cx.config.election_max;
         GroupStatus {
             replica: self.id,
             role,
