@@ -11,10 +11,13 @@
 
 use std::time::Duration;
 
+use raft::StateRole;
 use rand::RngExt;
 
-use super::{Group, GroupContext};
+use super::replicas::Replicas;
+use super::{Group, GroupContext, RaftCore};
 use crate::id::{NodeId, ReplicaId};
+use crate::invariant::{Checked, ensure};
 use crate::replication::{DriverConfig, Output, Refusal};
 use crate::time::Timestamp;
 
@@ -28,10 +31,12 @@ pub(super) struct ElectionState {
     /// Until then this replica supports no other leader. Never decreases.
     vote_guard_until: Timestamp,
     /// The election timeout of this term.
+    // Invariant: within `election_bounds`, or the core would panic.
     timeout_ticks: usize,
     /// The leader in the last [`Output::LeaderChanged`].
     announced: Option<NodeId>,
     /// When to campaign next, and the number of campaigns since the group had a leader.
+    // Invariant: a replica without state plans none.
     campaign_at: Option<Timestamp>,
     campaigns: u32,
 }
@@ -56,17 +61,96 @@ impl ElectionState {
     pub(super) fn end_campaigns(&mut self) {
         (self.campaign_at, self.campaigns) = (None, 0);
     }
-}
 
-impl Group {
+    /// Without a leader: campaigns once the vote guard has passed, unless a survivor with a lower rank has done so.
+    pub(super) fn plan_campaign(&mut self, raw: &RaftCore, replicas: &Replicas, cx: &mut GroupContext) {
+        if !replicas.voting().votes(replicas.id().0) || raw.raft.state == StateRole::Leader {
+            return;
+        }
+        let mut at = cx.now.max(self.vote_guard_until) + cx.config.campaign_step * replicas.rank(cx);
+        // The replica that got the vote may be about to announce its leadership. Without this pause, a leader that
+        // transfers its leadership would campaign against its successor.
+        let vote = ReplicaId(raw.raft.vote);
+        if raw.raft.leader_id == 0 && vote != replicas.id() && replicas.is_linked(vote, cx) {
+            at = at + CAMPAIGN_RETRY;
+        }
+        if self.campaigns > 0 {
+            let retry = (CAMPAIGN_RETRY * 2u32.pow(self.campaigns.min(5) - 1)).min(CAMPAIGN_RETRY_MAX);
+            let jitter = cx.rng.random_range(0..=retry.as_micros().try_into().unwrap_or(0u64) / 4);
+            at = at + retry + Duration::from_micros(jitter);
+        }
+        self.campaign_at = Some(at);
+        cx.timers.insert((self.vote_guard_until.max(cx.now), replicas.partition()));
+        cx.timers.insert((at, replicas.partition()));
+    }
+
     /// Lets another candidate try first.
-    pub(super) fn postpone_campaign(&mut self, cx: &mut GroupContext) {
-        if self.election.plans_campaign() {
-            self.election.campaigns = self.election.campaigns.max(1);
-            self.plan_campaign(cx);
+    pub(super) fn postpone_campaign(&mut self, raw: &RaftCore, replicas: &Replicas, cx: &mut GroupContext) {
+        if self.plans_campaign() {
+            self.campaigns = self.campaigns.max(1);
+            self.plan_campaign(raw, replicas, cx);
         }
     }
 
+    /// Reports a change of the leader, and plans a campaign if there is none.
+    pub(super) fn announce(&mut self, raw: &RaftCore, replicas: &Replicas, cx: &mut GroupContext) {
+        let leader = replicas.leader(raw, cx);
+        if leader != self.announced {
+            self.announced = leader;
+            cx.outputs.push_back(Output::LeaderChanged { partition: replicas.partition(), leader });
+        }
+        if leader.is_some() {
+            self.end_campaigns();
+        } else if self.campaign_at.is_none() && replicas.are_known() {
+            self.plan_campaign(raw, replicas, cx);
+        }
+    }
+
+    pub(super) fn draw_timeout(&mut self, cx: &mut GroupContext) {
+        let (min, max) = election_bounds(&cx.config);
+        self.timeout_ticks = cx.rng.random_range(min..max);
+    }
+
+    /// Ticks of silence before this replica campaigns: the maximum if the disk is full.
+    pub(super) fn timeout_ticks(&self, cx: &GroupContext) -> usize {
+        if cx.is_disk_full() { election_bounds(&cx.config).1 - 1 } else { self.timeout_ticks }
+    }
+
+    /// A timer has fired. Returns whether it is time to campaign, and counts that campaign.
+    fn take_due_campaign(&mut self, raw: &mut RaftCore, replicas: &Replicas, cx: &mut GroupContext) -> bool {
+        let now = cx.now;
+        let Some(at) = self.campaign_at else { return false };
+        if raw.raft.state == StateRole::Leader {
+            return false;
+        }
+        if self.in_vote_guard(now) {
+            cx.timers.insert((self.vote_guard_until, replicas.partition()));
+            return false;
+        }
+        if raw.raft.leader_id != 0 {
+            if replicas.leader(raw, cx).is_some() {
+                self.campaign_at = None;
+                return false;
+            }
+            // The vote guard has passed and the leader's link is down, so this replica may vote for another one. This
+            // cannot elect a second leader in the same term, because a majority voted for the first.
+            raw.raft.leader_id = 0;
+        }
+        if now < at {
+            return false;
+        }
+        self.campaigns += 1;
+        true
+    }
+
+    pub(super) fn check_invariants(&self, replicas: &Replicas, config: &DriverConfig) -> Checked {
+        let (min, max) = election_bounds(config);
+        ensure!((min..max).contains(&self.timeout_ticks), replicas.are_known() || !self.plans_campaign());
+        Ok(())
+    }
+}
+
+impl Group {
     pub(in crate::replication) fn link_changed(&mut self, node: NodeId, up: bool, cx: &mut GroupContext) {
         self.replicas.relink(cx);
         let Some(id) = self.replicas.roster().replica_on(node) else { return };
@@ -85,91 +169,21 @@ impl Group {
                 self.refuse_waiting(Refusal::NoQuorum, cx);
             }
         } else if self.raw.raft.leader_id == id.0 {
-            self.plan_campaign(cx);
+            self.election.plan_campaign(&self.raw, &self.replicas, cx);
         }
-        self.announce(cx);
-    }
-
-    /// Reports a change of the leader, and plans a campaign if there is none.
-    pub(super) fn announce(&mut self, cx: &mut GroupContext) {
-        let leader = self.leader(cx);
-        if leader != self.election.announced {
-            self.election.announced = leader;
-            cx.outputs.push_back(Output::LeaderChanged { partition: self.partition, leader });
-        }
-        if leader.is_some() {
-            self.election.end_campaigns();
-        } else if self.election.campaign_at.is_none() && self.initialised {
-            self.plan_campaign(cx);
-        }
-    }
-
-    /// Without a leader: campaigns once the vote guard has passed, unless a survivor with a lower rank has done so.
-    pub(super) fn plan_campaign(&mut self, cx: &mut GroupContext) {
-        if !self.replicas.voting().votes(self.id.0) || self.is_leader() {
-            return;
-        }
-        let mut at =
-            cx.now.max(self.election.vote_guard_until) + cx.config.campaign_step * self.replicas.rank(cx);
-        if self.has_voted_for_another(cx) {
-            at = at + CAMPAIGN_RETRY;
-        }
-        if self.election.campaigns > 0 {
-            let retry =
-                (CAMPAIGN_RETRY * 2u32.pow(self.election.campaigns.min(5) - 1)).min(CAMPAIGN_RETRY_MAX);
-            let jitter = cx.rng.random_range(0..=retry.as_micros().try_into().unwrap_or(0u64) / 4);
-            at = at + retry + Duration::from_micros(jitter);
-        }
-        self.election.campaign_at = Some(at);
-        cx.timers.insert((self.election.vote_guard_until.max(cx.now), self.partition));
-        cx.timers.insert((at, self.partition));
-    }
-
-    /// Whether this replica voted for another one that may be about to announce its leadership. Without this pause, a
-    /// leader that transfers its leadership would campaign against its successor.
-    fn has_voted_for_another(&self, cx: &GroupContext) -> bool {
-        let vote = ReplicaId(self.raw.raft.vote);
-        self.raw.raft.leader_id == 0 && vote != self.id && self.replicas.is_linked(vote, cx)
+        self.election.announce(&self.raw, &self.replicas, cx);
     }
 
     pub(in crate::replication) fn on_timer(&mut self, cx: &mut GroupContext) {
-        let now = cx.now;
-        let Some(at) = self.election.campaign_at else { return };
-        if self.is_leader() || now < self.election.vote_guard_until {
-            if !self.is_leader() {
-                cx.timers.insert((self.election.vote_guard_until, self.partition));
-            }
+        if !self.election.take_due_campaign(&mut self.raw, &self.replicas, cx) {
             return;
         }
-        if self.raw.raft.leader_id != 0 {
-            if self.leader(cx).is_some() {
-                self.election.campaign_at = None;
-                return;
-            }
-            // The vote guard has passed and the leader's link is down, so this replica may vote for another one. This
-            // cannot elect a second leader in the same term, because a majority voted for the first.
-            self.raw.raft.leader_id = 0;
-        }
-        if now < at {
-            return;
-        }
-        self.election.campaigns += 1;
         self.write_unstable(cx);
         if self.replicas.quorum_linked() && self.may_campaign(cx) {
             // An error means that there is no reason to campaign.
             let _ = self.raw.campaign();
         }
-        self.plan_campaign(cx);
-    }
-
-    pub(super) fn draw_election_timeout(&mut self, cx: &mut GroupContext) {
-        let (min, max) = election_bounds(&cx.config);
-        self.election.timeout_ticks = cx.rng.random_range(min..max);
-    }
-
-    /// Ticks of silence before this replica campaigns: the maximum if the disk is full.
-    pub(super) fn election_ticks(&self, cx: &GroupContext) -> usize {
-        if cx.is_disk_full() { election_bounds(&cx.config).1 - 1 } else { self.election.timeout_ticks }
+        self.election.plan_campaign(&self.raw, &self.replicas, cx);
     }
 
     /// The leader sent a message: renews the vote guard.

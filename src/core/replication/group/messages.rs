@@ -170,7 +170,7 @@ impl Group {
                     // Refused because of the vote guard. The message is valid, so it is not counted as dropped.
                     return true;
                 }
-                self.postpone_campaign(cx);
+                self.election.postpone_campaign(&self.raw, &self.replicas, cx);
                 self.write_unstable(cx);
             }
             RaftKind::TimeoutNow => {

@@ -201,7 +201,7 @@ impl Group {
             checks: CheckSchedule::default(),
             must_delete: false,
         };
-        group.draw_election_timeout(cx);
+        group.election.draw_timeout(cx);
         Ok(group)
     }
 

@@ -101,7 +101,7 @@ impl Group {
             }
         }
         self.compact(cx);
-        self.announce(cx);
+        self.election.announce(&self.raw, &self.replicas, cx);
     }
 
     fn handle_ready(&mut self, cx: &mut GroupContext) {
@@ -283,7 +283,7 @@ impl Group {
         }
         let stepped_down = term == self.seen.0 && self.seen.1 == StateRole::Leader;
         self.seen = (term, role);
-        self.draw_election_timeout(cx);
+        self.election.draw_timeout(cx);
         if self.lead.as_ref().is_some_and(|lead| role != StateRole::Leader || lead.term != term) {
             self.end_lead(stepped_down, cx);
         }
@@ -404,7 +404,7 @@ impl Group {
         }
         if leads || !self.election.in_vote_guard(now) {
             // The core drew its own random timeout after a change of role; replace it by the driver's.
-            self.raw.raft.set_randomized_election_timeout(self.election_ticks(cx));
+            self.raw.raft.set_randomized_election_timeout(self.election.timeout_ticks(cx));
             if !leads {
                 self.write_unstable(cx);
             }

@@ -197,7 +197,7 @@ impl Group {
         group.persistence = Persistence::restored(stored.hard_state);
         group.election.renew_vote_guard(cx);
         group.replicas.relink(cx);
-        group.plan_campaign(cx);
+        group.election.plan_campaign(&group.raw, &group.replicas, cx);
         // Drop the stored data before the next replica is restored: only the end of its log still needs the bytes that
         // were read.
         drop(stored);

@@ -40,6 +40,10 @@ impl Replicas {
         Ok(())
     }
 
+    pub(super) fn partition(&self) -> PartitionId {
+        self.partition
+    }
+
     pub(super) fn id(&self) -> ReplicaId {
         self.id
     }
