@@ -9,10 +9,11 @@ use std::mem;
 use raft::eraftpb;
 
 use super::{Group, GroupContext};
+use crate::id::PartitionId;
 use crate::invariant::ENTRY_BYTES;
 use crate::replication::pacer::Background;
-use crate::state_machine::Command;
 use crate::state_machine::collection::Precomputed;
+use crate::state_machine::{Command, StateMachine};
 
 /// With more bytes of waiting entries, a group applies them at once: a slow follower must not fall behind without limit.
 const MAX_WAITING_BYTES: usize = 32 * 1024 * 1024;
@@ -48,7 +49,7 @@ impl CommittedEntries {
         self.entries.extend(entries);
     }
 
-    /// Returns the entry that [`Group::next_committed`] has taken.
+    /// Returns the entry that [`Self::take_next`] has taken.
     pub(super) fn put_back(&mut self, entry: eraftpb::Entry) {
         self.bytes += ENTRY_BYTES + entry.data.len();
         self.entries.push_front(entry);
@@ -71,6 +72,65 @@ impl CommittedEntries {
     fn may_wait(&self) -> bool {
         !self.is_replay && self.bytes <= MAX_WAITING_BYTES
     }
+
+    fn wait_for_slice(&mut self, micros: usize, partition: PartitionId, cx: &mut GroupContext) {
+        if !mem::replace(&mut self.first.is_queued, true) {
+            cx.pacer.enqueue(partition, micros, cx.now);
+        }
+    }
+
+    /// Takes the first entry, unless it still waits.
+    pub(super) fn take_next(
+        &mut self,
+        partition: PartitionId,
+        cx: &mut GroupContext,
+    ) -> Option<eraftpb::Entry> {
+        if self.may_wait() {
+            if self.first.results.as_ref().is_some_and(|results| !results.has_ended()) {
+                self.wait_for_slice(0, partition, cx);
+            }
+            if self.first.is_queued {
+                return None;
+            }
+        }
+        let entry = self.entries.pop_front()?;
+        self.bytes -= ENTRY_BYTES + entry.data.len();
+        Some(entry)
+    }
+
+    /// Does some work ahead of the first entry's command. `true`: apply it now, then call [`Group::end_preparation`].
+    pub(super) fn prepare_for(
+        &mut self,
+        command: &Command,
+        partition: PartitionId,
+        machine: &mut StateMachine,
+        cx: &mut GroupContext,
+    ) -> bool {
+        if self.may_wait() {
+            let (first, slice_us) = (&mut self.first, cx.pacer.pacing.slice_us);
+            let work = machine.work(command, slice_us);
+            let mut is_ready =
+                mem::take(&mut first.is_admitted) || cx.pacer.take(work.micros, self.is_backlog, cx.now);
+            if is_ready
+                && work.expires_ahead
+                && let Some(keys) = machine.expire_ahead(command.time, slice_us)
+            {
+                (first.expired, is_ready) = (Some(first.expired.unwrap_or(0) + keys), false);
+            }
+            if is_ready && work.precomputes && first.results.is_none() {
+                (first.results, is_ready) =
+                    (Some(cx.pacer.spawn(machine.precompute(&command.operation))), false);
+            }
+            if !is_ready {
+                self.wait_for_slice(work.micros, partition, cx);
+                return false;
+            }
+        }
+        if let Some(results) = self.first.results.take().and_then(Background::result) {
+            machine.use_precomputed(results);
+        }
+        true
+    }
 }
 
 impl Group {
@@ -78,49 +138,6 @@ impl Group {
     pub(in crate::replication) fn admit(&mut self) {
         let first = &mut self.committed.first;
         first.is_admitted = mem::take(&mut first.is_queued);
-    }
-
-    /// Takes the first entry, unless it still waits.
-    pub(super) fn next_committed(&mut self, cx: &mut GroupContext) -> Option<eraftpb::Entry> {
-        if self.committed.may_wait() {
-            if self.committed.first.results.as_ref().is_some_and(|results| !results.has_ended()) {
-                self.wait_for_slice(0, cx);
-            }
-            if self.committed.first.is_queued {
-                return None;
-            }
-        }
-        let entry = self.committed.entries.pop_front()?;
-        self.committed.bytes -= ENTRY_BYTES + entry.data.len();
-        Some(entry)
-    }
-
-    /// Does some work ahead of the first entry's command. `true`: apply it now, then call [`Group::end_preparation`].
-    pub(super) fn prepare_for(&mut self, command: &Command, cx: &mut GroupContext) -> bool {
-        if self.committed.may_wait() {
-            let (first, slice_us) = (&mut self.committed.first, cx.pacer.pacing.slice_us);
-            let work = self.machine.work(command, slice_us);
-            let mut is_ready = mem::take(&mut first.is_admitted)
-                || cx.pacer.take(work.micros, self.committed.is_backlog, cx.now);
-            if is_ready
-                && work.expires_ahead
-                && let Some(keys) = self.machine.expire_ahead(command.time, slice_us)
-            {
-                (first.expired, is_ready) = (Some(first.expired.unwrap_or(0) + keys), false);
-            }
-            if is_ready && work.precomputes && first.results.is_none() {
-                (first.results, is_ready) =
-                    (Some(cx.pacer.spawn(self.machine.precompute(&command.operation))), false);
-            }
-            if !is_ready {
-                self.wait_for_slice(work.micros, cx);
-                return false;
-            }
-        }
-        if let Some(results) = self.committed.first.results.take().and_then(Background::result) {
-            self.machine.use_precomputed(results);
-        }
-        true
     }
 
     /// Call it when the first waiting entry is applied. Notifies the watchers of keys and locks that were expired in
@@ -131,12 +148,6 @@ impl Group {
             if keys > 0 {
                 self.forget_changes(index, cx);
             }
-        }
-    }
-
-    fn wait_for_slice(&mut self, micros: usize, cx: &mut GroupContext) {
-        if !mem::replace(&mut self.committed.first.is_queued, true) {
-            cx.pacer.enqueue(self.partition, micros, cx.now);
         }
     }
 

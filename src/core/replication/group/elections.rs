@@ -212,7 +212,7 @@ impl Group {
         (self.persistence.is_synced() || !self.replicas.voting().has_quorum(|id| id == self.id.0))
             && !self.waits_for_disk(cx)
             && self.raw.store().follows_on(reported)
-            && self.can_read_log(cx)
+            && self.readability.can_read_log(self.partition, &self.raw, cx)
     }
 }
 

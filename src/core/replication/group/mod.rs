@@ -218,7 +218,7 @@ impl Group {
     }
 
     pub(super) fn machine(&self) -> Option<&StateMachine> {
-        (self.initialised && !self.is_halted()).then_some(&self.machine)
+        (self.initialised && !self.readability.is_halted(&self.raw)).then_some(&self.machine)
     }
 
     pub(super) fn is_leader(&self) -> bool {

@@ -264,7 +264,9 @@ impl Group {
                 RaftKind::Append if self.takes_over_on_full_disks(cx) => raft.mark_takeover(),
                 // The follower would refuse the entries. Tell it only how far its log matches, and the commit index.
                 RaftKind::Append => raft.strip_data(),
-                RaftKind::HeartbeatResponse => raft.reject = cx.is_disk_full() || self.is_halted(),
+                RaftKind::HeartbeatResponse => {
+                    raft.reject = cx.is_disk_full() || self.readability.is_halted(&self.raw)
+                }
                 _ => {}
             }
             self.tell_time(&mut raft);
@@ -412,7 +414,7 @@ impl Group {
                 self.tick_core(passed, beat);
             }
         }
-        self.give_up_pending(cx);
+        self.proposals.give_up_pending(self.lead.as_ref().map_or(0, |lead| lead.term), cx);
         if leads && self.is_leader() {
             self.lead_tick(cx);
         }

@@ -19,15 +19,17 @@ use raft::eraftpb::{self, EntryType};
 
 use super::disk_full::ProposalsPaused;
 use super::leases::{ClientWrite, awaited_key};
-use super::{Group, GroupContext};
+use super::replicas::Replicas;
+use super::{Group, GroupContext, RaftCore};
 use crate::codec;
+use crate::id::PartitionId;
 use crate::invariant::{Checked, ensure};
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::replication::{Outcome, Output, Refusal, convert};
 use crate::state_machine::{
-    Abort, Command, KeyFilter, KeyFingerprint, MAX_PART_BYTES, Operation, Origin, PartitionTime, Reply, Step,
-    Target, Transacted,
+    Abort, Command, KeyFilter, KeyFingerprint, MAX_PART_BYTES, Operation, Origin, PartitionTime, Reply,
+    StateMachine, Step, Target, Transacted,
 };
 use crate::time::Timestamp;
 
@@ -120,6 +122,67 @@ impl Proposals {
         ensure!(self.pending.iter().is_sorted_by(|one, next| one.index < next.index));
         Ok(())
     }
+
+    /// After this node lost its leadership: answers the proposals that are neither applied nor replaced by now.
+    /// Keeps those of `term`, in which it leads again.
+    pub(super) fn give_up_pending(&mut self, term: u64, cx: &mut GroupContext) {
+        if self.give_up_at.is_none_or(|until| cx.now < until) {
+            return;
+        }
+        self.give_up_at = None;
+        for pending in std::mem::take(&mut self.pending) {
+            if pending.term == term {
+                self.pending.push_back(pending);
+            } else if let Some(request) = pending.request {
+                cx.outcome(request, Outcome::Unknown);
+            }
+        }
+    }
+
+    /// Answers the proposal of the entry that was just applied, and those that it replaced. Returns whether one of them
+    /// was the leader's own.
+    fn answer(
+        &mut self,
+        index: u64,
+        term: u64,
+        reply: Option<&Reply>,
+        raw: &RaftCore,
+        replicas: &Replicas,
+        cx: &mut GroupContext,
+    ) -> bool {
+        let mut has_own = false;
+        while let Some(pending) = self.pending.front()
+            && pending.index <= index
+            && let Some(PendingProposal { index: pending_index, term: pending_term, request, .. }) =
+                self.pending.pop_front()
+        {
+            let ours = (pending_index, pending_term) == (index, term);
+            let Some(request) = request else {
+                has_own = true;
+                continue;
+            };
+            match reply {
+                Some(reply) if ours => cx.outcome(request, Outcome::Reply(reply.clone())),
+                _ if pending_index < index => cx.outcome(request, Outcome::Unknown),
+                // Another leader's entry has replaced it: the proposal had no effect.
+                _ => {
+                    let leader = replicas.leader(raw, cx);
+                    cx.refuse(request, Refusal::NotLeader { leader });
+                }
+            }
+        }
+        has_own
+    }
+
+    /// The planted fault: answers proposals as if they were committed.
+    fn answer_early(&mut self, raw: &RaftCore, machine: &StateMachine, cx: &mut GroupContext) {
+        let mut machine = machine.clone();
+        for (queued, index) in self.queued.iter_mut().zip(raw.raft.raft_log.last_index() + 1..) {
+            if let (Some(request), Ok(command)) = (queued.request.take(), codec::decode(&queued.command)) {
+                cx.outcome(request, Outcome::Reply(machine.apply(index, command)));
+            }
+        }
+    }
 }
 
 /// How much of the log this program can decode.
@@ -136,6 +199,39 @@ impl Readability {
     pub(super) fn forget_from(&mut self, first: u64) {
         self.readable = self.readable.min(first - 1);
         self.unreadable = self.unreadable.filter(|index| *index < first);
+    }
+
+    /// This program cannot read the entry at `index`.
+    fn halt_before(&mut self, index: u64, partition: PartitionId, cx: &mut GroupContext) {
+        self.unreadable = Some(index);
+        cx.outputs.push_back(Output::Unreadable { partition, index });
+    }
+
+    /// Whether an entry is committed that this program cannot read.
+    pub(super) fn is_halted(&self, raw: &RaftCore) -> bool {
+        self.unreadable.is_some_and(|index| index <= raw.raft.raft_log.committed)
+    }
+
+    /// Whether this program can read the whole log: a leader has to apply it.
+    pub(super) fn can_read_log(
+        &mut self,
+        partition: PartitionId,
+        raw: &RaftCore,
+        cx: &mut GroupContext,
+    ) -> bool {
+        if self.unreadable.is_none() {
+            let unreadable = raw
+                .store()
+                .unapplied()
+                .filter(|entry| entry.index > self.readable)
+                .find(|entry| !convert::from_core_entry(entry).is_readable())
+                .map(|entry| entry.index);
+            match unreadable {
+                Some(index) => self.halt_before(index, partition, cx),
+                None => self.readable = raw.raft.raft_log.last_index(),
+            }
+        }
+        self.unreadable.is_none()
     }
 }
 
@@ -273,13 +369,13 @@ impl Group {
         if self.proposals.queued.is_empty() {
             return;
         }
+        if planted(Mutation::AckBeforeMajority) {
+            self.proposals.answer_early(&self.raw, &self.machine, cx);
+        }
         let mut queued = std::mem::take(&mut self.proposals.queued);
         self.proposals.queued_bytes = 0;
         let term = self.raw.raft.term;
         let first = self.last_index() + 1;
-        if planted(Mutation::AckBeforeMajority) {
-            self.answer_early(&mut queued, cx);
-        }
         let proposals =
             convert::proposals(self.id, queued.iter_mut().map(|queued| std::mem::take(&mut queued.command)));
         if self.is_leader() && self.raw.step(proposals).is_ok() {
@@ -306,26 +402,16 @@ impl Group {
         }
     }
 
-    /// The planted fault: answers proposals as if they were committed.
-    fn answer_early(&self, queued: &mut [QueuedProposal], cx: &mut GroupContext) {
-        let mut machine = self.machine.clone();
-        for (queued, index) in queued.iter_mut().zip(self.last_index() + 1..) {
-            if let (Some(request), Ok(command)) = (queued.request.take(), codec::decode(&queued.command)) {
-                cx.outcome(request, Outcome::Reply(machine.apply(index, command)));
-            }
-        }
-    }
-
     pub(super) fn apply(&mut self, entries: Vec<eraftpb::Entry>, cx: &mut GroupContext) {
         self.committed.extend(entries);
-        while let Some(entry) = self.next_committed(cx) {
+        while let Some(entry) = self.committed.take_next(self.partition, cx) {
             let (index, term) = (entry.index, entry.term);
             if self.readability.unreadable.is_some_and(|unreadable| index >= unreadable) {
                 continue;
             }
             let reply = if entry.get_entry_type() != EntryType::EntryNormal {
                 if self.apply_config(index, &entry.context, cx).is_err() {
-                    return self.halt_before(index, cx);
+                    return self.readability.halt_before(index, self.partition, cx);
                 }
                 // Otherwise, in a group without writes, a restart would forget that the change is complete, and the
                 // replica could ask for the vote of one that is gone for good.
@@ -334,8 +420,10 @@ impl Group {
             } else if entry.data.is_empty() {
                 None
             } else {
-                let Ok(command) = codec::decode(&entry.data) else { return self.halt_before(index, cx) };
-                if !self.prepare_for(&command, cx) {
+                let Ok(command) = codec::decode(&entry.data) else {
+                    return self.readability.halt_before(index, self.partition, cx);
+                };
+                if !self.committed.prepare_for(&command, self.partition, &mut self.machine, cx) {
                     return self.committed.put_back(entry);
                 }
                 let reply = self.apply_command(index, command, &entry.data, cx);
@@ -346,40 +434,15 @@ impl Group {
             self.report_to_simulator(&entry, cx);
             self.raw.mut_store().set_applied(index, term);
             cx.digests.note_applied(self.partition, index, &self.machine);
-            self.answer(index, term, reply.as_ref(), cx);
+            if self.proposals.answer(index, term, reply.as_ref(), &self.raw, &self.replicas, cx)
+                && let Some(lead) = &mut self.lead
+            {
+                lead.advancing = false;
+            }
             if self.must_delete {
                 return;
             }
         }
-    }
-
-    /// This program cannot read the entry at `index`.
-    fn halt_before(&mut self, index: u64, cx: &mut GroupContext) {
-        self.readability.unreadable = Some(index);
-        cx.outputs.push_back(Output::Unreadable { partition: self.partition, index });
-    }
-
-    /// Whether an entry is committed that this program cannot read.
-    pub(super) fn is_halted(&self) -> bool {
-        self.readability.unreadable.is_some_and(|index| index <= self.raw.raft.raft_log.committed)
-    }
-
-    /// Whether this program can read the whole log: a leader has to apply it.
-    pub(super) fn can_read_log(&mut self, cx: &mut GroupContext) -> bool {
-        if self.readability.unreadable.is_none() {
-            let unreadable = self
-                .raw
-                .store()
-                .unapplied()
-                .filter(|entry| entry.index > self.readability.readable)
-                .find(|entry| !convert::from_core_entry(entry).is_readable())
-                .map(|entry| entry.index);
-            match unreadable {
-                Some(index) => self.halt_before(index, cx),
-                None => self.readability.readable = self.last_index(),
-            }
-        }
-        self.readability.unreadable.is_none()
     }
 
     /// Reports applied entries to the checks of a simulator.
@@ -398,48 +461,6 @@ impl Group {
             let (partition, term, index) = (self.partition, entry.term, entry.index);
             let config = super::super::AppliedConfig { partition, term, index, voters, outgoing };
             cx.observed.configs.push(config);
-        }
-    }
-
-    /// Answers the proposal of the entry that was just applied, and those that it replaced.
-    fn answer(&mut self, index: u64, term: u64, reply: Option<&Reply>, cx: &mut GroupContext) {
-        while let Some(pending) = self.proposals.pending.front()
-            && pending.index <= index
-            && let Some(PendingProposal { index: pending_index, term: pending_term, request, .. }) =
-                self.proposals.pending.pop_front()
-        {
-            let ours = (pending_index, pending_term) == (index, term);
-            let Some(request) = request else {
-                if let Some(lead) = &mut self.lead {
-                    lead.advancing = false;
-                }
-                continue;
-            };
-            match reply {
-                Some(reply) if ours => cx.outcome(request, Outcome::Reply(reply.clone())),
-                _ if pending_index < index => cx.outcome(request, Outcome::Unknown),
-                // Another leader's entry has replaced it: the proposal had no effect.
-                _ => {
-                    let leader = self.leader(cx);
-                    cx.refuse(request, Refusal::NotLeader { leader });
-                }
-            }
-        }
-    }
-
-    /// After this node lost its leadership: answers the proposals that are neither applied nor replaced by now.
-    pub(super) fn give_up_pending(&mut self, cx: &mut GroupContext) {
-        if self.proposals.give_up_at.is_none_or(|until| cx.now < until) {
-            return;
-        }
-        self.proposals.give_up_at = None;
-        let term = self.lead.as_ref().map_or(0, |lead| lead.term);
-        for pending in std::mem::take(&mut self.proposals.pending) {
-            if pending.term == term {
-                self.proposals.pending.push_back(pending);
-            } else if let Some(request) = pending.request {
-                cx.outcome(request, Outcome::Unknown);
-            }
         }
     }
 

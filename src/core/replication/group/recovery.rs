@@ -271,7 +271,7 @@ impl Group {
             return Err(RecoverError::NoState);
         }
         self.run_pass(cx);
-        if !self.can_read_log(cx) {
+        if !self.readability.can_read_log(self.partition, &self.raw, cx) {
             return Err(RecoverError::Unreadable);
         }
         Ok(Survivor {
