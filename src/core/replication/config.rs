@@ -67,6 +67,11 @@ impl DriverConfig {
         let ticks = duration.as_micros() / self.tick.as_micros().max(1);
         usize::try_from(ticks).unwrap_or(usize::MAX).max(1)
     }
+
+    /// Whether a state of so many bytes is saved beside the batches.
+    pub(super) fn is_large(&self, bytes: usize) -> bool {
+        self.durable && bytes > self.batch_snapshot_bytes
+    }
 }
 
 /// The replicas of a group, their nodes, and the configuration in force: replicated with the log, and part of

@@ -210,7 +210,7 @@ impl Group {
     pub(super) fn may_campaign(&mut self, cx: &mut GroupContext) -> bool {
         let reported = self.raw.raft.raft_log.applied;
         (self.persistence.is_synced() || !self.replicas.voting().has_quorum(|id| id == self.id.0))
-            && !self.waits_for_disk(cx)
+            && !self.persistence.waits_for_disk(cx)
             && self.raw.store().follows_on(reported)
             && self.readability.can_read_log(self.partition, &self.raw, cx)
     }

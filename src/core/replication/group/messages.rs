@@ -48,7 +48,7 @@ impl Group {
             }
         }
         match message.body {
-            Body::Raft(_) if self.waits_for_disk(cx) => {}
+            Body::Raft(_) if self.persistence.waits_for_disk(cx) => {}
             Body::Raft(raft) => {
                 if self.has_forgotten(&raft) {
                     self.replicas.send(node, from, Body::Lost, cx);

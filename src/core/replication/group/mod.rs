@@ -21,7 +21,7 @@
 //! - `elections`: votes and campaigns; `contact`: the silence of the leader;
 //! - `transfers`: sends and receives snapshots for replicas that lag too far;
 //! - `backlog`: sends replicas the entries that they lack, once and a part at a time;
-//! - `saving`: snapshots on the disk;
+//! - `persistence`: writes to the disk, and the messages that wait for them;
 //! - `split`: splits the partition, and founds its child;
 //! - `messages`: checks the messages of other replicas;
 //! - `disk_full`, `offers`: leadership and proposals while disks are full;
@@ -49,12 +49,12 @@ mod messages;
 mod numbers;
 mod offers;
 mod pass;
+mod persistence;
 mod proposals;
 mod reads;
 mod recent;
 mod recovery;
 mod replicas;
-mod saving;
 mod split;
 mod status;
 mod transfers;
@@ -70,6 +70,7 @@ use super::log::{self, ReplicaLog};
 use super::{DriverConfig, Refusal};
 use crate::id::{NodeId, PartitionId, ReplicaId};
 use crate::level::Level;
+use crate::replication::durable::HardState;
 use crate::state_machine::StateMachine;
 pub use blocked_clients::BlockedClients;
 use committed::CommittedEntries;
@@ -80,7 +81,7 @@ use elections::ElectionState;
 use invariants::CheckSchedule;
 use leader::LeaderState;
 pub use leases::{ClientWrite, LeaseTable, TableFull};
-use pass::Persistence;
+use persistence::Persistence;
 use proposals::{MAX_UNCOMMITTED_BYTES, Proposals, Readability};
 pub(super) use recovery::{DamagedReplica, Survivor, clock_floor};
 use replicas::Replicas;
@@ -118,8 +119,6 @@ pub(super) struct Group {
     readability: Readability,
     snapshots: SnapshotTransfers,
     persistence: Persistence,
-    /// The snapshot of this replica's own state that is being saved.
-    saving: Option<u64>,
     checks: CheckSchedule,
     /// The driver must delete the replica, usually because the group has removed it.
     must_delete: bool,
@@ -159,7 +158,7 @@ impl Group {
     fn begin_alone(&mut self, cx: &mut GroupContext) -> Result<(), raft::Error> {
         self.initialised = true;
         self.replicas.relink(cx);
-        self.persist_snapshot(false, cx);
+        self.persistence.persist_snapshot(false, &self.raw, &self.replicas, &self.machine, cx);
         self.raw.campaign()
     }
 
@@ -196,8 +195,7 @@ impl Group {
             committed: CommittedEntries::default(),
             readability: Readability::default(),
             snapshots: SnapshotTransfers::default(),
-            persistence: Persistence::default(),
-            saving: None,
+            persistence: Persistence::new(partition, id, HardState::default()),
             checks: CheckSchedule::default(),
             must_delete: false,
         };
@@ -248,7 +246,7 @@ impl Group {
         self.refuse_waiting(Refusal::NoReplica, cx);
         self.proposals.close(cx);
         self.snapshots.close(cx);
-        self.discard_saving(cx);
+        self.persistence.discard_saving(cx);
         self.lead = None;
     }
 }

@@ -9,14 +9,11 @@
 //! earlier writes are on the disk, and so does the core's record of what this replica has. The one exception is the
 //! heartbeat response: it names the leader and the term but says nothing about the log, so a slow disk delays no reads.
 
-use std::collections::VecDeque;
-
 use raft::{StateRole, eraftpb};
 
 use super::leader::LeaderState;
 use super::{Group, GroupContext};
 use crate::id::ReplicaId;
-use crate::replication::durable::{HardState, Write};
 use crate::replication::memory::ReplicaSize;
 use crate::replication::message::{Body, RaftKind};
 use crate::replication::{Refusal, convert};
@@ -27,43 +24,6 @@ use crate::replication::{Refusal, convert};
 const LOG_SHARE: usize = 4;
 /// The log may always have this size: some 35 entries of 100-byte values, for a state that is not much larger.
 const LOG_BYTES_MIN: usize = 8 * 1024;
-
-/// Passes whose messages a replica keeps while its disk accepts nothing. Later messages are lost; Raft repeats them.
-const MAX_HELD_PASSES: usize = 64;
-/// Passes that may wait for a disk that accepts nothing: half an hour of heartbeats. The core has a record of each, so
-/// beyond them the replica takes no part in its group until the disk has caught up.
-const MAX_WAITING_PASSES: usize = 4096;
-
-/// What a replica has written, and what waits for the disk.
-#[derive(Debug, Default)]
-pub(super) struct Persistence {
-    /// In the order of their batches.
-    held: VecDeque<HeldMessages>,
-    /// Term, vote and commit as last written.
-    written: HardState,
-    /// The batch in which the term or vote was last written.
-    term_batch: u64,
-}
-
-impl Persistence {
-    pub(super) fn restored(written: HardState) -> Self {
-        Self { written, ..Self::default() }
-    }
-
-    /// Whether the writes of all passes are on the disk.
-    pub(super) fn is_synced(&self) -> bool {
-        self.held.is_empty()
-    }
-}
-
-/// Messages to send, and progress to report to the core, once a batch is on the disk.
-#[derive(Debug)]
-struct HeldMessages {
-    batch: u64,
-    /// The core's number for the writes.
-    ready: u64,
-    messages: Vec<eraftpb::Message>,
-}
 
 impl Group {
     /// Handles everything that the core has ready.
@@ -111,10 +71,16 @@ impl Group {
         if !ready.snapshot().is_empty() {
             self.adopt_snapshot(cx);
         }
-        self.write(ready.take_entries(), ready.hs().cloned(), cx);
+        self.persistence.write(
+            ready.take_entries(),
+            ready.hs().cloned(),
+            &mut self.raw,
+            &mut self.readability,
+            cx,
+        );
         let mut messages = ready.take_messages();
         let mut dependent = ready.take_persisted_messages();
-        if self.persistence.term_batch > cx.persisted {
+        if !self.persistence.has_stored_term(cx) {
             // A replica that elected itself alone leads before its vote is on the disk. If it crashed now, it could
             // lead again in the same term, with other entries.
             dependent.extend(std::mem::take(&mut messages));
@@ -123,7 +89,9 @@ impl Group {
         let committed = ready.take_committed_entries();
         self.raw.advance_append_async(ready);
         self.route(messages, cx);
-        self.hold_back(number, cx.write_count() > writes, dependent, cx);
+        let free =
+            self.persistence.hold_back(number, cx.write_count() > writes, dependent, &mut self.raw, cx);
+        self.route(free, cx);
         self.apply_and_report(committed, cx);
         for state in read_states {
             self.confirm_round(&state.request_ctx, state.index, cx);
@@ -152,95 +120,10 @@ impl Group {
         }
     }
 
-    /// Writes entries, and the hard state with them. A higher commit index alone is not worth a write (unless it
-    /// commits a configuration change), but it is part of every write of entries. So a replica with an entry that was
-    /// proposed under some configuration has on its disk that this configuration was committed. A restarted replica
-    /// acts by the latest configuration that it knows as committed; if that is two behind the group's, it lacks an
-    /// entry that a majority of its own configuration has, so no replica votes for it.
-    fn write(
-        &mut self,
-        entries: Vec<eraftpb::Entry>,
-        hard_state: Option<eraftpb::HardState>,
-        cx: &mut GroupContext,
-    ) {
-        if let Some(hard_state) = hard_state {
-            self.raw.mut_store().set_hard_state(hard_state);
-        }
-        let state = convert::from_core_hard_state(self.raw.store().hard_state());
-        let voted =
-            (state.term, state.vote) != (self.persistence.written.term, self.persistence.written.vote);
-        if voted && cx.config.durable {
-            self.persistence.term_batch = cx.batch();
-        }
-        let Some(first) = entries.first().map(|entry| entry.index) else {
-            if voted {
-                self.persist_hard_state(state, cx);
-            }
-            return;
-        };
-        self.readability.forget_from(first);
-        if cx.config.durable {
-            let (partition, replica) = (self.partition, self.id);
-            let copies = entries.iter().map(convert::from_core_entry).collect();
-            cx.persist(Write::Append { partition, replica, first, entries: copies });
-            self.persist_hard_state(state, cx);
-        }
-        self.raw.mut_store().append(entries);
-    }
-
-    /// Persists the commit index.
-    pub(super) fn persist_commit(&mut self, cx: &mut GroupContext) {
-        let state = convert::from_core_hard_state(self.raw.store().hard_state());
-        self.persist_hard_state(state, cx);
-    }
-
-    fn persist_hard_state(&mut self, state: HardState, cx: &mut GroupContext) {
-        if state != self.persistence.written {
-            self.persistence.written = state;
-            cx.persist(Write::HardState { partition: self.partition, replica: self.id, state });
-        }
-    }
-
-    /// Holds back `messages` until all earlier writes are on the disk.
-    fn hold_back(
-        &mut self,
-        ready: u64,
-        wrote: bool,
-        mut messages: Vec<eraftpb::Message>,
-        cx: &mut GroupContext,
-    ) {
-        let batch =
-            if wrote { Some(cx.batch()) } else { self.persistence.held.back().map(|last| last.batch) };
-        let Some(batch) = batch else {
-            self.raw.on_persist_ready(ready);
-            return self.route(messages, cx);
-        };
-        if self.persistence.term_batch <= cx.persisted {
-            let is_beat = |message: &eraftpb::Message| {
-                message.get_msg_type() == eraftpb::MessageType::MsgHeartbeatResponse
-            };
-            let beats = messages.extract_if(.., |message| is_beat(message)).collect::<Vec<_>>();
-            self.route(beats, cx);
-        }
-        if cx.is_disk_full() && self.persistence.held.len() >= MAX_HELD_PASSES {
-            messages = Vec::new();
-        }
-        self.persistence.held.push_back(HeldMessages { batch, ready, messages });
-        cx.await_batch(batch, self.partition);
-    }
-
-    /// Whether so much waits for a disk that accepts nothing that this replica takes no part in its group.
-    pub(super) fn waits_for_disk(&self, cx: &GroupContext) -> bool {
-        cx.is_disk_full() && self.persistence.held.len() >= MAX_WAITING_PASSES
-    }
-
     /// All batches up to this one are on the disk.
     pub(in crate::replication) fn persisted(&mut self, batch: u64, cx: &mut GroupContext) {
-        while self.persistence.held.front().is_some_and(|first| first.batch <= batch)
-            && let Some(stored) = self.persistence.held.pop_front()
-        {
-            self.raw.on_persist_ready(stored.ready);
-            self.route(stored.messages, cx);
+        while let Some(messages) = self.persistence.release(batch, &mut self.raw) {
+            self.route(messages, cx);
         }
         self.report_applied();
     }

@@ -415,7 +415,7 @@ impl Group {
                 }
                 // Otherwise, in a group without writes, a restart would forget that the change is complete, and the
                 // replica could ask for the vote of one that is gone for good.
-                self.persist_commit(cx);
+                self.persistence.persist_commit(&self.raw, cx);
                 None
             } else if entry.data.is_empty() {
                 None

@@ -194,7 +194,7 @@ impl Group {
         };
         group.machine = machine.unwrap_or_default();
         group.initialised = initialised;
-        group.persistence = Persistence::restored(stored.hard_state);
+        group.persistence = Persistence::new(partition, stored.replica, stored.hard_state);
         group.election.renew_vote_guard(cx);
         group.replicas.relink(cx);
         group.election.plan_campaign(&group.raw, &group.replicas, cx);

@@ -123,12 +123,12 @@ impl Group {
     pub(in crate::replication) fn found(&mut self, cx: &mut GroupContext) -> bool {
         #[cfg(any(test, feature = "testing"))]
         cx.observed.found(self.partition, self.raw.store().applied(), &self.replicas.voting().voters);
-        if Self::is_large(self.machine.bytes(), cx) {
+        if cx.config.is_large(self.machine.bytes()) {
             self.persist_again(cx);
         } else {
-            self.persist_snapshot(true, cx);
+            self.persistence.persist_snapshot(true, &self.raw, &self.replicas, &self.machine, cx);
         }
-        self.saving.is_none()
+        !self.persistence.is_saving()
     }
 
     /// A child is on the disk, or will be before it sends any message.

@@ -4,7 +4,7 @@
 //! the core then accepts it, the state is replaced in one step. The core's own message carries no data. Each piece
 //! renews the vote guard like any message from the leader, so that a long transfer does not look like silence.
 //!
-//! **On the disk first.** A durable replica saves a large snapshot before it offers it to the core: see `saving`.
+//! **On the disk first.** A durable replica saves a large snapshot before it offers it to the core: see `persistence`.
 //! Meanwhile it answers that it has everything, and the sender asks now and then.
 //!
 //! **No size is too large.** Neither side holds more than a few pieces. The leader keeps the log entries after the
@@ -269,12 +269,12 @@ impl Group {
     /// The whole snapshot is here. Returns whether it must be saved before it is installed.
     fn save_first(&mut self, cx: &mut GroupContext) -> bool {
         let Some(mut incoming) = self.snapshots.incoming.take() else { return false };
-        let is_large = Self::is_large(incoming.bytes, cx);
+        let is_large = cx.config.is_large(incoming.bytes);
         if let Some(ArrivedSnapshot { header, machine, saved_as }) = incoming.arrived().filter(|_| is_large)
             && saved_as.is_none()
         {
             let at = (header.index, header.term);
-            *saved_as = Some(self.save(at, &header.voting, &header.roster, machine, cx));
+            *saved_as = Some(self.persistence.save(at, &header.voting, &header.roster, machine, cx));
         }
         self.snapshots.incoming = Some(incoming);
         is_large
@@ -381,8 +381,8 @@ impl Group {
         self.committed = super::CommittedEntries::default();
         self.raw.mut_store().install(header.index, header.term, self.replicas.voting());
         match saved_as {
-            Some(id) => self.refer_to(id, true, cx),
-            None => self.persist_snapshot(true, cx),
+            Some(id) => self.persistence.refer_to(id, true, cx),
+            None => self.persistence.persist_snapshot(true, &self.raw, &self.replicas, &self.machine, cx),
         }
         self.offer_child(cx);
         self.proposals.give_up_to(header.index, cx);
