@@ -825,7 +825,7 @@ impl Driver {
         let partitions = self.cx.division.map_or(0, |division| division.count().get());
         if self.check_budget.allows((partitions as usize + self.cx.caches.len()) * ENTRY_BYTES) {
             let (mut sent, mut received) = Default::default();
-            self.groups.values().for_each(|group| group.count_transfers(&mut sent, &mut received));
+            self.groups.values().for_each(|group| group.snapshots().count(&mut sent, &mut received));
             ensure!(self.cx.outgoing == sent, self.cx.incoming == received);
             self.cx.memory.check_invariants()?;
             self.cx.caches.check_invariants()?;

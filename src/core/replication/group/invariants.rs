@@ -25,6 +25,7 @@ impl Group {
         }
         self.contact.check_invariants(cx.now)?;
         self.election.check_invariants(&self.replicas, &cx.config)?;
+        self.snapshots.check_invariants()?;
         let requests = self.proposals.len() + self.lead.as_ref().map_or(0, LeaderState::table_entries);
         if self.checks.requests.allows(requests * ENTRY_BYTES) {
             self.proposals.check_invariants()?;

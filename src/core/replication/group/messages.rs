@@ -58,7 +58,17 @@ impl Group {
                 }
             }
             Body::SnapshotChunk(chunk) => self.take_chunk(from, node, &chunk, cx),
-            Body::SnapshotAck(ack) => self.take_ack(from, &ack, cx),
+            Body::SnapshotAck(ack) => {
+                let followers = self.lead.as_mut().map(|lead| &mut lead.followers);
+                self.snapshots.take_ack(
+                    (from, &ack),
+                    followers,
+                    &mut self.raw,
+                    &self.replicas,
+                    &self.machine,
+                    cx,
+                );
+            }
             // Only a replica with a later configuration sends this. A leader learns of configurations from its own log,
             // but not that a later generation of its group exists, whose replicas it never created.
             Body::Retired => {

@@ -132,7 +132,8 @@ impl Group {
         for mut message in messages {
             let to = ReplicaId(message.to);
             if message.get_msg_type() == eraftpb::MessageType::MsgSnapshot {
-                self.send_snapshot(to, cx);
+                let followers = self.lead.as_mut().map(|lead| &mut lead.followers);
+                self.snapshots.send(to, followers, &mut self.raw, &self.replicas, &self.machine, cx);
                 continue;
             }
             let (Some(node), Some(mut raft)) = (self.replicas.node_of(to), convert::from_core(&mut message))
@@ -189,7 +190,7 @@ impl Group {
         self.lead = None;
         self.stop_pacing();
         self.proposals.end_leadership(cx.now);
-        self.fail_outgoing(cx);
+        self.snapshots.fail_outgoing(&mut self.raw, cx);
     }
 
     /// Removes entries that are applied and that all live followers have. Keeps some of them for followers whose link
@@ -208,7 +209,7 @@ impl Group {
         if !over(entries, bytes) {
             return;
         }
-        let is_capped = if self.is_filling() {
+        let is_capped = if self.snapshots.is_filling(self.followers()) {
             over(usize::MAX, config.log_bytes_cap.max(self.machine.bytes()))
         } else {
             over(config.log_entries_cap, config.log_bytes_cap)
@@ -301,7 +302,7 @@ impl Group {
         if leads && self.is_leader() {
             self.lead_tick(cx);
         }
-        self.tick_transfers(cx);
+        self.snapshots.tick(&mut self.raw, &self.replicas, cx);
         self.must_delete |= !self.is_leader() && self.contact.tick(&self.replicas, cx);
     }
 }

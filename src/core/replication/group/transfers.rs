@@ -12,39 +12,37 @@
 //! (see `pass`): otherwise, a replica of a large partition that is written to would need one snapshot after the other.
 //! A state is refused, and that is reported, only if the receiving node has no room for it (see `memory`).
 
-use raft::SnapshotStatus;
+use raft::{SnapshotStatus, StateRole};
 
+use super::followers::Followers;
 use super::messages::MAX_NUMBER;
-use super::{Group, GroupContext, Readability};
+use super::replicas::Replicas;
+use super::{Group, GroupContext, Persistence, RaftCore, Readability};
 use crate::codec;
 use crate::id::{NodeId, ReplicaId};
+use crate::invariant::{Checked, ensure};
 use crate::pace::PIECE_BYTES;
 use crate::replication::message::{Body, SnapshotAck, SnapshotChunk, SnapshotState};
 use crate::replication::snapshot::{
     self, ArrivedSnapshot, IncomingSnapshot, OutgoingSnapshot, SnapshotHeader, TimedOut, TransferTotals,
 };
 use crate::replication::{MAX_REPLICAS, Output, convert};
+use crate::state_machine::StateMachine;
 use crate::vec_map::VecMap;
 
-/// Whether a transfer was accepted.
-enum TransferStart {
-    Accepted,
-    /// Not now, or the chunk is not the first.
-    Refused,
-    /// This node has no room for the state.
-    TooLarge,
-    /// No correct replica sends such a first chunk.
-    Invalid,
-}
+/// The response to a chunk that is not taken. `None`: no correct replica sends such a chunk.
+type ChunkRefusal = Option<SnapshotState>;
 
 /// The snapshots that a replica sends and receives.
 #[derive(Debug, Default)]
-pub(super) struct SnapshotTransfers {
+pub(in crate::replication) struct SnapshotTransfers {
     outgoing: VecMap<ReplicaId, OutgoingSnapshot>,
     incoming: Option<IncomingSnapshot>,
     /// The last transfer that was installed.
+    // Invariant: it is not the incoming one.
     finished: Option<u64>,
     /// The snapshot about which the core is deciding.
+    // Invariant: `None` outside of `Group::install`.
     arrived: Option<ArrivedSnapshot>,
 }
 
@@ -78,98 +76,35 @@ impl SnapshotTransfers {
         }
         self.drop_incoming(cx);
     }
-}
 
-impl Group {
-    /// Adds this replica's transfers to the sums of those that are sent, and of those that are received.
-    pub(in crate::replication) fn count_transfers(
-        &self,
-        sent: &mut TransferTotals,
-        received: &mut TransferTotals,
+    fn end_outgoing(
+        &mut self,
+        to: ReplicaId,
+        status: SnapshotStatus,
+        raw: &mut RaftCore,
+        cx: &mut GroupContext,
     ) {
-        self.snapshots.outgoing.values().for_each(|outgoing| sent.begin(outgoing.bytes()));
-        self.snapshots.incoming.iter().for_each(|incoming| received.begin(incoming.bytes));
-    }
-
-    pub(super) fn send_snapshot(&mut self, to: ReplicaId, cx: &mut GroupContext) {
-        if !self.is_leader() {
-            // This replica no longer leads, and must not send snapshots as if it led in the new term.
-            return self.end_outgoing(to, SnapshotStatus::Failure, cx);
-        }
-        if self.followers().refuses_snapshot(to, cx.now) {
-            // Do not even create the snapshot: the core asks again with every heartbeat.
-            return self.end_outgoing(to, SnapshotStatus::Failure, cx);
-        }
-        // Drop the previous transfer before there are two frozen states.
-        self.snapshots.drop_outgoing(to, cx);
-        let node = self.replicas.node_of(to).filter(|node| cx.linked.contains(node));
-        let Some(node) = node else {
-            return self.end_outgoing(to, SnapshotStatus::Failure, cx);
-        };
-        let (limit, bytes) = (cx.memory.limit_for_copies(), self.machine.bytes());
-        if !cx.outgoing.has_capacity(bytes, snapshot::MAX_OUTGOING, limit) {
-            return self.raw.report_snapshot(to.0, SnapshotStatus::Failure);
-        }
-        cx.outgoing.begin(bytes);
-        let (index, term) = self.raw.store().applied();
-        let header = SnapshotHeader {
-            leader_term: self.raw.raft.term,
-            index,
-            term,
-            voting: self.replicas.voting().clone(),
-            roster: self.replicas.roster().clone(),
-            bytes: self.machine.memory() as u64,
-        };
-        let transfer = cx.next_id();
-        let mut outgoing = OutgoingSnapshot::new(node, transfer, &header, &self.machine, cx.now);
-        for chunk in outgoing.next_chunks(cx.now) {
-            self.replicas.send(node, to, Body::SnapshotChunk(chunk), cx);
-        }
-        self.snapshots.outgoing.insert(to, outgoing);
-        if let Some(lead) = &mut self.lead {
-            lead.followers.note_snapshot_begun(to);
-        }
+        self.drop_outgoing(to, cx);
+        raw.report_snapshot(to.0, status);
     }
 
     /// The leadership has ended.
-    pub(super) fn fail_outgoing(&mut self, cx: &mut GroupContext) {
-        while let Some(&id) = self.snapshots.outgoing.keys().next() {
-            self.end_outgoing(id, SnapshotStatus::Failure, cx);
+    pub(super) fn fail_outgoing(&mut self, raw: &mut RaftCore, cx: &mut GroupContext) {
+        while let Some(&id) = self.outgoing.keys().next() {
+            self.end_outgoing(id, SnapshotStatus::Failure, raw, cx);
         }
     }
 
-    fn end_outgoing(&mut self, to: ReplicaId, status: SnapshotStatus, cx: &mut GroupContext) {
-        self.snapshots.drop_outgoing(to, cx);
-        if let Some(lead) = self.lead.as_mut().filter(|_| status == SnapshotStatus::Finish) {
-            lead.followers.note_snapshot_finished(to, cx.now);
+    pub(super) fn tick(&mut self, raw: &mut RaftCore, replicas: &Replicas, cx: &mut GroupContext) {
+        if self.incoming.as_ref().is_some_and(|incoming| incoming.is_abandoned(cx.now)) {
+            self.drop_incoming(cx);
         }
-        self.raw.report_snapshot(to.0, status);
-    }
-
-    /// Whether a replica receives a snapshot, or the entries after one.
-    pub(super) fn is_filling(&self) -> bool {
-        !self.snapshots.outgoing.is_empty() || self.followers().catching_up().next().is_some()
-    }
-
-    /// The replica's node has no room for this state. Reports it once per leadership.
-    fn note_too_large(&mut self, id: ReplicaId, node: NodeId, cx: &mut GroupContext) {
-        let Some(lead) = &mut self.lead else { return };
-        if lead.followers.note_too_large(id, cx.now) {
-            let (partition, bytes) = (self.partition, self.machine.bytes());
-            cx.outputs.push_back(Output::TooLarge { partition, node, bytes });
-        }
-    }
-
-    pub(super) fn tick_transfers(&mut self, cx: &mut GroupContext) {
-        if self.snapshots.incoming.as_ref().is_some_and(|incoming| incoming.is_abandoned(cx.now)) {
-            self.snapshots.drop_incoming(cx);
-        }
-        if self.snapshots.outgoing.is_empty() {
+        if self.outgoing.is_empty() {
             return;
         }
         let mut failed = Vec::new();
         let mut resent = Vec::new();
-        for (id, outgoing) in &mut self.snapshots.outgoing {
+        for (id, outgoing) in &mut self.outgoing {
             match outgoing.retry(cx.now) {
                 // Without a link the chunk is lost, but the link may return in time.
                 Ok(chunk) => resent.extend(chunk.map(|chunk| (*id, outgoing.node, chunk))),
@@ -177,15 +112,71 @@ impl Group {
             }
         }
         for (id, node, chunk) in resent {
-            self.replicas.send(node, id, Body::SnapshotChunk(chunk), cx);
+            replicas.send(node, id, Body::SnapshotChunk(chunk), cx);
         }
         for id in failed {
-            self.end_outgoing(id, SnapshotStatus::Failure, cx);
+            self.end_outgoing(id, SnapshotStatus::Failure, raw, cx);
         }
     }
 
-    pub(super) fn take_ack(&mut self, from: ReplicaId, ack: &SnapshotAck, cx: &mut GroupContext) {
-        let Some(outgoing) = self.snapshots.outgoing.get_mut(&from) else {
+    pub(super) fn send(
+        &mut self,
+        to: ReplicaId,
+        followers: Option<&mut Followers>,
+        raw: &mut RaftCore,
+        replicas: &Replicas,
+        machine: &StateMachine,
+        cx: &mut GroupContext,
+    ) {
+        if raw.raft.state != StateRole::Leader {
+            // This replica no longer leads, and must not send snapshots as if it led in the new term.
+            return self.end_outgoing(to, SnapshotStatus::Failure, raw, cx);
+        }
+        if followers.as_ref().is_some_and(|followers| followers.refuses_snapshot(to, cx.now)) {
+            // Do not even create the snapshot: the core asks again with every heartbeat.
+            return self.end_outgoing(to, SnapshotStatus::Failure, raw, cx);
+        }
+        // Drop the previous transfer before there are two frozen states.
+        self.drop_outgoing(to, cx);
+        let node = replicas.node_of(to).filter(|node| cx.linked.contains(node));
+        let Some(node) = node else {
+            return self.end_outgoing(to, SnapshotStatus::Failure, raw, cx);
+        };
+        let (limit, bytes) = (cx.memory.limit_for_copies(), machine.bytes());
+        if !cx.outgoing.has_capacity(bytes, snapshot::MAX_OUTGOING, limit) {
+            return raw.report_snapshot(to.0, SnapshotStatus::Failure);
+        }
+        cx.outgoing.begin(bytes);
+        let (index, term) = raw.store().applied();
+        let header = SnapshotHeader {
+            leader_term: raw.raft.term,
+            index,
+            term,
+            voting: replicas.voting().clone(),
+            roster: replicas.roster().clone(),
+            bytes: machine.memory() as u64,
+        };
+        let transfer = cx.next_id();
+        let mut outgoing = OutgoingSnapshot::new(node, transfer, &header, machine, cx.now);
+        for chunk in outgoing.next_chunks(cx.now) {
+            replicas.send(node, to, Body::SnapshotChunk(chunk), cx);
+        }
+        self.outgoing.insert(to, outgoing);
+        if let Some(followers) = followers {
+            followers.note_snapshot_begun(to);
+        }
+    }
+
+    pub(super) fn take_ack(
+        &mut self,
+        (from, ack): (ReplicaId, &SnapshotAck),
+        followers: Option<&mut Followers>,
+        raw: &mut RaftCore,
+        replicas: &Replicas,
+        machine: &StateMachine,
+        cx: &mut GroupContext,
+    ) {
+        let Some(outgoing) = self.outgoing.get_mut(&from) else {
             return;
         };
         if outgoing.transfer != ack.transfer {
@@ -197,16 +188,169 @@ impl Group {
                 outgoing.confirm(bytes, cx.now);
                 for chunk in outgoing.next_chunks(cx.now) {
                     let body = Body::SnapshotChunk(chunk);
-                    self.replicas.send(node, from, body, cx);
+                    replicas.send(node, from, body, cx);
                 }
             }
-            SnapshotState::Installed => self.end_outgoing(from, SnapshotStatus::Finish, cx),
-            SnapshotState::Refused => self.end_outgoing(from, SnapshotStatus::Failure, cx),
+            SnapshotState::Installed => {
+                if let Some(followers) = followers {
+                    followers.note_snapshot_finished(from, cx.now);
+                }
+                self.end_outgoing(from, SnapshotStatus::Finish, raw, cx);
+            }
+            SnapshotState::Refused => self.end_outgoing(from, SnapshotStatus::Failure, raw, cx),
             SnapshotState::TooLarge => {
-                self.note_too_large(from, node, cx);
-                self.end_outgoing(from, SnapshotStatus::Failure, cx);
+                // Reported once per leadership.
+                if followers.is_some_and(|followers| followers.note_too_large(from, cx.now)) {
+                    let (partition, bytes) = (replicas.partition(), machine.bytes());
+                    cx.outputs.push_back(Output::TooLarge { partition, node, bytes });
+                }
+                self.end_outgoing(from, SnapshotStatus::Failure, raw, cx);
             }
         }
+    }
+
+    /// Whether a replica receives a snapshot, or the entries after one.
+    pub(super) fn is_filling(&self, followers: &Followers) -> bool {
+        !self.outgoing.is_empty() || followers.catching_up().next().is_some()
+    }
+
+    /// Adds this replica's transfers to the sums of those that are sent, and of those that are received.
+    pub(in crate::replication) fn count(&self, sent: &mut TransferTotals, received: &mut TransferTotals) {
+        self.outgoing.values().for_each(|outgoing| sent.begin(outgoing.bytes()));
+        self.incoming.iter().for_each(|incoming| received.begin(incoming.bytes));
+    }
+
+    /// Handles the first chunk of a transfer; it replaces a transfer in progress.
+    fn begin_incoming(
+        &mut self,
+        sender: (ReplicaId, NodeId),
+        chunk: &SnapshotChunk,
+        raw: &RaftCore,
+        replicas: &Replicas,
+        machine: &StateMachine,
+        cx: &mut GroupContext,
+    ) -> Result<(), ChunkRefusal> {
+        if chunk.offset != 0 {
+            return Err(Some(SnapshotState::Refused));
+        }
+        let Ok(header) = codec::decode::<SnapshotHeader>(&chunk.header) else {
+            return Err(None);
+        };
+        if !header.is_sound(raw, replicas) {
+            return Err(None);
+        }
+        if header.leader_term < raw.raft.term {
+            return Err(Some(SnapshotState::Refused));
+        }
+        self.drop_incoming(cx);
+        let incoming = IncomingSnapshot::new(sender, chunk.transfer, header, cx.now);
+        let held = replicas.are_known().then(|| machine.memory());
+        if !cx.memory.has_room(held, incoming.bytes, 0) {
+            return Err(Some(SnapshotState::TooLarge));
+        }
+        let limit = cx.memory.limit_for_copies();
+        if !cx.incoming.has_capacity(incoming.bytes, snapshot::MAX_INCOMING, limit)
+            || !cx.memory.has_room(held, incoming.bytes, cx.incoming.bytes())
+        {
+            return Err(Some(SnapshotState::Refused));
+        }
+        cx.incoming.begin(incoming.bytes);
+        self.incoming = Some(incoming);
+        Ok(())
+    }
+
+    /// Adds a chunk to its transfer, which it returns.
+    fn take_chunk(
+        &mut self,
+        sender: (ReplicaId, NodeId),
+        chunk: &SnapshotChunk,
+        raw: &RaftCore,
+        replicas: &Replicas,
+        machine: &StateMachine,
+        cx: &mut GroupContext,
+    ) -> Result<&IncomingSnapshot, ChunkRefusal> {
+        if chunk.data.len() > PIECE_BYTES || chunk.header.len() > snapshot::MAX_HEADER_BYTES {
+            return Err(None);
+        }
+        if self.finished == Some(chunk.transfer) {
+            return Err(Some(SnapshotState::Installed));
+        }
+        if self
+            .incoming
+            .as_ref()
+            .is_none_or(|known| (known.from, known.transfer) != (sender.0, chunk.transfer))
+        {
+            self.begin_incoming(sender, chunk, raw, replicas, machine, cx)?;
+        }
+        if self.incoming.as_mut().is_some_and(|incoming| incoming.take(chunk, cx.now).is_err()) {
+            self.drop_incoming(cx);
+        }
+        self.incoming.as_ref().ok_or(Some(SnapshotState::Refused))
+    }
+
+    /// Whether the whole snapshot is here, and can be installed at once. Begins to save a large one instead.
+    fn prepare_install(&mut self, persistence: &Persistence, cx: &mut GroupContext) -> bool {
+        let Some(incoming) = &mut self.incoming else { return false };
+        let is_large = cx.config.is_large(incoming.bytes);
+        let Some(ArrivedSnapshot { header, machine, saved_as }) = incoming.arrived() else { return false };
+        if is_large && saved_as.is_none() {
+            let at = (header.index, header.term);
+            *saved_as = Some(persistence.save(at, &header.voting, &header.roster, machine, cx));
+        }
+        !is_large
+    }
+
+    /// The incoming transfer, if its snapshot was saved with this id.
+    fn saved_as(&mut self, id: u64) -> Option<&IncomingSnapshot> {
+        let incoming = self.incoming.as_mut()?;
+        (incoming.arrived()?.saved_as == Some(id)).then_some(incoming)
+    }
+
+    /// Ends the incoming transfer. Returns its sender, its id and its snapshot, if that is complete.
+    fn end_incoming(&mut self, cx: &mut GroupContext) -> Option<(ReplicaId, u64, ArrivedSnapshot)> {
+        let incoming = self.incoming.take()?;
+        cx.incoming.end(incoming.bytes);
+        Some((incoming.from, incoming.transfer, incoming.into_arrived()?))
+    }
+
+    /// Offers a snapshot to the core, and keeps it for [`Self::take_offered`].
+    fn offer(&mut self, from: ReplicaId, arrived: ArrivedSnapshot, raw: &mut RaftCore) {
+        let header = &self.arrived.insert(arrived).header;
+        let snapshot = convert::snapshot(header.index, header.term, &header.voting);
+        let _ =
+            raw.step(convert::snapshot_message(from, ReplicaId(raw.raft.id), header.leader_term, snapshot));
+    }
+
+    fn take_offered(&mut self) -> Option<ArrivedSnapshot> {
+        self.arrived.take()
+    }
+
+    fn note_installed(&mut self, transfer: u64) {
+        self.finished = Some(transfer);
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        ensure!(self.arrived.is_none(), self.incoming.iter().all(|it| Some(it.transfer) != self.finished));
+        Ok(())
+    }
+}
+
+impl SnapshotHeader {
+    fn is_sound(&self, raw: &RaftCore, replicas: &Replicas) -> bool {
+        (1..=MAX_NUMBER).contains(&self.index)
+            && (1..=self.leader_term).contains(&self.term)
+            && self.leader_term <= MAX_NUMBER
+            && self.roster.last_replica <= MAX_NUMBER
+            && self.roster.config <= self.index
+            && self.roster.replicas.len() <= 2 * MAX_REPLICAS
+            && self.voting.is_sound(&self.roster, replicas.id())
+            && !(raw.raft.state == StateRole::Leader && self.leader_term == raw.raft.term)
+    }
+}
+
+impl Group {
+    pub(in crate::replication) fn snapshots(&self) -> &SnapshotTransfers {
+        &self.snapshots
     }
 
     pub(super) fn take_chunk(
@@ -216,147 +360,44 @@ impl Group {
         chunk: &SnapshotChunk,
         cx: &mut GroupContext,
     ) {
-        let state = self.chunk_state(from, node, chunk, cx);
-        let Some(state) = state else {
-            cx.dropped += 1;
-            return;
+        let taken =
+            self.snapshots.take_chunk((from, node), chunk, &self.raw, &self.replicas, &self.machine, cx);
+        let state = match taken {
+            Ok(&IncomingSnapshot { received, leader_term, .. }) => {
+                if leader_term >= self.raw.raft.term {
+                    // A snapshot chunk shows that the leader is alive, as a heartbeat does.
+                    self.hear(cx);
+                }
+                let is_ready = self.snapshots.prepare_install(&self.persistence, cx);
+                if is_ready { self.install(cx) } else { SnapshotState::Received(received) }
+            }
+            Err(Some(state)) => state,
+            Err(None) => return cx.dropped += 1,
         };
         let ack = SnapshotAck { transfer: chunk.transfer, state };
         self.replicas.send(node, from, Body::SnapshotAck(ack), cx);
     }
 
-    /// Handles a chunk; returns the response, if any.
-    fn chunk_state(
-        &mut self,
-        from: ReplicaId,
-        node: NodeId,
-        chunk: &SnapshotChunk,
-        cx: &mut GroupContext,
-    ) -> Option<SnapshotState> {
-        if chunk.data.len() > PIECE_BYTES || chunk.header.len() > snapshot::MAX_HEADER_BYTES {
-            return None;
-        }
-        if self.snapshots.finished == Some(chunk.transfer) {
-            return Some(SnapshotState::Installed);
-        }
-        let known = self
-            .snapshots
-            .incoming
-            .as_ref()
-            .is_some_and(|incoming| incoming.from == from && incoming.transfer == chunk.transfer);
-        if !known {
-            match self.begin_incoming((from, node), chunk, cx) {
-                TransferStart::Accepted => {}
-                TransferStart::Refused => return Some(SnapshotState::Refused),
-                TransferStart::TooLarge => return Some(SnapshotState::TooLarge),
-                TransferStart::Invalid => return None,
-            }
-        }
-        let incoming = self.snapshots.incoming.as_mut()?;
-        if incoming.take(chunk, cx.now).is_err() {
-            self.snapshots.drop_incoming(cx);
-            return Some(SnapshotState::Refused);
-        }
-        let received = SnapshotState::Received(incoming.received);
-        let is_complete = incoming.arrived().is_some();
-        if incoming.leader_term >= self.raw.raft.term {
-            // A snapshot chunk shows that the leader is alive, as a heartbeat does.
-            self.hear(cx);
-        }
-        Some(if is_complete && !self.save_first(cx) { self.install(cx) } else { received })
-    }
-
-    /// The whole snapshot is here. Returns whether it must be saved before it is installed.
-    fn save_first(&mut self, cx: &mut GroupContext) -> bool {
-        let Some(mut incoming) = self.snapshots.incoming.take() else { return false };
-        let is_large = cx.config.is_large(incoming.bytes);
-        if let Some(ArrivedSnapshot { header, machine, saved_as }) = incoming.arrived().filter(|_| is_large)
-            && saved_as.is_none()
-        {
-            let at = (header.index, header.term);
-            *saved_as = Some(self.persistence.save(at, &header.voting, &header.roster, machine, cx));
-        }
-        self.snapshots.incoming = Some(incoming);
-        is_large
-    }
-
     /// A snapshot is on the disk: installs it, if it is the one that arrived, and tells its sender.
     pub(super) fn install_saved(&mut self, id: u64, cx: &mut GroupContext) {
-        let Some(incoming) = &mut self.snapshots.incoming else { return };
-        if incoming.arrived().is_none_or(|arrived| arrived.saved_as != Some(id)) {
+        let Some(&IncomingSnapshot { from, node, transfer, .. }) = self.snapshots.saved_as(id) else {
             return;
-        }
-        let (from, node, transfer) = (incoming.from, incoming.node, incoming.transfer);
+        };
         let ack = SnapshotAck { transfer, state: self.install(cx) };
         self.replicas.send(node, from, Body::SnapshotAck(ack), cx);
-    }
-
-    /// Handles the first chunk of a transfer; it replaces a transfer in progress.
-    fn begin_incoming(
-        &mut self,
-        sender: (ReplicaId, NodeId),
-        chunk: &SnapshotChunk,
-        cx: &mut GroupContext,
-    ) -> TransferStart {
-        if chunk.offset != 0 {
-            return TransferStart::Refused;
-        }
-        let Ok(header) = codec::decode::<SnapshotHeader>(&chunk.header) else {
-            return TransferStart::Invalid;
-        };
-        if !self.is_sound(&header) {
-            return TransferStart::Invalid;
-        }
-        if header.leader_term < self.raw.raft.term {
-            return TransferStart::Refused;
-        }
-        self.snapshots.drop_incoming(cx);
-        let incoming = IncomingSnapshot::new(sender, chunk.transfer, header, cx.now);
-        let held = self.initialised.then(|| self.machine.memory());
-        if !cx.memory.has_room(held, incoming.bytes, 0) {
-            return TransferStart::TooLarge;
-        }
-        let limit = cx.memory.limit_for_copies();
-        if !cx.incoming.has_capacity(incoming.bytes, snapshot::MAX_INCOMING, limit)
-            || !cx.memory.has_room(held, incoming.bytes, cx.incoming.bytes())
-        {
-            return TransferStart::Refused;
-        }
-        cx.incoming.begin(incoming.bytes);
-        self.snapshots.incoming = Some(incoming);
-        TransferStart::Accepted
-    }
-
-    fn is_sound(&self, header: &SnapshotHeader) -> bool {
-        (1..=MAX_NUMBER).contains(&header.index)
-            && (1..=header.leader_term).contains(&header.term)
-            && header.leader_term <= MAX_NUMBER
-            && header.roster.last_replica <= MAX_NUMBER
-            && header.roster.config <= header.index
-            && header.roster.replicas.len() <= 2 * MAX_REPLICAS
-            && header.voting.is_sound(&header.roster, self.id)
-            && !(self.is_leader() && header.leader_term == self.raw.raft.term)
     }
 
     /// The snapshot is complete, and on the disk if it had to be: lets the core decide. Returns whether this replica's
     /// state now includes it.
     fn install(&mut self, cx: &mut GroupContext) -> SnapshotState {
-        let Some(incoming) = self.snapshots.incoming.take() else {
+        let Some((from, transfer, arrived)) = self.snapshots.end_incoming(cx) else {
             return SnapshotState::Refused;
         };
-        cx.incoming.end(incoming.bytes);
-        let (from, transfer) = (incoming.from, incoming.transfer);
-        let Some(arrived) = incoming.into_arrived() else {
-            return SnapshotState::Refused;
-        };
+        let index = arrived.header.index;
         self.run_pass(cx);
-        let header = &arrived.header;
-        let (index, snapshot) = (header.index, convert::snapshot(header.index, header.term, &header.voting));
-        let message = convert::snapshot_message(from, self.id, header.leader_term, snapshot);
-        self.snapshots.arrived = Some(arrived);
-        let _ = self.raw.step(message);
+        self.snapshots.offer(from, arrived, &mut self.raw);
         self.run_pass(cx);
-        if let Some(id) = self.snapshots.arrived.take().and_then(|refused| refused.saved_as) {
+        if let Some(id) = self.snapshots.take_offered().and_then(|refused| refused.saved_as) {
             cx.discard(id);
         }
         // The next snapshot may begin before the driver counts this one.
@@ -365,12 +406,12 @@ impl Group {
         if self.applied() < index {
             return SnapshotState::Refused;
         }
-        self.snapshots.finished = Some(transfer);
+        self.snapshots.note_installed(transfer);
         SnapshotState::Installed
     }
 
     pub(super) fn adopt_snapshot(&mut self, cx: &mut GroupContext) {
-        let Some(arrived) = self.snapshots.arrived.take() else {
+        let Some(arrived) = self.snapshots.take_offered() else {
             return;
         };
         let ArrivedSnapshot { header, machine, saved_as } = arrived;
