@@ -11,10 +11,10 @@
 
 use std::time::Duration;
 
-use super::{Group, GroupContext};
+use super::{Group, GroupContext, RaftCore};
 use crate::mutation::{Mutation, planted};
 use crate::replication::message::{RaftKind, RaftMessage};
-use crate::state_machine::PartitionTime;
+use crate::state_machine::{PartitionTime, StateMachine};
 use crate::time::Timestamp;
 
 /// When a client reads a home's clock, the leader logs the time if the log is further behind than this. A home decides
@@ -41,12 +41,46 @@ pub(super) struct LeaderClock {
     elapsed: Duration,
     counted: Timestamp,
     /// The last result of [`Group::stamp`].
-    pub(super) stamp: PartitionTime,
+    stamp: PartitionTime,
 }
 
 impl LeaderClock {
     pub(super) fn new(base: PartitionTime, now: Timestamp) -> Self {
         Self { base, elapsed: Duration::ZERO, counted: now, stamp: base }
+    }
+
+    /// Counts on, at most up to `quorum_until`, and at least to the `state`'s time. Returns the time, and for how long it
+    /// has stood still since the last call.
+    fn read(
+        &mut self,
+        quorum_until: Timestamp,
+        state: PartitionTime,
+        cx: &GroupContext,
+    ) -> (PartitionTime, Duration) {
+        let (now, half_beat) = (cx.now, cx.config.heartbeat / 2);
+        let step = now.since(self.counted);
+        let counted = if step > SUSPENDED {
+            step
+        } else {
+            step.min(half_beat * MAX_STEP_HALF_BEATS).min(quorum_until.since(self.counted))
+        };
+        self.elapsed += counted;
+        self.counted = now;
+        let elapsed = u64::try_from(self.elapsed.as_millis()).unwrap_or(u64::MAX);
+        let mut time = PartitionTime(self.base.0.saturating_add(elapsed));
+        if state > time {
+            // The previous leader's last timestamp was applied only now. Time continues from there: otherwise it would
+            // stand still until this leader's own count has caught up, which takes an hour after an idle hour.
+            self.base = state;
+            self.elapsed = Duration::ZERO;
+            time = state;
+        }
+        self.stamp = self.stamp.max(time);
+        (self.stamp, step.saturating_sub(counted))
+    }
+
+    pub(super) fn stamp(&self) -> PartitionTime {
+        self.stamp
     }
 }
 
@@ -67,6 +101,31 @@ impl ReportedTime {
         };
         Some(Self { term, time: PartitionTime(std::mem::take(&mut message.reject_hint)) })
     }
+
+    pub(super) fn learn(&mut self, reported: Option<ReportedTime>, raw: &RaftCore) {
+        if let Some(reported) = reported.filter(|reported| reported.term == raw.raft.raft_log.last_term()) {
+            *self = reported.max(*self);
+        }
+    }
+
+    /// The time from which this replica continues, now that it leads. Its log ends with the first entry of its term.
+    pub(super) fn inherited(self, raw: &RaftCore, machine: &StateMachine) -> PartitionTime {
+        let before = raw.raft.raft_log.term(raw.raft.raft_log.last_index().saturating_sub(1));
+        let is_valid = before.is_ok_and(|term| term == self.term) && !planted(Mutation::IdleTimeForgotten);
+        machine.time().max(if is_valid { self.time } else { PartitionTime(0) })
+    }
+
+    /// Adds the time to a message, if its kind carries it.
+    pub(super) fn tell(self, message: &mut RaftMessage) {
+        let Self { term, time } = self;
+        match message.kind {
+            RaftKind::Append | RaftKind::Heartbeat | RaftKind::TimeoutNow if term == message.term => {
+                message.reject_hint = time.0;
+            }
+            RaftKind::VoteResponse => (message.log_term, message.reject_hint) = (term, time.0),
+            _ => {}
+        }
+    }
 }
 
 impl Group {
@@ -82,61 +141,16 @@ impl Group {
                 + half_beat * QUORUM_HALF_BEATS;
         let state = self.machine.time();
         let lead = self.lead.as_mut()?;
-        let step = now.since(lead.clock.counted);
-        let counted = if step > SUSPENDED {
-            step
-        } else {
-            step.min(half_beat * MAX_STEP_HALF_BEATS).min(quorum_until.since(lead.clock.counted))
-        };
-        lead.clock.elapsed += counted;
-        lead.dates.stood += step.saturating_sub(counted);
-        lead.clock.counted = now;
-        let elapsed = u64::try_from(lead.clock.elapsed.as_millis()).unwrap_or(u64::MAX);
-        let mut time = PartitionTime(lead.clock.base.0.saturating_add(elapsed));
-        if state > time {
-            // The previous leader's last timestamp was applied only now. Time continues from there: otherwise it would
-            // stand still until this leader's own count has caught up, which takes an hour after an idle hour.
-            lead.clock.base = state;
-            lead.clock.elapsed = Duration::ZERO;
-            time = state;
-        }
-        lead.clock.stamp = lead.clock.stamp.max(time);
-        Some(lead.clock.stamp)
+        let (time, stood) = lead.clock.read(quorum_until, state, cx);
+        lead.dates.note_stood(stood);
+        Some(time)
     }
 
     /// The latest time that this replica knows of.
     pub(super) fn latest_time(&self) -> ReportedTime {
         self.lead
             .as_ref()
-            .map_or(self.reported_time, |lead| ReportedTime { term: lead.term, time: lead.clock.stamp })
-    }
-
-    /// Adds the time to a message, if its kind carries it.
-    pub(super) fn tell_time(&self, message: &mut RaftMessage) {
-        let ReportedTime { term, time } = self.latest_time();
-        match message.kind {
-            RaftKind::Append | RaftKind::Heartbeat | RaftKind::TimeoutNow if term == message.term => {
-                message.reject_hint = time.0;
-            }
-            RaftKind::VoteResponse => (message.log_term, message.reject_hint) = (term, time.0),
-            _ => {}
-        }
-    }
-
-    pub(super) fn learn_time(&mut self, reported: Option<ReportedTime>) {
-        if let Some(reported) =
-            reported.filter(|reported| reported.term == self.raw.raft.raft_log.last_term())
-        {
-            self.reported_time = self.reported_time.max(reported);
-        }
-    }
-
-    /// The time from which this replica continues, now that it leads. Its log ends with the first entry of its term.
-    pub(super) fn inherited_time(&self) -> PartitionTime {
-        let before = self.raw.raft.raft_log.term(self.last_index().saturating_sub(1));
-        let is_valid =
-            before.is_ok_and(|term| term == self.reported_time.term) && !planted(Mutation::IdleTimeForgotten);
-        self.machine.time().max(if is_valid { self.reported_time.time } else { PartitionTime(0) })
+            .map_or(self.reported_time, |lead| ReportedTime { term: lead.term, time: lead.clock.stamp() })
     }
 
     /// Without the wall clock, a restart of all replicas continues from the last entry. So the leader logs the time if
@@ -147,7 +161,8 @@ impl Group {
             && self.proposals_paused(cx).is_none()
             && self.lead.as_ref().is_some_and(|lead| {
                 !lead.advancing
-                    && Duration::from_millis(lead.clock.stamp.0.saturating_sub(self.machine.time().0)) > most
+                    && Duration::from_millis(lead.clock.stamp().0.saturating_sub(self.machine.time().0))
+                        > most
             });
         if is_due {
             self.advance(cx);

@@ -15,13 +15,14 @@ use raft::eraftpb::EntryType;
 
 use super::messages::MAX_NUMBER;
 use super::recovery::clock_floor;
-use super::{Group, GroupContext};
+use super::replicas::Replicas;
+use super::{CommittedEntries, Group, GroupContext};
 use crate::codec;
-use crate::id::{NodeId, ReplicaId, Version};
+use crate::id::{NodeId, PartitionId, ReplicaId, Version};
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::replication::message::{RaftKind, RaftMessage};
-use crate::state_machine::{Command, Operation, PartitionTime};
+use crate::state_machine::{Command, Operation, PartitionTime, StateMachine};
 use crate::time::Timestamp;
 
 /// The leader notes the epoch again when it has moved by this many milliseconds.
@@ -46,6 +47,29 @@ impl WallClock {
     pub(super) fn shows(self, now: Timestamp) -> u64 {
         self.unix_ms.saturating_add(now.as_millis()).saturating_sub(self.at.as_millis())
     }
+
+    /// Adds this node's date to a message, if its kind carries it.
+    pub(super) fn tell(message: &mut RaftMessage, cx: &GroupContext) {
+        if has_date(message) {
+            message.index =
+                cx.wall_clocks.get(&cx.me).map_or(0, |own| own.shows(cx.now).clamp(1, MAX_NUMBER));
+        }
+    }
+
+    /// Takes the sender's date out of a message.
+    pub(super) fn learn(
+        from: ReplicaId,
+        message: &mut RaftMessage,
+        replicas: &Replicas,
+        cx: &mut GroupContext,
+    ) {
+        if has_date(message)
+            && let unix_ms @ 1.. = std::mem::take(&mut message.index)
+            && let Some(node) = replicas.node_of(from).filter(|node| cx.linked.contains(node))
+        {
+            cx.wall_clocks.insert(node, WallClock { unix_ms, at: cx.now });
+        }
+    }
 }
 
 /// What a leader knows about the epoch.
@@ -54,7 +78,7 @@ pub(super) struct EpochTracker {
     /// The last epoch in the log, applied or not.
     epoch_ms: Option<u64>,
     /// How long the partition's time has stood still since then.
-    pub(super) stood: Duration,
+    stood: Duration,
     earlier_since: Option<Timestamp>,
     /// The entry that lets keys expire by the time off, and that time. Reads wait until it is applied.
     counted_at: u64,
@@ -65,25 +89,31 @@ fn has_date(message: &RaftMessage) -> bool {
     matches!(message.kind, RaftKind::VoteResponse | RaftKind::HeartbeatResponse)
 }
 
-impl Group {
-    /// Adds this node's date to a message, if its kind carries it.
-    pub(super) fn tell_date(message: &mut RaftMessage, cx: &GroupContext) {
-        if has_date(message) {
-            message.index =
-                cx.wall_clocks.get(&cx.me).map_or(0, |own| own.shows(cx.now).clamp(1, MAX_NUMBER));
-        }
+impl EpochTracker {
+    pub(super) fn note_stood(&mut self, time: Duration) {
+        self.stood += time;
     }
 
-    /// Takes the sender's date out of a message.
-    pub(super) fn learn_date(&self, from: ReplicaId, message: &mut RaftMessage, cx: &mut GroupContext) {
-        if has_date(message)
-            && let unix_ms @ 1.. = std::mem::take(&mut message.index)
-            && let Some(node) = self.replicas.node_of(from).filter(|node| cx.linked.contains(node))
+    /// Warns of the keys that expire with this entry, if it is the one that counts the downtime. Call it before the
+    /// entry is applied.
+    pub(super) fn report_time_off(
+        &self,
+        partition: PartitionId,
+        index: u64,
+        time: PartitionTime,
+        committed: &CommittedEntries,
+        machine: &StateMachine,
+    ) {
+        if self.counted_at == index
+            && let keys @ 1.. = committed.expired() + machine.keys_due(time).count()
         {
-            cx.wall_clocks.insert(node, WallClock { unix_ms, at: cx.now });
+            let seconds = self.off_ms / 1000;
+            crate::log::warn!(%partition, keys, seconds, "keys have expired while the partition was off, by the wall clock");
         }
     }
+}
 
+impl Group {
     /// This replica has just become the leader: its first commands count the time off.
     pub(super) fn count_time_off(&mut self, cx: &mut GroupContext) {
         if self.machine.level() < Level::TWO {
@@ -131,17 +161,6 @@ impl Group {
         }
     }
 
-    /// Warns of the keys that expire with this entry, if it is the one that counts the downtime. Call it before the
-    /// entry is applied.
-    pub(super) fn report_time_off(&self, index: u64, time: PartitionTime) {
-        if let Some(lead) = self.lead.as_ref().filter(|lead| lead.dates.counted_at == index)
-            && let keys @ 1.. = self.committed.expired() + self.machine.keys_due(time).count()
-        {
-            let (partition, seconds) = (self.partition, lead.dates.off_ms / 1000);
-            crate::log::warn!(%partition, keys, seconds, "keys have expired while the partition was off, by the wall clock");
-        }
-    }
-
     /// Whether the state may have keys that expired while the partition was off.
     pub(super) fn awaits_time_off(&self, now: Timestamp) -> bool {
         self.lead.as_ref().is_some_and(|lead| {
@@ -160,7 +179,7 @@ impl Group {
         let agreed =
             self.replicas.agreed_dates(cx).filter(|(_, unpassed)| may_propose && clock_floor(*unpassed) > 0);
         let (Some((_, unpassed)), Some(lead)) = (agreed, &mut self.lead) else { return };
-        let (epoch_ms, dates) = (unpassed.saturating_sub(lead.clock.stamp.0), &mut lead.dates);
+        let (epoch_ms, dates) = (unpassed.saturating_sub(lead.clock.stamp().0), &mut lead.dates);
         let noted = dates.epoch_ms.unwrap_or(0);
         let is_earlier = epoch_ms + MAX_DRIFT_MS < noted;
         dates.earlier_since = is_earlier.then(|| dates.earlier_since.unwrap_or(cx.now));

@@ -5,7 +5,7 @@
 //! messages are dropped and counted. No message, however malformed, may make the driver panic.
 
 use super::clock::ReportedTime;
-use super::{Group, GroupContext};
+use super::{Group, GroupContext, WallClock};
 use crate::id::{NodeId, ReplicaId};
 use crate::mutation::{Mutation, planted};
 use crate::replication::convert;
@@ -214,12 +214,12 @@ impl Group {
                 }
             }
         }
-        self.learn_date(from, &mut message, cx);
+        WallClock::learn(from, &mut message, &self.replicas, cx);
         let reported = ReportedTime::take(&mut message);
         // Before a vote makes this replica the leader, and after an append has extended its log.
-        self.learn_time(reported);
+        self.reported_time.learn(reported, &self.raw);
         let stepped = self.raw.step(convert::to_core(from, self.id, message));
-        self.learn_time(reported);
+        self.reported_time.learn(reported, &self.raw);
         stepped.is_ok()
     }
 }

@@ -12,7 +12,7 @@
 use raft::{StateRole, eraftpb};
 
 use super::leader::LeaderState;
-use super::{Group, GroupContext};
+use super::{Group, GroupContext, WallClock};
 use crate::id::ReplicaId;
 use crate::replication::memory::ReplicaSize;
 use crate::replication::message::{Body, RaftKind};
@@ -153,8 +153,8 @@ impl Group {
                 }
                 _ => {}
             }
-            self.tell_time(&mut raft);
-            Self::tell_date(&mut raft, cx);
+            self.latest_time().tell(&mut raft);
+            WallClock::tell(&mut raft, cx);
             // A replica without state takes no writes, and must not stop them.
             raft.set_memory_full(self.initialised && cx.memory.is_full());
             self.replicas.send(node, to, Body::Raft(raft), cx);
@@ -175,7 +175,8 @@ impl Group {
         }
         if role == StateRole::Leader && self.lead.is_none() {
             self.election.end_campaigns();
-            self.lead = Some(LeaderState::new(term, cx.now, self.inherited_time()));
+            self.lead =
+                Some(LeaderState::new(term, cx.now, self.reported_time.inherited(&self.raw, &self.machine)));
             self.look_for_split();
             self.count_time_off(cx);
         }
@@ -249,7 +250,7 @@ impl Group {
             || self.snapshots.is_active();
         let Some(lead) = &self.lead else { return waits || self.raw.raft.leader_id == 0 };
         let beat = u64::try_from(cx.config.heartbeat.as_millis()).unwrap_or(u64::MAX);
-        let soon = lead.clock.stamp.0.saturating_add(beat);
+        let soon = lead.clock.stamp().0.saturating_add(beat);
         waits
             || !lead.waits.locked_reads.is_empty()
             || !lead.waits.leases.is_empty()

@@ -475,7 +475,9 @@ impl Group {
         if planted(Mutation::ExpiryByOwnClock) {
             command.time = command.time.max(PartitionTime(cx.now.as_millis()));
         }
-        self.report_time_off(index, command.time);
+        if let Some(lead) = &self.lead {
+            lead.dates.report_time_off(self.partition, index, command.time, &self.committed, &self.machine);
+        }
         let watched = self.lead.as_ref().is_some_and(|lead| lead.waits.watcher_count() > 0);
         let has_blocked = self.lead.as_ref().is_some_and(|lead| !lead.waits.blocked.is_empty());
         let keys =
