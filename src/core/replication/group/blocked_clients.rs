@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::{Group, GroupContext};
+use super::GroupContext;
 use crate::invariant::{Checked, ensure};
 use crate::replication::Refusal;
 use crate::state_machine::collection::Outline;
-use crate::state_machine::{Key, Want};
+use crate::state_machine::{Key, StateMachine, Want};
 use crate::time::Timestamp;
 
 /// How long an element is reserved for a client that was woken. The client may be gone.
@@ -154,39 +154,33 @@ impl BlockedClients {
     pub(super) fn close(&mut self) -> impl Iterator<Item = u64> + use<> {
         std::mem::take(self).by_request.into_keys()
     }
-}
 
-impl Group {
     /// Answers [`Watch::Elements`](crate::state_machine::Watch::Elements).
-    pub(super) fn wait_for_elements(
+    pub(super) fn serve(
         &mut self,
         request: u64,
         asked: (&Key, Place, Option<Want>),
+        machine: &StateMachine,
         cx: &mut GroupContext,
     ) {
         let (key, _, want) = asked;
-        match &mut self.lead {
-            None => cx.refuse(request, Refusal::NotLeader { leader: None }),
-            Some(lead) if want.is_some() && lead.waits.blocked.by_request.len() >= MAX_WAITING => {
-                cx.refuse(request, Refusal::Overloaded);
-            }
-            Some(lead) => {
-                cx.wake(lead.waits.blocked.ask(request, asked, self.machine.outline(key), cx.now));
-            }
+        if want.is_some() && self.by_request.len() >= MAX_WAITING {
+            return cx.refuse(request, Refusal::Overloaded);
         }
+        cx.wake(self.ask(request, asked, machine.outline(key), cx.now));
     }
 
     /// Wakes the blocked clients of a key, as far as it has elements for them.
-    pub(super) fn wake_blocked(&mut self, key: &Key, cx: &mut GroupContext) {
-        if let Some(lead) = self.lead.as_mut().filter(|lead| lead.waits.blocked.queues.contains_key(key)) {
-            cx.wake(lead.waits.blocked.wake(key, self.machine.outline(key), cx.now));
+    pub(super) fn notify(&mut self, key: &Key, machine: &StateMachine, cx: &mut GroupContext) {
+        if self.queues.contains_key(key) {
+            cx.wake(self.wake(key, machine.outline(key), cx.now));
         }
     }
 
     /// Offers other clients the elements whose promises have expired.
-    pub(super) fn end_promises(&mut self, cx: &mut GroupContext) {
-        for key in self.lead.as_ref().map(|lead| lead.waits.blocked.overdue(cx.now)).unwrap_or_default() {
-            self.wake_blocked(&key, cx);
+    pub(super) fn end_promises(&mut self, machine: &StateMachine, cx: &mut GroupContext) {
+        for key in self.overdue(cx.now) {
+            self.notify(&key, machine, cx);
         }
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::leases::ClientWrite;
 use super::proposals::MAX_UNCOMMITTED_BYTES;
 use super::{Group, GroupContext};
+use crate::id::PartitionId;
 use crate::mutation::{Mutation, planted};
 use crate::replication::Refusal;
 use crate::state_machine::{Answer, CacheGrant, KeyFingerprint, Operation, Query};
@@ -19,6 +20,26 @@ const MAX_WAITING: usize = 4096;
 /// How long a leader grants no keys before a transfer, a change of voters or a split. The caller retries that step
 /// sooner.
 const PAUSE: Duration = Duration::from_millis(500);
+
+impl ClientWrite {
+    /// Recalls what the write changes. Returns whether that is done; if not, a pass follows when it is.
+    fn recall(&self, partition: PartitionId, cx: &mut GroupContext) -> bool {
+        let writer = match &self.operation {
+            Operation::PutCached { holder, read, .. } => Some((*holder, *read)),
+            _ => None,
+        };
+        let until = match self.operation.uncached() {
+            Some(keys) => {
+                keys.map(|key| cx.caches.recall((partition, key), writer, cx.now)).max().unwrap_or_default()
+            }
+            None => cx.caches.recall_all(partition, cx.now),
+        };
+        if cx.now < until {
+            cx.timers.insert((until, partition));
+        }
+        until <= cx.now
+    }
+}
 
 impl Group {
     /// Adds a grant to an answer, if the query asks for one and no change of its key is under way.
@@ -72,7 +93,7 @@ impl Group {
 
     /// Returns a write if no cache answers for its keys. Otherwise keeps it for [`Group::propose_recalled`].
     pub(super) fn pass_caches(&mut self, write: ClientWrite, cx: &mut GroupContext) -> Option<ClientWrite> {
-        let waits = !cx.caches.is_empty() && !self.recall(&write.operation, cx);
+        let waits = !cx.caches.is_empty() && !write.recall(self.partition, cx);
         let Some(lead) = self.lead.as_mut().filter(|_| waits) else { return Some(write) };
         let (writes, bytes) = (&mut lead.waits.writes, write.bytes());
         let held: usize = writes.iter().map(|(_, bytes)| bytes).sum();
@@ -84,30 +105,11 @@ impl Group {
         None
     }
 
-    /// Recalls what an operation changes. Returns whether that is done; if not, a pass follows when it is.
-    fn recall(&self, operation: &Operation, cx: &mut GroupContext) -> bool {
-        let writer = match operation {
-            Operation::PutCached { holder, read, .. } => Some((*holder, *read)),
-            _ => None,
-        };
-        let until = match operation.uncached() {
-            Some(keys) => keys
-                .map(|key| cx.caches.recall((self.partition, key), writer, cx.now))
-                .max()
-                .unwrap_or_default(),
-            None => cx.caches.recall_all(self.partition, cx.now),
-        };
-        if cx.now < until {
-            cx.timers.insert((until, self.partition));
-        }
-        until <= cx.now
-    }
-
     /// Proposes the writes whose recalls are done.
     pub(super) fn propose_recalled(&mut self, cx: &mut GroupContext) {
         let Some(lead) = self.lead.as_mut().filter(|lead| !lead.waits.writes.is_empty()) else { return };
         for (write, bytes) in std::mem::take(&mut lead.waits.writes) {
-            match (self.recall(&write.operation, cx), &mut self.lead) {
+            match (write.recall(self.partition, cx), &mut self.lead) {
                 (false, Some(lead)) => lead.waits.writes.push((write, bytes)),
                 _ => self.propose_now(write, cx),
             }

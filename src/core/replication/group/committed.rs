@@ -146,7 +146,7 @@ impl Group {
         if let (Some(keys), Some(lead)) = (mem::take(&mut self.committed.first).expired, &mut self.lead) {
             lead.waits.watchers.notify(None, &self.machine, cx);
             if keys > 0 {
-                self.forget_changes(index, cx);
+                lead.forget_changes(index, cx);
             }
         }
     }

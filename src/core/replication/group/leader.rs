@@ -135,10 +135,14 @@ impl Group {
     pub(super) fn lead_tick(&mut self, cx: &mut GroupContext) {
         let now = cx.now;
         self.follow_role(cx);
-        self.retry_round(cx);
-        self.refuse_locked_reads(cx);
+        if let Some(lead) = &mut self.lead {
+            lead.waits.retry_round(&mut self.raw, cx);
+            lead.waits.refuse_locked_reads(cx);
+        }
         self.serve_leases(cx);
-        self.end_promises(cx);
+        if let Some(lead) = &mut self.lead {
+            lead.waits.blocked.end_promises(&self.machine, cx);
+        }
         self.propose_advance(cx);
         self.log_running_time(MAX_UNLOGGED, cx);
         self.note_epoch(cx);

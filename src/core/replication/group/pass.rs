@@ -93,8 +93,9 @@ impl Group {
             self.persistence.hold_back(number, cx.write_count() > writes, dependent, &mut self.raw, cx);
         self.route(free, cx);
         self.apply_and_report(committed, cx);
+        let Some(lead) = &mut self.lead else { return };
         for state in read_states {
-            self.confirm_round(&state.request_ctx, state.index, cx);
+            lead.confirm_round(&state.request_ctx, state.index, cx);
         }
     }
 
@@ -229,7 +230,8 @@ impl Group {
                 .min();
             needed.unwrap_or(applied).min(applied)
         };
-        let up_to = self.kept_for_readers(cx).map_or(up_to, |kept| kept.min(up_to));
+        let kept = self.lead.as_ref().and_then(|lead| lead.log_readers.kept(&self.raw, cx));
+        let up_to = kept.map_or(up_to, |kept| kept.min(up_to));
         // Removes more than necessary, so that it does not run for every entry.
         self.raw.mut_store().compact(up_to, entries - entries / 4, bytes - bytes / 4);
     }

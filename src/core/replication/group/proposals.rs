@@ -18,6 +18,7 @@ use bytes::Bytes;
 use raft::eraftpb::{self, EntryType};
 
 use super::disk_full::ProposalsPaused;
+use super::leader::LeaderState;
 use super::leases::{ClientWrite, awaited_key};
 use super::replicas::Replicas;
 use super::{Group, GroupContext, RaftCore};
@@ -280,7 +281,8 @@ impl Group {
         let is_drained =
             matches!(operation, Operation::Prepare { .. } | Operation::Stage { after: None, .. })
                 && self.is_draining(cx);
-        if is_drained || self.must_give_way(&operation, holder, cx) {
+        let gives_way = |lead: &mut LeaderState| lead.must_give_way(&operation, holder, &self.machine, cx);
+        if is_drained || self.lead.as_mut().is_some_and(gives_way) {
             match operation {
                 Operation::Prepare { .. } | Operation::Stage { .. } => {
                     let reply = Reply::Transaction(Transacted::Aborted(Abort::Locked));
@@ -499,8 +501,8 @@ impl Group {
             cx.observed.write(self.partition, depth, &command.operation);
             cx.observed.releasing(&self.machine, &command.operation)
         };
-        let reply = if self.lead.as_ref().is_some_and(|lead| lead.recent.is_some()) {
-            self.apply_recorded(index, command, cx)
+        let reply = if let Some(lead) = self.lead.as_mut().filter(|lead| lead.recent.is_some()) {
+            lead.apply_recorded(index, command, &mut self.machine, cx)
         } else {
             self.machine.apply(index, command)
         };
@@ -525,9 +527,9 @@ impl Group {
                     lead.waits.watchers.notify(Some(&key.name), &self.machine, cx);
                 }
             }
-        }
-        for (key, _) in &keys {
-            self.wake_blocked(key, cx);
+            for (key, _) in &keys {
+                lead.waits.blocked.notify(key, &self.machine, cx);
+            }
         }
         if releases {
             self.serve_locked_reads(cx);

@@ -15,15 +15,16 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use raft::StateRole;
 use rand::RngExt as _;
 
-use super::leader::LeaderState;
+use super::leader::{LeaderState, WaitingRequests};
 use super::recent::EventInterest;
-use super::{Group, GroupContext};
+use super::{Group, GroupContext, RaftCore};
 use crate::id::Version;
 use crate::mutation::{Mutation, planted};
 use crate::replication::{Outcome, Refusal};
-use crate::state_machine::{Answer, Database, Query, Watch};
+use crate::state_machine::{Answer, Database, Query, StateMachine, Watch};
 use crate::time::Timestamp;
 
 /// Maximum number of reads of one group that wait for a round.
@@ -61,16 +62,93 @@ pub(super) enum ReadRequest {
 /// A `ReadIndex` round: its attempts with their times, and the reads that joined before the first one.
 #[derive(Debug)]
 pub(super) struct ReadRound {
-    pub(super) attempts: VecDeque<(u64, Timestamp)>,
+    attempts: VecDeque<(u64, Timestamp)>,
     pub(super) reads: VecDeque<PendingRead>,
     /// A quorum has confirmed the round: without a leader lease, the reads wait until this index is applied.
-    pub(super) confirmed: Option<u64>,
+    confirmed: Option<u64>,
 }
 
 impl LeaderState {
     /// Whether it is time to renew the leader lease.
     fn needs_round(&self, cx: &GroupContext) -> bool {
         self.waits.round.is_none() && self.lease.is_due(cx)
+    }
+
+    /// Answers a wait, at once or at the next change.
+    fn wait(
+        &mut self,
+        request: u64,
+        watch: Watch,
+        raw: &RaftCore,
+        machine: &StateMachine,
+        cx: &mut GroupContext,
+    ) {
+        let mut changes = |wanted, after| self.watch_changes(request, wanted, after, raw, machine, cx);
+        match watch {
+            Watch::Prefix { prefix, after } => changes(EventInterest::Keys(prefix), after),
+            Watch::Events { after } => changes(EventInterest::Events, after),
+            Watch::AllEvents { after } => changes(EventInterest::AllEvents, after),
+            Watch::Lease(_) | Watch::EndLease { .. } | Watch::Turn { .. } => {
+                self.ask_key_lease(request, &watch, raw, machine, cx);
+            }
+            Watch::Elements { key, want, place } => {
+                self.waits.blocked.serve(request, (&key, place, want), machine, cx);
+            }
+            _ => match machine.look(&watch) {
+                Some(answer) => cx.answer(request, answer),
+                None if self.waits.watcher_count() < MAX_WATCHERS => self.waits.watchers.add(request, watch),
+                None => cx.refuse(request, Refusal::Overloaded),
+            },
+        }
+    }
+
+    pub(super) fn confirm_round(&mut self, context: &[u8], index: u64, cx: &GroupContext) {
+        let Ok(context) = context.try_into().map(u64::from_be_bytes) else { return };
+        let Some(round) = &mut self.waits.round else { return };
+        let Some((_, asked)) = round.attempts.iter().find(|(attempt, _)| *attempt == context) else { return };
+        self.lease.confirm(*asked, cx);
+        round.confirmed = Some(round.confirmed.map_or(index, |earlier| earlier.max(index)));
+    }
+}
+
+impl WaitingRequests {
+    /// Asks a quorum whether this replica still leads, unless a round is in progress (reads that arrived after it
+    /// started wait for the next one) or cannot start yet.
+    fn begin_round(&mut self, raw: &mut RaftCore, cx: &mut GroupContext) {
+        if self.round.is_some() || raw.raft.state != StateRole::Leader || !raw.raft.commit_to_current_term() {
+            return;
+        }
+        let context = cx.next_id();
+        self.round = Some(ReadRound {
+            attempts: VecDeque::from([(context, cx.now)]),
+            reads: std::mem::take(&mut self.reads),
+            confirmed: None,
+        });
+        raw.read_index(context.to_be_bytes().to_vec());
+    }
+
+    /// Repeats the round if its messages may be lost.
+    pub(super) fn retry_round(&mut self, raw: &mut RaftCore, cx: &mut GroupContext) {
+        let Some(round) = &mut self.round else { return };
+        let last = round.attempts.back().map_or(Timestamp::ZERO, |(_, asked)| *asked);
+        if round.confirmed.is_some() || cx.now.since(last) < ROUND_RETRY {
+            return;
+        }
+        if round.attempts.len() >= MAX_ROUND_ATTEMPTS {
+            round.attempts.pop_front();
+        }
+        let context = cx.next_id();
+        round.attempts.push_back((context, cx.now));
+        raw.read_index(context.to_be_bytes().to_vec());
+    }
+
+    /// Refuses the reads that have waited for too long.
+    pub(super) fn refuse_locked_reads(&mut self, cx: &mut GroupContext) {
+        while self.locked_reads.front().is_some_and(|(until, _)| *until <= cx.now)
+            && let Some((_, read)) = self.locked_reads.pop_front()
+        {
+            cx.refuse(read.request, Refusal::Locked);
+        }
     }
 }
 
@@ -141,8 +219,8 @@ impl Group {
         }
         self.follow_role(cx);
         if self.holds_leader_lease(cx.now) {
-            if self.lead.as_ref().is_some_and(|lead| lead.needs_round(cx)) {
-                self.begin_round(cx);
+            if let Some(lead) = self.lead.as_mut().filter(|lead| lead.needs_round(cx)) {
+                lead.waits.begin_round(&mut self.raw, cx);
             }
             return self.serve(read, cx);
         }
@@ -154,7 +232,7 @@ impl Group {
             return cx.refuse(read.request, Refusal::Overloaded);
         }
         lead.waits.reads.push_back(read);
-        self.begin_round(cx);
+        lead.waits.begin_round(&mut self.raw, cx);
     }
 
     /// Renews the leader lease while most of it is left, as cache leases end with it. Returns whether a pass is due.
@@ -165,7 +243,9 @@ impl Group {
             .is_some_and(|lead| lead.waits.round.is_none() && lead.lease.is_due_for_caches(cx));
         if is_due {
             self.follow_role(cx);
-            self.begin_round(cx);
+            if let Some(lead) = &mut self.lead {
+                lead.waits.begin_round(&mut self.raw, cx);
+            }
         }
         is_due
     }
@@ -177,46 +257,6 @@ impl Group {
             && !self.awaits_time_off(now)
             && (!self.is_splitting() || planted(Mutation::LeaseBehindSplit))
             && self.lead.as_ref().is_some_and(|lead| lead.term == self.raw.raft.term && lead.lease.runs(now))
-    }
-
-    /// Asks a quorum whether this replica still leads, unless a round is in progress (reads that arrived after it
-    /// started wait for the next one) or cannot start yet.
-    fn begin_round(&mut self, cx: &mut GroupContext) {
-        if !self.is_leader() || !self.raw.raft.commit_to_current_term() {
-            return;
-        }
-        let Some(lead) = self.lead.as_mut().filter(|lead| lead.waits.round.is_none()) else { return };
-        let context = cx.next_id();
-        lead.waits.round = Some(ReadRound {
-            attempts: VecDeque::from([(context, cx.now)]),
-            reads: std::mem::take(&mut lead.waits.reads),
-            confirmed: None,
-        });
-        self.raw.read_index(context.to_be_bytes().to_vec());
-    }
-
-    /// Repeats the round if its messages may be lost.
-    pub(super) fn retry_round(&mut self, cx: &mut GroupContext) {
-        let Some(round) = self.lead.as_mut().and_then(|lead| lead.waits.round.as_mut()) else { return };
-        let last = round.attempts.back().map_or(Timestamp::ZERO, |(_, asked)| *asked);
-        if round.confirmed.is_some() || cx.now.since(last) < ROUND_RETRY {
-            return;
-        }
-        if round.attempts.len() >= MAX_ROUND_ATTEMPTS {
-            round.attempts.pop_front();
-        }
-        let context = cx.next_id();
-        round.attempts.push_back((context, cx.now));
-        self.raw.read_index(context.to_be_bytes().to_vec());
-    }
-
-    pub(super) fn confirm_round(&mut self, context: &[u8], index: u64, cx: &GroupContext) {
-        let Ok(context) = context.try_into().map(u64::from_be_bytes) else { return };
-        let Some(lead) = &mut self.lead else { return };
-        let Some(round) = &mut lead.waits.round else { return };
-        let Some((_, asked)) = round.attempts.iter().find(|(attempt, _)| *attempt == context) else { return };
-        lead.lease.confirm(*asked, cx);
-        round.confirmed = Some(round.confirmed.map_or(index, |earlier| earlier.max(index)));
     }
 
     /// Answers the reads of a confirmed round once its index is applied. Under the leader lease the round ends at once,
@@ -239,8 +279,11 @@ impl Group {
         }
         let idle =
             self.lead.as_ref().is_some_and(|lead| lead.waits.round.is_none() && !lead.waits.reads.is_empty());
-        if idle && self.raw.raft.commit_to_current_term() {
-            self.begin_round(cx);
+        if idle
+            && self.raw.raft.commit_to_current_term()
+            && let Some(lead) = &mut self.lead
+        {
+            lead.waits.begin_round(&mut self.raw, cx);
             return true;
         }
         false
@@ -265,7 +308,10 @@ impl Group {
                 self.serve(PendingRead { request, ask: ReadRequest::QueryAfter(newest, query) }, cx);
             }
             ReadRequest::Query(Query::Log { reader, after, keep }) => {
-                self.read_log(request, reader, after, keep, cx);
+                let Some(lead) = &mut self.lead else {
+                    return cx.refuse(request, Refusal::NotLeader { leader: None });
+                };
+                lead.log_readers.read(request, (reader, after, keep), &self.raw, &self.machine, cx);
             }
             ReadRequest::QueryAfter(newest, query)
                 if self.holds_since(newest) || self.machine.hides(&query) =>
@@ -311,33 +357,10 @@ impl Group {
             ReadRequest::ExportAfter(_) => {
                 cx.outcome(request, Outcome::Export(self.machine.export()));
             }
-            ReadRequest::Wait(Watch::Prefix { prefix, after }) => {
-                self.watch_changes(request, EventInterest::Keys(prefix), after, cx);
-            }
-            ReadRequest::Wait(Watch::Events { after }) => {
-                self.watch_changes(request, EventInterest::Events, after, cx);
-            }
-            ReadRequest::Wait(Watch::AllEvents { after }) => {
-                self.watch_changes(request, EventInterest::AllEvents, after, cx);
-            }
-            ReadRequest::Wait(watch @ (Watch::Lease(_) | Watch::EndLease { .. } | Watch::Turn { .. })) => {
-                self.ask_key_lease(request, &watch, cx);
-            }
-            ReadRequest::Wait(Watch::Elements { key, want, place }) => {
-                self.wait_for_elements(request, (&key, place, want), cx);
-            }
-            ReadRequest::Wait(watch) => {
-                if let Some(answer) = self.machine.look(&watch) {
-                    return cx.answer(request, answer);
-                }
-                match &mut self.lead {
-                    Some(lead) if lead.waits.watcher_count() < MAX_WATCHERS => {
-                        lead.waits.watchers.add(request, watch);
-                    }
-                    Some(_) => cx.refuse(request, Refusal::Overloaded),
-                    None => cx.refuse(request, Refusal::NotLeader { leader: None }),
-                }
-            }
+            ReadRequest::Wait(watch) => match &mut self.lead {
+                Some(lead) => lead.wait(request, watch, &self.raw, &self.machine, cx),
+                None => cx.refuse(request, Refusal::NotLeader { leader: None }),
+            },
         }
     }
 
@@ -391,16 +414,6 @@ impl Group {
             {
                 *newest = until;
             }
-        }
-    }
-
-    /// Refuses the reads that have waited for too long.
-    pub(super) fn refuse_locked_reads(&mut self, cx: &mut GroupContext) {
-        let Some(lead) = &mut self.lead else { return };
-        while lead.waits.locked_reads.front().is_some_and(|(until, _)| *until <= cx.now)
-            && let Some((_, read)) = lead.waits.locked_reads.pop_front()
-        {
-            cx.refuse(read.request, Refusal::Locked);
         }
     }
 

@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::time::Duration;
 
-use super::{Group, GroupContext};
+use super::leader::LeaderState;
+use super::{GroupContext, RaftCore};
 use crate::invariant::{Checked, ensure};
 use crate::level::Level;
 use crate::replication::Refusal;
@@ -211,63 +212,15 @@ impl RecentChanges {
     }
 }
 
-impl Group {
-    /// Answers a watcher of all changes, at once or at the next one.
-    pub(super) fn watch_changes(
-        &mut self,
-        request: u64,
-        wanted: EventInterest,
-        after: Option<Position>,
-        cx: &mut GroupContext,
-    ) {
-        let applied = self.applied();
-        let Some(lead) = &mut self.lead else {
-            return cx.refuse(request, Refusal::NotLeader { leader: None });
-        };
-        let recent = lead.recent.get_or_insert_with(|| RecentChanges::new(applied, cx.now));
-        recent.asked = cx.now;
-        let now = Position { term: lead.term, index: applied };
-        let known = after.filter(|after| after.term == lead.term).map(|after| after.index);
-        let answer = match known {
-            Some(after) => recent.answer(&wanted, after, now, &self.machine),
-            None => Some(wanted.begin(now)),
-        };
-        if let Some(answer) = answer {
-            return cx.answer(request, answer);
+impl LeaderState {
+    /// Ends the record: more has changed than it can hold. Its watchers list the keys again.
+    pub(super) fn forget_changes(&mut self, index: u64, cx: &mut GroupContext) {
+        self.recent = None;
+        for ChangeWait { request, wanted, .. } in self.waits.change_waits.drain(..) {
+            // No record begins at this position, so the next request is told to begin again, too.
+            let answer = wanted.begin(Position { term: 0, index });
+            cx.answer(request, answer);
         }
-        if lead.waits.watcher_count() >= super::reads::MAX_WATCHERS {
-            return cx.refuse(request, Refusal::Overloaded);
-        }
-        lead.waits.change_waits.push(ChangeWait { request, wanted, after: known.unwrap_or(applied) });
-    }
-
-    /// Applies a command, and records the keys that it changes.
-    pub(super) fn apply_recorded(&mut self, index: u64, command: Command, cx: &mut GroupContext) -> Reply {
-        if matches!(command.operation.effect().target, Target::Imported(_) | Target::AllKeys(_)) {
-            let reply = self.machine.apply(index, command);
-            self.forget_changes(index, cx);
-            return reply;
-        }
-        let due: BTreeSet<_> = self.machine.keys_due(command.time).collect();
-        // What is due is gone before the operation begins.
-        let find = |key: &Key| self.machine.find(key).filter(|_| !due.contains(key));
-        let keys = self.machine.changed_by(&command.operation).into_iter();
-        let before: Vec<_> = keys.map(|(key, event)| (find(&key), key, event)).collect();
-        let mut changed: Vec<_> = due.into_iter().map(|key| (key, KeyEvent::Expired)).collect();
-        let was_between_pieces = self.machine.is_between_pieces();
-        let reply = self.machine.apply(index, command);
-        for (was, key, event) in before {
-            let is = self.machine.find(&key);
-            if is != was {
-                let event = is.map_or(KeyEvent::Deleted, |(_, kind)| event.unwrap_or(KeyEvent::Set(kind)));
-                changed.push((key, event));
-            }
-        }
-        let is_last_piece = was_between_pieces && !self.machine.is_between_pieces();
-        if !changed.is_empty() || is_last_piece {
-            self.note_changes(index, changed, is_last_piece, cx);
-        }
-        reply
     }
 
     /// Records the keys that the entry at `index` has changed, and answers their watchers. After the last piece of a
@@ -277,19 +230,19 @@ impl Group {
         index: u64,
         keys: Vec<(Key, KeyEvent)>,
         is_last_piece: bool,
+        machine: &StateMachine,
         cx: &mut GroupContext,
     ) {
-        let Some(lead) = &mut self.lead else { return };
-        let Some(recent) = &mut lead.recent else { return };
-        if lead.waits.change_waits.is_empty() && cx.now.since(recent.asked) > IDLE {
-            lead.recent = None;
+        let Some(recent) = &mut self.recent else { return };
+        if self.waits.change_waits.is_empty() && cx.now.since(recent.asked) > IDLE {
+            self.recent = None;
             return;
         }
         let is_due = |wait: &mut ChangeWait| {
             (is_last_piece && wait.wanted.is_prefix())
                 || keys.iter().any(|(key, _)| wait.wanted.concerns(key))
         };
-        let due: Vec<ChangeWait> = lead.waits.change_waits.extract_if(.., is_due).collect();
+        let due: Vec<ChangeWait> = self.waits.change_waits.extract_if(.., is_due).collect();
         // So many keys would only push each other out.
         if keys.iter().filter(|(key, _)| key.is_plain()).count() > MAX_KEYS {
             recent.from = index;
@@ -300,25 +253,77 @@ impl Group {
             }
             recent.events.note(index, key, event);
         }
-        let now = Position { term: lead.term, index };
+        let now = Position { term: self.term, index };
         for wait in due {
             // If so much has changed at once that the record does not reach back to `after`, the answer says so.
-            match recent.answer(&wait.wanted, wait.after, now, &self.machine) {
-                None if wait.wanted.is_prefix() => lead.waits.change_waits.push(wait),
+            match recent.answer(&wait.wanted, wait.after, now, machine) {
+                None if wait.wanted.is_prefix() => self.waits.change_waits.push(wait),
                 answer => cx.answer(wait.request, answer.unwrap_or_else(|| wait.wanted.begin(now))),
             }
         }
     }
 
-    /// Ends the record: more has changed than it can hold. Its watchers list the keys again.
-    pub(super) fn forget_changes(&mut self, index: u64, cx: &mut GroupContext) {
-        let Some(lead) = &mut self.lead else { return };
-        lead.recent = None;
-        for ChangeWait { request, wanted, .. } in lead.waits.change_waits.drain(..) {
-            // No record begins at this position, so the next request is told to begin again, too.
-            let answer = wanted.begin(Position { term: 0, index });
-            cx.answer(request, answer);
+    /// Applies a command, and records the keys that it changes.
+    pub(super) fn apply_recorded(
+        &mut self,
+        index: u64,
+        command: Command,
+        machine: &mut StateMachine,
+        cx: &mut GroupContext,
+    ) -> Reply {
+        if matches!(command.operation.effect().target, Target::Imported(_) | Target::AllKeys(_)) {
+            let reply = machine.apply(index, command);
+            self.forget_changes(index, cx);
+            return reply;
         }
+        let due: BTreeSet<_> = machine.keys_due(command.time).collect();
+        // What is due is gone before the operation begins.
+        let find = |key: &Key| machine.find(key).filter(|_| !due.contains(key));
+        let keys = machine.changed_by(&command.operation).into_iter();
+        let before: Vec<_> = keys.map(|(key, event)| (find(&key), key, event)).collect();
+        let mut changed: Vec<_> = due.into_iter().map(|key| (key, KeyEvent::Expired)).collect();
+        let was_between_pieces = machine.is_between_pieces();
+        let reply = machine.apply(index, command);
+        for (was, key, event) in before {
+            let is = machine.find(&key);
+            if is != was {
+                let event = is.map_or(KeyEvent::Deleted, |(_, kind)| event.unwrap_or(KeyEvent::Set(kind)));
+                changed.push((key, event));
+            }
+        }
+        let is_last_piece = was_between_pieces && !machine.is_between_pieces();
+        if !changed.is_empty() || is_last_piece {
+            self.note_changes(index, changed, is_last_piece, machine, cx);
+        }
+        reply
+    }
+
+    /// Answers a watcher of all changes, at once or at the next one.
+    pub(super) fn watch_changes(
+        &mut self,
+        request: u64,
+        wanted: EventInterest,
+        after: Option<Position>,
+        raw: &RaftCore,
+        machine: &StateMachine,
+        cx: &mut GroupContext,
+    ) {
+        let applied = raw.store().applied().0;
+        let recent = self.recent.get_or_insert_with(|| RecentChanges::new(applied, cx.now));
+        recent.asked = cx.now;
+        let now = Position { term: self.term, index: applied };
+        let known = after.filter(|after| after.term == self.term).map(|after| after.index);
+        let answer = match known {
+            Some(after) => recent.answer(&wanted, after, now, machine),
+            None => Some(wanted.begin(now)),
+        };
+        if let Some(answer) = answer {
+            return cx.answer(request, answer);
+        }
+        if self.waits.watcher_count() >= super::reads::MAX_WATCHERS {
+            return cx.refuse(request, Refusal::Overloaded);
+        }
+        self.waits.change_waits.push(ChangeWait { request, wanted, after: known.unwrap_or(applied) });
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use raft::eraftpb::EntryType;
 
+use super::log_readers::LogReaders;
 use super::{Group, GroupContext};
 use crate::codec;
 use crate::id::{PartitionId, ReplicaId};
@@ -94,7 +95,7 @@ impl Group {
         self.refuse_waiting(Refusal::NotLeader { leader: None }, cx);
         if let Some(lead) = &mut self.lead {
             (lead.recent, lead.splitting.drains_since) = (None, None);
-            lead.log_readers.clear();
+            lead.log_readers = LogReaders::default();
         }
         self.offer_child(cx);
     }

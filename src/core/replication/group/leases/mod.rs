@@ -20,19 +20,28 @@ mod table;
 
 pub use table::{ClientWrite, LeaseTable, TableFull};
 
-use super::{Group, GroupContext};
+use super::leader::LeaderState;
+use super::{Group, GroupContext, RaftCore};
 use crate::replication::Refusal;
-use crate::state_machine::{Answer, Operation, PartitionMark, Step, Target, Watch};
+use crate::state_machine::{Answer, Operation, PartitionMark, StateMachine, Step, Target, Watch};
 
-impl Group {
+impl LeaderState {
+    fn mark(&self, raw: &RaftCore, machine: &StateMachine) -> PartitionMark {
+        machine.mark(self.term, raw.store().applied().0, self.changed)
+    }
+
     /// Begins or ends a key lease or a turn.
-    pub(super) fn ask_key_lease(&mut self, request: u64, watch: &Watch, cx: &mut GroupContext) {
-        let mark = self.mark();
-        let Some(lead) = &mut self.lead else {
-            return cx.refuse(request, Refusal::NotLeader { leader: None });
-        };
+    pub(super) fn ask_key_lease(
+        &mut self,
+        request: u64,
+        watch: &Watch,
+        raw: &RaftCore,
+        machine: &StateMachine,
+        cx: &mut GroupContext,
+    ) {
+        let mark = self.mark(raw, machine);
         let unix_us = cx.wall_clocks.get(&cx.me).map_or(0, |own| own.shows(cx.now)).saturating_mul(1000);
-        let leases = &mut lead.waits.leases;
+        let leases = &mut self.waits.leases;
         let replaced = match watch {
             Watch::Lease(asked) => leases.ask(request, asked, unix_us, cx.now),
             Watch::Turn { key, turn, is_over: false } => leases.ask_turn(request, key, *turn, unix_us),
@@ -53,50 +62,53 @@ impl Group {
         }
     }
 
-    fn mark(&self) -> PartitionMark {
-        let (term, changed) = self.lead.as_ref().map_or((0, 0), |lead| (lead.term, lead.changed));
-        self.machine.mark(term, self.applied(), changed)
+    /// Whether an operation must yield: another client has a key lease on one of its keys, or it would lock a key at
+    /// which a plain write has priority. Without that priority, successive transactions could starve the write.
+    pub(super) fn must_give_way(
+        &mut self,
+        operation: &Operation,
+        holder: u32,
+        machine: &StateMachine,
+        cx: &GroupContext,
+    ) -> bool {
+        if !self.waits.leases.admit(operation, holder) {
+            return true;
+        }
+        // A long key lease refuses the writes that have priority, so giving way would not help them.
+        if self.waits.leases.renew_long(holder, cx.now) || self.priority_keys.is_empty() {
+            return false;
+        }
+        self.priority_keys.retain(|_, until| cx.now < *until);
+        if let Target::Part(part, Step::Prepare) = operation.effect().target {
+            let has_priority = |key: &[u8]| self.priority_keys.contains_key(key);
+            if let Operation::Stage { after: Some(_), .. } = operation {
+                // A write of a key that is locked already may be waiting for this very transaction.
+                return part.whole_keys().any(|key| has_priority(&key.name) && !machine.is_locked(key));
+            }
+            return part.keys().chain([ALL_KEYS]).any(has_priority);
+        }
+        if let Some(key) = awaited_key(operation).filter(|_| !machine.is_locked_for(operation)) {
+            // The write now precedes every later lock in the log.
+            self.priority_keys.remove(key);
+        }
+        false
     }
+}
 
+impl Group {
     /// Proposes the writes that need wait no longer, and grants the key leases that are next.
     pub(super) fn serve_leases(&mut self, cx: &mut GroupContext) {
         let Some(lead) = self.lead.as_mut().filter(|lead| !lead.waits.leases.is_empty()) else { return };
         for write in lead.waits.leases.freed_writes(cx.now) {
             self.propose_now(write, cx);
         }
-        let (mark, proposed) = (self.mark(), self.last_index() + self.proposals.queued() as u64);
+        let proposed = self.last_index() + self.proposals.queued() as u64;
         // A write that waits for a cache would land under the new key lease.
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.waits.writes.is_empty()) else { return };
+        let mark = lead.mark(&self.raw, &self.machine);
         for (request, answer) in lead.waits.leases.grants(&self.machine, mark, proposed, cx.now) {
             cx.answer(request, answer);
         }
-    }
-
-    /// Whether an operation must yield: another client has a key lease on one of its keys, or it would lock a key at
-    /// which a plain write has priority. Without that priority, successive transactions could starve the write.
-    pub(super) fn must_give_way(&mut self, operation: &Operation, holder: u32, cx: &GroupContext) -> bool {
-        let Some(lead) = &mut self.lead else { return false };
-        if !lead.waits.leases.admit(operation, holder) {
-            return true;
-        }
-        // A long key lease refuses the writes that have priority, so giving way would not help them.
-        if lead.waits.leases.renew_long(holder, cx.now) || lead.priority_keys.is_empty() {
-            return false;
-        }
-        lead.priority_keys.retain(|_, until| cx.now < *until);
-        if let Target::Part(part, Step::Prepare) = operation.effect().target {
-            let has_priority = |key: &[u8]| lead.priority_keys.contains_key(key);
-            if let Operation::Stage { after: Some(_), .. } = operation {
-                // A write of a key that is locked already may be waiting for this very transaction.
-                return part.whole_keys().any(|key| has_priority(&key.name) && !self.machine.is_locked(key));
-            }
-            return part.keys().chain([ALL_KEYS]).any(has_priority);
-        }
-        if let Some(key) = awaited_key(operation).filter(|_| !self.machine.is_locked_for(operation)) {
-            // The write now precedes every later lock in the log.
-            lead.priority_keys.remove(key);
-        }
-        false
     }
 }
 
