@@ -66,13 +66,15 @@ impl Followers {
     }
 }
 
-impl Group {
+impl RaftMessage {
     /// Whether an append is a probe with too many bytes to repeat.
-    pub(super) fn is_large_probe(&self, to: ReplicaId, append: &RaftMessage) -> bool {
-        self.raw.raft.prs().get(to.0).is_some_and(|progress| progress.state == ProgressState::Probe)
-            && append.data_bytes() > SMALL_BYTES
+    pub(super) fn is_large_probe(&self, to: ReplicaId, raw: &RaftCore) -> bool {
+        raw.raft.prs().get(to.0).is_some_and(|progress| progress.state == ProgressState::Probe)
+            && self.data_bytes() > SMALL_BYTES
     }
+}
 
+impl Group {
     /// The core would keep a narrow window until this replica leads again, and beyond.
     pub(super) fn stop_pacing(&mut self) {
         for (_, progress) in self.raw.raft.mut_prs().iter_mut() {

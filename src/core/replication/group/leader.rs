@@ -18,7 +18,7 @@ use super::reads::{PendingRead, ReadRound};
 use super::recent::{ChangeWait, RecentChanges};
 use super::split::SplitProgress;
 use super::watchers::KeyWatchers;
-use super::{Group, GroupContext};
+use super::{Group, GroupContext, RaftCore};
 use crate::id::{NodeId, ReplicaId};
 use crate::invariant::Checked;
 use crate::replication::convert;
@@ -62,8 +62,9 @@ pub(super) struct LeaderState {
 }
 
 impl LeaderState {
-    pub(super) fn new(term: u64, now: Timestamp, time: PartitionTime) -> Self {
-        Self { term, since: now, clock: LeaderClock::new(time, now), ..Self::default() }
+    pub(super) fn new(raw: &RaftCore, now: Timestamp, time: PartitionTime) -> Self {
+        let (term, splitting) = (raw.raft.term, SplitProgress::inherited(raw));
+        Self { term, splitting, since: now, clock: LeaderClock::new(time, now), ..Self::default() }
     }
 
     /// Number of entries that [`LeaderState::check_invariants`] reads.

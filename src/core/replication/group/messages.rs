@@ -4,8 +4,11 @@
 //! checked here, against the roster (a replica sends only from its own node) and against the core's assertions; invalid
 //! messages are dropped and counted. No message, however malformed, may make the driver panic.
 
+use raft::StateRole;
+
 use super::clock::ReportedTime;
-use super::{Group, GroupContext, WallClock};
+use super::replicas::Replicas;
+use super::{Group, GroupContext, RaftCore, WallClock};
 use crate::id::{NodeId, ReplicaId};
 use crate::mutation::{Mutation, planted};
 use crate::replication::convert;
@@ -17,6 +20,53 @@ const MAX_CONTEXT_BYTES: usize = 64;
 pub(super) const MAX_NUMBER: u64 = 1 << 60;
 /// Marks a vote that overrides vote guards; defined by the Raft core.
 const TRANSFER_CONTEXT: &[u8] = raft::CAMPAIGN_TRANSFER;
+
+impl RaftMessage {
+    fn is_sane_append(&self, replicas: &Replicas) -> bool {
+        let mut term = self.log_term.max(1);
+        let ordered = self.entries.iter().all(|entry| {
+            let fits = entry.term >= term && entry.term <= self.term;
+            term = entry.term;
+            fits
+        });
+        ordered
+            && self.log_term <= self.term
+            && (self.log_term == 0) == (self.index == 0)
+            // A replica without state starts from a snapshot, never from the beginning of the log.
+            && (replicas.are_known() || self.index > 0)
+    }
+
+    /// Whether the Raft core can handle the message: it panics on messages that no correct replica sends.
+    fn is_sane(&self, raw: &RaftCore, replicas: &Replicas) -> bool {
+        let raft = &raw.raft;
+        let last = raw.raft.raft_log.last_index();
+        let numbers = [self.term, self.log_term, self.index, self.commit, self.commit_term, self.reject_hint];
+        if self.term == 0
+            || numbers.iter().any(|number| *number > MAX_NUMBER)
+            || self.context.len() > MAX_CONTEXT_BYTES
+            || (self.kind != RaftKind::Append && !self.entries.is_empty())
+        {
+            return false;
+        }
+        // The core ignores messages of earlier terms, whatever they contain.
+        let old = self.term < raft.term;
+        let leads = raft.state == StateRole::Leader;
+        let rival = leads && self.term == raft.term;
+        match self.kind {
+            RaftKind::Append => !rival && self.is_sane_append(replicas),
+            RaftKind::Heartbeat => !rival && (old || self.commit <= last),
+            // A former leader that returned with less of its log than it had sent ignores this response.
+            RaftKind::AppendResponse => old || !leads || self.reject || self.index <= last,
+            RaftKind::Vote | RaftKind::PreVote => {
+                (replicas.are_known() || planted(Mutation::WipedNodeVotes)) && self.log_term <= self.term
+            }
+            RaftKind::TimeoutNow
+            | RaftKind::HeartbeatResponse
+            | RaftKind::VoteResponse
+            | RaftKind::PreVoteResponse => true,
+        }
+    }
+}
 
 impl Group {
     /// Receives a message for this replica. Invalid messages are dropped and counted.
@@ -72,7 +122,7 @@ impl Group {
             // Only a replica with a later configuration sends this. A leader learns of configurations from its own log,
             // but not that a later generation of its group exists, whose replicas it never created.
             Body::Retired => {
-                self.must_delete = !self.is_leader() || from.0 > self.replicas.roster().last_replica
+                self.must_delete = !self.is_leader() || from.0 > self.replicas.roster().last_replica;
             }
             Body::Lost => {
                 if let Some(lead) = &mut self.lead {
@@ -118,59 +168,8 @@ impl Group {
             && message.commit > self.last_index()
     }
 
-    /// Whether the Raft core can handle the message: it panics on messages that no correct replica sends.
-    fn is_sane(&self, message: &RaftMessage) -> bool {
-        let raft = &self.raw.raft;
-        let last = self.last_index();
-        let numbers = [
-            message.term,
-            message.log_term,
-            message.index,
-            message.commit,
-            message.commit_term,
-            message.reject_hint,
-        ];
-        if message.term == 0
-            || numbers.iter().any(|number| *number > MAX_NUMBER)
-            || message.context.len() > MAX_CONTEXT_BYTES
-            || (message.kind != RaftKind::Append && !message.entries.is_empty())
-        {
-            return false;
-        }
-        // The core ignores messages of earlier terms, whatever they contain.
-        let old = message.term < raft.term;
-        let rival = self.is_leader() && message.term == raft.term;
-        match message.kind {
-            RaftKind::Append => !rival && self.is_sane_append(message),
-            RaftKind::Heartbeat => !rival && (old || message.commit <= last),
-            // A former leader that returned with less of its log than it had sent ignores this response.
-            RaftKind::AppendResponse => old || !self.is_leader() || message.reject || message.index <= last,
-            RaftKind::Vote | RaftKind::PreVote => {
-                (self.initialised || planted(Mutation::WipedNodeVotes)) && message.log_term <= message.term
-            }
-            RaftKind::TimeoutNow
-            | RaftKind::HeartbeatResponse
-            | RaftKind::VoteResponse
-            | RaftKind::PreVoteResponse => true,
-        }
-    }
-
-    fn is_sane_append(&self, message: &RaftMessage) -> bool {
-        let mut term = message.log_term.max(1);
-        let ordered = message.entries.iter().all(|entry| {
-            let fits = entry.term >= term && entry.term <= message.term;
-            term = entry.term;
-            fits
-        });
-        ordered
-            && message.log_term <= message.term
-            && (message.log_term == 0) == (message.index == 0)
-            // A replica without state starts from a snapshot, never from the beginning of the log.
-            && (self.initialised || message.index > 0)
-    }
-
     fn step(&mut self, from: ReplicaId, mut message: RaftMessage, cx: &mut GroupContext) -> bool {
-        if !self.is_sane(&message) {
+        if !message.is_sane(&self.raw, &self.replicas) {
             return false;
         }
         match message.kind {

@@ -142,7 +142,9 @@ impl Group {
                 continue;
             };
             match raft.kind {
-                RaftKind::Append if !self.followers().has_full_disk(to) && self.is_large_probe(to, &raft) => {
+                RaftKind::Append
+                    if !self.followers().has_full_disk(to) && raft.is_large_probe(to, &self.raw) =>
+                {
                     raft.strip_data();
                 }
                 RaftKind::Append if !self.followers().has_full_disk(to) => {}
@@ -150,7 +152,7 @@ impl Group {
                 // The follower would refuse the entries. Tell it only how far its log matches, and the commit index.
                 RaftKind::Append => raft.strip_data(),
                 RaftKind::HeartbeatResponse => {
-                    raft.reject = cx.is_disk_full() || self.readability.is_halted(&self.raw)
+                    raft.reject = cx.is_disk_full() || self.readability.is_halted(&self.raw);
                 }
                 _ => {}
             }
@@ -176,9 +178,8 @@ impl Group {
         }
         if role == StateRole::Leader && self.lead.is_none() {
             self.election.end_campaigns();
-            self.lead =
-                Some(LeaderState::new(term, cx.now, self.reported_time.inherited(&self.raw, &self.machine)));
-            self.look_for_split();
+            let time = self.reported_time.inherited(&self.raw, &self.machine);
+            self.lead = Some(LeaderState::new(&self.raw, cx.now, time));
             self.count_time_off(cx);
         }
     }

@@ -264,7 +264,8 @@ impl Group {
         }
         // This node may have become the leader after its last pass.
         self.follow_role(cx);
-        if self.raw.raft.lead_transferee.is_some() || self.waits_for_split(&write.operation, cx) {
+        let is_splitting = |lead: &mut LeaderState| lead.splitting.holds_up(&write.operation, &self.raw, cx);
+        if self.raw.raft.lead_transferee.is_some() || self.lead.as_mut().is_some_and(is_splitting) {
             return cx.refuse(request, Refusal::NotLeader { leader: None });
         }
         match self.proposals_paused(cx) {

@@ -92,7 +92,7 @@ impl DamagedReplica {
         for entry in &mut stored.entries {
             *entry = entry.unshared();
         }
-        let (status, whole_at) = Group::damaged_status(&stored);
+        let (status, whole_at) = Self::status_of(&stored);
         Self { status, whole_at, stored, committed: OnceLock::new() }
     }
 
@@ -142,6 +142,54 @@ impl DamagedReplica {
     /// Whether the group can be recovered from this replica.
     pub(in crate::replication) fn holds_state(&self) -> bool {
         self.status.last.1 > 0
+    }
+
+    /// The status of a damaged replica, as far as it is known, and its [`Group::whole_at`].
+    fn status_of(stored: &StoredReplica) -> (GroupStatus, Option<u8>) {
+        let state = stored.state.as_ref();
+        let header = state.and_then(|state| codec::decode::<StateHeader>(&state.header).ok());
+        // The state as a recovery would restore it.
+        let mut depth = None;
+        let machine = state.and_then(|state| {
+            let mut machine = StateMachine::restore(&state.data).ok()?;
+            depth = header.is_some().then(|| whole_at(&machine));
+            apply_all(&mut machine, state.index, usable_entries(stored, state));
+            Some(machine)
+        });
+        // Ignore a state that cannot be recovered.
+        let state = state.filter(|_| header.is_some() && machine.is_some());
+        let nodes = |ids: fn(&VoterConfig) -> &Vec<u64>| {
+            let header = header.as_ref();
+            let ids = header.map_or(&[][..], |header| ids(&header.voting));
+            let node = |id: &u64| header?.roster.replicas.get(&ReplicaId(*id)).copied();
+            ids.iter().filter_map(node).collect()
+        };
+        let last = state.map_or((0, 0), |state| {
+            let entries = usable_entries(stored, state);
+            entries.fold((state.index, state.term), |(index, _), entry| (index + 1, entry.term))
+        });
+        let status = GroupStatus {
+            replica: stored.replica,
+            role: Role::Learner,
+            term: stored.hard_state.term,
+            leader: None,
+            config: 0,
+            changing: false,
+            voters: nodes(|voting| &voting.voters),
+            outgoing: Vec::new(),
+            learners: nodes(|voting| &voting.learners),
+            progress: Vec::new(),
+            has_quorum: false,
+            keys: machine.as_ref().map_or(0, StateMachine::len),
+            bytes: machine.as_ref().map_or(0, StateMachine::bytes),
+            applied: state.map_or(0, |state| state.index),
+            committed: stored.hard_state.commit,
+            last,
+            log_entries: stored.entries.len(),
+            sealed: None,
+            damaged: true,
+        };
+        (status, depth)
     }
 }
 
@@ -286,54 +334,6 @@ impl Group {
     /// Whether this replica has no state and no leader, so that an empty generation may replace it.
     pub(in crate::replication) fn is_empty_and_alone(&self, cx: &GroupContext) -> bool {
         !self.initialised && self.is_stranded(cx)
-    }
-
-    /// The status of a damaged replica, as far as it is known, and its [`Group::whole_at`].
-    fn damaged_status(stored: &StoredReplica) -> (GroupStatus, Option<u8>) {
-        let state = stored.state.as_ref();
-        let header = state.and_then(|state| codec::decode::<StateHeader>(&state.header).ok());
-        // The state as a recovery would restore it.
-        let mut depth = None;
-        let machine = state.and_then(|state| {
-            let mut machine = StateMachine::restore(&state.data).ok()?;
-            depth = header.is_some().then(|| whole_at(&machine));
-            apply_all(&mut machine, state.index, usable_entries(stored, state));
-            Some(machine)
-        });
-        // Ignore a state that cannot be recovered.
-        let state = state.filter(|_| header.is_some() && machine.is_some());
-        let nodes = |ids: fn(&VoterConfig) -> &Vec<u64>| {
-            let header = header.as_ref();
-            let ids = header.map_or(&[][..], |header| ids(&header.voting));
-            let node = |id: &u64| header?.roster.replicas.get(&ReplicaId(*id)).copied();
-            ids.iter().filter_map(node).collect()
-        };
-        let last = state.map_or((0, 0), |state| {
-            let entries = usable_entries(stored, state);
-            entries.fold((state.index, state.term), |(index, _), entry| (index + 1, entry.term))
-        });
-        let status = GroupStatus {
-            replica: stored.replica,
-            role: Role::Learner,
-            term: stored.hard_state.term,
-            leader: None,
-            config: 0,
-            changing: false,
-            voters: nodes(|voting| &voting.voters),
-            outgoing: Vec::new(),
-            learners: nodes(|voting| &voting.learners),
-            progress: Vec::new(),
-            has_quorum: false,
-            keys: machine.as_ref().map_or(0, StateMachine::len),
-            bytes: machine.as_ref().map_or(0, StateMachine::bytes),
-            applied: state.map_or(0, |state| state.index),
-            committed: stored.hard_state.commit,
-            last,
-            log_entries: stored.entries.len(),
-            sealed: None,
-            damaged: true,
-        };
-        (status, depth)
     }
 
     /// The first and only replica of a new generation of a group, in the place of the `old` one on this node.

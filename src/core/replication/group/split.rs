@@ -12,7 +12,7 @@ use std::time::Duration;
 use raft::eraftpb::EntryType;
 
 use super::log_readers::LogReaders;
-use super::{Group, GroupContext};
+use super::{Group, GroupContext, RaftCore};
 use crate::codec;
 use crate::id::{PartitionId, ReplicaId};
 use crate::level::Level;
@@ -51,19 +51,28 @@ impl SplitProgress {
     fn is_draining(&self, now: Timestamp) -> bool {
         self.drains_since.is_some_and(|since| now.since(since) < DRAIN)
     }
+
+    /// This replica has just become the leader: its predecessor may have proposed a split.
+    pub(super) fn inherited(raw: &RaftCore) -> Self {
+        let entries = raw.store().unapplied().chain(raw.raft.raft_log.unstable_entries());
+        let splits =
+            entries.filter(|entry| entry.get_entry_type() == EntryType::EntryNormal && is_split(&entry.data));
+        Self { split_at: splits.map(|entry| entry.index).max().unwrap_or(0), ..Self::default() }
+    }
+
+    /// Whether an operation must be sent again after the split. Notes the parts of a restore.
+    pub(super) fn holds_up(&mut self, operation: &Operation, raw: &RaftCore, cx: &GroupContext) -> bool {
+        let effect = operation.effect();
+        if let Target::Imported(_) = effect.target {
+            self.restores_until = cx.now + RESTORE_PAUSE;
+        }
+        raw.store().applied().0 < self.split_at
+            && !matches!(effect.sender, Sender::Member | Sender::Leader)
+            && !planted(Mutation::WriteBehindSplit)
+    }
 }
 
 impl Group {
-    /// This replica has just become the leader: its predecessor may have proposed a split.
-    pub(super) fn look_for_split(&mut self) {
-        let entries = self.raw.store().unapplied().chain(self.raw.raft.raft_log.unstable_entries());
-        let splits =
-            entries.filter(|entry| entry.get_entry_type() == EntryType::EntryNormal && is_split(&entry.data));
-        if let (Some(index), Some(lead)) = (splits.map(|entry| entry.index).max(), &mut self.lead) {
-            lead.splitting.split_at = index;
-        }
-    }
-
     /// Whether this replica leads, and has a split in its log that is not applied yet.
     pub(super) fn is_splitting(&self) -> bool {
         self.lead.as_ref().is_some_and(|lead| self.applied() < lead.splitting.split_at)
@@ -72,17 +81,6 @@ impl Group {
     /// Whether a split is under way or its half is still kept. The group must not change its replicas meanwhile.
     pub(super) fn is_founding(&self) -> bool {
         self.is_splitting() || self.machine.half().is_some()
-    }
-
-    /// Whether an operation must be sent again after the split. Notes the parts of a restore.
-    pub(super) fn waits_for_split(&mut self, operation: &Operation, cx: &GroupContext) -> bool {
-        let effect = operation.effect();
-        if let (Target::Imported(_), Some(lead)) = (effect.target, &mut self.lead) {
-            lead.splitting.restores_until = cx.now + RESTORE_PAUSE;
-        }
-        self.is_splitting()
-            && !matches!(effect.sender, Sender::Member | Sender::Leader)
-            && !planted(Mutation::WriteBehindSplit)
     }
 
     /// Whether no transaction may lock keys now.
