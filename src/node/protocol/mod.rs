@@ -425,43 +425,8 @@ impl Core {
             message => message,
         };
         let Stage::Serving(swarm) = &mut self.stage else { return };
-        if their_swarm != Some(swarm.id()) {
-            return;
-        }
-        match message {
-            Message::Gossip { swarm: id, bytes } if id == swarm.id() => swarm.gossip(from, &bytes, now),
-            Message::Groups { swarm: id, messages } if id == swarm.id() => {
-                swarm.receive_groups(from, messages, now);
-            }
-            Message::Ping { swarm: id, ping } if id == swarm.id() => swarm.ping(from, ping, now),
-            Message::Leading { swarm: id, leads } if id == swarm.id() => swarm.leading(from, &leads),
-            Message::Transactions { swarm: id, notices, forwarded } if id == swarm.id() => {
-                swarm.transaction_notices(notices, forwarded, now);
-            }
-            Message::Facts { swarm: id, facts } if id == swarm.id() => swarm.hear_facts(from, facts, now),
-            Message::Policy { swarm: id, policy } if id == swarm.id() => swarm.hear_policy(&policy, now),
-            Message::Profiles { swarm: id, profiles } if id == swarm.id() => swarm.hear_profiles(profiles),
-            Message::PortClosed { swarm: id, node } if id == swarm.id() => {
-                swarm.port_closed(from, node, now);
-            }
-            Message::Hosts { swarm: id, hosts } if id == swarm.id() => swarm.hear_hosts(hosts),
-            Message::Leaders { swarm: id, leaders } if id == swarm.id() => swarm.hear_leaders(leaders),
-            Message::Compare { swarm: id, checksums, reply } if id == swarm.id() => {
-                swarm.compare(from, checksums, reply);
-            }
-            Message::Spare { swarm: id } if id == swarm.id() => swarm.link_offered(from),
-            Message::CallBack { swarm: id, caller, called } if id == swarm.id() => {
-                swarm.call_back(from, caller, called, now);
-            }
-            Message::Stopping { swarm: id } if id == swarm.id() => {
-                swarm.hear_stop(from);
-                swarm.other_stopping(from, now);
-            }
-            Message::Verify { swarm: id, partition, step } if id == swarm.id() => {
-                swarm.hear_verify(from, partition, step);
-            }
-            Message::GoesOn { swarm: id } if id == swarm.id() => swarm.released_by(from),
-            _ => {}
+        if their_swarm == Some(swarm.id()) {
+            swarm.receive(from, message, now);
         }
     }
 
@@ -631,10 +596,7 @@ impl Core {
         if self.next_hello <= now {
             self.next_hello = now + HELLO_INTERVAL;
             if let Stage::Serving(swarm) = &mut self.stage {
-                swarm.note_issued(swarm.issued());
-                swarm.forget_facts();
-                swarm.repeat_hosts();
-                swarm.offer_links(now);
+                swarm.tidy_up(now);
             }
             self.repeat_hellos();
             self.tell_other_swarms(now);

@@ -75,7 +75,7 @@ impl JoinedSwarm {
     }
 
     /// A member has passed on what it knows.
-    pub(crate) fn hear_hosts(&mut self, hosts: Vec<(NodeId, Host, Option<NodeName>)>) {
+    pub(super) fn hear_hosts(&mut self, hosts: Vec<(NodeId, Host, Option<NodeName>)>) {
         for (node, host, name) in hosts {
             // An older program keeps no names on its disk.
             let is_newer = |(known, known_name): (&Host, Option<&NodeName>)| {
@@ -109,7 +109,7 @@ impl JoinedSwarm {
     }
 
     /// Forgets the hosts of nodes that are no members, and compares the rest with the next linked member in turn.
-    pub(crate) fn repeat_hosts(&mut self) {
+    pub(super) fn repeat_hosts(&mut self) {
         let members: BTreeSet<NodeId> = self.staying().collect();
         self.hosts.of.retain(|node, _| members.contains(node) || self.peers.is_linked(*node));
         self.hosts

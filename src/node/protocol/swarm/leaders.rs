@@ -60,7 +60,7 @@ impl KnownLeaders {
 
 impl JoinedSwarm {
     /// A linked member says which partitions it leads.
-    pub(crate) fn leading(&mut self, from: NodeId, leads: &[(PartitionId, u64)]) {
+    pub(super) fn leading(&mut self, from: NodeId, leads: &[(PartitionId, u64)]) {
         for (partition, term) in leads {
             self.heard_leader(*partition, *term, from);
             if self.leaders.get(*partition) == Some((*term, from)) && self.peers.is_linked(from) {

@@ -67,7 +67,7 @@ use roundtable_core::replication::{
 use roundtable_core::ring::{Division, DomainName, Growth, Host, PartitionCount, PlacementPolicy};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Facts, MemoryStatus, Message, Ping, Response, StartPhase};
+use roundtable_core::wire::{Facts, MemoryStatus, Message, Response, StartPhase};
 use routing::WaitDeadlines;
 use stopping::Stops;
 use successors::Successors;
@@ -337,11 +337,47 @@ impl JoinedSwarm {
         self.peers.exchanges_pings(node)
     }
 
-    pub(crate) fn ping(&mut self, from: NodeId, ping: Ping, now: Timestamp) {
-        self.peers.receive(from, ping, now);
+    /// A message from a linked member. One about another swarm is dropped.
+    pub(crate) fn receive(&mut self, from: NodeId, message: Message, now: Timestamp) {
+        match message {
+            Message::Gossip { swarm, bytes } if swarm == self.id => self.gossip(from, &bytes, now),
+            Message::Groups { swarm, messages } if swarm == self.id => {
+                self.receive_groups(from, messages, now);
+            }
+            Message::Ping { swarm, ping } if swarm == self.id => self.peers.receive(from, ping, now),
+            Message::Leading { swarm, leads } if swarm == self.id => self.leading(from, &leads),
+            Message::Transactions { swarm, notices, forwarded } if swarm == self.id => {
+                self.transaction_notices(notices, forwarded, now);
+            }
+            Message::Facts { swarm, facts } if swarm == self.id => self.hear_facts(from, facts, now),
+            Message::Policy { swarm, policy } if swarm == self.id => self.hear_policy(&policy, now),
+            Message::Profiles { swarm, profiles } if swarm == self.id => self.hear_profiles(profiles),
+            Message::PortClosed { swarm, node } if swarm == self.id => {
+                self.port_closed(from, node, now);
+            }
+            Message::Hosts { swarm, hosts } if swarm == self.id => self.hear_hosts(hosts),
+            Message::Leaders { swarm, leaders } if swarm == self.id => self.hear_leaders(leaders),
+            Message::Compare { swarm, checksums, reply } if swarm == self.id => {
+                self.compare(from, checksums, reply);
+            }
+            Message::Spare { swarm } if swarm == self.id => self.link_offered(from),
+            Message::CallBack { swarm, caller, called } if swarm == self.id => {
+                self.call_back(from, caller, called, now);
+            }
+            Message::Stopping { swarm } if swarm == self.id => {
+                self.hear_stop(from);
+                self.peers.note_stopping(from);
+                self.reconcile_soon(now + STEP_INTERVAL);
+            }
+            Message::Verify { swarm, partition, step } if swarm == self.id => {
+                self.verifier.receive(from, partition, step, &mut self.driver);
+            }
+            Message::GoesOn { swarm } if swarm == self.id => self.released_by(from),
+            _ => {}
+        }
     }
 
-    pub(crate) fn gossip(&mut self, from: NodeId, bytes: &[u8], now: Timestamp) {
+    fn gossip(&mut self, from: NodeId, bytes: &[u8], now: Timestamp) {
         if let Err(error) = self.membership.handle_message(from, bytes, now)
             && let Some(suppressed) = self.warnings.next(from, "gossip", now)
         {
@@ -354,7 +390,7 @@ impl JoinedSwarm {
         self.membership.refused(witness, node, now)
     }
 
-    pub(crate) fn receive_groups(&mut self, from: NodeId, messages: Vec<GroupMessage>, now: Timestamp) {
+    fn receive_groups(&mut self, from: NodeId, messages: Vec<GroupMessage>, now: Timestamp) {
         if !self.takes_data() {
             // A leader may know this node by the weight of an earlier start.
             return;
@@ -397,6 +433,14 @@ impl JoinedSwarm {
             self.choose_links();
             self.watch_links();
         }
+    }
+
+    /// Forgets and repeats what is due with each round of hellos.
+    pub(crate) fn tidy_up(&mut self, now: Timestamp) {
+        self.note_issued(self.issued());
+        self.forget_facts();
+        self.repeat_hosts();
+        self.offer_links(now);
     }
 
     /// Drops all replicas, because the swarm has dissolved.

@@ -95,7 +95,7 @@ impl JoinedSwarm {
     }
 
     /// Sends a member what it may lack.
-    pub(crate) fn compare(&mut self, to: NodeId, theirs: Checksums, reply: bool) {
+    pub(super) fn compare(&mut self, to: NodeId, theirs: Checksums, reply: bool) {
         let ours = self.checksums();
         if ours.leaders != theirs.leaders {
             let message = self.about_leaders(self.partition_ids());

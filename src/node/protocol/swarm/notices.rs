@@ -10,7 +10,7 @@ use roundtable_core::wire::{MAX_NOTICES, Message, TransactionNotice};
 
 impl JoinedSwarm {
     /// Notices from another member. Those for another leader are passed on, once.
-    pub(crate) fn transaction_notices(
+    pub(super) fn transaction_notices(
         &mut self,
         notices: Vec<TransactionNotice>,
         forwarded: bool,

@@ -90,7 +90,7 @@ impl Profiles {
 }
 
 impl JoinedSwarm {
-    pub(crate) fn hear_profiles(&mut self, profiles: Vec<(NodeId, Profile)>) {
+    pub(super) fn hear_profiles(&mut self, profiles: Vec<(NodeId, Profile)>) {
         for (node, profile) in profiles {
             if node != self.me && self.profiles.merge(node, profile, &self.hosts.of) {
                 self.pass_host_on(node);
@@ -99,7 +99,7 @@ impl JoinedSwarm {
     }
 
     /// A linked member has announced its stop.
-    pub(crate) fn hear_stop(&mut self, node: NodeId) {
+    pub(super) fn hear_stop(&mut self, node: NodeId) {
         if let Some(start) = self.hosts.of.get(&node).map(|host| host.start) {
             self.hear_profiles(vec![(node, Profile { start, labels: Labels::default(), stops: true })]);
         }

@@ -84,12 +84,6 @@ impl JoinedSwarm {
         self.outputs.push_back(Output::Send { to, message });
     }
 
-    /// A linked member is about to stop.
-    pub(crate) fn other_stopping(&mut self, node: NodeId, now: Timestamp) {
-        self.peers.note_stopping(node);
-        self.reconcile_soon(now + STEP_INTERVAL);
-    }
-
     /// A linked member goes on without this node's vote.
     pub(crate) fn released_by(&mut self, node: NodeId) {
         if self.peers.is_linked(node) {

@@ -43,7 +43,7 @@ impl JoinedSwarm {
     }
 
     /// A member has told its facts.
-    pub(crate) fn hear_facts(&mut self, from: NodeId, facts: Facts, now: Timestamp) {
+    pub(super) fn hear_facts(&mut self, from: NodeId, facts: Facts, now: Timestamp) {
         self.finish(facts.level);
         self.hear_growth(facts.growth, now);
         self.note_host(from, facts.host.clone(), facts.name.clone());

@@ -230,10 +230,6 @@ impl super::JoinedSwarm {
         Ok(())
     }
 
-    pub(crate) fn hear_verify(&mut self, from: NodeId, partition: PartitionId, step: VerifyStep) {
-        self.verifier.receive(from, partition, step, &mut self.driver);
-    }
-
     pub(crate) fn verification(&self) -> Verification {
         self.verifier.report(|partition| self.number_of(partition))
     }
