@@ -203,7 +203,7 @@ impl Member for Core {
 
     fn policy(&self) -> Result<PlacementPolicy, Refusal> {
         match &self.stage {
-            Stage::Serving(swarm) => Ok(swarm.policy().clone()),
+            Stage::Serving(swarm) => Ok(swarm.members().policy().clone()),
             Stage::Searching(_) | Stage::Left => Err(Refusal::NotServing),
         }
     }
@@ -223,7 +223,7 @@ impl Member for Core {
     fn grow(&mut self, swarm: SwarmId, depth: u8, now: Timestamp) -> Result<(), Refusal> {
         match &mut self.stage {
             // The members don't know this node, so it could not tell them.
-            Stage::Serving(ours) if ours.is_listening() => Err(Refusal::NotServing),
+            Stage::Serving(ours) if ours.members().is_listening() => Err(Refusal::NotServing),
             Stage::Serving(ours) if ours.id() == swarm => ours.grow(depth, now),
             Stage::Serving(_) => Err(Refusal::OtherSwarm),
             Stage::Searching(_) | Stage::Left => Err(Refusal::NotServing),
@@ -236,7 +236,7 @@ impl Member for Core {
             return Err(Refusal::BadRequest(format!("{node} runs a program below level {level}")));
         }
         match &mut self.stage {
-            Stage::Serving(ours) if ours.is_listening() => return Err(Refusal::NotServing),
+            Stage::Serving(ours) if ours.members().is_listening() => return Err(Refusal::NotServing),
             Stage::Serving(ours) if ours.id() == swarm => ours.finish(level),
             Stage::Serving(_) => return Err(Refusal::OtherSwarm),
             Stage::Searching(_) | Stage::Left => return Err(Refusal::NotServing),

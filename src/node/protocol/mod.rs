@@ -814,7 +814,7 @@ impl Core {
         let Stage::Serving(swarm) = &self.stage else { return };
         let deserted = swarm.is_deserted();
         if std::mem::replace(&mut self.deserted, deserted) && deserted {
-            if !swarm.takes_data() && !swarm.is_undecided() {
+            if !swarm.members().takes_data() && !swarm.is_undecided() {
                 // This node's program expects the data of others, not a new and empty swarm.
                 self.config.creation = Creation::Never;
             }

@@ -91,7 +91,7 @@ impl JoinedSwarm {
     /// The messages with the profiles and hosts of these members.
     pub(super) fn about_hosts(&self, nodes: impl Iterator<Item = NodeId>) -> Vec<Message> {
         let known = |node| self.host_of(node).map(|(host, name)| (node, host.clone(), name.cloned()));
-        let nodes = nodes.filter(|node| *node != self.me || !self.is_listening());
+        let nodes = nodes.filter(|node| *node != self.me || !self.members.is_listening());
         let hosts: Vec<_> = nodes.filter_map(known).take(MAX_SHOWN_MEMBERS).collect();
         let mut messages = self.profiles.about(self.id, hosts.iter().map(|(node, ..)| *node));
         messages.push(Message::Hosts { swarm: self.id, hosts });
@@ -110,13 +110,12 @@ impl JoinedSwarm {
 
     /// Forgets the hosts of nodes that are no members, and compares the rest with the next linked member in turn.
     pub(super) fn repeat_hosts(&mut self) {
-        let members: BTreeSet<NodeId> = self.staying().collect();
+        let members: BTreeSet<NodeId> = self.members.staying().collect();
         self.hosts.of.retain(|node, _| members.contains(node) || self.peers.is_linked(*node));
         self.hosts
             .names
-            .retain(|node, _| self.hosts.of.contains_key(node) || self.membership.member(*node).is_some());
-        self.profiles
-            .retain(|node| self.hosts.of.contains_key(&node) || self.membership.member(node).is_some());
+            .retain(|node, _| self.hosts.of.contains_key(node) || self.members.get(*node).is_some());
+        self.profiles.retain(|node| self.hosts.of.contains_key(&node) || self.members.get(node).is_some());
         let later = self.peers.linked().find(|node| *node > self.hosts.told_to.unwrap_or(self.me));
         let next = later.or(self.peers.linked().next());
         if let Some(to) = next {
@@ -134,7 +133,7 @@ impl JoinedSwarm {
 
     /// Whether a member runs: by its link, or by gossip in a large swarm, where most members have no link.
     fn is_here(&self, node: NodeId) -> bool {
-        match self.membership.member(node) {
+        match self.members.get(node) {
             Some(member) if self.is_sparse() => member.state.is_present(),
             _ => node == self.me || self.peers.is_linked(node),
         }
@@ -155,14 +154,7 @@ impl JoinedSwarm {
 
     /// The hosts that count for placement; `None` below level 2.
     pub(super) fn placing_hosts(&self) -> Option<Hosts> {
-        (self.level() >= Level::TWO).then(|| self.of_holders(self.current_hosts()))
-    }
-
-    /// Only the hosts of members with data, and this node's: the others come and go without changing the ring or the disk.
-    pub(super) fn of_holders(&self, mut hosts: Hosts) -> Hosts {
-        let holders: BTreeSet<NodeId> = self.staying().filter(|node| !self.is_without_data(*node)).collect();
-        hosts.retain(|node, _| holders.contains(node) || *node == self.me);
-        hosts
+        (self.level() >= Level::TWO).then(|| self.members.of_holders(self.current_hosts()))
     }
 
     /// The nodes that should hold a partition with these voters, the owner first.
@@ -182,8 +174,9 @@ impl JoinedSwarm {
         voters: &[NodeId],
     ) -> Option<Vec<NodeId>> {
         let (hosts, members) = (&self.placement.hosts, self.placement.ring.members());
-        let may_return =
-            |node: &NodeId| self.is_away(*node) && hosts.get(node).is_some_and(|host| host.durable);
+        let may_return = |node: &NodeId| {
+            self.members.is_away(*node, &self.peers) && hosts.get(node).is_some_and(|host| host.durable)
+        };
         // The nodes of a dead domain leave the ring one by one, so those still on it don't count.
         let is_dead = |domain: &_| {
             members.iter().all(|node| kind.of(*node, hosts) != Some(*domain) || !self.is_here(*node))
@@ -192,7 +185,7 @@ impl JoinedSwarm {
         let awaited = unwanted.filter_map(|node| kind.of(*node, hosts)).find(is_dead)?;
         let stays =
             |node: &&NodeId| members.binary_search(node).is_ok() && kind.of(**node, hosts) != Some(awaited);
-        let replicas = self.policy.replicas();
+        let replicas = self.members.policy().replicas();
         let mut domains = VecMap::new();
         let mut targets = Vec::new();
         for node in voters.iter().chain(wanted).chain(members).filter(stays) {

@@ -5,7 +5,6 @@ use std::fmt;
 use super::JoinedSwarm;
 use super::room::is_stranded;
 use crate::protocol::{NodeEvent, Output};
-use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::StateMachine;
 use roundtable_core::time::Timestamp;
@@ -108,7 +107,7 @@ impl JoinedSwarm {
             has_pools: false,
             awaits_pools: false,
         });
-        self.membership.update_me(self.addresses.clone(), true, now);
+        self.members.gossip_mut().update_me(self.addresses.clone(), true, now);
         self.place(now);
     }
 
@@ -120,14 +119,9 @@ impl JoinedSwarm {
         self.leaving.is_some()
     }
 
-    /// Whether a member is leaving, or an operator has removed it.
-    pub(super) fn is_member_leaving(&self, node: NodeId) -> bool {
-        self.policy.has_removed(node) || self.membership.member(node).is_some_and(|member| member.draining)
-    }
-
     /// What this node holds and no other node can currently take over.
     pub(crate) fn stuck(&self) -> StuckData {
-        let has_successor = self.has_successor();
+        let has_successor = self.members.has_successor(&self.peers);
         let mut stuck = StuckData::default();
         let mut held = 0;
         for partition in self.partition_ids() {
@@ -151,28 +145,19 @@ impl JoinedSwarm {
         stuck
     }
 
-    /// Whether another member could take over data.
-    fn has_successor(&self) -> bool {
-        self.membership.members().any(|member| {
-            member.weight > 0
-                && member.state.is_present()
-                && !member.draining
-                && self.peers.is_linked(member.node)
-        })
-    }
-
     /// Reports progress. Ends the leave when there is nothing left to hand over, or no node takes it.
     pub(super) fn try_to_go(&mut self, leaving: Leaving, now: Timestamp) -> LeaveProgress {
         let held = self.replicas_held() + self.blocks;
         let others = self.placement.ring.members().iter().any(|node| *node != self.me);
         // A removed node can't become a member again, so it waits for as long as it takes.
-        let is_removed = self.policy.has_removed(self.me) && leaving.last_copies == LastCopies::Keep;
+        let is_removed =
+            self.members.policy().has_removed(self.me) && leaving.last_copies == LastCopies::Keep;
         if leaving.has_pools && held == 0 {
             self.leaving = Some(Leaving { awaits_pools: true, ..leaving });
             return LeaveProgress::Member;
         }
         if is_removed && (held == 0 || planted(Mutation::RemovedNodeEndsEarly)) {
-            self.membership.leave(now);
+            self.members.gossip_mut().leave(now);
             self.drain_membership(now);
             self.outputs.push_back(Output::Event(NodeEvent::Removed));
             return LeaveProgress::Ended;
@@ -195,7 +180,7 @@ impl JoinedSwarm {
             }));
             if leaving.last_copies == LastCopies::Keep {
                 self.leaving = None;
-                self.membership.update_me(self.addresses.clone(), false, now);
+                self.members.gossip_mut().update_me(self.addresses.clone(), false, now);
                 self.drain_membership(now);
                 return LeaveProgress::Member;
             }
@@ -203,7 +188,7 @@ impl JoinedSwarm {
                 return LeaveProgress::Ended;
             }
         }
-        self.membership.leave(now);
+        self.members.gossip_mut().leave(now);
         self.drain_membership(now);
         LeaveProgress::Left
     }
@@ -211,7 +196,7 @@ impl JoinedSwarm {
     /// Whether nothing could be handed over for as long as a dead member keeps its position on the ring.
     fn is_stuck_for_long(&mut self, leaving: Leaving, now: Timestamp) -> bool {
         let mut held = self.groups().peekable();
-        let moves = self.has_successor()
+        let moves = self.members.has_successor(&self.peers)
             && (held.peek().is_none() || held.any(|group| group.has_quorum && !is_stranded(&group)));
         drop(held);
         let stuck_since = if moves { None } else { leaving.stuck_since.or(Some(now)) };

@@ -55,7 +55,7 @@ impl JoinedSwarm {
     pub(super) fn is_spare(&self, node: NodeId) -> bool {
         !self.is_needed(node)
             && node != self.me
-            && self.membership.member(node).is_some_and(|member| member.state == MemberState::Alive)
+            && self.members.get(node).is_some_and(|member| member.state == MemberState::Alive)
     }
 
     /// Whether a member is linked, or will be for a request.
@@ -65,14 +65,12 @@ impl JoinedSwarm {
 
     /// Says whether to keep a link with a member, and where it is.
     pub(super) fn tell_link(&mut self, node: NodeId) {
-        let member = self.membership.member(node).or_else(|| self.absent.dead.get(&node));
-        let known = member.map(|member| (member.state, &member.addresses));
-        let known =
-            known.or_else(|| Some((MemberState::Dead, &self.absent.remembered.get(&node)?.addresses)));
-        let output = match known {
+        let output = match self.members.whereabouts(node) {
             _ if node == self.me => return,
             // If that member is alive after all, it dials this node.
-            Some((MemberState::Dead, _)) if self.is_without_data(node) || self.policy.has_removed(node) => {
+            Some((MemberState::Dead, _))
+                if self.members.is_without_data(node) || self.members.policy().has_removed(node) =>
+            {
                 Output::Forget { node }
             }
             Some((state, addresses)) if state != MemberState::Left && self.is_needed(node) => {
@@ -86,16 +84,10 @@ impl JoinedSwarm {
         self.outputs.push_back(output);
     }
 
-    /// The members that have not left.
-    pub(super) fn staying(&self) -> impl Iterator<Item = NodeId> {
-        let known = self.members().filter(|member| member.state != MemberState::Left);
-        known.map(|member| member.node).chain(self.unknown_members().map(|member| member.node))
-    }
-
     /// Members have changed.
     pub(super) fn choose_links_again(&mut self) {
-        if self.membership.neighbours().is_some() {
-            self.links.beside = neighbours(self.me, self.staying());
+        if self.members.gossip().neighbours().is_some() {
+            self.links.beside = neighbours(self.me, self.members.staying());
         }
         self.choose_links();
         self.watch_links();
@@ -103,13 +95,13 @@ impl JoinedSwarm {
 
     /// The ring or a group may have changed.
     pub(super) fn choose_links(&mut self) {
-        let needed = self.membership.neighbours().map(|near| {
+        let needed = self.members.gossip().neighbours().map(|near| {
             near.chain(self.links.beside.iter().copied()).chain(self.fellows()).collect::<BTreeSet<_>>()
         });
         let changed: Vec<NodeId> = match (&self.links.needed, &needed) {
             (None, None) => return,
             (Some(before), Some(after)) => before.symmetric_difference(after).copied().collect(),
-            _ => self.staying().collect(),
+            _ => self.members.staying().collect(),
         };
         self.links.needed = needed;
         for node in changed {
@@ -122,7 +114,7 @@ impl JoinedSwarm {
     pub(super) fn watch_links(&mut self) {
         let is_small = !self.is_sparse();
         let is_well = |member: &Member| is_small && member.state == MemberState::Alive && member.weight > 0;
-        let changes = self.peers.watch(|node| self.membership.member(node).is_some_and(is_well));
+        let changes = self.peers.watch(|node| self.members.get(node).is_some_and(is_well));
         self.outputs.extend(changes.map(|(node, is_watched)| Output::Watch { node, is_watched }));
     }
 
@@ -141,18 +133,11 @@ impl JoinedSwarm {
         fellows
     }
 
-    /// Whether gossip goes on without the spare links.
-    fn has_neighbours(&self) -> bool {
-        let near = self.membership.neighbours().into_iter().flatten();
-        let (linked, unlinked): (Vec<_>, Vec<_>) = near.partition(|node| self.peers.is_linked(*node));
-        linked.len() > unlinked.len()
-    }
-
     /// Offers to close the links with spare members.
     pub(crate) fn offer_links(&mut self, now: Timestamp) {
         self.links.calling.retain(|_, until| now < *until);
         self.links.unsent.clear();
-        if self.has_neighbours() {
+        if self.members.has_neighbours(&self.peers) {
             let spare: Vec<_> = self.peers.linked().filter(|node| self.is_spare(*node)).collect();
             let offer = |to| Output::SendIfUnused { to, message: Message::Spare { swarm: self.id } };
             self.outputs.extend(spare.into_iter().map(offer));
@@ -161,7 +146,7 @@ impl JoinedSwarm {
 
     /// A member doesn't need its link with this node.
     pub(crate) fn link_offered(&mut self, node: NodeId) {
-        if self.is_spare(node) && self.has_neighbours() {
+        if self.is_spare(node) && self.members.has_neighbours(&self.peers) {
             self.outputs.push_back(Output::CloseIfUnused { node });
         }
     }
@@ -185,7 +170,7 @@ impl JoinedSwarm {
 
     /// The swarm has dissolved: its members may turn up in another one.
     pub(super) fn forget_spare(&mut self) {
-        let spare: Vec<_> = self.staying().filter(|node| !self.is_needed(*node)).collect();
+        let spare: Vec<_> = self.members.staying().filter(|node| !self.is_needed(*node)).collect();
         self.outputs.extend(spare.into_iter().map(|node| Output::Forget { node }));
     }
 
@@ -197,11 +182,11 @@ impl JoinedSwarm {
     /// A dial has failed.
     pub(crate) fn not_linked(&mut self, node: NodeId, now: Timestamp) {
         let is_for_request = self.is_spare(node) && !self.links.calling.contains_key(&node);
-        if !is_for_request || now < self.links.next_call_back || !self.has_neighbours() {
+        if !is_for_request || now < self.links.next_call_back || !self.members.has_neighbours(&self.peers) {
             return;
         }
         self.links.next_call_back = now + CALL_BACK_INTERVAL;
-        let present = self.membership.members().filter(|member| member.state.is_present());
+        let present = self.members.gossip().members().filter(|member| member.state.is_present());
         let mut between = neighbours(node, present.map(|member| member.node));
         between.retain(|other| self.reaches(*other));
         if let Some(between) = between.into_iter().choose(&mut self.rng) {

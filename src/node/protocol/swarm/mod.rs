@@ -8,7 +8,6 @@
 //! `policy` follows what operators decide: the number of replicas, and removals. `successors` replaces members in memory.
 //! `peers` records how well each link works, and keeps the lead away from unsteady and far members.
 
-mod absent;
 mod disk;
 mod export;
 mod growth;
@@ -16,6 +15,7 @@ mod hosts;
 mod leaders;
 mod leaving;
 mod links;
+mod members;
 mod news;
 mod notices;
 mod older;
@@ -45,13 +45,13 @@ pub(crate) use placement::{MemberNotes, RememberedMember};
 pub(crate) use weight::TakesData;
 
 use super::{CoreConfig, HeldData, NodeEvent, Output, WarningLimiter};
-use absent::AbsentMembers;
 use disk::DiskState;
 use export::Exports;
 use hosts::KnownHosts;
 use leaders::KnownLeaders;
 use leaving::Leaving;
 use links::NeededLinks;
+use members::KnownMembers;
 use news::PendingNews;
 use peers::Peers;
 use placement::{ReplicaPlacement, SETTLE, STEP_INTERVAL};
@@ -64,7 +64,7 @@ use roundtable_core::level::Level;
 use roundtable_core::replication::{
     self, Driver, DriverConfig, GroupMessage, GroupStatus, MemoryUse, Stored,
 };
-use roundtable_core::ring::{Division, DomainName, Growth, Host, PartitionCount, PlacementPolicy};
+use roundtable_core::ring::{Division, DomainName, Growth, Host, PartitionCount};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Facts, MemoryStatus, Message, Response, StartPhase};
@@ -92,18 +92,16 @@ pub(crate) struct JoinedSwarm {
     /// The furthest that the swarm is said to have grown.
     // Invariant: facts.growth <= heard_growth.
     heard_growth: Growth,
-    policy: PlacementPolicy,
     replace_after: Duration,
     /// The level of this program.
     program: Level,
     /// What this node tells the others about itself, and what they have told.
     facts: Facts,
     told: VecMap<NodeId, Facts>,
-    membership: Membership,
+    members: KnownMembers,
     placement: ReplicaPlacement,
     hosts: KnownHosts,
     profiles: Profiles,
-    absent: AbsentMembers,
     successors: Successors,
     /// Whether the node keeps its data across a restart.
     durable: bool,
@@ -181,7 +179,6 @@ impl JoinedSwarm {
             addresses: config.addresses.clone(),
             division: partitions.into(),
             heard_growth: Growth::default(),
-            policy: PlacementPolicy::default(),
             replace_after: config.replace_after.unwrap_or(REPLACE_AFTER),
             program: config.program,
             facts: Facts {
@@ -192,11 +189,10 @@ impl JoinedSwarm {
                 growth: Growth::default(),
             },
             told: VecMap::new(),
-            membership,
+            members: KnownMembers::new(me, membership),
             placement: ReplicaPlacement::alone(me, partitions, config, now),
             hosts: KnownHosts::default(),
             profiles: Profiles::new(me, config.incarnation, &config.labels),
-            absent: AbsentMembers::default(),
             successors: Successors::new(config),
             durable: config.durable,
             disk: DiskState::default(),
@@ -249,8 +245,7 @@ impl JoinedSwarm {
             let (node, addresses) = (member.node, member.addresses.clone());
             self.outputs.push_back(Output::Keep { node, addresses });
         }
-        self.absent.remembered = members.into_iter().map(|member| (member.node, member)).collect();
-        self.absent.remembered_until = now + self.replace_after;
+        self.members.resume(members, now + self.replace_after);
         self.driver.restore(self.base(), stored, now);
         self.hear_growth(growth, now);
         let damaged: Vec<_> = self.driver.damaged().map(|id| self.number_of(id)).collect();
@@ -309,7 +304,7 @@ impl JoinedSwarm {
 
     pub(crate) fn link_up(&mut self, node: NodeId, now: Timestamp) {
         self.peers.link_up(node, now);
-        self.membership.link_up(node);
+        self.members.gossip_mut().link_up(node);
         self.driver.link_up(node, now);
         self.tell_facts(node);
         self.compare_hosts(node);
@@ -328,7 +323,7 @@ impl JoinedSwarm {
         self.peers.link_down(node, now);
         self.watch_links();
         self.leaders.link_down(node);
-        self.membership.link_down(node, now);
+        self.members.gossip_mut().link_down(node, now);
         self.driver.link_down(node, now);
     }
 
@@ -378,7 +373,7 @@ impl JoinedSwarm {
     }
 
     fn gossip(&mut self, from: NodeId, bytes: &[u8], now: Timestamp) {
-        if let Err(error) = self.membership.handle_message(from, bytes, now)
+        if let Err(error) = self.members.gossip_mut().handle_message(from, bytes, now)
             && let Some(suppressed) = self.warnings.next(from, "gossip", now)
         {
             roundtable_core::log::warn!(peer = %from, %error, suppressed, "gossip refused");
@@ -387,11 +382,11 @@ impl JoinedSwarm {
 
     /// See [`Membership::refused`].
     pub(crate) fn port_closed(&mut self, witness: NodeId, node: NodeId, now: Timestamp) -> bool {
-        self.membership.refused(witness, node, now)
+        self.members.gossip_mut().refused(witness, node, now)
     }
 
     fn receive_groups(&mut self, from: NodeId, messages: Vec<GroupMessage>, now: Timestamp) {
-        if !self.takes_data() {
+        if !self.members.takes_data() {
             // A leader may know this node by the weight of an earlier start.
             return;
         }
@@ -407,11 +402,11 @@ impl JoinedSwarm {
 
     pub(crate) fn set_addresses(&mut self, addresses: Vec<String>, now: Timestamp) {
         self.addresses = addresses;
-        self.membership.update_me(self.addresses.clone(), self.leaving.is_some(), now);
+        self.members.gossip_mut().update_me(self.addresses.clone(), self.leaving.is_some(), now);
     }
 
     pub(crate) fn handle_deadline(&mut self, now: Timestamp) {
-        self.membership.handle_deadline(now);
+        self.members.gossip_mut().handle_deadline(now);
         self.driver.handle_deadline(now);
         if let Some(due) = self.driver.take_beat() {
             self.peers.beat(due, now);
@@ -462,7 +457,7 @@ impl JoinedSwarm {
         } else {
             due
         };
-        self.membership.next_deadline().min(driver).min(self.placement.reconcile_at).min(due)
+        self.members.gossip().next_deadline().min(driver).min(self.placement.reconcile_at).min(due)
     }
 
     /// Collects the outputs, and returns the progress of a leave.
@@ -490,7 +485,7 @@ impl JoinedSwarm {
         self.stops.check_invariants(&self.peers)?;
         self.exports.check_invariants()?;
         self.placement.check_invariants()?;
-        self.absent.check_invariants()
+        self.members.check_invariants()
     }
 
     pub(crate) fn id(&self) -> SwarmId {
@@ -525,10 +520,12 @@ impl JoinedSwarm {
 
     /// Whether all other members with data left without handing over data to this node: the swarm no longer exists.
     pub(crate) fn is_deserted(&self) -> bool {
-        let unknown = |node: &NodeId| self.membership.member(*node).is_none();
         self.replicas_held() == 0
-            && !self.absent.remembered.keys().any(unknown)
-            && self.members().all(|it| it.node == self.me || it.state == MemberState::Left || it.weight == 0)
+            && self.members.unknown().next().is_none()
+            && self
+                .members
+                .all()
+                .all(|it| it.node == self.me || it.state == MemberState::Left || it.weight == 0)
     }
 
     /// Replicas on this node, including damaged ones: the rest of one may be the last copy.

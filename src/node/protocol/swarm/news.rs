@@ -41,18 +41,13 @@ impl JoinedSwarm {
         let next = PendingNews { next: now + NEWS_INTERVAL, ..PendingNews::default() };
         let PendingNews { leaders, mut hosts, .. } = std::mem::replace(&mut self.news, next);
         // Leave out nodes that are gone: members forget their hosts, and would keep teaching them to each other.
-        hosts.retain(|node| self.stays(*node));
+        hosts.retain(|node| self.members.stays(*node));
         let leaders = (!leaders.is_empty()).then(|| self.about_leaders(leaders.into_iter()));
         let hosts = (!hosts.is_empty()).then(|| self.about_hosts(hosts.into_iter()));
-        for to in self.membership.listeners() {
+        for to in self.members.gossip().listeners() {
             let messages = leaders.iter().chain(hosts.iter().flatten()).cloned();
             self.outputs.extend(messages.map(|message| Output::Send { to, message }));
         }
-    }
-
-    /// Whether gossip knows a member, and it has not left.
-    fn stays(&self, node: NodeId) -> bool {
-        self.membership.member(node).is_some_and(|member| member.state != MemberState::Left)
     }
 
     fn about_leaders(&self, partitions: impl Iterator<Item = PartitionId>) -> Message {
@@ -74,7 +69,7 @@ impl JoinedSwarm {
     fn checksums(&self) -> Checksums {
         let add = |sum, number: u64| crc32c::crc32c_append(sum, &number.to_be_bytes());
         let leaders = self.leaders.all().iter().map(|known| known.map_or(0, |(term, _)| term)).fold(0, add);
-        let staying = self.membership.members().filter(|member| member.state != MemberState::Left);
+        let staying = self.members.gossip().members().filter(|member| member.state != MemberState::Left);
         let hosts = staying.filter_map(|member| Some((member.node, self.host_of(member.node)?)));
         let hosts = hosts.fold(0, |sum, (node, (host, name))| {
             let sum = add(

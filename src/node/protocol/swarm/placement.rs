@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::JoinedSwarm;
 use super::reconcile::{GroupView, PlacementStep, next_step};
 use super::room::without_room;
-use crate::protocol::{CoreConfig, MemberChange, NodeEvent, Output};
+use crate::protocol::{CoreConfig, NodeEvent, Output};
 use roundtable_core::gossip::{self, Change, MemberState};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::invariant::{Checked, ensure};
@@ -31,8 +31,6 @@ const TRANSFER_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_MOVES: usize = 16;
 /// In a large swarm, each member adds this to the least time between two rings: the work of building one grows with them.
 const RING_PAUSE: Duration = Duration::from_millis(2);
-/// The most members remembered across a restart.
-const MAX_REMEMBERED: usize = 1024;
 
 /// A member that is remembered across a restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,7 +98,7 @@ impl ReplicaPlacement {
 impl JoinedSwarm {
     pub(super) fn drain_membership(&mut self, now: Timestamp) {
         let mut changed = Vec::new();
-        while let Some(output) = self.membership.poll_output() {
+        while let Some(output) = self.members.gossip_mut().poll_output() {
             match output {
                 gossip::Output::Send { to, bytes } => {
                     let message = Message::Gossip { swarm: self.id, bytes };
@@ -110,7 +108,7 @@ impl JoinedSwarm {
                     self.member_changed(&change);
                     changed.push(change.member.node);
                 }
-                gossip::Output::Forgotten { node } => self.note_forgotten(node),
+                gossip::Output::Forgotten { node } => self.members.note_forgotten(node, &mut self.outputs),
             }
         }
         if !changed.is_empty() {
@@ -126,7 +124,7 @@ impl JoinedSwarm {
                 now + RING_PAUSE * u32::try_from(self.placement.members.len()).unwrap_or(u32::MAX);
             self.choose_links_again();
             if self.durable {
-                let members = self.to_remember();
+                let members = self.members.to_remember(&self.peers);
                 let name = |it: &RememberedMember| Some((it.node, self.hosts.names.get(&it.node)?.clone()));
                 let notes = MemberNotes {
                     names: members.iter().filter_map(name).collect(),
@@ -135,34 +133,16 @@ impl JoinedSwarm {
                 self.outputs.push_back(Output::Remember {
                     members,
                     notes,
-                    hosts: self.of_holders(self.told_hosts()),
+                    hosts: self.members.of_holders(self.told_hosts()),
                 });
             }
         }
     }
 
-    /// The members to look for after a restart: all with data that have not left, including unknown ones.
-    fn to_remember(&self) -> Vec<RememberedMember> {
-        let others = self.members().filter(|member| member.node != self.me && member.weight > 0);
-        let known = others
-            .filter(|member| member.state != MemberState::Left && self.is_listed(member.node))
-            .map(|member| RememberedMember {
-                node: member.node,
-                weight: member.weight,
-                addresses: member.addresses.clone(),
-            });
-        known.chain(self.unknown_members().cloned()).take(MAX_REMEMBERED).collect()
-    }
-
-    /// Members that this node knew before it restarted and has not heard from since.
-    pub(super) fn unknown_members(&self) -> impl Iterator<Item = &RememberedMember> {
-        self.absent.remembered.values().filter(|member| self.membership.member(member.node).is_none())
-    }
-
     fn member_changed(&mut self, change: &Change) {
         let member = &change.member;
         self.note_successor(change);
-        self.note_presence(member);
+        self.members.note_presence(member);
         if change.before != Some(MemberState::Dead) {
             let is_gone = member.state == MemberState::Dead && !self.peers.is_linked(member.node);
             self.profiles.set_doubt(member.node, is_gone);
@@ -172,7 +152,7 @@ impl JoinedSwarm {
             self.pass_host_on(member.node);
         }
         if member.node != self.me
-            && let Some(event) = self.member_event(change)
+            && let Some(event) = self.members.event(change)
         {
             if matches!(member.state, MemberState::Suspect | MemberState::Dead)
                 && self.profiles.stops(member.node)
@@ -182,26 +162,6 @@ impl JoinedSwarm {
             self.outputs.push_back(Output::Event(event));
         }
         self.placement.is_stale = true;
-    }
-
-    fn member_event(&self, change: &Change) -> Option<NodeEvent> {
-        let Change { member, before } = change;
-        let change = match (before, member.state) {
-            (Some(MemberState::Alive), MemberState::Alive) if member.draining => MemberChange::Draining,
-            (Some(before), after) if *before == after => return None,
-            (None, MemberState::Alive | MemberState::Suspect) => MemberChange::Joined,
-            (None, MemberState::Dead | MemberState::Left) => return None,
-            (Some(_), MemberState::Alive) => MemberChange::Recovered,
-            (Some(_), MemberState::Suspect) => MemberChange::Suspected,
-            (Some(_), MemberState::Dead) => MemberChange::Died,
-            (Some(_), MemberState::Left) => MemberChange::Left,
-        };
-        Some(NodeEvent::Member {
-            node: member.node,
-            change,
-            address: member.addresses.first().cloned(),
-            alive: self.membership.members().filter(|member| member.state.is_present()).count(),
-        })
     }
 
     /// Rebuilds the ring if time or links may have changed it. In a large swarm, links don't.
@@ -216,7 +176,8 @@ impl JoinedSwarm {
     pub(super) fn place(&mut self, now: Timestamp) {
         let mut grace_ends = Timestamp::NEVER;
         let mut members: Vec<(NodeId, u32)> = self
-            .membership
+            .members
+            .gossip()
             .members()
             .filter(|member| {
                 let counts = match member.state {
@@ -228,12 +189,15 @@ impl JoinedSwarm {
                     }
                     MemberState::Dead | MemberState::Left => false,
                 };
-                counts && !member.draining && member.weight > 0 && !self.policy.has_removed(member.node)
+                counts
+                    && !member.draining
+                    && member.weight > 0
+                    && !self.members.policy().has_removed(member.node)
             })
             .map(|member| (member.node, member.weight))
             .collect();
-        for member in self.unknown_members().filter(|_| now < self.absent.remembered_until) {
-            grace_ends = grace_ends.min(self.absent.remembered_until);
+        for member in self.members.unknown().filter(|_| now < self.members.remembered_until()) {
+            grace_ends = grace_ends.min(self.members.remembered_until());
             members.push((member.node, member.weight));
         }
         members.sort_unstable();
@@ -247,7 +211,7 @@ impl JoinedSwarm {
         let hosts = hosts.unwrap_or_default();
         self.placement.grace_ends = grace_ends;
         self.reconcile_soon(grace_ends);
-        let (partitions, replicas) = (self.division.count(), self.policy.replicas());
+        let (partitions, replicas) = (self.division.count(), self.members.policy().replicas());
         if self.placement.members != members
             || self.placement.hosts != hosts
             || self.placement.replicas != replicas
@@ -257,7 +221,7 @@ impl JoinedSwarm {
             self.placement.replicas = replicas;
             (self.placement.members, self.placement.hosts) = (members, hosts);
             self.placement.reconcile_at = now + SETTLE;
-            let weight = self.membership.member(self.me).map_or(0, |member| member.weight);
+            let weight = self.members.get(self.me).map_or(0, |member| member.weight);
             self.driver.set_light(self.placement.members.iter().any(|(_, other)| *other > weight));
             self.report_dependence();
         }
@@ -366,9 +330,14 @@ impl JoinedSwarm {
                 .copied()
                 .filter(|node| self.fail_together(self.me, *node))
                 .collect(),
-            away: group.voters.iter().copied().filter(|node| self.is_away(*node)).collect(),
+            away: group
+                .voters
+                .iter()
+                .copied()
+                .filter(|node| self.members.is_away(*node, &self.peers))
+                .collect(),
             lost: group.progress.iter().filter(|replica| replica.lost).map(|replica| replica.node).collect(),
-            leaving: group.voters.iter().copied().filter(|node| self.is_member_leaving(*node)).collect(),
+            leaving: group.voters.iter().copied().filter(|node| self.members.is_leaving(*node)).collect(),
             kept,
         }
     }

@@ -108,7 +108,7 @@ impl JoinedSwarm {
     /// The members for other programs. A new one is listed, and a dead one returns, as soon as its name and labels are
     /// known.
     pub(crate) fn member_list(&self, now: Timestamp) -> MemberList {
-        let is_new = |node| self.membership.member(node).is_some_and(|it| now < it.since + LEARNING);
+        let is_new = |node| self.members.get(node).is_some_and(|it| now < it.since + LEARNING);
         let mut list = MemberList { members: Vec::new(), is_complete: !is_new(self.me) };
         for mut member in self.view(now).members {
             let node = member.node;

@@ -31,13 +31,13 @@ impl JoinedSwarm {
     /// Replaces each target that has no room by another member, if there is one. Those come last: none is the owner.
     pub(super) fn with_room(&self, mut targets: Vec<NodeId>, group: &GroupStatus) -> Vec<NodeId> {
         let refused: Vec<NodeId> = without_room(group).collect();
-        let has_leaver = group.voters.iter().any(|node| self.is_member_leaving(*node));
+        let has_leaver = group.voters.iter().any(|node| self.members.is_leaving(*node));
         for node in refused.iter().filter(|node| targets.contains(node)).collect::<Vec<_>>() {
             targets.retain(|target| target != node);
             let may_stand_in = |other: NodeId| {
-                let is_alive = self.membership.member(other).is_some_and(|it| it.state == MemberState::Alive);
+                let is_alive = self.members.get(other).is_some_and(|it| it.state == MemberState::Alive);
                 let beside = targets.iter().filter(|target| self.fail_together(**target, other));
-                let is_apart = || beside.count() < self.policy.replicas().minority();
+                let is_apart = || beside.count() < self.members.policy().replicas().minority();
                 let may_be_asked = refused.len() < MAX_REFUSALS || group.learners.contains(&other);
                 group.voters.contains(&other) || is_alive && may_be_asked && is_apart()
             };

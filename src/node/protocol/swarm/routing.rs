@@ -180,7 +180,7 @@ impl JoinedSwarm {
         empty: bool,
         now: Timestamp,
     ) -> Result<(), Refusal> {
-        if !self.takes_data() {
+        if !self.members.takes_data() {
             return Err(Refusal::BadRequest("this node holds no data: recover on another one".to_owned()));
         }
         let Some(partition) = self.id_of(number, depth) else {
@@ -222,7 +222,7 @@ impl JoinedSwarm {
     fn missed_children(&self) -> impl Iterator<Item = PartitionId> {
         let children = self.partition_ids().skip(self.partitions() as usize);
         children
-            .filter(|id| self.takes_data() && self.driver.lacks(*id) && !self.is_led_elsewhere(*id))
+            .filter(|id| self.members.takes_data() && self.driver.lacks(*id) && !self.is_led_elsewhere(*id))
             .filter(|_| !planted(Mutation::LostChildUnnamed))
     }
 
@@ -472,16 +472,18 @@ impl JoinedSwarm {
 
     pub(crate) fn view(&self, now: Timestamp) -> SwarmView {
         let on_ring = |node: NodeId| self.placement.ring.members().contains(&node);
-        let known = self.members().filter(|member| self.is_listed(member.node)).map(|member| MemberView {
-            node: member.node,
-            addresses: member.addresses.clone(),
-            weight: member.weight,
-            state: member.state,
-            since_ms: Some(u64::try_from(now.since(member.since).as_millis()).unwrap_or(u64::MAX)),
-            draining: member.draining,
-            on_ring: on_ring(member.node),
-        });
-        let unknown = self.unknown_members().map(|member| MemberView {
+        let known = self.members.all().filter(|member| self.members.is_listed(member.node, &self.peers)).map(
+            |member| MemberView {
+                node: member.node,
+                addresses: member.addresses.clone(),
+                weight: member.weight,
+                state: member.state,
+                since_ms: Some(u64::try_from(now.since(member.since).as_millis()).unwrap_or(u64::MAX)),
+                draining: member.draining,
+                on_ring: on_ring(member.node),
+            },
+        );
+        let unknown = self.members.unknown().map(|member| MemberView {
             node: member.node,
             addresses: member.addresses.clone(),
             weight: member.weight,
@@ -493,7 +495,7 @@ impl JoinedSwarm {
         let members = known.chain(unknown).collect();
         // The driver knows best what this node leads.
         let may_lead = |node: &NodeId| {
-            let is_present = || self.membership.member(*node).is_some_and(|member| member.state.is_present());
+            let is_present = || self.members.get(*node).is_some_and(|member| member.state.is_present());
             *node != self.me && (self.peers.is_linked(*node) || is_present())
         };
         let leaders = self

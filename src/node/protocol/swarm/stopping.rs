@@ -120,7 +120,7 @@ impl JoinedSwarm {
     /// Whether `staying` may be the only voter while `stopping` is away. Writes that were on a disk must stay on one.
     fn may_go_on(&self, staying: NodeId, stopping: NodeId) -> bool {
         self.level() >= Level::THREE
-            && self.membership.member(staying).is_some_and(|member| !member.draining)
+            && self.members.get(staying).is_some_and(|member| !member.draining)
             && (self.is_durable(staying) || !self.is_durable(stopping))
     }
 
@@ -132,11 +132,14 @@ impl JoinedSwarm {
     /// and will return with it.
     pub(super) fn awaited_learners(&self, group: &GroupStatus) -> Vec<NodeId> {
         let may_return = |replica: &&ReplicaProgress| {
-            let has_gone = self.members().any(|member| {
+            let has_gone = self.members.all().any(|member| {
                 member.node == replica.node
                     && (member.state == MemberState::Left || member.draining || member.weight == 0)
             });
-            self.is_durable(replica.node) && !replica.lost && !has_gone && !self.is_given_up(replica.node)
+            self.is_durable(replica.node)
+                && !replica.lost
+                && !has_gone
+                && !self.members.is_given_up(replica.node)
         };
         let is_alone = group.voters == [self.me] && self.level() >= Level::THREE;
         group.progress.iter().filter(|_| is_alone).filter(may_return).map(|replica| replica.node).collect()

@@ -33,8 +33,7 @@ impl Successors {
 impl JoinedSwarm {
     /// Notes a new member. Call it while the members from before a restart are still remembered: those are not new.
     pub(super) fn note_successor(&mut self, Change { member, before }: &Change) {
-        let is_new =
-            before.is_none() && member.node != self.me && !self.absent.remembered.contains_key(&member.node);
+        let is_new = before.is_none() && member.node != self.me && !self.members.is_remembered(member.node);
         if self.successors.are_expected && is_new && is_holder(member) {
             self.successors.last_joined = Some(member.since);
         }
@@ -50,7 +49,7 @@ impl JoinedSwarm {
         self.successors.last_joined.is_some_and(|joined| member.since <= joined + OVERLAP + suspected_before)
             && self.hosts.of.get(&member.node).is_some_and(|host| !host.durable)
             // Fewer members could not take over its votes.
-            && self.membership.members().filter(|it| is_holder(it)).nth(ReplicaCount::Three.get() - 1).is_some()
+            && self.members.gossip().members().filter(|it| is_holder(it)).nth(ReplicaCount::Three.get() - 1).is_some()
     }
 }
 

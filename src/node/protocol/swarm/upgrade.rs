@@ -35,7 +35,7 @@ impl JoinedSwarm {
     pub(crate) fn level_saved(&mut self, level: Level, now: Timestamp) {
         if self.level() < level {
             self.facts.level = level;
-            self.membership.allow_sparse(now);
+            self.members.gossip_mut().allow_sparse(now);
             self.placement.is_stale = true;
             self.repeat_facts();
             self.reconcile_soon(now);
@@ -55,7 +55,7 @@ impl JoinedSwarm {
 
     /// Forgets the facts of nodes that are no members any more.
     pub(crate) fn forget_facts(&mut self) {
-        self.told.retain(|node, _| self.peers.is_linked(*node) || self.membership.member(*node).is_some());
+        self.told.retain(|node, _| self.peers.is_linked(*node) || self.members.get(*node).is_some());
     }
 
     /// Tells all linked members this node's facts.
@@ -74,7 +74,7 @@ impl JoinedSwarm {
     }
 
     pub(super) fn tell_facts(&mut self, to: NodeId) {
-        if !self.is_listening() {
+        if !self.members.is_listening() {
             self.tell_policy(to);
             let profile = self.profiles.about(self.id, [self.me]);
             self.outputs.extend(profile.into_iter().map(|message| Output::Send { to, message }));

@@ -54,28 +54,13 @@ impl JoinedSwarm {
         } else {
             self.undecided = Some(Undecided { rule, weight, asked: VecMap::new(), waits_until: None });
         }
-        self.membership.listen(now);
+        self.members.gossip_mut().listen(now);
         self.place(now);
     }
 
     /// Whether this node has yet to choose its weight.
     pub(crate) fn is_undecided(&self) -> bool {
         self.undecided.is_some()
-    }
-
-    /// Whether the members don't know this node.
-    pub(crate) fn is_listening(&self) -> bool {
-        self.membership.is_listening()
-    }
-
-    /// Whether this node may hold replicas.
-    pub(crate) fn takes_data(&self) -> bool {
-        !self.is_without_data(self.me)
-    }
-
-    /// Whether gossip knows this node as a member of weight 0.
-    pub(super) fn is_without_data(&self, node: NodeId) -> bool {
-        self.membership.member(node).is_some_and(|member| member.weight == 0)
     }
 
     /// The answer to an [`Output::AskForDisk`].
@@ -87,7 +72,7 @@ impl JoinedSwarm {
 
     /// Becomes a member as soon as the weight is chosen and the swarm can take it.
     pub(super) fn stop_listening(&mut self, now: Timestamp) {
-        if !self.is_listening() {
+        if !self.members.is_listening() {
             return;
         }
         let mut weight = 0;
@@ -99,7 +84,7 @@ impl JoinedSwarm {
             }
         }
         if weight > 0 || self.level() >= Level::THREE {
-            self.membership.announce(weight, now);
+            self.members.gossip_mut().announce(weight, now);
             self.repeat_facts();
             self.drain_membership(now);
         }
@@ -107,7 +92,7 @@ impl JoinedSwarm {
 
     /// `None`: too little is known yet.
     fn should_take_data(&mut self, undecided: &mut Undecided, now: Timestamp) -> Option<bool> {
-        if !self.membership.has_heard_all() {
+        if !self.members.gossip().has_heard_all() {
             undecided.waits_until = None;
             return None;
         }
@@ -117,7 +102,7 @@ impl JoinedSwarm {
             undecided.asked.retain(|_, answer| answer.is_some());
         }
         // A leaving member counts: this node may be its only successor.
-        let holders = self.membership.members().filter(|member| {
+        let holders = self.members.gossip().members().filter(|member| {
             member.weight > 0
                 && (member.state.is_present() || self.placement.ring.members().contains(&member.node))
         });
@@ -159,7 +144,8 @@ impl JoinedSwarm {
         let members = self.placement.ring.members();
         let is_in_memory = |node: &&NodeId| self.placement.hosts.get(*node).is_some_and(|host| !host.durable);
         let in_memory: Vec<NodeId> = members.iter().filter(is_in_memory).copied().collect();
-        let depends = self.durable && self.takes_data() && 2 * in_memory.len() >= members.len().max(1);
+        let depends =
+            self.durable && self.members.takes_data() && 2 * in_memory.len() >= members.len().max(1);
         if !std::mem::replace(&mut self.placement.depends_on_memory, depends) && depends {
             self.outputs.push_back(Output::Event(NodeEvent::DependsOnMemory { nodes: in_memory }));
         }

@@ -17,7 +17,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), Violation> {
     for (node, machine) in &mut world.machines {
         let Some(swarm) = machine.core.as_mut().and_then(|core| core.serving()) else { continue };
         let placed: BTreeSet<NodeId> = swarm.placed().iter().map(|(node, _)| *node).collect();
-        if *swarm.policy() != policy {
+        if *swarm.members().policy() != policy {
             return Err(Violation::new("rings agree", format!("{node:?} has not heard all of {policy:?}")));
         }
         if placed != members {

@@ -1,0 +1,261 @@
+//! The members of the swarm, and which of the absent ones the groups wait for.
+//!
+//! Gossip forgets a dead member after an hour. As long as that member has a replica in a group of this node, the node
+//! keeps dialling it, remembers it across a restart, and names it to clients. No group waits for a member without data.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use super::peers::Peers;
+use super::{JoinedSwarm, RememberedMember};
+use crate::protocol::{MemberChange, NodeEvent, Output};
+use roundtable_core::gossip::{Change, Member, MemberState, Membership};
+use roundtable_core::id::NodeId;
+use roundtable_core::invariant::{Checked, ensure};
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::ring::{Hosts, PlacementPolicy};
+use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
+
+/// The most members remembered across a restart.
+const MAX_REMEMBERED: usize = 1024;
+
+/// The members that gossip knows, those that may return, and what operators have decided about them.
+#[derive(Debug)]
+pub(crate) struct KnownMembers {
+    me: NodeId,
+    gossip: Membership,
+    policy: PlacementPolicy,
+    /// Members that this node knew before it restarted. Until it hears from them, they keep their positions on the
+    /// ring, for as long as a dead member does.
+    remembered: VecMap<NodeId, RememberedMember>,
+    remembered_until: Timestamp,
+    /// The dead members with data, including those that gossip has forgotten.
+    // Invariant: none of them is in `remembered`.
+    dead: VecMap<NodeId, Member>,
+    /// The nodes that are shut out for good.
+    expelled: BTreeSet<NodeId>,
+}
+
+impl KnownMembers {
+    pub(super) fn new(me: NodeId, gossip: Membership) -> Self {
+        Self {
+            me,
+            gossip,
+            policy: PlacementPolicy::default(),
+            remembered: VecMap::new(),
+            remembered_until: Timestamp::ZERO,
+            dead: VecMap::new(),
+            expelled: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        ensure!(self.remembered.keys().all(|node| !self.dead.contains_key(node)));
+        Ok(())
+    }
+
+    pub(super) fn gossip(&self) -> &Membership {
+        &self.gossip
+    }
+
+    pub(super) fn gossip_mut(&mut self) -> &mut Membership {
+        &mut self.gossip
+    }
+
+    /// A member that gossip knows.
+    pub(super) fn get(&self, node: NodeId) -> Option<&Member> {
+        self.gossip.member(node)
+    }
+
+    /// Continues with the members from before a restart, which keep their positions `until` then.
+    pub(super) fn resume(&mut self, members: Vec<RememberedMember>, until: Timestamp) {
+        self.remembered = members.into_iter().map(|member| (member.node, member)).collect();
+        self.remembered_until = until;
+    }
+
+    pub(super) fn is_remembered(&self, node: NodeId) -> bool {
+        self.remembered.contains_key(&node)
+    }
+
+    pub(super) fn remembered_until(&self) -> Timestamp {
+        self.remembered_until
+    }
+
+    /// The last known state and addresses of a member.
+    pub(super) fn whereabouts(&self, node: NodeId) -> Option<(MemberState, &Vec<String>)> {
+        let known = self.get(node).or_else(|| self.dead.get(&node)).map(|it| (it.state, &it.addresses));
+        known.or_else(|| Some((MemberState::Dead, &self.remembered.get(&node)?.addresses)))
+    }
+
+    pub(super) fn set_policy(&mut self, policy: PlacementPolicy) {
+        self.remembered.retain(|node, _| !policy.has_removed(*node));
+        self.policy = policy;
+    }
+
+    pub(crate) fn policy(&self) -> &PlacementPolicy {
+        &self.policy
+    }
+
+    fn forgotten(&self) -> impl Iterator<Item = &Member> {
+        self.dead.values().filter(|member| self.get(member.node).is_none())
+    }
+
+    /// The members that gossip knows, and the dead voters that it has forgotten.
+    pub(super) fn all(&self) -> impl Iterator<Item = &Member> {
+        self.gossip.members().chain(self.forgotten())
+    }
+
+    /// Members that this node knew before it restarted and has not heard from since.
+    pub(super) fn unknown(&self) -> impl Iterator<Item = &RememberedMember> {
+        self.remembered.values().filter(|member| self.get(member.node).is_none())
+    }
+
+    /// The members that have not left.
+    pub(super) fn staying(&self) -> impl Iterator<Item = NodeId> {
+        let known = self.all().filter(|member| member.state != MemberState::Left);
+        known.map(|member| member.node).chain(self.unknown().map(|member| member.node))
+    }
+
+    /// Whether gossip knows a member, and it has not left.
+    pub(super) fn stays(&self, node: NodeId) -> bool {
+        self.get(node).is_some_and(|member| member.state != MemberState::Left)
+    }
+
+    /// Gossip has news of a member.
+    pub(super) fn note_presence(&mut self, member: &Member) {
+        self.remembered.remove(&member.node);
+        if member.state == MemberState::Dead && member.weight > 0 {
+            self.dead.insert(member.node, member.clone());
+        } else {
+            self.dead.remove(&member.node);
+        }
+    }
+
+    /// Gossip has forgotten a member.
+    pub(super) fn note_forgotten(&self, node: NodeId, outputs: &mut VecDeque<Output>) {
+        if !self.dead.contains_key(&node) {
+            outputs.push_back(Output::Forget { node });
+        }
+    }
+
+    /// Whether an operator has expelled or removed a node, so that no group waits for it.
+    pub(super) fn is_given_up(&self, node: NodeId) -> bool {
+        self.expelled.contains(&node)
+            || self.policy.has_removed(node) && !planted(Mutation::RemovedNodeAwaited)
+    }
+
+    /// Whether a node cannot be reached now, and may return.
+    pub(super) fn is_away(&self, node: NodeId, peers: &Peers) -> bool {
+        node != self.me
+            && !peers.is_linked(node)
+            && !self.is_given_up(node)
+            && self.get(node).is_none_or(|member| member.state != MemberState::Left)
+    }
+
+    /// Whether gossip knows this node as a member of weight 0.
+    pub(super) fn is_without_data(&self, node: NodeId) -> bool {
+        self.get(node).is_some_and(|member| member.weight == 0)
+    }
+
+    /// Whether this node may hold replicas.
+    pub(crate) fn takes_data(&self) -> bool {
+        !self.is_without_data(self.me)
+    }
+
+    /// Whether the members don't know this node.
+    pub(crate) fn is_listening(&self) -> bool {
+        self.gossip.is_listening()
+    }
+
+    /// Whether a member is leaving, or an operator has removed it.
+    pub(super) fn is_leaving(&self, node: NodeId) -> bool {
+        self.policy.has_removed(node) || self.get(node).is_some_and(|member| member.draining)
+    }
+
+    /// Whether another member could take over data.
+    pub(super) fn has_successor(&self, peers: &Peers) -> bool {
+        self.gossip.members().any(|member| {
+            member.weight > 0 && member.state.is_present() && !member.draining && peers.is_linked(member.node)
+        })
+    }
+
+    /// Whether views and the disk list a member. They list a removed one only while it hands over.
+    pub(super) fn is_listed(&self, node: NodeId, peers: &Peers) -> bool {
+        !self.policy.has_removed(node) || node == self.me || peers.is_linked(node)
+    }
+
+    /// The members to look for after a restart: all with data that have not left, including unknown ones.
+    pub(super) fn to_remember(&self, peers: &Peers) -> Vec<RememberedMember> {
+        let others = self.all().filter(|member| member.node != self.me && member.weight > 0);
+        let known = others
+            .filter(|member| member.state != MemberState::Left && self.is_listed(member.node, peers))
+            .map(|member| RememberedMember {
+                node: member.node,
+                weight: member.weight,
+                addresses: member.addresses.clone(),
+            });
+        known.chain(self.unknown().cloned()).take(MAX_REMEMBERED).collect()
+    }
+
+    pub(super) fn event(&self, change: &Change) -> Option<NodeEvent> {
+        let Change { member, before } = change;
+        let change = match (before, member.state) {
+            (Some(MemberState::Alive), MemberState::Alive) if member.draining => MemberChange::Draining,
+            (Some(before), after) if *before == after => return None,
+            (None, MemberState::Alive | MemberState::Suspect) => MemberChange::Joined,
+            (None, MemberState::Dead | MemberState::Left) => return None,
+            (Some(_), MemberState::Alive) => MemberChange::Recovered,
+            (Some(_), MemberState::Suspect) => MemberChange::Suspected,
+            (Some(_), MemberState::Dead) => MemberChange::Died,
+            (Some(_), MemberState::Left) => MemberChange::Left,
+        };
+        Some(NodeEvent::Member {
+            node: member.node,
+            change,
+            address: member.addresses.first().cloned(),
+            alive: self.gossip.members().filter(|member| member.state.is_present()).count(),
+        })
+    }
+
+    /// Whether gossip goes on without the spare links.
+    pub(super) fn has_neighbours(&self, peers: &Peers) -> bool {
+        let near = self.gossip.neighbours().into_iter().flatten();
+        let (linked, unlinked): (Vec<_>, Vec<_>) = near.partition(|node| peers.is_linked(*node));
+        linked.len() > unlinked.len()
+    }
+
+    /// Only the hosts of members with data, and this node's: the others come and go without changing the ring or the disk.
+    pub(super) fn of_holders(&self, mut hosts: Hosts) -> Hosts {
+        let holders: BTreeSet<NodeId> = self.staying().filter(|node| !self.is_without_data(*node)).collect();
+        hosts.retain(|node, _| holders.contains(node) || *node == self.me);
+        hosts
+    }
+}
+
+impl JoinedSwarm {
+    pub(crate) fn members(&self) -> &KnownMembers {
+        &self.members
+    }
+
+    /// Forgets the members that gossip has forgotten, unless they have a replica.
+    pub(super) fn forget_replaced(&mut self) {
+        let mut replaced: BTreeSet<NodeId> = self.members.forgotten().map(|member| member.node).collect();
+        // While no member with data is present, a node without data can't tell which of them hold replicas.
+        if replaced.is_empty() || self.placement.ring.is_empty() && !self.members.takes_data() {
+            return;
+        }
+        for group in self.groups() {
+            replaced.retain(|node| !group.voters.contains(node) && !group.learners.contains(node));
+        }
+        for node in replaced {
+            self.members.dead.remove(&node);
+            self.outputs.push_back(Output::Forget { node });
+            self.placement.is_stale = true;
+        }
+    }
+
+    /// These nodes are shut out for good.
+    pub(crate) fn set_expelled(&mut self, expelled: BTreeSet<NodeId>) {
+        self.members.expelled = expelled;
+    }
+}
