@@ -24,7 +24,7 @@ use roundtable_core::wire::Refusal;
 
 impl JoinedSwarm {
     pub(crate) fn growth(&self) -> Growth {
-        self.facts.growth
+        self.facts.own().growth
     }
 
     /// Starts to split all partitions.
@@ -58,7 +58,7 @@ impl JoinedSwarm {
         let growth = unsplit.map_or(self.heard_growth, |depth| Growth::towards(depth + 1));
         let divisions = self.division.at(growth.depth()).zip(self.division.at(growth.target()));
         let Some((division, target)) = divisions.filter(|_| growth > self.growth()) else { return };
-        self.facts.growth = growth;
+        self.facts.grow(growth);
         self.driver.grow(growth);
         self.leaders.resize(target.count().get());
         if std::mem::replace(&mut self.division, division) != division {

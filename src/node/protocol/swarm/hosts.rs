@@ -31,9 +31,7 @@ impl JoinedSwarm {
     /// Continues with what this node knew about the members before it restarted.
     pub(crate) fn resume_hosts(&mut self, mut hosts: Hosts, notes: MemberNotes) {
         if let Some(before) = hosts.remove(&self.me) {
-            let host = &mut self.facts.host;
-            host.previous_machine =
-                if before.machine == host.machine { before.previous_machine } else { before.machine };
+            self.facts.resume(before);
         }
         self.hosts.of = hosts;
         self.hosts.names = notes.names.into_iter().collect();
@@ -69,7 +67,7 @@ impl JoinedSwarm {
     /// The host and the name of a member, this node included.
     pub(super) fn host_of(&self, node: NodeId) -> Option<(&Host, Option<&NodeName>)> {
         if node == self.me {
-            return Some((&self.facts.host, self.facts.name.as_ref()));
+            return Some((&self.facts.own().host, self.facts.own().name.as_ref()));
         }
         Some((self.hosts.of.get(&node)?, self.hosts.names.get(&node)))
     }
@@ -128,7 +126,7 @@ impl JoinedSwarm {
     pub(super) fn told_hosts(&self) -> Hosts {
         let others =
             self.hosts.of.iter().take(MAX_SHOWN_MEMBERS - 1).map(|(node, host)| (*node, host.clone()));
-        others.chain([(self.me, self.facts.host.clone())]).collect()
+        others.chain([(self.me, self.facts.own().host.clone())]).collect()
     }
 
     /// Whether a member runs: by its link, or by gossip in a large swarm, where most members have no link.

@@ -10,6 +10,7 @@
 
 mod disk;
 mod export;
+mod facts;
 mod growth;
 mod hosts;
 mod leaders;
@@ -47,6 +48,7 @@ pub(crate) use weight::TakesData;
 use super::{CoreConfig, HeldData, NodeEvent, Output, WarningLimiter};
 use disk::DiskState;
 use export::Exports;
+use facts::MemberFacts;
 use hosts::KnownHosts;
 use leaders::KnownLeaders;
 use leaving::Leaving;
@@ -66,8 +68,7 @@ use roundtable_core::replication::{
 };
 use roundtable_core::ring::{Division, DomainName, Growth, Host, PartitionCount};
 use roundtable_core::time::Timestamp;
-use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Facts, MemoryStatus, Message, Response, StartPhase};
+use roundtable_core::wire::{MemoryStatus, Message, Response, StartPhase};
 use routing::WaitDeadlines;
 use stopping::Stops;
 use successors::Successors;
@@ -93,11 +94,7 @@ pub(crate) struct JoinedSwarm {
     // Invariant: facts.growth <= heard_growth.
     heard_growth: Growth,
     replace_after: Duration,
-    /// The level of this program.
-    program: Level,
-    /// What this node tells the others about itself, and what they have told.
-    facts: Facts,
-    told: VecMap<NodeId, Facts>,
+    facts: MemberFacts,
     members: KnownMembers,
     placement: ReplicaPlacement,
     hosts: KnownHosts,
@@ -180,15 +177,7 @@ impl JoinedSwarm {
             division: partitions.into(),
             heard_growth: Growth::default(),
             replace_after: config.replace_after.unwrap_or(REPLACE_AFTER),
-            program: config.program,
-            facts: Facts {
-                level,
-                name: config.node_name.clone(),
-                redis: None,
-                host,
-                growth: Growth::default(),
-            },
-            told: VecMap::new(),
+            facts: MemberFacts::new(me, level, host, config),
             members: KnownMembers::new(me, membership),
             placement: ReplicaPlacement::alone(me, partitions, config, now),
             hosts: KnownHosts::default(),
@@ -433,7 +422,7 @@ impl JoinedSwarm {
     /// Forgets and repeats what is due with each round of hellos.
     pub(crate) fn tidy_up(&mut self, now: Timestamp) {
         self.note_issued(self.issued());
-        self.forget_facts();
+        self.facts.forget_former(&self.members, &self.peers);
         self.repeat_hosts();
         self.offer_links(now);
     }
@@ -483,6 +472,7 @@ impl JoinedSwarm {
     fn check_invariants(&self) -> Checked {
         self.leaders.check_invariants(&self.peers)?;
         self.stops.check_invariants(&self.peers)?;
+        self.facts.check_invariants()?;
         self.exports.check_invariants()?;
         self.placement.check_invariants()?;
         self.members.check_invariants()

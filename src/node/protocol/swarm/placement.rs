@@ -248,7 +248,7 @@ impl JoinedSwarm {
                 unsettled = true;
                 continue;
             }
-            unsettled |= self.raise(partition, &group, now);
+            unsettled |= self.facts.raise_partition(partition, &group, &mut self.driver, now);
             let (step, is_filling) = self.next_step(partition, &group);
             moving += usize::from(is_filling);
             unsettled |= step.is_some() || is_filling;
@@ -287,10 +287,10 @@ impl JoinedSwarm {
                 && !self.peers.is_stopping(node)
                 // A node with a full disk can store nothing, and must not lead.
                 && progress(node).is_none_or(|replica| !replica.full && !replica.too_large)
-                && self.has_level(node)
+                && self.facts.has_level(node)
         };
         // The simulator also runs this code as an older program, which always prefers the owner.
-        if self.program >= Level::FIVE {
+        if self.facts.program() >= Level::FIVE {
             targets.retain(|node| progress(*node).is_none_or(|replica| !replica.lost));
             self.peers.put_leader_first(&mut targets, &group.voters, stays);
         }

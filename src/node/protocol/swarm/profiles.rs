@@ -127,11 +127,15 @@ impl JoinedSwarm {
                 MemberState::Alive | MemberState::Suspect => Presence::Alive,
             };
             let machine = self.host_of(node).and_then(|(host, _)| host.machine.as_ref());
-            if machine.zip(self.facts.host.machine.as_ref()).is_some_and(|(theirs, ours)| theirs != ours) {
+            if machine
+                .zip(self.facts.own().host.machine.as_ref())
+                .is_some_and(|(theirs, ours)| theirs != ours)
+            {
                 // Such an address would lead to this machine instead.
                 member.addresses.retain(|address| !is_loopback(address));
             }
-            let name = if node == self.me { self.facts.name.as_ref() } else { self.hosts.names.get(&node) };
+            let name =
+                if node == self.me { self.facts.own().name.as_ref() } else { self.hosts.names.get(&node) };
             let labels = self.profiles.get(node).map(|profile| profile.labels.clone()).unwrap_or_default();
             list.members.push(MemberInfo::new(node, name.cloned(), member.addresses, labels, presence));
         }

@@ -11,30 +11,27 @@ use std::net::SocketAddr;
 
 use super::JoinedSwarm;
 use crate::protocol::Output;
-use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
-use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::replication::GroupStatus;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Description, Facts, Message, NodeName};
 
 impl JoinedSwarm {
     /// The level of the swarm, as it is on this node's disk.
     pub(crate) fn level(&self) -> Level {
-        self.facts.level
+        self.facts.own().level
     }
 
     /// Starts to save a level, if it is higher and this program knows it.
     pub(crate) fn finish(&mut self, level: Level) {
-        if self.level() < level && level <= self.program {
+        if self.level() < level && level <= self.facts.program() {
             self.outputs.push_back(Output::SaveLevel(level));
         }
     }
 
     /// The level is on the disk.
     pub(crate) fn level_saved(&mut self, level: Level, now: Timestamp) {
-        if self.level() < level {
-            self.facts.level = level;
+        if self.facts.raise_level(level) {
             self.members.gossip_mut().allow_sparse(now);
             self.placement.is_stale = true;
             self.repeat_facts();
@@ -47,15 +44,9 @@ impl JoinedSwarm {
         self.finish(facts.level);
         self.hear_growth(facts.growth, now);
         self.note_host(from, facts.host.clone(), facts.name.clone());
-        if self.told.get(&from) != Some(&facts) {
-            self.told.insert(from, facts);
+        if self.facts.hear(from, facts) {
             self.reconcile_soon(now + super::STEP_INTERVAL);
         }
-    }
-
-    /// Forgets the facts of nodes that are no members any more.
-    pub(crate) fn forget_facts(&mut self) {
-        self.told.retain(|node, _| self.peers.is_linked(*node) || self.members.get(*node).is_some());
     }
 
     /// Tells all linked members this node's facts.
@@ -67,10 +58,10 @@ impl JoinedSwarm {
 
     /// Notes this node's Redis port, and returns those of the linked members.
     pub(crate) fn redis_ports(&mut self, own: SocketAddr) -> Vec<(NodeId, SocketAddr)> {
-        if self.facts.redis.replace(own) != Some(own) {
+        if self.facts.set_redis(own) {
             self.repeat_facts();
         }
-        self.peers.linked().filter_map(|node| Some((node, self.told.get(&node)?.redis?))).collect()
+        self.peers.linked().filter_map(|node| Some((node, self.facts.redis_of(node)?))).collect()
     }
 
     pub(super) fn tell_facts(&mut self, to: NodeId) {
@@ -78,30 +69,14 @@ impl JoinedSwarm {
             self.tell_policy(to);
             let profile = self.profiles.about(self.id, [self.me]);
             self.outputs.extend(profile.into_iter().map(|message| Output::Send { to, message }));
-            let message = Message::Facts { swarm: self.id, facts: self.facts.clone() };
+            let message = Message::Facts { swarm: self.id, facts: self.facts.own().clone() };
             self.outputs.push_back(Output::Send { to, message });
         }
     }
 
-    /// Whether a member is known to have this node's level on its disk.
-    pub(super) fn has_level(&self, node: NodeId) -> bool {
-        node == self.me || self.told.get(&node).map_or(Level::ONE, |facts| facts.level) >= self.level()
-    }
-
-    /// Raises a partition that this node leads, and whose replicas are not changing. Returns whether that is under way.
-    pub(super) fn raise(&mut self, partition: PartitionId, group: &GroupStatus, now: Timestamp) -> bool {
-        let level = if planted(Mutation::EntryBeforeFinish) { self.program } else { self.level() };
-        let is_due = self.driver.state(partition).is_some_and(|state| state.level() < level)
-            && group.voters.iter().chain(&group.learners).all(|node| self.has_level(*node));
-        if is_due {
-            self.driver.raise_level(partition, level, now);
-        }
-        is_due
-    }
-
     /// This node and the others that have told a name.
     pub(crate) fn names(&self) -> Vec<(NodeId, NodeName)> {
-        let own = self.facts.name.iter().map(|name| (&self.me, name));
+        let own = self.facts.own().name.iter().map(|name| (&self.me, name));
         own.chain(&self.hosts.names).map(|(node, name)| (*node, name.clone())).collect()
     }
 
@@ -109,8 +84,8 @@ impl JoinedSwarm {
         let level_of = |partition| Some((self.number_of(partition), self.driver.state(partition)?.level()));
         let partitions = self.driver.replicas().filter_map(level_of).collect();
         Description {
-            program: self.program,
-            facts: self.facts.clone(),
+            program: self.facts.program(),
+            facts: self.facts.own().clone(),
             partitions,
             hosts: self.current_hosts().into_iter().collect(),
             disk_hangs: self.disk_hangs(),

@@ -131,7 +131,7 @@ impl JoinedSwarm {
             return (!self.is_deserted()).then_some(false);
         }
         let is_on_disks = on_disks >= in_memory && !planted(Mutation::ProgramTakesData);
-        let is_finished = self.told.values().any(|facts| facts.level >= Level::THREE);
+        let is_finished = self.facts.has_heard_of(Level::THREE);
         Some(match undecided.rule {
             TakesData::Always => true,
             TakesData::UnlessOnDisks => !is_on_disks,
