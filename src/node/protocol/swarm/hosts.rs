@@ -129,20 +129,17 @@ impl JoinedSwarm {
         others.chain([(self.me, self.facts.own().host.clone())]).collect()
     }
 
-    /// Whether a member runs: by its link, or by gossip in a large swarm, where most members have no link.
-    fn is_here(&self, node: NodeId) -> bool {
-        match self.members.get(node) {
-            Some(member) if self.is_sparse() => member.state.is_present(),
-            _ => node == self.me || self.peers.is_linked(node),
-        }
-    }
-
     /// The hosts with the present names of their machines: members that are not back since a reboot have the old one.
     pub(super) fn current_hosts(&self) -> Hosts {
         let mut hosts = self.told_hosts();
-        let here = hosts.iter().filter(|(node, _)| self.is_here(**node)).map(|(_, host)| host.clone());
+        let here = hosts
+            .iter()
+            .filter(|(node, _)| self.links.is_here(**node, &self.members, &self.peers))
+            .map(|(_, host)| host.clone());
         let renamed: VecMap<_, _> = here.filter_map(|host| host.previous_machine.zip(host.machine)).collect();
-        for (_, host) in hosts.iter_mut().filter(|(node, _)| !self.is_here(**node)) {
+        for (_, host) in
+            hosts.iter_mut().filter(|(node, _)| !self.links.is_here(**node, &self.members, &self.peers))
+        {
             if let Some(name) = host.machine.as_ref().and_then(|name| renamed.get(name)) {
                 host.machine = Some(name.clone());
             }
@@ -177,7 +174,10 @@ impl JoinedSwarm {
         };
         // The nodes of a dead domain leave the ring one by one, so those still on it don't count.
         let is_dead = |domain: &_| {
-            members.iter().all(|node| kind.of(*node, hosts) != Some(*domain) || !self.is_here(*node))
+            members.iter().all(|node| {
+                kind.of(*node, hosts) != Some(*domain)
+                    || !self.links.is_here(*node, &self.members, &self.peers)
+            })
         };
         let unwanted = voters.iter().filter(|node| !wanted.contains(node) && may_return(node));
         let awaited = unwanted.filter_map(|node| kind.of(*node, hosts)).find(is_dead)?;

@@ -7,15 +7,18 @@
 //! A member behind a firewall can dial, but not be dialled. So a node whose dial fails asks for a call back, through a
 //! neighbour of that member.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 
-use super::JoinedSwarm;
+use super::peers::Peers;
+use super::{JoinedSwarm, KnownMembers};
 use crate::protocol::Output;
 use roundtable_core::gossip::{Member, MemberState, neighbours};
-use roundtable_core::id::NodeId;
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::Message;
@@ -28,48 +31,75 @@ const CALL_BACK_INTERVAL: Duration = Duration::from_millis(250);
 const DIALLING: Duration = Duration::from_secs(15);
 
 /// The links of a node in a large swarm.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct NeededLinks {
+    me: NodeId,
+    swarm: SwarmId,
     /// The members that it keeps a link with; `None`: all.
     needed: Option<BTreeSet<NodeId>>,
     /// The neighbours that this node would have if no member were away. Dialling them heals a network partition.
     beside: BTreeSet<NodeId>,
     /// Messages that wait for a link, until the next hello.
+    // Invariant: at most MAX_UNSENT, and none for a linked member.
     unsent: VecMap<NodeId, Vec<Message>>,
     next_call_back: Timestamp,
     /// Members that it dials only for a call back, and until when. If that fails, it asks for none: two that cannot dial
     /// each other would do so for ever.
+    // Invariant: this node is not among them.
     calling: VecMap<NodeId, Timestamp>,
 }
 
-impl JoinedSwarm {
-    /// Whether the swarm is so large that a member keeps links only with the members that it needs.
-    pub(crate) fn is_sparse(&self) -> bool {
-        self.links.needed.is_some()
+impl NeededLinks {
+    pub(super) fn new(me: NodeId, swarm: SwarmId) -> Self {
+        Self {
+            me,
+            swarm,
+            needed: None,
+            beside: BTreeSet::new(),
+            unsent: VecMap::new(),
+            next_call_back: Timestamp::ZERO,
+            calling: VecMap::new(),
+        }
+    }
+
+    pub(super) fn check_invariants(&self, peers: &Peers) -> Checked {
+        ensure!(self.unsent.values().map(Vec::len).sum::<usize>() <= MAX_UNSENT);
+        ensure!(self.unsent.keys().all(|node| !peers.is_linked(*node)), !self.calling.contains_key(&self.me));
+        Ok(())
+    }
+
+    pub(super) fn is_sparse(&self) -> bool {
+        self.needed.is_some()
+    }
+
+    fn find_neighbours(&mut self, members: &KnownMembers) {
+        if members.gossip().neighbours().is_some() {
+            self.beside = neighbours(self.me, members.staying());
+        }
     }
 
     fn is_needed(&self, node: NodeId) -> bool {
-        self.links.needed.as_ref().is_none_or(|needed| needed.contains(&node))
+        self.needed.as_ref().is_none_or(|needed| needed.contains(&node))
     }
 
-    pub(super) fn is_spare(&self, node: NodeId) -> bool {
+    pub(super) fn is_spare(&self, node: NodeId, members: &KnownMembers) -> bool {
         !self.is_needed(node)
             && node != self.me
-            && self.members.get(node).is_some_and(|member| member.state == MemberState::Alive)
+            && members.get(node).is_some_and(|member| member.state == MemberState::Alive)
     }
 
     /// Whether a member is linked, or will be for a request.
-    pub(super) fn reaches(&self, node: NodeId) -> bool {
-        self.peers.is_linked(node) || self.is_spare(node)
+    pub(super) fn reaches(&self, node: NodeId, members: &KnownMembers, peers: &Peers) -> bool {
+        peers.is_linked(node) || self.is_spare(node, members)
     }
 
     /// Says whether to keep a link with a member, and where it is.
-    pub(super) fn tell_link(&mut self, node: NodeId) {
-        let output = match self.members.whereabouts(node) {
+    pub(super) fn tell(&self, node: NodeId, members: &KnownMembers, outputs: &mut VecDeque<Output>) {
+        let output = match members.whereabouts(node) {
             _ if node == self.me => return,
             // If that member is alive after all, it dials this node.
             Some((MemberState::Dead, _))
-                if self.members.is_without_data(node) || self.members.policy().has_removed(node) =>
+                if members.is_without_data(node) || members.policy().has_removed(node) =>
             {
                 Output::Forget { node }
             }
@@ -81,47 +111,177 @@ impl JoinedSwarm {
             }
             _ => Output::Forget { node },
         };
-        self.outputs.push_back(output);
+        outputs.push_back(output);
     }
 
-    /// Members have changed.
-    pub(super) fn choose_links_again(&mut self) {
-        if self.members.gossip().neighbours().is_some() {
-            self.links.beside = neighbours(self.me, self.members.staying());
-        }
-        self.choose_links();
-        self.watch_links();
-    }
-
-    /// The ring or a group may have changed.
-    pub(super) fn choose_links(&mut self) {
-        let needed = self.members.gossip().neighbours().map(|near| {
-            near.chain(self.links.beside.iter().copied()).chain(self.fellows()).collect::<BTreeSet<_>>()
-        });
-        let changed: Vec<NodeId> = match (&self.links.needed, &needed) {
+    /// Keeps the links with the neighbours and with `fellows`, and says what has changed.
+    fn choose(&mut self, fellows: Vec<NodeId>, members: &KnownMembers, outputs: &mut VecDeque<Output>) {
+        let needed = members
+            .gossip()
+            .neighbours()
+            .map(|near| near.chain(self.beside.iter().copied()).chain(fellows).collect::<BTreeSet<_>>());
+        let changed: Vec<NodeId> = match (&self.needed, &needed) {
             (None, None) => return,
             (Some(before), Some(after)) => before.symmetric_difference(after).copied().collect(),
-            _ => self.members.staying().collect(),
+            _ => members.staying().collect(),
         };
-        self.links.needed = needed;
+        self.needed = needed;
         for node in changed {
-            self.tell_link(node);
+            self.tell(node, members, outputs);
         }
     }
 
     /// Says which links need heartbeats. In a large swarm, gossip itself relies on them; and a member without data has no
     /// fellows that would notice its death.
-    pub(super) fn watch_links(&mut self) {
+    pub(super) fn watch(&self, members: &KnownMembers, peers: &mut Peers, outputs: &mut VecDeque<Output>) {
         let is_small = !self.is_sparse();
         let is_well = |member: &Member| is_small && member.state == MemberState::Alive && member.weight > 0;
-        let changes = self.peers.watch(|node| self.members.get(node).is_some_and(is_well));
-        self.outputs.extend(changes.map(|(node, is_watched)| Output::Watch { node, is_watched }));
+        let changes = peers.watch(|node| members.get(node).is_some_and(is_well));
+        outputs.extend(changes.map(|(node, is_watched)| Output::Watch { node, is_watched }));
     }
 
-    /// The nodes that hold the partitions of this one, or should.
-    fn fellows(&self) -> Vec<NodeId> {
+    /// Offers to close the links with spare members.
+    pub(super) fn offer(
+        &mut self,
+        members: &KnownMembers,
+        peers: &Peers,
+        outputs: &mut VecDeque<Output>,
+        now: Timestamp,
+    ) {
+        self.calling.retain(|_, until| now < *until);
+        self.unsent.clear();
+        if members.has_neighbours(peers) {
+            let spare: Vec<_> = peers.linked().filter(|node| self.is_spare(*node, members)).collect();
+            let offer = |to| Output::SendIfUnused { to, message: Message::Spare { swarm: self.swarm } };
+            outputs.extend(spare.into_iter().map(offer));
+        }
+    }
+
+    /// A member doesn't need its link with this node.
+    pub(super) fn hear_offer(
+        &self,
+        node: NodeId,
+        members: &KnownMembers,
+        peers: &Peers,
+        outputs: &mut VecDeque<Output>,
+    ) {
+        if self.is_spare(node, members) && members.has_neighbours(peers) {
+            outputs.push_back(Output::CloseIfUnused { node });
+        }
+    }
+
+    /// Sends a message to a member that this node [`reaches`](Self::reaches), now or as soon as it is linked.
+    pub(super) fn send_or_dial(
+        &mut self,
+        to: NodeId,
+        message: Message,
+        members: &KnownMembers,
+        peers: &Peers,
+        outputs: &mut VecDeque<Output>,
+    ) {
+        if self.is_spare(to, members) {
+            outputs.push_back(Output::Dial { node: to });
+        }
+        if peers.is_linked(to) {
+            outputs.push_back(Output::Send { to, message });
+        } else if self.unsent.values().map(Vec::len).sum::<usize>() < MAX_UNSENT {
+            self.unsent.entry(to).or_default().push(message);
+        }
+    }
+
+    /// Whether earlier messages still wait for the link with a member.
+    pub(super) fn has_unsent(&self, to: NodeId) -> bool {
+        self.unsent.contains_key(&to)
+    }
+
+    /// The swarm has dissolved: its members may turn up in another one.
+    pub(super) fn forget_spare(&self, members: &KnownMembers, outputs: &mut VecDeque<Output>) {
+        let spare: Vec<_> = members.staying().filter(|node| !self.is_needed(*node)).collect();
+        outputs.extend(spare.into_iter().map(|node| Output::Forget { node }));
+    }
+
+    pub(super) fn send_unsent(&mut self, to: NodeId, outputs: &mut VecDeque<Output>) {
+        let unsent = self.unsent.remove(&to).unwrap_or_default();
+        outputs.extend(unsent.into_iter().map(|message| Output::Send { to, message }));
+    }
+
+    /// Asks a member that could not be dialled to call back, if a request needs it.
+    fn ask_call_back(
+        &mut self,
+        node: NodeId,
+        members: &KnownMembers,
+        peers: &Peers,
+        rng: &mut StdRng,
+        outputs: &mut VecDeque<Output>,
+        now: Timestamp,
+    ) {
+        let is_for_request = self.is_spare(node, members) && !self.calling.contains_key(&node);
+        if !is_for_request || now < self.next_call_back || !members.has_neighbours(peers) {
+            return;
+        }
+        self.next_call_back = now + CALL_BACK_INTERVAL;
+        let present = members.gossip().members().filter(|member| member.state.is_present());
+        let mut between = neighbours(node, present.map(|member| member.node));
+        between.retain(|other| self.reaches(*other, members, peers));
+        if let Some(between) = between.into_iter().choose(rng) {
+            self.calling.insert(between, now + DIALLING);
+            self.send_or_dial(
+                between,
+                Message::CallBack { swarm: self.swarm, caller: self.me, called: node },
+                members,
+                peers,
+                outputs,
+            );
+        }
+    }
+
+    /// `caller` cannot dial `called`.
+    pub(super) fn call_back(
+        &mut self,
+        from: NodeId,
+        (caller, called): (NodeId, NodeId),
+        members: &KnownMembers,
+        peers: &Peers,
+        outputs: &mut VecDeque<Output>,
+        now: Timestamp,
+    ) {
+        if called == self.me && self.is_spare(caller, members) {
+            self.calling.insert(caller, now + DIALLING);
+            outputs.push_back(Output::Dial { node: caller });
+        } else if from == caller && peers.is_linked(called) {
+            let message = Message::CallBack { swarm: self.swarm, caller, called };
+            outputs.push_back(Output::Send { to: called, message });
+        }
+    }
+
+    /// Whether a member runs: by its link, or by gossip in a large swarm, where most members have no link.
+    pub(super) fn is_here(&self, node: NodeId, members: &KnownMembers, peers: &Peers) -> bool {
+        match members.get(node) {
+            Some(member) if self.is_sparse() => member.state.is_present(),
+            _ => node == self.me || peers.is_linked(node),
+        }
+    }
+}
+
+impl JoinedSwarm {
+    /// Whether the swarm is so large that a member keeps links only with the members that it needs.
+    pub(crate) fn is_sparse(&self) -> bool {
+        self.links.is_sparse()
+    }
+
+    /// Members have changed.
+    pub(super) fn choose_links_again(&mut self) {
+        self.links.find_neighbours(&self.members);
+        self.choose_links();
+        self.links.watch(&self.members, &mut self.peers, &mut self.outputs);
+    }
+
+    /// The ring or a group may have changed. A large swarm needs links with the nodes that hold the partitions of this
+    /// one, or should.
+    pub(super) fn choose_links(&mut self) {
+        let is_large = self.members.gossip().neighbours().is_some();
         let mut fellows = Vec::new();
-        for partition in self.partition_ids() {
+        for partition in self.partition_ids().take_while(|_| is_large) {
             let wanted = self.placed_for(partition);
             if let Some(group) = self.driver.group(partition) {
                 fellows.extend(self.with_room(self.targets(partition, &group.voters), &group));
@@ -130,69 +290,7 @@ impl JoinedSwarm {
                 fellows.extend(wanted);
             }
         }
-        fellows
-    }
-
-    /// Offers to close the links with spare members.
-    pub(crate) fn offer_links(&mut self, now: Timestamp) {
-        self.links.calling.retain(|_, until| now < *until);
-        self.links.unsent.clear();
-        if self.members.has_neighbours(&self.peers) {
-            let spare: Vec<_> = self.peers.linked().filter(|node| self.is_spare(*node)).collect();
-            let offer = |to| Output::SendIfUnused { to, message: Message::Spare { swarm: self.id } };
-            self.outputs.extend(spare.into_iter().map(offer));
-        }
-    }
-
-    /// A member doesn't need its link with this node.
-    pub(crate) fn link_offered(&mut self, node: NodeId) {
-        if self.is_spare(node) && self.members.has_neighbours(&self.peers) {
-            self.outputs.push_back(Output::CloseIfUnused { node });
-        }
-    }
-
-    /// Sends a message to a member that this node [`reaches`](Self::reaches), now or as soon as it is linked.
-    pub(super) fn send_or_dial(&mut self, to: NodeId, message: Message) {
-        if self.is_spare(to) {
-            self.outputs.push_back(Output::Dial { node: to });
-        }
-        if self.peers.is_linked(to) {
-            self.outputs.push_back(Output::Send { to, message });
-        } else if self.links.unsent.values().map(Vec::len).sum::<usize>() < MAX_UNSENT {
-            self.links.unsent.entry(to).or_default().push(message);
-        }
-    }
-
-    /// Whether earlier messages still wait for the link with a member.
-    pub(super) fn has_unsent(&self, to: NodeId) -> bool {
-        self.links.unsent.contains_key(&to)
-    }
-
-    /// The swarm has dissolved: its members may turn up in another one.
-    pub(super) fn forget_spare(&mut self) {
-        let spare: Vec<_> = self.members.staying().filter(|node| !self.is_needed(*node)).collect();
-        self.outputs.extend(spare.into_iter().map(|node| Output::Forget { node }));
-    }
-
-    pub(super) fn send_unsent(&mut self, to: NodeId) {
-        let unsent = self.links.unsent.remove(&to).unwrap_or_default();
-        self.outputs.extend(unsent.into_iter().map(|message| Output::Send { to, message }));
-    }
-
-    /// A dial has failed.
-    pub(crate) fn not_linked(&mut self, node: NodeId, now: Timestamp) {
-        let is_for_request = self.is_spare(node) && !self.links.calling.contains_key(&node);
-        if !is_for_request || now < self.links.next_call_back || !self.members.has_neighbours(&self.peers) {
-            return;
-        }
-        self.links.next_call_back = now + CALL_BACK_INTERVAL;
-        let present = self.members.gossip().members().filter(|member| member.state.is_present());
-        let mut between = neighbours(node, present.map(|member| member.node));
-        between.retain(|other| self.reaches(*other));
-        if let Some(between) = between.into_iter().choose(&mut self.rng) {
-            self.links.calling.insert(between, now + DIALLING);
-            self.send_or_dial(between, Message::CallBack { swarm: self.id, caller: self.me, called: node });
-        }
+        self.links.choose(fellows, &self.members, &mut self.outputs);
     }
 
     /// This node has tried whether a linked member can be dialled.
@@ -200,14 +298,8 @@ impl JoinedSwarm {
         self.peers.note_dial_back(node, has_answered, now);
     }
 
-    /// `caller` cannot dial `called`.
-    pub(crate) fn call_back(&mut self, from: NodeId, caller: NodeId, called: NodeId, now: Timestamp) {
-        if called == self.me && self.is_spare(caller) {
-            self.links.calling.insert(caller, now + DIALLING);
-            self.outputs.push_back(Output::Dial { node: caller });
-        } else if from == caller && self.peers.is_linked(called) {
-            let message = Message::CallBack { swarm: self.id, caller, called };
-            self.outputs.push_back(Output::Send { to: called, message });
-        }
+    /// A dial has failed.
+    pub(crate) fn not_linked(&mut self, node: NodeId, now: Timestamp) {
+        self.links.ask_call_back(node, &self.members, &self.peers, &mut self.rng, &mut self.outputs, now);
     }
 }

@@ -187,7 +187,7 @@ impl JoinedSwarm {
             disk: DiskState::default(),
             driver,
             peers: Peers::new(me),
-            links: NeededLinks::default(),
+            links: NeededLinks::new(me, id),
             news: PendingNews::default(),
             rng: StdRng::seed_from_u64(!seed),
             leaders,
@@ -297,7 +297,7 @@ impl JoinedSwarm {
         self.driver.link_up(node, now);
         self.tell_facts(node);
         self.compare_hosts(node);
-        self.send_unsent(node);
+        self.links.send_unsent(node, &mut self.outputs);
         let leads: Vec<_> = self.my_leads().collect();
         if !leads.is_empty() {
             let message = Message::Leading { swarm: self.id, leads };
@@ -310,7 +310,7 @@ impl JoinedSwarm {
     pub(crate) fn link_down(&mut self, node: NodeId, now: Timestamp) {
         self.stops_link_down(node, now);
         self.peers.link_down(node, now);
-        self.watch_links();
+        self.links.watch(&self.members, &mut self.peers, &mut self.outputs);
         self.leaders.link_down(node);
         self.members.gossip_mut().link_down(node, now);
         self.driver.link_down(node, now);
@@ -344,9 +344,18 @@ impl JoinedSwarm {
             Message::Compare { swarm, checksums, reply } if swarm == self.id => {
                 self.compare(from, checksums, reply);
             }
-            Message::Spare { swarm } if swarm == self.id => self.link_offered(from),
+            Message::Spare { swarm } if swarm == self.id => {
+                self.links.hear_offer(from, &self.members, &self.peers, &mut self.outputs);
+            }
             Message::CallBack { swarm, caller, called } if swarm == self.id => {
-                self.call_back(from, caller, called, now);
+                self.links.call_back(
+                    from,
+                    (caller, called),
+                    &self.members,
+                    &self.peers,
+                    &mut self.outputs,
+                    now,
+                );
             }
             Message::Stopping { swarm } if swarm == self.id => {
                 self.hear_stop(from);
@@ -415,7 +424,7 @@ impl JoinedSwarm {
             self.peers.set_groups(self.driver.replicas().filter_map(|id| self.driver.group(id)));
             self.reconcile(now);
             self.choose_links();
-            self.watch_links();
+            self.links.watch(&self.members, &mut self.peers, &mut self.outputs);
         }
     }
 
@@ -424,13 +433,13 @@ impl JoinedSwarm {
         self.note_issued(self.issued());
         self.facts.forget_former(&self.members, &self.peers);
         self.repeat_hosts();
-        self.offer_links(now);
+        self.links.offer(&self.members, &self.peers, &mut self.outputs, now);
     }
 
     /// Drops all replicas, because the swarm has dissolved.
     pub(crate) fn dissolve(&mut self, outputs: &mut VecDeque<Output>, now: Timestamp) {
         self.driver.dissolve();
-        self.forget_spare();
+        self.links.forget_spare(&self.members, &mut self.outputs);
         self.drain_driver(now);
         outputs.append(&mut self.outputs);
     }
@@ -473,6 +482,7 @@ impl JoinedSwarm {
         self.leaders.check_invariants(&self.peers)?;
         self.stops.check_invariants(&self.peers)?;
         self.facts.check_invariants()?;
+        self.links.check_invariants(&self.peers)?;
         self.exports.check_invariants()?;
         self.placement.check_invariants()?;
         self.members.check_invariants()

@@ -51,10 +51,11 @@ impl JoinedSwarm {
                 }
                 continue;
             }
-            if self.reaches(leader) {
+            if self.links.reaches(leader, &self.members, &self.peers) {
                 by_node.entry(leader).or_default().push(notice);
             }
-            let is_stuck = !self.reaches(leader) || self.has_unsent(leader);
+            let is_stuck =
+                !self.links.reaches(leader, &self.members, &self.peers) || self.links.has_unsent(leader);
             if is_stuck
                 && !forwarded
                 && let Some(between) = self.peers.linked().choose(&mut self.rng)
@@ -65,7 +66,7 @@ impl JoinedSwarm {
         for (to, notices) in by_node {
             for notices in notices.chunks(MAX_NOTICES) {
                 let message = Message::Transactions { swarm: self.id, notices: notices.to_vec(), forwarded };
-                self.send_or_dial(to, message);
+                self.links.send_or_dial(to, message, &self.members, &self.peers, &mut self.outputs);
             }
         }
     }

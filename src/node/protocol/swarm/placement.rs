@@ -115,7 +115,7 @@ impl JoinedSwarm {
             self.choose_links_again();
         }
         for node in changed {
-            self.tell_link(node);
+            self.links.tell(node, &self.members, &mut self.outputs);
         }
         if self.placement.is_stale && (!self.is_sparse() || self.placement.next_build <= now) {
             self.placement.is_stale = false;

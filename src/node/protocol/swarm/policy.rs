@@ -39,7 +39,7 @@ impl JoinedSwarm {
         self.reconcile_soon(now);
         self.repeat_facts();
         for node in removed {
-            self.tell_link(node);
+            self.links.tell(node, &self.members, &mut self.outputs);
         }
         if self.members.policy().has_removed(self.me) {
             self.leave(LastCopies::Keep, now);

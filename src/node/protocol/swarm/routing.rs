@@ -113,7 +113,9 @@ impl JoinedSwarm {
         let may_forward = request.mark_forwarded();
         let (swarm, partition) = match recipient {
             Recipient::Leader(swarm, partition) | Recipient::Replica(swarm, partition) => (swarm, partition),
-            Recipient::Exporter(node) if node != self.me && may_forward && self.reaches(node) => {
+            Recipient::Exporter(node)
+                if node != self.me && may_forward && self.links.reaches(node, &self.members, &self.peers) =>
+            {
                 self.outputs.push_back(Output::Forward { request_id, to: node, request });
                 return Ok(());
             }
@@ -208,7 +210,8 @@ impl JoinedSwarm {
     /// Whether a partition without a replica on this node has a leader. One that is linked must say so itself: it may have
     /// come back without its replica.
     fn is_led_elsewhere(&self, id: PartitionId) -> bool {
-        let is_unlinked_spare = |node: NodeId| !self.peers.is_linked(node) && self.is_spare(node);
+        let is_unlinked_spare =
+            |node: NodeId| !self.peers.is_linked(node) && self.links.is_spare(node, &self.members);
         self.leaders.is_announced(id) || self.leaders.of(id).is_some_and(is_unlinked_spare)
     }
 
@@ -416,7 +419,8 @@ impl JoinedSwarm {
                 Refusal::NotLeader { leader }
             });
         }
-        if let Some(leader) = leader.filter(|leader| self.reaches(*leader)) {
+        if let Some(leader) = leader.filter(|leader| self.links.reaches(*leader, &self.members, &self.peers))
+        {
             return Route::There(leader);
         }
         if holds {
@@ -426,7 +430,11 @@ impl JoinedSwarm {
                 Refusal::NoQuorum
             });
         }
-        let replicas = self.placed_for(partition).iter().copied().filter(|node| self.reaches(*node));
+        let replicas = self
+            .placed_for(partition)
+            .iter()
+            .copied()
+            .filter(|node| self.links.reaches(*node, &self.members, &self.peers));
         let replica = replicas.min_by_key(|node| !self.peers.is_linked(*node));
         replica.map_or(Route::Nowhere(Refusal::NoQuorum), Route::There)
     }
