@@ -10,21 +10,156 @@
 
 use std::collections::BTreeSet;
 
-use super::{JoinedSwarm, MemberNotes};
+use super::facts::MemberFacts;
+use super::peers::Peers;
+use super::{JoinedSwarm, KnownMembers, MemberNotes, NeededLinks, Profiles};
 use crate::protocol::Output;
-use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::id::{NodeId, PartitionId, SwarmId};
+use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::level::Level;
 use roundtable_core::ring::{Domain, Host, Hosts};
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MAX_SHOWN_MEMBERS, Message, NodeName, StartPhase};
 
 /// Where the other members run, and their names.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct KnownHosts {
-    pub(super) of: Hosts,
-    pub(super) names: VecMap<NodeId, NodeName>,
+    me: NodeId,
+    swarm: SwarmId,
+    // Invariant: this node is not among them: its facts have its host.
+    of: Hosts,
+    names: VecMap<NodeId, NodeName>,
     /// The member that this node last compared them with.
     told_to: Option<NodeId>,
+}
+
+impl KnownHosts {
+    pub(super) fn new(me: NodeId, swarm: SwarmId) -> Self {
+        Self { me, swarm, of: Hosts::new(), names: VecMap::new(), told_to: None }
+    }
+
+    fn resume(&mut self, others: Hosts, names: Vec<(NodeId, NodeName)>) {
+        (self.of, self.names) = (others, names.into_iter().collect());
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        ensure!(!self.of.contains_key(&self.me));
+        Ok(())
+    }
+
+    pub(super) fn others(&self) -> &Hosts {
+        &self.of
+    }
+
+    pub(super) fn names(&self) -> &VecMap<NodeId, NodeName> {
+        &self.names
+    }
+
+    /// The host and the name of a member, this node included.
+    pub(super) fn get<'a>(
+        &'a self,
+        node: NodeId,
+        facts: &'a MemberFacts,
+    ) -> Option<(&'a Host, Option<&'a NodeName>)> {
+        if node == self.me {
+            return Some((&facts.own().host, facts.own().name.as_ref()));
+        }
+        Some((self.of.get(&node)?, self.names.get(&node)))
+    }
+
+    /// Notes where a member runs, and its name. Returns whether that is news.
+    fn note(&mut self, node: NodeId, host: Host, name: Option<NodeName>, profiles: &mut Profiles) -> bool {
+        let has_room = self.of.len() < MAX_SHOWN_MEMBERS || self.of.contains_key(&node);
+        if node == self.me || !has_room {
+            return false;
+        }
+        profiles.note_run(node, host.start);
+        if self.of.get(&node) == Some(&host) && self.names.get(&node) == name.as_ref() {
+            return false;
+        }
+        self.of.insert(node, host);
+        match name {
+            Some(name) => self.names.insert(node, name),
+            None => self.names.remove(&node),
+        };
+        true
+    }
+
+    pub(super) fn is_durable(&self, node: NodeId, facts: &MemberFacts) -> bool {
+        self.get(node, facts).is_some_and(|(host, _)| host.durable)
+    }
+
+    /// The messages with the profiles and hosts of these members.
+    pub(super) fn about(
+        &self,
+        nodes: impl Iterator<Item = NodeId>,
+        facts: &MemberFacts,
+        members: &KnownMembers,
+        profiles: &Profiles,
+    ) -> Vec<Message> {
+        let known = |node| self.get(node, facts).map(|(host, name)| (node, host.clone(), name.cloned()));
+        let nodes = nodes.filter(|node| *node != self.me || !members.is_listening());
+        let hosts: Vec<_> = nodes.filter_map(known).take(MAX_SHOWN_MEMBERS).collect();
+        let mut messages = profiles.about(self.swarm, hosts.iter().map(|(node, ..)| *node));
+        messages.push(Message::Hosts { swarm: self.swarm, hosts });
+        messages
+    }
+
+    /// The hosts as the members have told them, this node's included.
+    pub(super) fn told(&self, facts: &MemberFacts) -> Hosts {
+        let others = self.of.iter().take(MAX_SHOWN_MEMBERS - 1).map(|(node, host)| (*node, host.clone()));
+        others.chain([(self.me, facts.own().host.clone())]).collect()
+    }
+
+    /// The hosts with the present names of their machines: members that are not back since a reboot have the old one.
+    pub(super) fn current(
+        &self,
+        facts: &MemberFacts,
+        links: &NeededLinks,
+        members: &KnownMembers,
+        peers: &Peers,
+    ) -> Hosts {
+        let mut hosts = self.told(facts);
+        let here = hosts
+            .iter()
+            .filter(|(node, _)| links.is_here(**node, members, peers))
+            .map(|(_, host)| host.clone());
+        let renamed: VecMap<_, _> = here.filter_map(|host| host.previous_machine.zip(host.machine)).collect();
+        for (_, host) in hosts.iter_mut().filter(|(node, _)| !links.is_here(**node, members, peers)) {
+            if let Some(name) = host.machine.as_ref().and_then(|name| renamed.get(name)) {
+                host.machine = Some(name.clone());
+            }
+        }
+        hosts
+    }
+
+    /// Forgets the hosts of nodes that are no members. Returns the linked member whose turn it is to compare the rest.
+    pub(super) fn tidy_up(
+        &mut self,
+        members: &KnownMembers,
+        peers: &Peers,
+        profiles: &mut Profiles,
+    ) -> Option<NodeId> {
+        let staying: BTreeSet<NodeId> = members.staying().collect();
+        self.of.retain(|node, _| staying.contains(node) || peers.is_linked(*node));
+        self.names.retain(|node, _| self.of.contains_key(node) || members.get(*node).is_some());
+        profiles.retain(|node| self.of.contains_key(&node) || members.get(node).is_some());
+        let later = peers.linked().find(|node| *node > self.told_to.unwrap_or(self.me));
+        self.told_to = Some(later.or(peers.linked().next())?);
+        self.told_to
+    }
+
+    /// The hosts that count for placement; `None` below level 2.
+    pub(super) fn placing(
+        &self,
+        facts: &MemberFacts,
+        links: &NeededLinks,
+        members: &KnownMembers,
+        peers: &Peers,
+    ) -> Option<Hosts> {
+        (facts.own().level >= Level::TWO)
+            .then(|| members.of_holders(self.current(facts, links, members, peers)))
+    }
 }
 
 impl JoinedSwarm {
@@ -33,43 +168,22 @@ impl JoinedSwarm {
         if let Some(before) = hosts.remove(&self.me) {
             self.facts.resume(before);
         }
-        self.hosts.of = hosts;
-        self.hosts.names = notes.names.into_iter().collect();
+        self.hosts.resume(hosts, notes.names);
         self.start_phase = if notes.is_joining { StartPhase::Joining } else { StartPhase::Returning };
         self.placement.is_stale = true;
     }
 
-    /// Notes where a member runs, and its name.
     pub(super) fn note_host(&mut self, node: NodeId, host: Host, name: Option<NodeName>) {
-        let has_room = self.hosts.of.len() < MAX_SHOWN_MEMBERS || self.hosts.of.contains_key(&node);
-        if node == self.me || !has_room {
-            return;
+        if self.hosts.note(node, host, name, &mut self.profiles) {
+            self.placement.is_stale = true;
+            self.pass_host_on(node);
         }
-        self.profiles.note_run(node, host.start);
-        if self.host_of(node) == Some((&host, name.as_ref())) {
-            return;
-        }
-        self.placement.is_stale = true;
-        self.hosts.of.insert(node, host);
-        match name {
-            Some(name) => self.hosts.names.insert(node, name),
-            None => self.hosts.names.remove(&node),
-        };
-        self.pass_host_on(node);
     }
 
     pub(super) fn pass_host_on(&mut self, node: NodeId) {
-        if self.is_sparse() && self.hosts.of.contains_key(&node) {
+        if self.is_sparse() && self.hosts.others().contains_key(&node) {
             self.news.hosts.insert(node);
         }
-    }
-
-    /// The host and the name of a member, this node included.
-    pub(super) fn host_of(&self, node: NodeId) -> Option<(&Host, Option<&NodeName>)> {
-        if node == self.me {
-            return Some((&self.facts.own().host, self.facts.own().name.as_ref()));
-        }
-        Some((self.hosts.of.get(&node)?, self.hosts.names.get(&node)))
     }
 
     /// A member has passed on what it knows.
@@ -80,76 +194,25 @@ impl JoinedSwarm {
                 (known.start, known_name.is_some()) < (host.start, name.is_some())
                     && !self.peers.is_linked(node)
             };
-            if self.host_of(node).is_none_or(is_newer) {
+            if self.hosts.get(node, &self.facts).is_none_or(is_newer) {
                 self.note_host(node, host, name);
             }
         }
     }
 
-    /// The messages with the profiles and hosts of these members.
-    pub(super) fn about_hosts(&self, nodes: impl Iterator<Item = NodeId>) -> Vec<Message> {
-        let known = |node| self.host_of(node).map(|(host, name)| (node, host.clone(), name.cloned()));
-        let nodes = nodes.filter(|node| *node != self.me || !self.members.is_listening());
-        let hosts: Vec<_> = nodes.filter_map(known).take(MAX_SHOWN_MEMBERS).collect();
-        let mut messages = self.profiles.about(self.id, hosts.iter().map(|(node, ..)| *node));
-        messages.push(Message::Hosts { swarm: self.id, hosts });
-        messages
-    }
-
     pub(super) fn tell_hosts(&mut self, to: NodeId) {
-        let messages = self.about_hosts(std::iter::once(self.me).chain(self.hosts.of.keys().copied()));
+        let messages = self.hosts.about(
+            std::iter::once(self.me).chain(self.hosts.others().keys().copied()),
+            &self.facts,
+            &self.members,
+            &self.profiles,
+        );
         self.outputs.extend(messages.into_iter().map(|message| Output::Send { to, message }));
     }
 
     /// Sends a member all known hosts. In a large swarm, it sends checksums first, and the hosts only if those differ.
     pub(super) fn compare_hosts(&mut self, to: NodeId) {
         if self.is_sparse() { self.tell_checksums(to, true) } else { self.tell_hosts(to) }
-    }
-
-    /// Forgets the hosts of nodes that are no members, and compares the rest with the next linked member in turn.
-    pub(super) fn repeat_hosts(&mut self) {
-        let members: BTreeSet<NodeId> = self.members.staying().collect();
-        self.hosts.of.retain(|node, _| members.contains(node) || self.peers.is_linked(*node));
-        self.hosts
-            .names
-            .retain(|node, _| self.hosts.of.contains_key(node) || self.members.get(*node).is_some());
-        self.profiles.retain(|node| self.hosts.of.contains_key(&node) || self.members.get(node).is_some());
-        let later = self.peers.linked().find(|node| *node > self.hosts.told_to.unwrap_or(self.me));
-        let next = later.or(self.peers.linked().next());
-        if let Some(to) = next {
-            self.hosts.told_to = Some(to);
-            self.compare_hosts(to);
-        }
-    }
-
-    /// The hosts as the members have told them, this node's included.
-    pub(super) fn told_hosts(&self) -> Hosts {
-        let others =
-            self.hosts.of.iter().take(MAX_SHOWN_MEMBERS - 1).map(|(node, host)| (*node, host.clone()));
-        others.chain([(self.me, self.facts.own().host.clone())]).collect()
-    }
-
-    /// The hosts with the present names of their machines: members that are not back since a reboot have the old one.
-    pub(super) fn current_hosts(&self) -> Hosts {
-        let mut hosts = self.told_hosts();
-        let here = hosts
-            .iter()
-            .filter(|(node, _)| self.links.is_here(**node, &self.members, &self.peers))
-            .map(|(_, host)| host.clone());
-        let renamed: VecMap<_, _> = here.filter_map(|host| host.previous_machine.zip(host.machine)).collect();
-        for (_, host) in
-            hosts.iter_mut().filter(|(node, _)| !self.links.is_here(**node, &self.members, &self.peers))
-        {
-            if let Some(name) = host.machine.as_ref().and_then(|name| renamed.get(name)) {
-                host.machine = Some(name.clone());
-            }
-        }
-        hosts
-    }
-
-    /// The hosts that count for placement; `None` below level 2.
-    pub(super) fn placing_hosts(&self) -> Option<Hosts> {
-        (self.level() >= Level::TWO).then(|| self.members.of_holders(self.current_hosts()))
     }
 
     /// The nodes that should hold a partition with these voters, the owner first.

@@ -180,7 +180,7 @@ impl JoinedSwarm {
             facts: MemberFacts::new(me, level, host, config),
             members: KnownMembers::new(me, membership),
             placement: ReplicaPlacement::alone(me, partitions, config, now),
-            hosts: KnownHosts::default(),
+            hosts: KnownHosts::new(me, id),
             profiles: Profiles::new(me, config.incarnation, &config.labels),
             successors: Successors::new(config),
             durable: config.durable,
@@ -432,7 +432,9 @@ impl JoinedSwarm {
     pub(crate) fn tidy_up(&mut self, now: Timestamp) {
         self.note_issued(self.issued());
         self.facts.forget_former(&self.members, &self.peers);
-        self.repeat_hosts();
+        if let Some(to) = self.hosts.tidy_up(&self.members, &self.peers, &mut self.profiles) {
+            self.compare_hosts(to);
+        }
         self.links.offer(&self.members, &self.peers, &mut self.outputs, now);
     }
 
@@ -483,6 +485,7 @@ impl JoinedSwarm {
         self.stops.check_invariants(&self.peers)?;
         self.facts.check_invariants()?;
         self.links.check_invariants(&self.peers)?;
+        self.hosts.check_invariants()?;
         self.exports.check_invariants()?;
         self.placement.check_invariants()?;
         self.members.check_invariants()

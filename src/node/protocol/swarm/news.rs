@@ -43,7 +43,8 @@ impl JoinedSwarm {
         // Leave out nodes that are gone: members forget their hosts, and would keep teaching them to each other.
         hosts.retain(|node| self.members.stays(*node));
         let leaders = (!leaders.is_empty()).then(|| self.about_leaders(leaders.into_iter()));
-        let hosts = (!hosts.is_empty()).then(|| self.about_hosts(hosts.into_iter()));
+        let hosts = (!hosts.is_empty())
+            .then(|| self.hosts.about(hosts.into_iter(), &self.facts, &self.members, &self.profiles));
         for to in self.members.gossip().listeners() {
             let messages = leaders.iter().chain(hosts.iter().flatten()).cloned();
             self.outputs.extend(messages.map(|message| Output::Send { to, message }));
@@ -70,7 +71,8 @@ impl JoinedSwarm {
         let add = |sum, number: u64| crc32c::crc32c_append(sum, &number.to_be_bytes());
         let leaders = self.leaders.all().iter().map(|known| known.map_or(0, |(term, _)| term)).fold(0, add);
         let staying = self.members.gossip().members().filter(|member| member.state != MemberState::Left);
-        let hosts = staying.filter_map(|member| Some((member.node, self.host_of(member.node)?)));
+        let hosts =
+            staying.filter_map(|member| Some((member.node, self.hosts.get(member.node, &self.facts)?)));
         let hosts = hosts.fold(0, |sum, (node, (host, name))| {
             let sum = add(
                 add(crc32c::crc32c_append(sum, &node.public_key()[..8]), host.start),

@@ -125,7 +125,7 @@ impl JoinedSwarm {
             self.choose_links_again();
             if self.durable {
                 let members = self.members.to_remember(&self.peers);
-                let name = |it: &RememberedMember| Some((it.node, self.hosts.names.get(&it.node)?.clone()));
+                let name = |it: &RememberedMember| Some((it.node, self.hosts.names().get(&it.node)?.clone()));
                 let notes = MemberNotes {
                     names: members.iter().filter_map(name).collect(),
                     is_joining: self.start_phase == StartPhase::Joining,
@@ -133,7 +133,7 @@ impl JoinedSwarm {
                 self.outputs.push_back(Output::Remember {
                     members,
                     notes,
-                    hosts: self.members.of_holders(self.told_hosts()),
+                    hosts: self.members.of_holders(self.hosts.told(&self.facts)),
                 });
             }
         }
@@ -205,7 +205,7 @@ impl JoinedSwarm {
             // Leave a stopped partner off the ring, or storing a dataset's block would need both nodes.
             members.retain(|(node, _)| self.stops.partner != Some(*node));
         }
-        let hosts = self.placing_hosts();
+        let hosts = self.hosts.placing(&self.facts, &self.links, &self.members, &self.peers);
         // A member tells its host within moments. A guess would move replicas twice.
         members.retain(|(node, _)| hosts.as_ref().is_none_or(|hosts| hosts.contains_key(node)));
         let hosts = hosts.unwrap_or_default();

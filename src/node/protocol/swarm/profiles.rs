@@ -92,7 +92,7 @@ impl Profiles {
 impl JoinedSwarm {
     pub(super) fn hear_profiles(&mut self, profiles: Vec<(NodeId, Profile)>) {
         for (node, profile) in profiles {
-            if node != self.me && self.profiles.merge(node, profile, &self.hosts.of) {
+            if node != self.me && self.profiles.merge(node, profile, self.hosts.others()) {
                 self.pass_host_on(node);
             }
         }
@@ -100,7 +100,7 @@ impl JoinedSwarm {
 
     /// A linked member has announced its stop.
     pub(super) fn hear_stop(&mut self, node: NodeId) {
-        if let Some(start) = self.hosts.of.get(&node).map(|host| host.start) {
+        if let Some(start) = self.hosts.others().get(&node).map(|host| host.start) {
             self.hear_profiles(vec![(node, Profile { start, labels: Labels::default(), stops: true })]);
         }
     }
@@ -113,7 +113,9 @@ impl JoinedSwarm {
         for mut member in self.view(now).members {
             let node = member.node;
             let is_unheard = member.since_ms.is_none() && is_new(self.me);
-            if is_unheard || member.state.is_present() && is_new(node) && self.host_of(node).is_none() {
+            if is_unheard
+                || member.state.is_present() && is_new(node) && self.hosts.get(node, &self.facts).is_none()
+            {
                 list.is_complete = false;
                 continue;
             }
@@ -126,7 +128,7 @@ impl JoinedSwarm {
                 MemberState::Dead => Presence::Dead,
                 MemberState::Alive | MemberState::Suspect => Presence::Alive,
             };
-            let machine = self.host_of(node).and_then(|(host, _)| host.machine.as_ref());
+            let machine = self.hosts.get(node, &self.facts).and_then(|(host, _)| host.machine.as_ref());
             if machine
                 .zip(self.facts.own().host.machine.as_ref())
                 .is_some_and(|(theirs, ours)| theirs != ours)
@@ -135,7 +137,7 @@ impl JoinedSwarm {
                 member.addresses.retain(|address| !is_loopback(address));
             }
             let name =
-                if node == self.me { self.facts.own().name.as_ref() } else { self.hosts.names.get(&node) };
+                if node == self.me { self.facts.own().name.as_ref() } else { self.hosts.names().get(&node) };
             let labels = self.profiles.get(node).map(|profile| profile.labels.clone()).unwrap_or_default();
             list.members.push(MemberInfo::new(node, name.cloned(), member.addresses, labels, presence));
         }

@@ -121,11 +121,7 @@ impl JoinedSwarm {
     fn may_go_on(&self, staying: NodeId, stopping: NodeId) -> bool {
         self.level() >= Level::THREE
             && self.members.get(staying).is_some_and(|member| !member.draining)
-            && (self.is_durable(staying) || !self.is_durable(stopping))
-    }
-
-    fn is_durable(&self, node: NodeId) -> bool {
-        self.host_of(node).is_some_and(|(host, _)| host.durable)
+            && (self.hosts.is_durable(staying, &self.facts) || !self.hosts.is_durable(stopping, &self.facts))
     }
 
     /// The learners that the only voter of a group keeps even if they are not on the ring: they have the second copy,
@@ -136,7 +132,7 @@ impl JoinedSwarm {
                 member.node == replica.node
                     && (member.state == MemberState::Left || member.draining || member.weight == 0)
             });
-            self.is_durable(replica.node)
+            self.hosts.is_durable(replica.node, &self.facts)
                 && !replica.lost
                 && !has_gone
                 && !self.members.is_given_up(replica.node)

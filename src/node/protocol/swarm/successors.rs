@@ -47,7 +47,7 @@ impl JoinedSwarm {
             MemberState::Alive | MemberState::Left => return false,
         };
         self.successors.last_joined.is_some_and(|joined| member.since <= joined + OVERLAP + suspected_before)
-            && self.hosts.of.get(&member.node).is_some_and(|host| !host.durable)
+            && self.hosts.others().get(&member.node).is_some_and(|host| !host.durable)
             // Fewer members could not take over its votes.
             && self.members.gossip().members().filter(|it| is_holder(it)).nth(ReplicaCount::Three.get() - 1).is_some()
     }

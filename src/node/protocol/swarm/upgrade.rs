@@ -77,7 +77,7 @@ impl JoinedSwarm {
     /// This node and the others that have told a name.
     pub(crate) fn names(&self) -> Vec<(NodeId, NodeName)> {
         let own = self.facts.own().name.iter().map(|name| (&self.me, name));
-        own.chain(&self.hosts.names).map(|(node, name)| (*node, name.clone())).collect()
+        own.chain(self.hosts.names()).map(|(node, name)| (*node, name.clone())).collect()
     }
 
     pub(crate) fn describe(&self, now: Timestamp) -> Description {
@@ -87,7 +87,11 @@ impl JoinedSwarm {
             program: self.facts.program(),
             facts: self.facts.own().clone(),
             partitions,
-            hosts: self.current_hosts().into_iter().collect(),
+            hosts: self
+                .hosts
+                .current(&self.facts, &self.links, &self.members, &self.peers)
+                .into_iter()
+                .collect(),
             disk_hangs: self.disk_hangs(),
             has_older_clients: self.has_older_clients(now),
         }

@@ -108,7 +108,7 @@ impl JoinedSwarm {
         });
         let (mut on_disks, mut in_memory, mut awaited) = (0, 0, 0);
         for member in holders {
-            let told = self.hosts.of.get(&member.node).map(|host| host.durable);
+            let told = self.hosts.others().get(&member.node).map(|host| host.durable);
             match told.or_else(|| *undecided.asked.get(&member.node)?) {
                 Some(true) => on_disks += 1,
                 Some(false) => in_memory += 1,
