@@ -194,7 +194,7 @@ impl JoinedSwarm {
             waits: WaitDeadlines::default(),
             exports,
             transactions: Transactions::default(),
-            stops: Stops::default(),
+            stops: Stops::new(me, id),
             start_phase: StartPhase::Joining,
             verifier: Verifier::new(me, id, now),
             undecided: None,
@@ -303,12 +303,17 @@ impl JoinedSwarm {
             let message = Message::Leading { swarm: self.id, leads };
             self.outputs.push_back(Output::Send { to: node, message });
         }
-        self.stops_link_up(node);
+        if self.stops.link_up(node, &mut self.outputs) {
+            self.placement.is_stale = true;
+        }
         self.reconcile_soon(now + STEP_INTERVAL);
     }
 
     pub(crate) fn link_down(&mut self, node: NodeId, now: Timestamp) {
-        self.stops_link_down(node, now);
+        self.stops.link_down(node);
+        if self.peers.is_stopping(node) {
+            self.reconcile_soon(now);
+        }
         self.peers.link_down(node, now);
         self.links.watch(&self.members, &mut self.peers, &mut self.outputs);
         self.leaders.link_down(node);
@@ -365,7 +370,7 @@ impl JoinedSwarm {
             Message::Verify { swarm, partition, step } if swarm == self.id => {
                 self.verifier.receive(from, partition, step, &mut self.driver);
             }
-            Message::GoesOn { swarm } if swarm == self.id => self.released_by(from),
+            Message::GoesOn { swarm } if swarm == self.id => self.stops.note_release(from, &self.peers),
             _ => {}
         }
     }

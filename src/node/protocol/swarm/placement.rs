@@ -203,7 +203,7 @@ impl JoinedSwarm {
         members.sort_unstable();
         if members.len() == 2 {
             // Leave a stopped partner off the ring, or storing a dataset's block would need both nodes.
-            members.retain(|(node, _)| self.stops.partner != Some(*node));
+            members.retain(|(node, _)| self.stops.partner() != Some(*node));
         }
         let hosts = self.hosts.placing(&self.facts, &self.links, &self.members, &self.peers);
         // A member tells its host within moments. A guess would move replicas twice.
@@ -233,7 +233,7 @@ impl JoinedSwarm {
 
     /// Takes one step for each group that this node leads and that differs from the ring.
     pub(super) fn reconcile(&mut self, now: Timestamp) {
-        if self.stops.since.is_some() {
+        if self.stops.is_stopping() {
             self.hand_over(now);
             self.placement.reconcile_at = now + STEP_INTERVAL;
             return;
@@ -277,7 +277,7 @@ impl JoinedSwarm {
         }
         let progress = |node: NodeId| group.progress.iter().find(|replica| replica.node == node);
         let wanted = self.targets(partition, &group.voters);
-        let mut kept = self.awaited_learners(group);
+        let mut kept = self.stops.awaited_learners(group, &self.members, &self.hosts, &self.facts);
         if Self::is_displaced(&wanted, group) {
             kept.extend(without_room(group).filter(|node| self.placement.ring.members().contains(node)));
         }

@@ -121,7 +121,7 @@ impl JoinedSwarm {
             }
             let presence = match member.state {
                 MemberState::Left => Presence::Left,
-                _ if self.profiles.stops(node) || node == self.me && self.stops.since.is_some() => {
+                _ if self.profiles.stops(node) || node == self.me && self.stops.is_stopping() => {
                     Presence::Stopped
                 }
                 _ if self.profiles.doubted.contains(&node) && is_new(node) => Presence::Dead,
