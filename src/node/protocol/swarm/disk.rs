@@ -1,9 +1,11 @@
 //! A disk that accepts no writes: it is full, or it has stalled. The groups treat both alike.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::JoinedSwarm;
 use crate::protocol::{NodeEvent, Output};
+use roundtable_core::replication::Driver;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::Refusal;
 
@@ -33,34 +35,38 @@ impl DiskState {
         self.others = Some((first, now));
         now.since(first)
     }
+
+    fn hangs(&self) -> bool {
+        self.stalled && !self.full
+    }
+
+    fn set(&mut self, full: bool, stalled: bool, driver: &mut Driver, outputs: &mut VecDeque<Output>) {
+        let hung = self.hangs();
+        (self.full, self.stalled) = (full, stalled);
+        driver.set_full(full || stalled);
+        if self.hangs() != hung {
+            let event = if hung { NodeEvent::StorageAnswers } else { NodeEvent::StorageHangs };
+            outputs.push_back(Output::Event(event));
+        }
+    }
 }
 
 impl JoinedSwarm {
     /// The disk is full, or has free space again.
     pub(crate) fn set_full(&mut self, full: bool) {
-        self.set_disk(full, self.disk.stalled);
+        self.disk.set(full, self.disk.stalled, &mut self.driver, &mut self.outputs);
     }
 
     /// The disk has stalled, or works again.
     pub(crate) fn set_stalled(&mut self, stalled: bool) {
         if self.disk.stalled != stalled {
-            self.set_disk(self.disk.full, stalled);
+            self.disk.set(self.disk.full, stalled, &mut self.driver, &mut self.outputs);
         }
     }
 
     /// Whether the disk has stalled, and not because it is full.
     pub(crate) fn disk_hangs(&self) -> bool {
-        self.disk.stalled && !self.disk.full
-    }
-
-    fn set_disk(&mut self, full: bool, stalled: bool) {
-        let hung = self.disk_hangs();
-        (self.disk.full, self.disk.stalled) = (full, stalled);
-        self.driver.set_full(full || stalled);
-        if self.disk_hangs() != hung {
-            let event = if hung { NodeEvent::StorageAnswers } else { NodeEvent::StorageHangs };
-            self.outputs.push_back(Output::Event(event));
-        }
+        self.disk.hangs()
     }
 }
 

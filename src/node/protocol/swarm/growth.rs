@@ -53,7 +53,8 @@ impl JoinedSwarm {
 
     /// Goes as far as the swarm is said to have grown, but not beyond a recovered partition that has yet to split.
     fn follow_growth(&mut self, now: Timestamp) {
-        let is_unsplit = |depth: &u8| self.partition_ids().any(|id| self.serves_recovered(id, *depth));
+        let is_unsplit =
+            |depth: &u8| self.leaders.partition_ids().any(|id| self.serves_recovered(id, *depth));
         let unsplit = (self.division.depth()..self.heard_growth.depth()).find(is_unsplit);
         let growth = unsplit.map_or(self.heard_growth, |depth| Growth::towards(depth + 1));
         let divisions = self.division.at(growth.depth()).zip(self.division.at(growth.target()));

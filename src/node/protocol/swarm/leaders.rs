@@ -1,14 +1,14 @@
 //! Which node leads each partition, as far as this one knows: it forwards requests there.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
-use super::JoinedSwarm;
 use super::peers::Peers;
 use super::placement::STEP_INTERVAL;
+use super::{JoinedSwarm, KnownMembers, NeededLinks};
 use crate::protocol::Output;
-use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::invariant::{Checked, ensure};
-use roundtable_core::replication::Role;
+use roundtable_core::replication::{Driver, Role};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::Message;
@@ -56,6 +56,56 @@ impl KnownLeaders {
         ensure!(self.announced.values().all(|leader| peers.is_linked(*leader)));
         Ok(())
     }
+
+    /// While the swarm grows, with the children that don't exist yet.
+    pub(super) fn partition_ids(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        (0..).map(PartitionId).take(self.all().len())
+    }
+
+    pub(super) fn my_leads(&self, driver: &Driver) -> impl Iterator<Item = (PartitionId, u64)> {
+        self.partition_ids().filter_map(|partition| {
+            let group = driver.group(partition)?;
+            (group.role == Role::Leader).then_some((partition, group.term))
+        })
+    }
+
+    /// Announces to all linked members which partitions this node has come to lead.
+    pub(super) fn announce(
+        &mut self,
+        swarm: SwarmId,
+        driver: &Driver,
+        peers: &Peers,
+        outputs: &mut VecDeque<Output>,
+    ) {
+        if self.unannounced.is_empty() {
+            return;
+        }
+        let told = std::mem::take(&mut self.unannounced);
+        let leads: Vec<_> = self.my_leads(driver).filter(|(partition, _)| told.contains(partition)).collect();
+        for node in peers.linked() {
+            let message = Message::Leading { swarm, leads: leads.clone() };
+            outputs.push_back(Output::Send { to: node, message });
+        }
+    }
+
+    pub(super) fn about(&self, swarm: SwarmId, partitions: impl Iterator<Item = PartitionId>) -> Message {
+        let known =
+            |partition: PartitionId| self.get(partition).map(|(term, leader)| (partition, term, leader));
+        Message::Leaders { swarm, leaders: partitions.filter_map(known).collect() }
+    }
+
+    /// Whether a partition without a replica on this node has a leader. One that is linked must say so itself: it may have
+    /// come back without its replica.
+    pub(super) fn is_led_elsewhere(
+        &self,
+        id: PartitionId,
+        links: &NeededLinks,
+        members: &KnownMembers,
+        peers: &Peers,
+    ) -> bool {
+        let is_unlinked_spare = |node: NodeId| !peers.is_linked(node) && links.is_spare(node, members);
+        self.is_announced(id) || self.of(id).is_some_and(is_unlinked_spare)
+    }
 }
 
 impl JoinedSwarm {
@@ -99,29 +149,9 @@ impl JoinedSwarm {
             return;
         }
         self.tell_facts(to);
-        let leads: Vec<_> = self.my_leads().collect();
+        let leads: Vec<_> = self.leaders.my_leads(&self.driver).collect();
         if !leads.is_empty() {
             self.outputs.push_back(Output::Send { to, message: Message::Leading { swarm: self.id, leads } });
         }
-    }
-
-    /// Announces to all linked members which partitions this node has come to lead.
-    pub(super) fn tell_leads(&mut self) {
-        if self.leaders.unannounced.is_empty() {
-            return;
-        }
-        let told = std::mem::take(&mut self.leaders.unannounced);
-        let leads: Vec<_> = self.my_leads().filter(|(partition, _)| told.contains(partition)).collect();
-        for node in self.peers.linked() {
-            let message = Message::Leading { swarm: self.id, leads: leads.clone() };
-            self.outputs.push_back(Output::Send { to: node, message });
-        }
-    }
-
-    pub(super) fn my_leads(&self) -> impl Iterator<Item = (PartitionId, u64)> {
-        self.partition_ids().filter_map(|partition| {
-            let group = self.driver.group(partition)?;
-            (group.role == Role::Leader).then_some((partition, group.term))
-        })
     }
 }

@@ -124,7 +124,7 @@ impl JoinedSwarm {
         let has_successor = self.members.has_successor(&self.peers);
         let mut stuck = StuckData::default();
         let mut held = 0;
-        for partition in self.partition_ids() {
+        for partition in self.leaders.partition_ids() {
             let Some(group) = self.driver.group(partition) else { continue };
             held += 1;
             let is_alone = group.voters == [self.me] && !group.damaged;

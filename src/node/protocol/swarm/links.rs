@@ -281,7 +281,7 @@ impl JoinedSwarm {
     pub(super) fn choose_links(&mut self) {
         let is_large = self.members.gossip().neighbours().is_some();
         let mut fellows = Vec::new();
-        for partition in self.partition_ids().take_while(|_| is_large) {
+        for partition in self.leaders.partition_ids().take_while(|_| is_large) {
             let wanted = self.placed_for(partition);
             if let Some(group) = self.driver.group(partition) {
                 fellows.extend(self.with_room(self.targets(partition, &group.voters), &group));

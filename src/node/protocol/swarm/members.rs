@@ -12,6 +12,7 @@ use roundtable_core::gossip::{Change, Member, MemberState, Membership};
 use roundtable_core::id::NodeId;
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::replication::GroupStatus;
 use roundtable_core::ring::{Hosts, PlacementPolicy};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
@@ -52,6 +53,10 @@ impl KnownMembers {
     pub(super) fn check_invariants(&self) -> Checked {
         ensure!(self.remembered.keys().all(|node| !self.dead.contains_key(node)));
         Ok(())
+    }
+
+    pub(super) fn me(&self) -> NodeId {
+        self.me
     }
 
     pub(super) fn gossip(&self) -> &Membership {
@@ -230,28 +235,31 @@ impl KnownMembers {
         hosts.retain(|node, _| holders.contains(node) || *node == self.me);
         hosts
     }
+
+    /// Forgets the members that gossip has forgotten, unless they have a replica. Returns whether there were any.
+    pub(super) fn forget_replaced(
+        &mut self,
+        groups: impl Iterator<Item = GroupStatus>,
+        outputs: &mut VecDeque<Output>,
+    ) -> bool {
+        let mut replaced: BTreeSet<NodeId> = self.forgotten().map(|member| member.node).collect();
+        if replaced.is_empty() {
+            return false;
+        }
+        for group in groups {
+            replaced.retain(|node| !group.voters.contains(node) && !group.learners.contains(node));
+        }
+        for &node in &replaced {
+            self.dead.remove(&node);
+            outputs.push_back(Output::Forget { node });
+        }
+        !replaced.is_empty()
+    }
 }
 
 impl JoinedSwarm {
     pub(crate) fn members(&self) -> &KnownMembers {
         &self.members
-    }
-
-    /// Forgets the members that gossip has forgotten, unless they have a replica.
-    pub(super) fn forget_replaced(&mut self) {
-        let mut replaced: BTreeSet<NodeId> = self.members.forgotten().map(|member| member.node).collect();
-        // While no member with data is present, a node without data can't tell which of them hold replicas.
-        if replaced.is_empty() || self.placement.ring.is_empty() && !self.members.takes_data() {
-            return;
-        }
-        for group in self.groups() {
-            replaced.retain(|node| !group.voters.contains(node) && !group.learners.contains(node));
-        }
-        for node in replaced {
-            self.members.dead.remove(&node);
-            self.outputs.push_back(Output::Forget { node });
-            self.placement.is_stale = true;
-        }
     }
 
     /// These nodes are shut out for good.

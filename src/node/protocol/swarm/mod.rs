@@ -298,7 +298,7 @@ impl JoinedSwarm {
         self.tell_facts(node);
         self.compare_hosts(node);
         self.links.send_unsent(node, &mut self.outputs);
-        let leads: Vec<_> = self.my_leads().collect();
+        let leads: Vec<_> = self.leaders.my_leads(&self.driver).collect();
         if !leads.is_empty() {
             let message = Message::Leading { swarm: self.id, leads };
             self.outputs.push_back(Output::Send { to: node, message });
@@ -424,7 +424,12 @@ impl JoinedSwarm {
             let _ = self.verify(now);
         }
         if self.placement.reconcile_at <= now {
-            self.forget_replaced();
+            // While no member with data is present, a node without data can't tell which of them hold replicas.
+            let knows_holders = !self.placement.ring.is_empty() || self.members.takes_data();
+            let groups = self.leaders.partition_ids().filter_map(|id| self.driver.group(id));
+            if knows_holders && self.members.forget_replaced(groups, &mut self.outputs) {
+                self.placement.is_stale = true;
+            }
             self.place_again(now);
             self.peers.set_groups(self.driver.replicas().filter_map(|id| self.driver.group(id)));
             self.reconcile(now);
@@ -477,7 +482,7 @@ impl JoinedSwarm {
         }
         self.verifier.poll(&mut self.driver, &mut self.outputs, now);
         self.finish_growth(now);
-        self.tell_leads();
+        self.leaders.announce(self.id, &self.driver, &self.peers, &mut self.outputs);
         self.tell_news(now);
         let progress = self.leaving.map_or(LeaveProgress::Member, |leaving| self.try_to_go(leaving, now));
         outputs.append(&mut self.outputs);
@@ -644,11 +649,6 @@ impl JoinedSwarm {
 
     /// This node's replicas.
     fn groups(&self) -> impl Iterator<Item = GroupStatus> {
-        self.partition_ids().filter_map(|partition| self.driver.group(partition))
-    }
-
-    /// While the swarm grows, with the children that don't exist yet.
-    fn partition_ids(&self) -> impl Iterator<Item = PartitionId> + use<> {
-        (0..).map(PartitionId).take(self.leaders.all().len())
+        self.leaders.partition_ids().filter_map(|partition| self.driver.group(partition))
     }
 }

@@ -42,20 +42,13 @@ impl JoinedSwarm {
         let PendingNews { leaders, mut hosts, .. } = std::mem::replace(&mut self.news, next);
         // Leave out nodes that are gone: members forget their hosts, and would keep teaching them to each other.
         hosts.retain(|node| self.members.stays(*node));
-        let leaders = (!leaders.is_empty()).then(|| self.about_leaders(leaders.into_iter()));
+        let leaders = (!leaders.is_empty()).then(|| self.leaders.about(self.id, leaders.into_iter()));
         let hosts = (!hosts.is_empty())
             .then(|| self.hosts.about(hosts.into_iter(), &self.facts, &self.members, &self.profiles));
         for to in self.members.gossip().listeners() {
             let messages = leaders.iter().chain(hosts.iter().flatten()).cloned();
             self.outputs.extend(messages.map(|message| Output::Send { to, message }));
         }
-    }
-
-    fn about_leaders(&self, partitions: impl Iterator<Item = PartitionId>) -> Message {
-        let known = |partition: PartitionId| {
-            self.leaders.get(partition).map(|(term, leader)| (partition, term, leader))
-        };
-        Message::Leaders { swarm: self.id, leaders: partitions.filter_map(known).collect() }
     }
 
     /// A member has passed on who leads.
@@ -95,7 +88,7 @@ impl JoinedSwarm {
     pub(super) fn compare(&mut self, to: NodeId, theirs: Checksums, reply: bool) {
         let ours = self.checksums();
         if ours.leaders != theirs.leaders {
-            let message = self.about_leaders(self.partition_ids());
+            let message = self.leaders.about(self.id, self.leaders.partition_ids());
             self.outputs.push_back(Output::Send { to, message });
         }
         if ours.hosts != theirs.hosts {

@@ -141,7 +141,7 @@ impl JoinedSwarm {
 
     fn member_changed(&mut self, change: &Change) {
         let member = &change.member;
-        self.note_successor(change);
+        self.successors.note(change, &self.members);
         self.members.note_presence(member);
         if change.before != Some(MemberState::Dead) {
             let is_gone = member.state == MemberState::Dead && !self.peers.is_linked(member.node);
@@ -181,7 +181,7 @@ impl JoinedSwarm {
             .members()
             .filter(|member| {
                 let counts = match member.state {
-                    _ if self.is_superseded(member) => false,
+                    _ if self.successors.is_superseded(member, &self.members, &self.hosts) => false,
                     MemberState::Alive | MemberState::Suspect => true,
                     MemberState::Dead if now < member.since + self.replace_after => {
                         grace_ends = grace_ends.min(member.since + self.replace_after);
@@ -240,7 +240,7 @@ impl JoinedSwarm {
         }
         let mut moving = 0;
         let mut unsettled = false;
-        for partition in self.partition_ids() {
+        for partition in self.leaders.partition_ids() {
             let Some(group) = self.driver.group(partition).filter(|group| group.role == Role::Leader) else {
                 continue;
             };
@@ -301,7 +301,7 @@ impl JoinedSwarm {
     /// What this node has seen of its peers, and why it leads partitions of theirs.
     pub(crate) fn peer_report(&self, now: Timestamp) -> Vec<PeerView> {
         let led = |(id, _)| Some((*self.placed_for(id).first()?, self.driver.group(id)?.voters));
-        self.peers.report(&self.my_leads().filter_map(led).collect::<Vec<_>>(), now)
+        self.peers.report(&self.leaders.my_leads(&self.driver).filter_map(led).collect::<Vec<_>>(), now)
     }
 
     fn change(&mut self, partition: PartitionId, change: &replication::Change, base: u64, now: Timestamp) {

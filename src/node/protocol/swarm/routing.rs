@@ -207,25 +207,23 @@ impl JoinedSwarm {
         Ok(())
     }
 
-    /// Whether a partition without a replica on this node has a leader. One that is linked must say so itself: it may have
-    /// come back without its replica.
-    fn is_led_elsewhere(&self, id: PartitionId) -> bool {
-        let is_unlinked_spare =
-            |node: NodeId| !self.peers.is_linked(node) && self.links.is_spare(node, &self.members);
-        self.leaders.is_announced(id) || self.leaders.of(id).is_some_and(is_unlinked_spare)
-    }
-
     /// [`Driver::kept_by_others`](replication::Driver::kept_by_others), unless they have a leader.
     fn kept_by_others(&self) -> impl Iterator<Item = (PartitionId, PartitionId, GroupStatus)> {
-        self.driver.kept_by_others().filter(|(id, ..)| !self.is_led_elsewhere(*id))
+        self.driver
+            .kept_by_others()
+            .filter(|(id, ..)| !self.leaders.is_led_elsewhere(*id, &self.links, &self.members, &self.peers))
     }
 
     /// While the swarm grows: the children that have no leader, and no copy on this node. A view doesn't count children, so
     /// `recover` learns of one that is lost only from a status.
     fn missed_children(&self) -> impl Iterator<Item = PartitionId> {
-        let children = self.partition_ids().skip(self.partitions() as usize);
+        let children = self.leaders.partition_ids().skip(self.partitions() as usize);
         children
-            .filter(|id| self.members.takes_data() && self.driver.lacks(*id) && !self.is_led_elsewhere(*id))
+            .filter(|id| {
+                self.members.takes_data()
+                    && self.driver.lacks(*id)
+                    && !self.leaders.is_led_elsewhere(*id, &self.links, &self.members, &self.peers)
+            })
             .filter(|_| !planted(Mutation::LostChildUnnamed))
     }
 
@@ -532,7 +530,8 @@ impl JoinedSwarm {
 
     /// Holders and waiters of locks, in the partitions that this node leads.
     pub(crate) fn claims(&self) -> u64 {
-        let led = self.partition_ids().filter(|partition| self.driver.leader(*partition) == Some(self.me));
+        let led =
+            self.leaders.partition_ids().filter(|partition| self.driver.leader(*partition) == Some(self.me));
         led.filter_map(|partition| self.driver.state(partition)).map(|state| state.claims() as u64).sum()
     }
 
@@ -543,6 +542,7 @@ impl JoinedSwarm {
 
     pub(crate) fn status(&self) -> Vec<PartitionStatus> {
         let mut groups: BTreeMap<_, _> = self
+            .leaders
             .partition_ids()
             .filter_map(|id| Some((self.number_of(id), (self.driver.group(id)?, self.driver.quorum(id)))))
             .collect();

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use super::JoinedSwarm;
+use super::{KnownHosts, KnownMembers};
 use crate::protocol::CoreConfig;
 use roundtable_core::gossip::{Change, Member, MemberState, MembershipConfig};
 use roundtable_core::ring::ReplicaCount;
@@ -28,28 +28,26 @@ impl Successors {
     pub(super) fn new(config: &CoreConfig) -> Self {
         Self { are_expected: config.replace_after.is_none(), last_joined: None }
     }
-}
 
-impl JoinedSwarm {
     /// Notes a new member. Call it while the members from before a restart are still remembered: those are not new.
-    pub(super) fn note_successor(&mut self, Change { member, before }: &Change) {
-        let is_new = before.is_none() && member.node != self.me && !self.members.is_remembered(member.node);
-        if self.successors.are_expected && is_new && is_holder(member) {
-            self.successors.last_joined = Some(member.since);
+    pub(super) fn note(&mut self, Change { member, before }: &Change, members: &KnownMembers) {
+        let is_new = before.is_none() && member.node != members.me() && !members.is_remembered(member.node);
+        if self.are_expected && is_new && is_holder(member) {
+            self.last_joined = Some(member.since);
         }
     }
 
     /// Whether a member is missing, had its data in memory, and has a successor.
-    pub(super) fn is_superseded(&self, member: &Member) -> bool {
+    pub(super) fn is_superseded(&self, member: &Member, members: &KnownMembers, hosts: &KnownHosts) -> bool {
         let suspected_before = match member.state {
             MemberState::Suspect => Duration::ZERO,
             MemberState::Dead => MembershipConfig::default().suspect_after,
             MemberState::Alive | MemberState::Left => return false,
         };
-        self.successors.last_joined.is_some_and(|joined| member.since <= joined + OVERLAP + suspected_before)
-            && self.hosts.others().get(&member.node).is_some_and(|host| !host.durable)
+        self.last_joined.is_some_and(|joined| member.since <= joined + OVERLAP + suspected_before)
+            && hosts.others().get(&member.node).is_some_and(|host| !host.durable)
             // Fewer members could not take over its votes.
-            && self.members.gossip().members().filter(|it| is_holder(it)).nth(ReplicaCount::Three.get() - 1).is_some()
+            && members.gossip().members().filter(|it| is_holder(it)).nth(ReplicaCount::Three.get() - 1).is_some()
     }
 }
 
