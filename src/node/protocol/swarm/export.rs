@@ -190,7 +190,8 @@ impl JoinedSwarm {
         if !self.exports.make_room(bytes, now) {
             return Err(Refusal::Overloaded);
         }
-        let span = self.division.at(request.depth).and_then(|division| division.with_id(request.partition));
+        let span =
+            self.layout.division().at(request.depth).and_then(|division| division.with_id(request.partition));
         let state = span.and_then(|span| self.driver.freshest_state(request.from, span));
         let state = state
             .ok_or_else(|| Refusal::BadRequest("its replica has moved or was split: try again".to_owned()))?;

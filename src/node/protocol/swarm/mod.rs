@@ -13,6 +13,7 @@ mod export;
 mod facts;
 mod growth;
 mod hosts;
+mod layout;
 mod leaders;
 mod leaving;
 mod links;
@@ -50,6 +51,7 @@ use disk::DiskState;
 use export::Exports;
 use facts::MemberFacts;
 use hosts::KnownHosts;
+use layout::PartitionLayout;
 use leaders::KnownLeaders;
 use leaving::Leaving;
 use links::NeededLinks;
@@ -66,7 +68,7 @@ use roundtable_core::level::Level;
 use roundtable_core::replication::{
     self, Driver, DriverConfig, GroupMessage, GroupStatus, MemoryUse, Stored,
 };
-use roundtable_core::ring::{Division, DomainName, Growth, Host, PartitionCount};
+use roundtable_core::ring::{DomainName, Growth, Host, PartitionCount};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{MemoryStatus, Message, Response, StartPhase};
 use routing::WaitDeadlines;
@@ -88,11 +90,7 @@ pub(crate) struct JoinedSwarm {
     id: SwarmId,
     name: String,
     addresses: Vec<String>,
-    /// The partitions at the depth that all have reached.
-    division: Division,
-    /// The furthest that the swarm is said to have grown.
-    // Invariant: facts.growth <= heard_growth.
-    heard_growth: Growth,
+    layout: PartitionLayout,
     replace_after: Duration,
     facts: MemberFacts,
     members: KnownMembers,
@@ -174,8 +172,7 @@ impl JoinedSwarm {
             id,
             name: config.name.clone(),
             addresses: config.addresses.clone(),
-            division: partitions.into(),
-            heard_growth: Growth::default(),
+            layout: PartitionLayout::new(id, partitions),
             replace_after: config.replace_after.unwrap_or(REPLACE_AFTER),
             facts: MemberFacts::new(me, level, host, config),
             members: KnownMembers::new(me, membership),
@@ -237,7 +234,7 @@ impl JoinedSwarm {
         self.members.resume(members, now + self.replace_after);
         self.driver.restore(self.base(), stored, now);
         self.hear_growth(growth, now);
-        let damaged: Vec<_> = self.driver.damaged().map(|id| self.number_of(id)).collect();
+        let damaged: Vec<_> = self.driver.damaged().map(|id| self.layout.number_of(id)).collect();
         if !damaged.is_empty() {
             self.outputs.push_back(Output::Event(NodeEvent::Damaged { partitions: damaged }));
         }
@@ -496,6 +493,7 @@ impl JoinedSwarm {
         self.facts.check_invariants()?;
         self.links.check_invariants(&self.peers)?;
         self.hosts.check_invariants()?;
+        self.layout.check_invariants(self.growth())?;
         self.exports.check_invariants()?;
         self.placement.check_invariants()?;
         self.members.check_invariants()
@@ -517,13 +515,19 @@ impl JoinedSwarm {
         &self.placement.members
     }
 
+    /// See [`PartitionLayout::number_of`].
+    #[cfg(any(test, feature = "sim"))]
+    pub(crate) fn number_of(&self, id: PartitionId) -> PartitionId {
+        self.layout.number_of(id)
+    }
+
     pub(crate) fn partitions(&self) -> u32 {
-        self.division.count().get()
+        self.layout.division().count().get()
     }
 
     /// The number of partitions that the swarm began with.
     pub(crate) fn base(&self) -> u32 {
-        self.division.base()
+        self.layout.division().base()
     }
 
     /// The swarm that this one was to dissolve into, if a partition on this node is sealed.
@@ -615,7 +619,7 @@ impl JoinedSwarm {
                 }
                 replication::Output::TooLarge { partition, node, bytes } => {
                     let event = NodeEvent::TooLarge {
-                        partition: self.number_of(partition),
+                        partition: self.layout.number_of(partition),
                         node,
                         bytes: bytes as u64,
                     };
@@ -631,7 +635,7 @@ impl JoinedSwarm {
                     );
                 }
                 replication::Output::Superseded { partition, state } => {
-                    let number = self.number_of(partition);
+                    let number = self.layout.number_of(partition);
                     self.outputs.push_back(Output::SetAside(Box::new(LocalCopy {
                         partition,
                         number,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::JoinedSwarm;
 use roundtable_core::id::{PartitionId, SessionId, SwarmId};
-use roundtable_core::ring::{Growth, RingPosition, Span};
+use roundtable_core::ring::{Growth, Span};
 use roundtable_core::state_machine::{Abort, Operation, Origin, Reply, Transacted};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Refusal, Request, Response};
@@ -28,10 +28,6 @@ pub(crate) enum Translation {
 }
 
 impl JoinedSwarm {
-    pub(super) fn has_older_clients(&self, now: Timestamp) -> bool {
-        now < self.older_clients_until
-    }
-
     /// Notes that a client of level 1 has asked for something that cannot follow a split.
     pub(crate) fn note_older_client(&mut self, at: Timestamp) {
         self.older_clients_until = self.older_clients_until.max(at + SEEN_FOR);
@@ -39,12 +35,12 @@ impl JoinedSwarm {
 
     /// The id by which such clients know the swarm.
     pub(crate) fn older_id(&self) -> SwarmId {
-        self.id.at_depth(self.division.depth())
+        self.id.at_depth(self.layout.division().depth())
     }
 
     /// Rewrites the request of a client of level 1, which knows nothing of splits, as a newer client would send it.
     pub(crate) fn translate(&mut self, request: &mut Request, now: Timestamp) -> Translation {
-        let names = follows(request).then(|| self.positions(request));
+        let names = follows(request).then(|| self.layout.positions(request, &self.facts));
         let (Request::Write { swarm, partition, .. }
         | Request::Read { swarm, partition, .. }
         | Request::Wait { swarm, partition, .. }
@@ -56,10 +52,11 @@ impl JoinedSwarm {
             self.note_older_client(now);
         }
         let depth = self.id.depth_in(*swarm).filter(|_| self.growth() > Growth::default());
-        let Some(named) = depth.and_then(|depth| self.division.at(depth)?.numbered(*partition)) else {
+        let Some(named) = depth.and_then(|depth| self.layout.division().at(depth)?.numbered(*partition))
+        else {
             return Translation::Ask;
         };
-        if named.depth() < self.division.depth() {
+        if named.depth() < self.layout.division().depth() {
             return Translation::Answer(Response::Refused(Refusal::OtherSwarm));
         }
         let positions = names.unwrap_or_default();
@@ -77,7 +74,9 @@ impl JoinedSwarm {
             Operation::Renew { .. } => return Translation::Renew(named),
             // The client has grouped these keys by the partitions before a split. After this reply, it groups them
             // again.
-            Operation::Transact { part } if part.keys().any(|key| !named.holds(self.position_of(key))) => {
+            Operation::Transact { part }
+                if part.keys().any(|key| !named.holds(self.layout.position_of(key))) =>
+            {
                 let reply = Reply::Transaction(Transacted::Aborted(Abort::Locked));
                 return Translation::Answer(Response::Reply(reply));
             }
@@ -93,18 +92,6 @@ impl JoinedSwarm {
             _ => {}
         }
         Translation::Ask
-    }
-
-    /// The positions of a request's keys, if they matter.
-    fn positions(&self, request: &Request) -> Vec<RingPosition> {
-        let keys: Vec<&[u8]> = match request {
-            _ if !self.growth().is_under_way() => Vec::new(),
-            Request::Write { operation, .. } => operation.keys().collect(),
-            Request::Read { query, .. } => query.key().into_iter().collect(),
-            Request::Wait { watch, .. } => watch.key().into_iter().collect(),
-            _ => Vec::new(),
-        };
-        keys.into_iter().map(|key| self.position_of(key)).collect()
     }
 }
 

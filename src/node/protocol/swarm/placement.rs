@@ -211,7 +211,7 @@ impl JoinedSwarm {
         let hosts = hosts.unwrap_or_default();
         self.placement.grace_ends = grace_ends;
         self.reconcile_soon(grace_ends);
-        let (partitions, replicas) = (self.division.count(), self.members.policy().replicas());
+        let (partitions, replicas) = (self.layout.division().count(), self.members.policy().replicas());
         if self.placement.members != members
             || self.placement.hosts != hosts
             || self.placement.replicas != replicas

@@ -12,7 +12,7 @@ use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::replication::{self, GroupStatus, Outcome};
-use roundtable_core::ring::{RingPosition, Span};
+use roundtable_core::ring::Span;
 use roundtable_core::state_machine::{Answer, Decision, Key, Operation, Query, Reply, Sender, StateMachine};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{
@@ -81,7 +81,7 @@ impl JoinedSwarm {
         let mut left = Some(MAX_BATCH_READ_BYTES);
         let read = |key: Key| {
             let room = left?;
-            let partition = self.holder_of(&key.name)?;
+            let partition = self.layout.holder_of(&key.name, &self.facts, &self.driver)?;
             let query = if with_values { Query::GetIn { key } } else { Query::Stamps { keys: vec![key] } };
             let answer = self.driver.read_at_once(partition, &query, now)?;
             if let Answer::Entry(Some(entry)) = &answer {
@@ -90,15 +90,6 @@ impl JoinedSwarm {
             left.map(|_| answer)
         };
         keys.into_iter().map(read).collect()
-    }
-
-    /// The partition that has a key, by the replicas of this node.
-    fn holder_of(&self, key: &[u8]) -> Option<PartitionId> {
-        let position = self.position_of(key);
-        (self.division.depth()..=self.growth().target()).find_map(|depth| {
-            let id = self.division.at(depth)?.holding(position).id();
-            self.driver.state(id).filter(|state| state.depth() == depth).map(|_| id)
-        })
     }
 
     /// Hands the request to the driver or forwards it. `Err`: an immediate response.
@@ -130,7 +121,8 @@ impl JoinedSwarm {
             // Batches of renewals are split before they get here; the other requests are answered elsewhere.
             Recipient::ThisNode => return refused(Refusal::BadRequest("not about one partition".to_owned())),
         };
-        let Some(division) = self.id.depth_in(swarm).and_then(|depth| self.division.at(depth)) else {
+        let Some(division) = self.id.depth_in(swarm).and_then(|depth| self.layout.division().at(depth))
+        else {
             return refused(Refusal::OtherSwarm);
         };
         if division.depth() > self.growth().target() {
@@ -141,10 +133,10 @@ impl JoinedSwarm {
             let why = format!("there is no partition {partition}, only {}", division.count());
             return refused(Refusal::BadRequest(why));
         };
-        if let Err(why) = self.check(span, &request) {
+        if let Err(why) = self.layout.check(span, &request, &self.facts) {
             return refused(Refusal::BadRequest(why));
         }
-        if self.awaits_split_for(span) {
+        if self.layout.awaits_split_for(span, &self.driver) {
             // Any other leader of this partition is of an earlier generation.
             return refused(Refusal::NotLeader { leader: None });
         }
@@ -185,11 +177,11 @@ impl JoinedSwarm {
         if !self.members.takes_data() {
             return Err(Refusal::BadRequest("this node holds no data: recover on another one".to_owned()));
         }
-        let Some(partition) = self.id_of(number, depth) else {
+        let Some(partition) = self.layout.id_of(number, depth, &self.leaders) else {
             return Err(Refusal::BadRequest(format!("there is no partition {number}")));
         };
         if let Some((kept, ..)) = self.kept_by_others().find(|(_, keeper, _)| *keeper == partition) {
-            let kept = self.number_of(kept);
+            let kept = self.layout.number_of(kept);
             let why = format!(
                 "its replica has missed a split, and has keys of partition {kept}: recover that one first"
             );
@@ -317,89 +309,6 @@ impl JoinedSwarm {
         Ok(())
     }
 
-    /// Checks the request's limits, and that its key belongs to the partition.
-    fn check(&self, span: Span, request: &Request) -> Result<(), String> {
-        let partition = span.number();
-        let key = match request {
-            Request::Write { operation, .. } => {
-                operation.check().map_err(|error| error.to_string())?;
-                if matches!(operation, Operation::Seal { into, .. } if *into == self.id) {
-                    return Err("a swarm does not dissolve into itself".to_owned());
-                }
-                if operation.key().is_none() && !operation.is_idempotent() {
-                    return Err("only the partition's leader may propose this".to_owned());
-                }
-                self.check_transaction(span, operation)?;
-                // Released clients renew the claims of all parts of a partition by one name.
-                let span = if matches!(operation, Operation::Renew { .. }) { span.before(0) } else { span };
-                if operation.keys().any(|key| !span.holds(self.position_of(key))) {
-                    return Err(format!("a key does not belong to partition {partition}"));
-                }
-                None
-            }
-            Request::Read { query, .. } => {
-                query.check().map_err(|error| error.to_string())?;
-                match query {
-                    Query::GetMany { keys } => {
-                        keys.iter().map(|key| &key.name[..]).find(|key| !span.holds(self.position_of(key)))
-                    }
-                    query => query.key(),
-                }
-            }
-            Request::Wait { watch, .. } => {
-                watch.check().map_err(|error| error.to_string())?;
-                watch.key()
-            }
-            Request::Export { .. }
-            | Request::ExportAll { .. }
-            | Request::Renew { .. }
-            | Request::Glance { .. }
-            | Request::Piece { .. }
-            | Request::Node(_)
-            | Request::Blocks { .. }
-            | Request::Work { .. }
-            | Request::Channels(_)
-            | Request::Shards { .. }
-            | Request::Invite(_)
-            | Request::Relay { .. }
-            | Request::RenewCache { .. }
-            | Request::Access(_) => None,
-        };
-        match key {
-            Some(key) if !span.holds(self.position_of(key)) => {
-                Err(format!("the key does not belong to partition {partition}"))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Checks that the partitions of a transaction can reach each other: a home that does not exist would never release
-    /// the keys.
-    fn check_transaction(&self, span: Span, operation: &Operation) -> Result<(), String> {
-        let start = |id: PartitionId| {
-            let born = self.division.newborn(id).filter(|born| born.depth() <= self.growth().target());
-            born.map(Span::first_position)
-        };
-        let own = span.first_position();
-        let fits = match operation {
-            Operation::Prepare { id, .. } => start(id.home).is_some_and(|home| home < own),
-            Operation::Stage { id, .. } => start(id.home).is_some_and(|home| home <= own),
-            Operation::Commit { id, participants, .. }
-            | Operation::CommitStaged { own: Decision { id, .. }, participants } => {
-                let others = participants.iter().map(|(participant, _)| start(*participant));
-                let ascend = std::iter::once(Some(own)).chain(others).is_sorted_by(|one, next| one < next);
-                let is_staged = matches!(operation, Operation::CommitStaged { .. });
-                id.home == span.id() && ascend && (is_staged || !participants.is_empty())
-            }
-            _ => true,
-        };
-        if fits { Ok(()) } else { Err("these are not the partitions of a transaction".to_owned()) }
-    }
-
-    pub(super) fn position_of(&self, key: &[u8]) -> RingPosition {
-        RingPosition::of_key(self.id.placed_by(key))
-    }
-
     fn route(&self, partition: PartitionId, stale: bool, may_forward: bool) -> Route {
         let holds = self.driver.state(partition).is_some();
         let leader = match self.driver.leader(partition) {
@@ -505,7 +414,8 @@ impl JoinedSwarm {
             *node != self.me && (self.peers.is_linked(*node) || is_present())
         };
         let leaders = self
-            .division
+            .layout
+            .division()
             .spans()
             .map(Span::id)
             .map(|partition| {
@@ -544,9 +454,11 @@ impl JoinedSwarm {
         let mut groups: BTreeMap<_, _> = self
             .leaders
             .partition_ids()
-            .filter_map(|id| Some((self.number_of(id), (self.driver.group(id)?, self.driver.quorum(id)))))
+            .filter_map(|id| {
+                Some((self.layout.number_of(id), (self.driver.group(id)?, self.driver.quorum(id))))
+            })
             .collect();
-        groups.extend(self.kept_by_others().map(|(id, _, group)| (self.number_of(id), (group, None))));
+        groups.extend(self.kept_by_others().map(|(id, _, group)| (self.layout.number_of(id), (group, None))));
         let mut replicas: Vec<PartitionStatus> = groups
             .into_iter()
             .map(|(partition, (group, quorum))| {
@@ -571,7 +483,9 @@ impl JoinedSwarm {
                 }
             })
             .collect();
-        replicas.extend(self.missed_children().map(|id| PartitionStatus::without_state(self.number_of(id))));
+        replicas.extend(
+            self.missed_children().map(|id| PartitionStatus::without_state(self.layout.number_of(id))),
+        );
         replicas.sort_by_key(|replica| replica.partition);
         replicas
     }

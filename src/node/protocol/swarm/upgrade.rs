@@ -81,7 +81,8 @@ impl JoinedSwarm {
     }
 
     pub(crate) fn describe(&self, now: Timestamp) -> Description {
-        let level_of = |partition| Some((self.number_of(partition), self.driver.state(partition)?.level()));
+        let level_of =
+            |partition| Some((self.layout.number_of(partition), self.driver.state(partition)?.level()));
         let partitions = self.driver.replicas().filter_map(level_of).collect();
         Description {
             program: self.facts.program(),
@@ -93,7 +94,7 @@ impl JoinedSwarm {
                 .into_iter()
                 .collect(),
             disk_hangs: self.disk_hangs(),
-            has_older_clients: self.has_older_clients(now),
+            has_older_clients: now < self.older_clients_until,
         }
     }
 }

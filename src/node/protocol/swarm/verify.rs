@@ -231,6 +231,6 @@ impl super::JoinedSwarm {
     }
 
     pub(crate) fn verification(&self) -> Verification {
-        self.verifier.report(|partition| self.number_of(partition))
+        self.verifier.report(|partition| self.layout.number_of(partition))
     }
 }
