@@ -15,7 +15,6 @@
 use super::JoinedSwarm;
 use super::placement::STEP_INTERVAL;
 use crate::protocol::Output;
-use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::level::Level;
 use roundtable_core::ring::{Growth, MAX_PARTITIONS};
 use roundtable_core::time::Timestamp;
@@ -65,7 +64,7 @@ impl JoinedSwarm {
             self.choose_links_again();
         }
         self.repeat_facts();
-        self.reconcile_soon(now + STEP_INTERVAL);
+        self.placement.reconcile_soon(now + STEP_INTERVAL);
         self.outputs.push_back(Output::Grown(growth));
     }
 
@@ -77,10 +76,5 @@ impl JoinedSwarm {
         } else if self.growth() < self.layout.heard() {
             self.follow_growth(now);
         }
-    }
-
-    /// The members that the ring has for a group, the owner first.
-    pub(super) fn placed_for(&self, id: PartitionId) -> &[NodeId] {
-        self.layout.on_ring(id).map_or(&[], |span| self.placement.ring.replicas(span.number()))
     }
 }

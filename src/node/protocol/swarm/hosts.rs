@@ -1,12 +1,8 @@
-//! Where the members run, and what that means for placement.
+//! Where the members run.
 //!
 //! Each member tells its own [`Host`] with its facts. Members also pass on what they know and keep it on their disks,
 //! so all compute the same ring, even with a member that is away. Hosts count only from level 2 on: a leader with an
 //! older program would move the replicas back.
-//!
-//! **The death of one of three domains moves nothing.** With one replica in each, the dead domain may return and stand
-//! in for either of the others. With its replicas rebuilt in those two, it could not. So a group waits for a durable
-//! voter there, until a third domain has members again or the voter is expelled or removed.
 
 use std::collections::BTreeSet;
 
@@ -14,10 +10,10 @@ use super::facts::MemberFacts;
 use super::peers::Peers;
 use super::{JoinedSwarm, KnownMembers, MemberNotes, NeededLinks, Profiles};
 use crate::protocol::Output;
-use roundtable_core::id::{NodeId, PartitionId, SwarmId};
+use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::level::Level;
-use roundtable_core::ring::{Domain, Host, Hosts};
+use roundtable_core::ring::{Host, Hosts};
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MAX_SHOWN_MEMBERS, Message, NodeName, StartPhase};
 
@@ -170,12 +166,12 @@ impl JoinedSwarm {
         }
         self.hosts.resume(hosts, notes.names);
         self.start_phase = if notes.is_joining { StartPhase::Joining } else { StartPhase::Returning };
-        self.placement.is_stale = true;
+        self.placement.mark_stale();
     }
 
     pub(super) fn note_host(&mut self, node: NodeId, host: Host, name: Option<NodeName>) {
         if self.hosts.note(node, host, name, &mut self.profiles) {
-            self.placement.is_stale = true;
+            self.placement.mark_stale();
             self.pass_host_on(node);
         }
     }
@@ -213,66 +209,5 @@ impl JoinedSwarm {
     /// Sends a member all known hosts. In a large swarm, it sends checksums first, and the hosts only if those differ.
     pub(super) fn compare_hosts(&mut self, to: NodeId) {
         if self.is_sparse() { self.tell_checksums(to, true) } else { self.tell_hosts(to) }
-    }
-
-    /// The nodes that should hold a partition with these voters, the owner first.
-    pub(super) fn targets(&self, partition: PartitionId, voters: &[NodeId]) -> Vec<NodeId> {
-        let wanted = self.placed_for(partition);
-        let waiting =
-            Domain::ALL.into_iter().find_map(|kind| self.beside_absent_domain(kind, wanted, voters));
-        waiting.unwrap_or_else(|| wanted.to_vec())
-    }
-
-    /// The targets of a group that waits for an absent voter in a third machine or zone: at most a minority of its
-    /// replicas in each of the two others. `None`: that is not the case.
-    fn beside_absent_domain(
-        &self,
-        kind: Domain,
-        wanted: &[NodeId],
-        voters: &[NodeId],
-    ) -> Option<Vec<NodeId>> {
-        let (hosts, members) = (&self.placement.hosts, self.placement.ring.members());
-        let may_return = |node: &NodeId| {
-            self.members.is_away(*node, &self.peers) && hosts.get(node).is_some_and(|host| host.durable)
-        };
-        // The nodes of a dead domain leave the ring one by one, so those still on it don't count.
-        let is_dead = |domain: &_| {
-            members.iter().all(|node| {
-                kind.of(*node, hosts) != Some(*domain)
-                    || !self.links.is_here(*node, &self.members, &self.peers)
-            })
-        };
-        let unwanted = voters.iter().filter(|node| !wanted.contains(node) && may_return(node));
-        let awaited = unwanted.filter_map(|node| kind.of(*node, hosts)).find(is_dead)?;
-        let stays =
-            |node: &&NodeId| members.binary_search(node).is_ok() && kind.of(**node, hosts) != Some(awaited);
-        let replicas = self.members.policy().replicas();
-        let mut domains = VecMap::new();
-        let mut targets = Vec::new();
-        for node in voters.iter().chain(wanted).chain(members).filter(stays) {
-            let taken = domains.entry(kind.of(*node, hosts)?).or_insert(0);
-            if *taken < replicas.minority() && !targets.contains(node) {
-                *taken += 1;
-                targets.push(*node);
-            }
-        }
-        targets.sort_by_key(|node| (wanted.iter().position(|it| it == node).unwrap_or(usize::MAX), *node));
-        if targets.len() > 2 {
-            // Beside two targets, the voter stays anyway.
-            targets.extend(voters.iter().filter(|node| !stays(node) && may_return(node)));
-            targets.truncate(replicas.get());
-        }
-        (domains.len() == 2).then_some(targets)
-    }
-
-    /// Whether two nodes may fail together, while the rest of the swarm goes on.
-    pub(super) fn fail_together(&self, one: NodeId, other: NodeId) -> bool {
-        Domain::ALL.into_iter().any(|kind| {
-            let domain = |node: &NodeId| kind.of(*node, &self.placement.hosts);
-            let ours = domain(&one);
-            ours.is_some()
-                && ours == domain(&other)
-                && self.placement.ring.members().iter().any(|node| domain(node) != ours)
-        })
     }
 }

@@ -126,7 +126,7 @@ impl JoinedSwarm {
             self.leaders.elections += 1;
             self.leaders.unannounced.insert(partition);
             self.transactions.changed(partition);
-            self.reconcile_soon(now + STEP_INTERVAL);
+            self.placement.reconcile_soon(now + STEP_INTERVAL);
         }
     }
 

@@ -148,7 +148,7 @@ impl JoinedSwarm {
     /// Reports progress. Ends the leave when there is nothing left to hand over, or no node takes it.
     pub(super) fn try_to_go(&mut self, leaving: Leaving, now: Timestamp) -> LeaveProgress {
         let held = self.replicas_held() + self.blocks;
-        let others = self.placement.ring.members().iter().any(|node| *node != self.me);
+        let others = self.placement.ring().members().iter().any(|node| *node != self.me);
         // A removed node can't become a member again, so it waits for as long as it takes.
         let is_removed =
             self.members.policy().has_removed(self.me) && leaving.last_copies == LastCopies::Keep;

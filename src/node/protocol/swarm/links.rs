@@ -282,9 +282,13 @@ impl JoinedSwarm {
         let is_large = self.members.gossip().neighbours().is_some();
         let mut fellows = Vec::new();
         for partition in self.leaders.partition_ids().take_while(|_| is_large) {
-            let wanted = self.placed_for(partition);
+            let wanted = self.placement.placed_for(partition, &self.layout);
             if let Some(group) = self.driver.group(partition) {
-                fellows.extend(self.with_room(self.targets(partition, &group.voters), &group));
+                fellows.extend(self.placement.with_room(
+                    self.targets(partition, &group.voters),
+                    &group,
+                    &self.members,
+                ));
                 fellows.extend(group.voters.iter().chain(&group.outgoing).chain(&group.learners));
             } else if wanted.contains(&self.me) {
                 fellows.extend(wanted);

@@ -7,8 +7,10 @@
 //! In a large swarm, `links` chooses the few links to keep, and `news` travel over those. `growth` doubles the partitions.
 //! `policy` follows what operators decide: the number of replicas, and removals. `successors` replaces members in memory.
 //! `peers` records how well each link works, and keeps the lead away from unsteady and far members.
+//! `members`, `facts` and `hosts` know who is there, and where; `domains` keeps replicas apart; `layout` numbers partitions.
 
 mod disk;
+mod domains;
 mod export;
 mod facts;
 mod growth;
@@ -58,7 +60,7 @@ use links::NeededLinks;
 use members::KnownMembers;
 use news::PendingNews;
 use peers::Peers;
-use placement::{ReplicaPlacement, SETTLE, STEP_INTERVAL};
+use placement::{ReplicaPlacement, STEP_INTERVAL};
 use profiles::Profiles;
 use roundtable_client::backup::LocalCopy;
 use roundtable_core::gossip::{Me, MemberState, Membership, MembershipConfig};
@@ -215,7 +217,9 @@ impl JoinedSwarm {
 
     pub(crate) fn note_ready(&mut self) {
         // That a node has joined is saved with the members.
-        self.placement.is_stale |= self.start_phase == StartPhase::Joining;
+        if self.start_phase == StartPhase::Joining {
+            self.placement.mark_stale();
+        }
         self.start_phase = StartPhase::Started;
     }
 
@@ -240,7 +244,7 @@ impl JoinedSwarm {
         }
         self.note_issued(self.issued());
         self.place(now);
-        self.placement.reconcile_at = now + SETTLE;
+        self.placement.settle(now);
     }
 
     /// All batches up to this one are on the disk.
@@ -301,15 +305,15 @@ impl JoinedSwarm {
             self.outputs.push_back(Output::Send { to: node, message });
         }
         if self.stops.link_up(node, &mut self.outputs) {
-            self.placement.is_stale = true;
+            self.placement.mark_stale();
         }
-        self.reconcile_soon(now + STEP_INTERVAL);
+        self.placement.reconcile_soon(now + STEP_INTERVAL);
     }
 
     pub(crate) fn link_down(&mut self, node: NodeId, now: Timestamp) {
         self.stops.link_down(node);
         if self.peers.is_stopping(node) {
-            self.reconcile_soon(now);
+            self.placement.reconcile_soon(now);
         }
         self.peers.link_down(node, now);
         self.links.watch(&self.members, &mut self.peers, &mut self.outputs);
@@ -362,7 +366,7 @@ impl JoinedSwarm {
             Message::Stopping { swarm } if swarm == self.id => {
                 self.hear_stop(from);
                 self.peers.note_stopping(from);
-                self.reconcile_soon(now + STEP_INTERVAL);
+                self.placement.reconcile_soon(now + STEP_INTERVAL);
             }
             Message::Verify { swarm, partition, step } if swarm == self.id => {
                 self.verifier.receive(from, partition, step, &mut self.driver);
@@ -420,12 +424,12 @@ impl JoinedSwarm {
             // During an upgrade, the round stays due.
             let _ = self.verify(now);
         }
-        if self.placement.reconcile_at <= now {
+        if self.placement.is_due(now) {
             // While no member with data is present, a node without data can't tell which of them hold replicas.
-            let knows_holders = !self.placement.ring.is_empty() || self.members.takes_data();
+            let knows_holders = !self.placement.ring().is_empty() || self.members.takes_data();
             let groups = self.leaders.partition_ids().filter_map(|id| self.driver.group(id));
             if knows_holders && self.members.forget_replaced(groups, &mut self.outputs) {
-                self.placement.is_stale = true;
+                self.placement.mark_stale();
             }
             self.place_again(now);
             self.peers.set_groups(self.driver.replicas().filter_map(|id| self.driver.group(id)));
@@ -459,12 +463,8 @@ impl JoinedSwarm {
             self.waits.next_due().min(self.exports.next_due()).min(self.verifier.next_due(&self.driver));
         let due = due.min(self.transactions.next_due()).min(self.news.next_due());
         let due = self.undecided.as_ref().and_then(|it| it.waits_until).map_or(due, |until| due.min(until));
-        let due = if self.placement.is_stale && self.is_sparse() {
-            due.min(self.placement.next_build)
-        } else {
-            due
-        };
-        self.members.gossip().next_deadline().min(driver).min(self.placement.reconcile_at).min(due)
+        let due = due.min(self.placement.next_due(self.is_sparse()));
+        self.members.gossip().next_deadline().min(driver).min(due)
     }
 
     /// Collects the outputs, and returns the progress of a leave.
@@ -512,7 +512,7 @@ impl JoinedSwarm {
     /// The members and weights that this node's ring was built from.
     #[cfg(any(test, feature = "sim"))]
     pub(crate) fn placed(&self) -> &[(NodeId, u32)] {
-        &self.placement.members
+        self.placement.members()
     }
 
     /// See [`PartitionLayout::number_of`].
@@ -583,7 +583,7 @@ impl JoinedSwarm {
             self.outputs.push_back(Output::Send { to, message: Message::Ping { swarm: self.id, ping } });
         }
         if self.peers.take_change() {
-            self.reconcile_soon(now + STEP_INTERVAL);
+            self.placement.reconcile_soon(now + STEP_INTERVAL);
         }
     }
 
@@ -645,7 +645,7 @@ impl JoinedSwarm {
                 replication::Output::ReplicaCreated { partition }
                 | replication::Output::ReplicaRemoved { partition } => {
                     self.verifier.forget(partition);
-                    self.reconcile_soon(now + STEP_INTERVAL);
+                    self.placement.reconcile_soon(now + STEP_INTERVAL);
                 }
             }
         }

@@ -1,26 +1,29 @@
 //! Places partitions on members: each change of the members produces a new ring, and the groups that this node leads
 //! move towards it.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::JoinedSwarm;
+use super::layout::PartitionLayout;
+use super::peers::Peers;
 use super::reconcile::{GroupView, PlacementStep, next_step};
-use super::room::without_room;
+use super::room::{is_displaced, without_room};
+use super::{JoinedSwarm, KnownMembers};
 use crate::protocol::{CoreConfig, NodeEvent, Output};
 use roundtable_core::gossip::{self, Change, MemberState};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::level::Level;
-use roundtable_core::replication::{self, GroupStatus, Role};
+use roundtable_core::replication::{self, Driver, GroupStatus, Role};
 use roundtable_core::ring::{Hosts, PartitionCount, ReplicaCount, Ring};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Message, NodeName, PeerView, StartPhase};
 
 /// How long the groups wait for another change of the ring before they move.
-pub(super) const SETTLE: Duration = Duration::from_millis(200);
+const SETTLE: Duration = Duration::from_millis(200);
 /// Interval between steps while a group differs from the ring.
 pub(super) const STEP_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval between checks of the groups while all match the ring.
@@ -51,23 +54,23 @@ pub(crate) struct MemberNotes {
 /// The ring, what it was built from, and when to look at it again.
 #[derive(Debug)]
 pub(super) struct ReplicaPlacement {
-    pub(super) ring: Ring,
+    ring: Ring,
     // Invariant: the ring has exactly these members, and none has the weight 0.
-    pub(super) members: Vec<(NodeId, u32)>,
-    pub(super) hosts: Hosts,
+    members: Vec<(NodeId, u32)>,
+    hosts: Hosts,
     replicas: ReplicaCount,
     /// Whether members or hosts may have changed since the ring was built.
-    pub(super) is_stale: bool,
+    is_stale: bool,
     /// In a large swarm, the ring is not built again before this time.
-    pub(super) next_build: Timestamp,
+    next_build: Timestamp,
     /// When the next member that is away loses its position.
     grace_ends: Timestamp,
     /// When to compare the groups with the ring next.
-    pub(super) reconcile_at: Timestamp,
+    reconcile_at: Timestamp,
     /// When this node last transferred the leadership of each group.
     transferred: VecMap<PartitionId, Timestamp>,
     /// Whether the node has reported that its data depends on members in memory.
-    pub(super) depends_on_memory: bool,
+    depends_on_memory: bool,
 }
 
 impl ReplicaPlacement {
@@ -92,6 +95,88 @@ impl ReplicaPlacement {
         let holders = self.members.iter().filter(|(_, weight)| *weight > 0).map(|(node, _)| node);
         ensure!(holders.eq(self.ring.members()));
         Ok(())
+    }
+
+    pub(super) fn ring(&self) -> &Ring {
+        &self.ring
+    }
+
+    pub(super) fn members(&self) -> &[(NodeId, u32)] {
+        &self.members
+    }
+
+    pub(super) fn hosts(&self) -> &Hosts {
+        &self.hosts
+    }
+
+    /// Members or hosts may have changed.
+    pub(super) fn mark_stale(&mut self) {
+        self.is_stale = true;
+    }
+
+    /// Lets the groups wait for another change of the ring.
+    pub(super) fn settle(&mut self, now: Timestamp) {
+        self.reconcile_at = now + SETTLE;
+    }
+
+    pub(super) fn is_due(&self, now: Timestamp) -> bool {
+        self.reconcile_at <= now
+    }
+
+    pub(super) fn next_due(&self, is_sparse: bool) -> Timestamp {
+        if self.is_stale && is_sparse { self.reconcile_at.min(self.next_build) } else { self.reconcile_at }
+    }
+
+    pub(super) fn reconcile_soon(&mut self, at: Timestamp) {
+        self.reconcile_at = self.reconcile_at.min(at);
+    }
+
+    /// The members that the ring has for a group, the owner first.
+    pub(super) fn placed_for(&self, id: PartitionId, layout: &PartitionLayout) -> &[NodeId] {
+        layout.on_ring(id).map_or(&[], |span| self.ring.replicas(span.number()))
+    }
+
+    fn transfer(&mut self, partition: PartitionId, to: NodeId, driver: &mut Driver, now: Timestamp) {
+        let last = self.transferred.get(&partition).copied();
+        if last.is_none_or(|last| now >= last + TRANSFER_INTERVAL) && driver.transfer(partition, to, now) {
+            self.transferred.insert(partition, now);
+        }
+    }
+
+    /// Reports it when the data on this node's disk has come to need members that keep theirs in memory.
+    fn report_dependence(&mut self, has_data_on_disk: bool, outputs: &mut VecDeque<Output>) {
+        let members = self.ring.members();
+        let is_in_memory = |node: &&NodeId| self.hosts.get(*node).is_some_and(|host| !host.durable);
+        let in_memory: Vec<NodeId> = members.iter().filter(is_in_memory).copied().collect();
+        let depends = has_data_on_disk && 2 * in_memory.len() >= members.len().max(1);
+        if !std::mem::replace(&mut self.depends_on_memory, depends) && depends {
+            outputs.push_back(Output::Event(NodeEvent::DependsOnMemory { nodes: in_memory }));
+        }
+    }
+
+    fn group_view(
+        &self,
+        group: &GroupStatus,
+        kept: Vec<NodeId>,
+        members: &KnownMembers,
+        peers: &Peers,
+    ) -> GroupView {
+        let caught_up =
+            |node: NodeId| group.progress.iter().any(|replica| replica.node == node && replica.caught_up);
+        GroupView {
+            voters: group.voters.clone(),
+            learners: group.learners.iter().map(|node| (*node, caught_up(*node))).collect(),
+            beside: group
+                .learners
+                .iter()
+                .copied()
+                .filter(|node| self.fail_together(members.me(), *node))
+                .collect(),
+            away: group.voters.iter().copied().filter(|node| members.is_away(*node, peers)).collect(),
+            lost: group.progress.iter().filter(|replica| replica.lost).map(|replica| replica.node).collect(),
+            leaving: group.voters.iter().copied().filter(|node| members.is_leaving(*node)).collect(),
+            kept,
+        }
     }
 }
 
@@ -161,7 +246,7 @@ impl JoinedSwarm {
             }
             self.outputs.push_back(Output::Event(event));
         }
-        self.placement.is_stale = true;
+        self.placement.mark_stale();
     }
 
     /// Rebuilds the ring if time or links may have changed it. In a large swarm, links don't.
@@ -169,7 +254,7 @@ impl JoinedSwarm {
         if !self.is_sparse() || self.placement.grace_ends <= now {
             self.place(now);
         }
-        self.reconcile_soon(self.placement.grace_ends);
+        self.placement.reconcile_soon(self.placement.grace_ends);
     }
 
     /// Rebuilds the ring if its members have changed.
@@ -210,25 +295,21 @@ impl JoinedSwarm {
         members.retain(|(node, _)| hosts.as_ref().is_none_or(|hosts| hosts.contains_key(node)));
         let hosts = hosts.unwrap_or_default();
         self.placement.grace_ends = grace_ends;
-        self.reconcile_soon(grace_ends);
+        self.placement.reconcile_soon(grace_ends);
         let (partitions, replicas) = (self.layout.division().count(), self.members.policy().replicas());
         if self.placement.members != members
             || self.placement.hosts != hosts
             || self.placement.replicas != replicas
-            || self.placement.ring.partitions() != partitions
+            || self.placement.ring().partitions() != partitions
         {
             self.placement.ring = Ring::shared(members.clone(), hosts.clone(), partitions, replicas.get());
             self.placement.replicas = replicas;
             (self.placement.members, self.placement.hosts) = (members, hosts);
-            self.placement.reconcile_at = now + SETTLE;
+            self.placement.settle(now);
             let weight = self.members.get(self.me).map_or(0, |member| member.weight);
             self.driver.set_light(self.placement.members.iter().any(|(_, other)| *other > weight));
-            self.report_dependence();
+            self.placement.report_dependence(self.durable && self.members.takes_data(), &mut self.outputs);
         }
-    }
-
-    pub(super) fn reconcile_soon(&mut self, at: Timestamp) {
-        self.placement.reconcile_at = self.placement.reconcile_at.min(at);
     }
 
     /// Takes one step for each group that this node leads and that differs from the ring.
@@ -261,7 +342,9 @@ impl JoinedSwarm {
                 Some(PlacementStep::Replace { promote, remove }) => {
                     self.change(partition, &replication::Change::Replace { promote, remove }, base, now);
                 }
-                Some(PlacementStep::Transfer(to)) => self.transfer(partition, to, now),
+                Some(PlacementStep::Transfer(to)) => {
+                    self.placement.transfer(partition, to, &mut self.driver, now);
+                }
                 Some(PlacementStep::AddLearners(_)) | None => {}
             }
         }
@@ -278,10 +361,10 @@ impl JoinedSwarm {
         let progress = |node: NodeId| group.progress.iter().find(|replica| replica.node == node);
         let wanted = self.targets(partition, &group.voters);
         let mut kept = self.stops.awaited_learners(group, &self.members, &self.hosts, &self.facts);
-        if Self::is_displaced(&wanted, group) {
-            kept.extend(without_room(group).filter(|node| self.placement.ring.members().contains(node)));
+        if is_displaced(&wanted, group) {
+            kept.extend(without_room(group).filter(|node| self.placement.ring().members().contains(node)));
         }
-        let mut targets = self.with_room(wanted, group);
+        let mut targets = self.placement.with_room(wanted, group, &self.members);
         let stays = |node| {
             self.peers.is_linked(node)
                 && !self.peers.is_stopping(node)
@@ -295,50 +378,28 @@ impl JoinedSwarm {
             self.peers.put_leader_first(&mut targets, &group.voters, stays);
         }
         let is_filling = group.learners.iter().any(|node| stays(*node));
-        (next_step(self.me, &self.group_view(group, kept), &targets, stays), is_filling)
+        (
+            next_step(
+                self.me,
+                &self.placement.group_view(group, kept, &self.members, &self.peers),
+                &targets,
+                stays,
+            ),
+            is_filling,
+        )
     }
 
     /// What this node has seen of its peers, and why it leads partitions of theirs.
     pub(crate) fn peer_report(&self, now: Timestamp) -> Vec<PeerView> {
-        let led = |(id, _)| Some((*self.placed_for(id).first()?, self.driver.group(id)?.voters));
+        let led = |(id, _)| {
+            Some((*self.placement.placed_for(id, &self.layout).first()?, self.driver.group(id)?.voters))
+        };
         self.peers.report(&self.leaders.my_leads(&self.driver).filter_map(led).collect::<Vec<_>>(), now)
     }
 
     fn change(&mut self, partition: PartitionId, change: &replication::Change, base: u64, now: Timestamp) {
         if let Err(error) = self.driver.change(partition, base, change, now) {
             roundtable_core::log::debug!(%partition, %error, "change of replicas refused for now");
-        }
-    }
-
-    fn transfer(&mut self, partition: PartitionId, to: NodeId, now: Timestamp) {
-        let last = self.placement.transferred.get(&partition).copied();
-        if last.is_none_or(|last| now >= last + TRANSFER_INTERVAL) && self.driver.transfer(partition, to, now)
-        {
-            self.placement.transferred.insert(partition, now);
-        }
-    }
-
-    fn group_view(&self, group: &GroupStatus, kept: Vec<NodeId>) -> GroupView {
-        let caught_up =
-            |node: NodeId| group.progress.iter().any(|replica| replica.node == node && replica.caught_up);
-        GroupView {
-            voters: group.voters.clone(),
-            learners: group.learners.iter().map(|node| (*node, caught_up(*node))).collect(),
-            beside: group
-                .learners
-                .iter()
-                .copied()
-                .filter(|node| self.fail_together(self.me, *node))
-                .collect(),
-            away: group
-                .voters
-                .iter()
-                .copied()
-                .filter(|node| self.members.is_away(*node, &self.peers))
-                .collect(),
-            lost: group.progress.iter().filter(|replica| replica.lost).map(|replica| replica.node).collect(),
-            leaving: group.voters.iter().copied().filter(|node| self.members.is_leaving(*node)).collect(),
-            kept,
         }
     }
 }

@@ -35,8 +35,8 @@ impl JoinedSwarm {
         let removed: Vec<NodeId> = self.members.staying().filter(|node| policy.has_removed(*node)).collect();
         self.outputs.push_back(Output::SavePolicy(policy.clone()));
         self.members.set_policy(policy);
-        self.placement.is_stale = true;
-        self.reconcile_soon(now);
+        self.placement.mark_stale();
+        self.placement.reconcile_soon(now);
         self.repeat_facts();
         for node in removed {
             self.links.tell(node, &self.members, &mut self.outputs);

@@ -7,7 +7,7 @@
 
 use std::cmp::Reverse;
 
-use super::JoinedSwarm;
+use super::{KnownMembers, ReplicaPlacement};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
 use roundtable_core::replication::GroupStatus;
@@ -27,21 +27,32 @@ pub(super) fn without_room(group: &GroupStatus) -> impl Iterator<Item = NodeId> 
     group.progress.iter().filter(|replica| replica.too_large).map(|replica| replica.node)
 }
 
-impl JoinedSwarm {
+/// Whether the ring wants a group on a member that has no room. Then the group keeps all learners that have refused
+/// it: otherwise it would forget that, and add them again.
+pub(super) fn is_displaced(wanted: &[NodeId], group: &GroupStatus) -> bool {
+    without_room(group).any(|node| wanted.contains(&node))
+}
+
+impl ReplicaPlacement {
     /// Replaces each target that has no room by another member, if there is one. Those come last: none is the owner.
-    pub(super) fn with_room(&self, mut targets: Vec<NodeId>, group: &GroupStatus) -> Vec<NodeId> {
+    pub(super) fn with_room(
+        &self,
+        mut targets: Vec<NodeId>,
+        group: &GroupStatus,
+        members: &KnownMembers,
+    ) -> Vec<NodeId> {
         let refused: Vec<NodeId> = without_room(group).collect();
-        let has_leaver = group.voters.iter().any(|node| self.members.is_leaving(*node));
+        let has_leaver = group.voters.iter().any(|node| members.is_leaving(*node));
         for node in refused.iter().filter(|node| targets.contains(node)).collect::<Vec<_>>() {
             targets.retain(|target| target != node);
             let may_stand_in = |other: NodeId| {
-                let is_alive = self.members.get(other).is_some_and(|it| it.state == MemberState::Alive);
+                let is_alive = members.get(other).is_some_and(|it| it.state == MemberState::Alive);
                 let beside = targets.iter().filter(|target| self.fail_together(**target, other));
-                let is_apart = || beside.count() < self.members.policy().replicas().minority();
+                let is_apart = || beside.count() < members.policy().replicas().minority();
                 let may_be_asked = refused.len() < MAX_REFUSALS || group.learners.contains(&other);
                 group.voters.contains(&other) || is_alive && may_be_asked && is_apart()
             };
-            let others = self.placement.members.iter().filter(|(other, _)| {
+            let others = self.members().iter().filter(|(other, _)| {
                 !targets.contains(other) && !refused.contains(other) && may_stand_in(*other)
             });
             let best = others.min_by_key(|(other, weight)| {
@@ -54,11 +65,5 @@ impl JoinedSwarm {
             }
         }
         targets
-    }
-
-    /// Whether the ring wants a group on a member that has no room. Then the group keeps all learners that have refused
-    /// it: otherwise it would forget that, and add them again.
-    pub(super) fn is_displaced(wanted: &[NodeId], group: &GroupStatus) -> bool {
-        without_room(group).any(|node| wanted.contains(&node))
     }
 }

@@ -195,7 +195,7 @@ impl JoinedSwarm {
         };
         result.map_err(|error| Refusal::BadRequest(error.to_string()))?;
         roundtable_core::log::warn!(partition = %number, empty, "a new generation of the partition begins here");
-        self.reconcile_soon(now + STEP_INTERVAL);
+        self.placement.reconcile_soon(now + STEP_INTERVAL);
         Ok(())
     }
 
@@ -338,7 +338,8 @@ impl JoinedSwarm {
             });
         }
         let replicas = self
-            .placed_for(partition)
+            .placement
+            .placed_for(partition, &self.layout)
             .iter()
             .copied()
             .filter(|node| self.links.reaches(*node, &self.members, &self.peers));
@@ -386,7 +387,7 @@ impl JoinedSwarm {
     }
 
     pub(crate) fn view(&self, now: Timestamp) -> SwarmView {
-        let on_ring = |node: NodeId| self.placement.ring.members().contains(&node);
+        let on_ring = |node: NodeId| self.placement.ring().members().contains(&node);
         let known = self.members.all().filter(|member| self.members.is_listed(member.node, &self.peers)).map(
             |member| MemberView {
                 node: member.node,

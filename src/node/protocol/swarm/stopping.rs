@@ -180,7 +180,7 @@ impl JoinedSwarm {
     pub(crate) fn hand_over(&mut self, now: Timestamp) {
         self.stops.pursue(&self.peers, &mut self.outputs, now);
         self.driver.hand_over(&self.peers.stopping(), now);
-        self.reconcile_soon(now + STEP_INTERVAL);
+        self.placement.reconcile_soon(now + STEP_INTERVAL);
     }
 
     /// The voter that the leader of this group should demote, because it is about to stop.
@@ -209,7 +209,7 @@ impl JoinedSwarm {
             .flat_map(|group| self.stops.awaited_learners(group, &self.members, &self.hosts, &self.facts));
         let partner = awaited.find(|node| !self.peers.is_linked(*node));
         if self.stops.follow(&groups, partner, &self.peers, &mut self.outputs) {
-            self.placement.is_stale = true;
+            self.placement.mark_stale();
         }
     }
 }

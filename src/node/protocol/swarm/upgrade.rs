@@ -33,9 +33,9 @@ impl JoinedSwarm {
     pub(crate) fn level_saved(&mut self, level: Level, now: Timestamp) {
         if self.facts.raise_level(level) {
             self.members.gossip_mut().allow_sparse(now);
-            self.placement.is_stale = true;
+            self.placement.mark_stale();
             self.repeat_facts();
-            self.reconcile_soon(now);
+            self.placement.reconcile_soon(now);
         }
     }
 
@@ -45,7 +45,7 @@ impl JoinedSwarm {
         self.hear_growth(facts.growth, now);
         self.note_host(from, facts.host.clone(), facts.name.clone());
         if self.facts.hear(from, facts) {
-            self.reconcile_soon(now + super::STEP_INTERVAL);
+            self.placement.reconcile_soon(now + super::STEP_INTERVAL);
         }
     }
 

@@ -104,7 +104,7 @@ impl JoinedSwarm {
         // A leaving member counts: this node may be its only successor.
         let holders = self.members.gossip().members().filter(|member| {
             member.weight > 0
-                && (member.state.is_present() || self.placement.ring.members().contains(&member.node))
+                && (member.state.is_present() || self.placement.ring().members().contains(&member.node))
         });
         let (mut on_disks, mut in_memory, mut awaited) = (0, 0, 0);
         for member in holders {
@@ -137,17 +137,5 @@ impl JoinedSwarm {
             TakesData::UnlessOnDisks => !is_on_disks,
             TakesData::UnlessOnThreeDisks => !(is_on_disks && on_disks >= 3 && is_finished),
         })
-    }
-
-    /// Reports it when the data on this node's disk has come to need members that keep theirs in memory.
-    pub(super) fn report_dependence(&mut self) {
-        let members = self.placement.ring.members();
-        let is_in_memory = |node: &&NodeId| self.placement.hosts.get(*node).is_some_and(|host| !host.durable);
-        let in_memory: Vec<NodeId> = members.iter().filter(is_in_memory).copied().collect();
-        let depends =
-            self.durable && self.members.takes_data() && 2 * in_memory.len() >= members.len().max(1);
-        if !std::mem::replace(&mut self.placement.depends_on_memory, depends) && depends {
-            self.outputs.push_back(Output::Event(NodeEvent::DependsOnMemory { nodes: in_memory }));
-        }
     }
 }
