@@ -153,7 +153,7 @@ impl Driver {
 
     pub(super) fn found_children(&mut self) {
         for mut child in std::mem::take(&mut self.cx.children) {
-            let partition = child.partition();
+            let partition = child.replicas().partition();
             self.note_depth(child.machine().map_or(0, StateMachine::depth));
             let last = self.last_replica_of(partition);
             if last >= Some(child.id()) || last.is_some() && planted(Mutation::OldChildrenStay) {
@@ -169,7 +169,7 @@ impl Driver {
     }
 
     pub(super) fn begin_child(&mut self, mut child: Group) {
-        let partition = child.partition();
+        let partition = child.replicas().partition();
         child.begin(&mut self.cx);
         self.groups.insert(partition, child);
         self.touched.insert(partition);
@@ -184,7 +184,7 @@ impl Driver {
             parent.id() == replica && parent.machine().is_some_and(|state| state.depth() < born.depth())
         };
         self.founding.contains_key(&child)
-            || self.cx.children.iter().any(|offered| offered.partition() == child)
+            || self.cx.children.iter().any(|offered| offered.replicas().partition() == child)
             || parent.is_some_and(is_due)
     }
 

@@ -298,7 +298,7 @@ impl Driver {
 
     /// A new generation takes the place of this node's replica.
     fn replace(&mut self, group: Group, old: Option<ReplicaId>) {
-        let partition = group.partition();
+        let partition = group.replicas().partition();
         self.damaged.remove(&partition);
         for mut old in
             self.founding.remove(&partition).into_iter().chain(self.groups.insert(partition, group))

@@ -434,7 +434,7 @@ impl Group {
                 Some(reply)
             };
             #[cfg(any(test, feature = "testing"))]
-            self.report_to_simulator(&entry, cx);
+            self.replicas.report_to_simulator(&entry, cx);
             self.raw.mut_store().set_applied(index, term);
             cx.digests.note_applied(self.partition, index, &self.machine);
             if self.proposals.answer(index, term, reply.as_ref(), &self.raw, &self.replicas, cx)
@@ -445,25 +445,6 @@ impl Group {
             if self.must_delete {
                 return;
             }
-        }
-    }
-
-    /// Reports applied entries to the checks of a simulator.
-    #[cfg(any(test, feature = "testing"))]
-    fn report_to_simulator(&self, entry: &eraftpb::Entry, cx: &mut GroupContext) {
-        if !cx.observed.on {
-            return;
-        }
-        let is_config = entry.get_entry_type() != EntryType::EntryNormal;
-        let mut what = if is_config { entry.context.to_vec() } else { entry.data.to_vec() };
-        what.extend_from_slice(&entry.term.to_be_bytes());
-        cx.observed.applied.push((self.partition, entry.index, what));
-        if is_config && self.replicas.roster().config == entry.index {
-            let (voters, outgoing) =
-                (self.replicas.voting().voters.clone(), self.replicas.voting().outgoing.clone());
-            let (partition, term, index) = (self.partition, entry.term, entry.index);
-            let config = super::super::AppliedConfig { partition, term, index, voters, outgoing };
-            cx.observed.configs.push(config);
         }
     }
 

@@ -40,7 +40,7 @@ impl Replicas {
         Ok(())
     }
 
-    pub(super) fn partition(&self) -> PartitionId {
+    pub(in crate::replication) fn partition(&self) -> PartitionId {
         self.partition
     }
 
@@ -233,5 +233,23 @@ impl Replicas {
             return Err(ChangeError::NoQuorum);
         }
         Ok(steps)
+    }
+
+    /// Reports applied entries to the checks of a simulator.
+    #[cfg(any(test, feature = "testing"))]
+    pub(super) fn report_to_simulator(&self, entry: &raft::eraftpb::Entry, cx: &mut GroupContext) {
+        if !cx.observed.on {
+            return;
+        }
+        let is_config = entry.get_entry_type() != raft::eraftpb::EntryType::EntryNormal;
+        let mut what = if is_config { entry.context.to_vec() } else { entry.data.to_vec() };
+        what.extend_from_slice(&entry.term.to_be_bytes());
+        cx.observed.applied.push((self.partition, entry.index, what));
+        if is_config && self.roster.config == entry.index {
+            let (voters, outgoing) = (self.voting.voters.clone(), self.voting.outgoing.clone());
+            let (partition, term, index) = (self.partition, entry.term, entry.index);
+            let config = super::super::AppliedConfig { partition, term, index, voters, outgoing };
+            cx.observed.configs.push(config);
+        }
     }
 }

@@ -14,7 +14,7 @@ use raft::eraftpb::EntryType;
 use super::log_readers::LogReaders;
 use super::{Group, GroupContext, RaftCore};
 use crate::codec;
-use crate::id::{PartitionId, ReplicaId};
+use crate::id::ReplicaId;
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::replication::durable::HardState;
@@ -240,10 +240,6 @@ impl Group {
         self.enqueue(None, None, operation, cx).ok()?;
         self.append_queued(cx);
         Some(self.last_index())
-    }
-
-    pub(in crate::replication) fn partition(&self) -> PartitionId {
-        self.partition
     }
 }
 
