@@ -9,8 +9,9 @@ use rand::{RngExt as _, SeedableRng as _};
 use roundtable::client::{Client, Error, TransactionError};
 use roundtable::net::Net;
 
+use super::faults::{Fault, seeded};
 use super::load::Work;
-use super::{LIMIT, Lab, now, rounds, say, setting, since, within};
+use super::{Lab, rounds};
 
 const ACCOUNTS: u32 = 20;
 /// The balance of each account at the beginning.
@@ -76,46 +77,23 @@ async fn assert_total(client: &Client<Net>) {
 #[test]
 #[ignore = "slow"]
 fn transfers_are_whole_whatever_fails() {
-    let seed = setting("ROUNDTABLE_LAB_SEED").map_or_else(rand::random, |seed| seed.parse().expect("a seed"));
     let Some(mut lab) = Lab::bridge(NODES) else { return };
-    say(&format!("ROUNDTABLE_LAB_SEED={seed}"));
-    let mut rng = StdRng::seed_from_u64(seed);
-    let directories: Vec<String> =
-        (0..NODES).map(|node| lab.file(&format!("data{node}")).display().to_string()).collect();
-    let start =
-        |lab: &mut Lab, node: usize| lab.up(node, &["--lan", "--open", "--data-dir", &directories[node]]);
-    (0..NODES).for_each(|node| start(&mut lab, node));
+    let mut rng = seeded();
+    (0..NODES).for_each(|node| lab.up_durable_with(node, &["--lan", "--open"]));
     lab.settled();
     let hosts = lab.client_hosts();
     let mut loads = hosts.map(|host| lab.load(host, &lab.addresses(), 4, Work::Bank));
+    let mut go_on = || loads.iter_mut().for_each(|load| load.goes_on(20));
     for round in 0..rounds(3) {
         let node = rng.random_range(0..NODES);
-        match round % 3 {
-            0 => {
-                say(&format!("node {node} is killed"));
-                lab.kill(node);
-                for load in &mut loads {
-                    load.goes_on(20);
-                }
-                start(&mut lab, node);
-            }
-            1 => {
-                say(&format!("node {node} is cut off"));
-                let others: Vec<usize> = (0..NODES).chain(hosts).filter(|other| *other != node).collect();
-                lab.cut(&[node], &others);
-                let (begin, lasts) = (now(), Duration::from_millis(rng.random_range(200..3_000)));
-                within(LIMIT, "some time passes", || (since(begin) >= lasts).then_some(()));
-                lab.heal();
-            }
-            _ => {
-                say("all nodes are killed");
-                lab.kill_all();
-                (0..NODES).for_each(|node| start(&mut lab, node));
-            }
-        }
-        for load in &mut loads {
-            load.goes_on(20);
-        }
+        let lasts = Duration::from_millis(rng.random_range(200..3_000));
+        match round % 4 {
+            0 => lab.suffer_while(&Fault::Kill(node), |_| go_on()),
+            1 => lab.suffer(&Fault::Cut(vec![node], lab.hosts_but(node)), lasts),
+            2 => lab.suffer(&Fault::KillAll, Duration::ZERO),
+            _ => lab.suffer(&Fault::random(&lab, &mut rng), lasts),
+        };
+        go_on();
         lab.settled();
     }
     loads.into_iter().for_each(super::load::Load::end);

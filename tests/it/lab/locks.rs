@@ -13,14 +13,15 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
-use rand::{RngExt, SeedableRng};
 use roundtable::node::Connection;
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
+use super::faults::{Fault, pass, seeded};
 use super::process::Process;
 use super::{LIMIT, Lab, measured, now, rounds, say, setting, since, within};
 use crate::checker::locks::{Away, LockRequest, Section, fairness, violations};
@@ -273,22 +274,17 @@ impl Log {
     }
 }
 
-/// Faults of nodes and contenders.
+/// What each round has at least once: a [`Fault`] of that name at one node, or one of the contenders.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Trouble {
-    /// A node is killed, and a new one joins.
     Kill,
-    /// A node leaves, and a new one joins.
-    Leave,
-    /// A node is paused for longer than a lease.
+    Stop,
     Pause,
-    /// A node is cut off from all others, and from the clients.
     Cut,
     /// Nothing passes from a node.
     CutFrom,
     /// Nothing passes to a node.
     CutTo,
-    /// Random packets from and to a node are lost.
     Lose,
     /// The leader of the lock receives little traffic.
     Slow,
@@ -300,7 +296,7 @@ enum Trouble {
 
 const TROUBLES: [Trouble; 10] = [
     Trouble::Kill,
-    Trouble::Leave,
+    Trouble::Stop,
     Trouble::Pause,
     Trouble::Cut,
     Trouble::CutFrom,
@@ -332,32 +328,17 @@ impl Contest {
             if self.rng.random() { self.lab.leader_of("lock") } else { self.rng.random_range(0..NODES) };
         say(&format!("{:.1?}: {trouble:?}, node {node}, {lasts:?}", now()));
         let hosts = self.lab.client_hosts();
-        let others: Vec<usize> = (0..NODES).chain(hosts).filter(|other| *other != node).collect();
+        let others = self.lab.hosts_but(node);
         match trouble {
-            Trouble::Kill => {
-                // Two of three replicas that are killed lose their data, as documented.
-                self.lab.settled();
-                self.lab.kill(node);
-                pass(lasts);
-                self.lab.up(node, &FLAGS);
-            }
-            Trouble::Leave => {
-                self.lab.terminate(node);
-                pass(lasts);
-                self.lab.up(node, &FLAGS);
-            }
-            Trouble::Pause => {
-                self.lab.pause(node);
-                pass(lasts.max(TOO_LONG));
-                assert!(self.lab.node(node).is_stopped(), "it runs");
-                self.lab.resume(node);
-            }
-            Trouble::Cut => self.cut(lasts, |lab| lab.cut(&[node], &others)),
-            Trouble::CutFrom => self.cut(lasts, |lab| lab.cut_one_way(&[node], &others)),
-            Trouble::CutTo => self.cut(lasts, |lab| lab.cut_one_way(&others, &[node])),
+            Trouble::Kill => _ = self.lab.suffer(&Fault::Kill(node), lasts),
+            Trouble::Stop => _ = self.lab.suffer(&Fault::Stop(node), lasts),
+            Trouble::Pause => _ = self.lab.suffer(&Fault::Pause(node), lasts.max(TOO_LONG)),
+            Trouble::Cut => self.cut(&Fault::Cut(vec![node], others), lasts),
+            Trouble::CutFrom => self.cut(&Fault::CutOneWay(vec![node], others), lasts),
+            Trouble::CutTo => self.cut(&Fault::CutOneWay(others, vec![node]), lasts),
             Trouble::Lose => {
                 let (leader, from) = (self.lab.leader_of("lock"), now());
-                self.cut(lasts, |lab| lab.lose(&[node], 15));
+                self.cut(&Fault::Lose(vec![node], 15), lasts);
                 if node == leader {
                     self.are_late(from);
                 }
@@ -366,13 +347,13 @@ impl Contest {
                 // Other nodes receive too little traffic for this.
                 let leader = self.lab.leader_of("lock");
                 let from = now();
-                self.lab.network().slow(leader, 100, 400);
-                pass(lasts);
-                // The limit lets a burst pass, and a busy machine takes longer to send that much.
-                within(LIMIT, "a packet has to wait", || {
-                    (self.lab.network().delayed(leader) > 0).then_some(())
+                self.lab.suffer_while(&Fault::Slow(leader, 100), |lab| {
+                    pass(lasts);
+                    // The limit lets a burst pass, and a busy machine takes longer to send that much.
+                    within(LIMIT, "a packet has to wait", || {
+                        (lab.network().delayed(leader) > 0).then_some(())
+                    });
                 });
-                self.lab.network().fast(leader);
                 self.are_late(from);
             }
             Trouble::PauseContenders => {
@@ -381,9 +362,8 @@ impl Contest {
             }
             Trouble::CutContenders => {
                 let host = hosts[self.rng.random_range(0..hosts.len())];
-                let nodes: Vec<usize> = (0..NODES).collect();
                 let from = now();
-                self.cut(TOO_LONG, |lab| lab.cut(&[host], &nodes));
+                self.cut(&Fault::Cut(vec![host], (0..NODES).collect()), TOO_LONG);
                 // Until its links are re-established: after a backoff, and after the old messages have timed out.
                 let to = now() + LEASE * 2;
                 let cut_off = self.all.iter().filter(|contenders| contenders.host == host);
@@ -441,13 +421,10 @@ impl Contest {
     }
 
     /// Cuts, waits, and heals; the cut must have dropped packets.
-    fn cut(&mut self, lasts: Duration, cut: impl FnOnce(&Lab)) {
-        cut(&self.lab);
-        pass(lasts);
-        let kept_back = self.lab.network().kept_back();
+    fn cut(&mut self, fault: &Fault, lasts: Duration) {
+        let kept_back = self.lab.suffer(fault, lasts);
         assert!(kept_back > 0, "nothing went where the cut was");
         self.kept_back += kept_back;
-        self.lab.heal();
     }
 
     /// Judges everything until now.
@@ -484,17 +461,15 @@ impl Contest {
 #[test]
 #[ignore = "slow"]
 fn sections_under_a_lock_never_overlap_and_are_in_order_despite_faults() {
-    let seed = setting("ROUNDTABLE_LAB_SEED").map_or_else(rand::random, |seed| seed.parse().expect("a seed"));
     let seconds = setting("ROUNDTABLE_LAB_SECONDS").map_or(0, |seconds| seconds.parse().expect("seconds"));
     let Some(mut lab) = Lab::bridge(NODES) else { return };
-    say(&format!("ROUNDTABLE_LAB_SEED={seed}"));
     for node in 0..NODES {
         lab.up(node, &FLAGS);
     }
     lab.settled();
     let hosts = lab.client_hosts().into_iter().flat_map(|host| std::iter::repeat_n(host, PROCESSES));
     let all: Vec<Contenders> = hosts.map(|host| lab.contend(host, &Plan::quick(&lab))).collect();
-    let rng = StdRng::seed_from_u64(seed);
+    let rng = seeded();
     let mut contest = Contest { lab, rng, all, away: Vec::new(), fired: BTreeMap::new(), kept_back: 0 };
     for contenders in &mut contest.all {
         contenders.goes_on(5);
@@ -671,9 +646,4 @@ fn waiters_keep_their_order_when_the_leader_is_killed() {
         waiting.iter_mut().for_each(Contenders::stop);
         lab.up(leader, &FLAGS);
     }
-}
-
-fn pass(time: Duration) {
-    let begin = now();
-    within(LIMIT, "some time passes", || (since(begin) >= time).then_some(()));
 }

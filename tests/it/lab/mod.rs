@@ -26,6 +26,7 @@ mod doctor;
 mod documents;
 mod durable;
 mod endings;
+mod faults;
 mod guide;
 mod holders;
 mod hostile;
@@ -175,6 +176,8 @@ struct Lab {
     // In drop order: processes before their network, the lock on the machine last.
     nodes: BTreeMap<usize, Process>,
     ended: Vec<Process>,
+    /// The flags of the last start of each node.
+    flags: BTreeMap<usize, Vec<String>>,
     /// Additional environment variables of a node.
     environment: BTreeMap<usize, Vec<(&'static str, OsString)>>,
     /// The program of a node, where it is not the one under test.
@@ -234,6 +237,7 @@ impl Lab {
         Self {
             nodes: BTreeMap::new(),
             ended: Vec::new(),
+            flags: BTreeMap::new(),
             environment: BTreeMap::new(),
             programs: BTreeMap::new(),
             clocks: BTreeMap::new(),
@@ -318,6 +322,7 @@ impl Lab {
         assert!(!self.nodes.contains_key(&node), "node {node} runs");
         let mut command = self.node_command(node);
         command.arg("up").args(flags);
+        self.flags.insert(node, flags.iter().map(ToString::to_string).collect());
         command.envs(self.environment.get(&node).into_iter().flatten().map(|(name, value)| (name, value)));
         let output = self.file(&format!("node{node}-{}.log", self.ended.len()));
         self.nodes.insert(node, Process::spawn(command, &output));

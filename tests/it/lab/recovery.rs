@@ -5,9 +5,10 @@
 
 use std::time::Duration;
 
+use super::faults::{Fault, pass};
 use super::judge::History;
 use super::load::Work;
-use super::{LIMIT, Lab, now, rounds, say, since, within};
+use super::{Lab, now, rounds, say};
 
 const NODES: usize = 5;
 const CLIENTS: usize = 8;
@@ -18,48 +19,15 @@ const WINDOW: Duration = Duration::from_secs(3);
 /// Operations between two faults.
 const SOME: usize = 500;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fault {
-    /// `kill -9` of a node, which leads a fifth of all partitions.
-    Killed,
-    /// A node is cut off from all others, but not from the clients.
-    CutOff,
-    /// A node is paused.
-    Paused,
-    /// A node stops, hands over its leaderships, and comes back: one step of a rolling restart.
-    Restarted,
-}
-
-const FAULTS: [Fault; 4] = [Fault::Killed, Fault::CutOff, Fault::Paused, Fault::Restarted];
-
-impl Fault {
-    fn strike(self, lab: &mut Lab, node: usize) {
-        match self {
-            Self::Killed => {
-                lab.kill(node);
-                pass(LASTS);
-                up(lab, node);
-            }
-            Self::CutOff => {
-                let others: Vec<usize> = (0..NODES).filter(|other| *other != node).collect();
-                lab.cut(&[node], &others);
-                pass(LASTS);
-                assert!(lab.network().kept_back() > 0, "nothing went where the cut was");
-                lab.heal();
-            }
-            Self::Paused => {
-                lab.pause(node);
-                pass(LASTS);
-                assert!(lab.node(node).is_stopped(), "it runs");
-                lab.resume(node);
-            }
-            Self::Restarted => {
-                lab.terminate(node);
-                up(lab, node);
-                pass(LASTS);
-            }
-        }
-    }
+/// The rows of the table. A node leads a fifth of all partitions, and the cut spares its clients.
+fn faults(node: usize) -> [(&'static str, Fault); 4] {
+    let others = (0..NODES).filter(|other| *other != node).collect();
+    [
+        ("Killed", Fault::Kill(node)),
+        ("CutOff", Fault::Cut(vec![node], others)),
+        ("Paused", Fault::Pause(node)),
+        ("Restarted", Fault::Stop(node)),
+    ]
 }
 
 #[test]
@@ -67,21 +35,25 @@ impl Fault {
 fn how_long_clients_wait_after_each_fault() {
     let Some(mut lab) = Lab::bridge(NODES) else { return };
     for node in 0..NODES {
-        up(&mut lab, node);
+        lab.up_durable_with(node, &["--lan", "--open"]);
     }
     lab.settled();
     let [one, other] = lab.client_hosts();
     let mut loads = [one, other].map(|host| lab.load(host, &lab.addresses(), CLIENTS, Work::Mixed));
     let mut struck = Vec::new();
     for round in 0..rounds(1) {
-        for fault in FAULTS {
+        for row in 0..faults(0).len() {
             lab.settled();
             for load in &mut loads {
                 load.goes_on(SOME);
             }
-            let node = (round + struck.len()) % NODES;
-            struck.push((fault, now()));
-            fault.strike(&mut lab, node);
+            let (name, fault) = &faults((round + struck.len()) % NODES)[row];
+            struck.push((*name, now()));
+            // In a rolling restart, the node comes back at once.
+            let lasts = if matches!(fault, Fault::Stop(_)) { Duration::ZERO } else { LASTS };
+            let dropped = lab.suffer(fault, lasts);
+            assert!(dropped > 0 || !matches!(fault, Fault::Cut(..)), "nothing went where the cut was");
+            pass(LASTS.saturating_sub(lasts));
         }
     }
     lab.settled();
@@ -96,15 +68,14 @@ fn how_long_clients_wait_after_each_fault() {
     say(
         "fault       count     p50     p90     p99     max  (s until every write of the moment was acknowledged)",
     );
-    for fault in FAULTS {
-        let of_it = struck.iter().filter(|(kind, _)| *kind == fault);
+    for (name, _) in faults(0) {
+        let of_it = struck.iter().filter(|(kind, _)| *kind == name);
         let mut waits: Vec<f64> =
             of_it.map(|(_, at)| history.longest_write(*at, *at + WINDOW).as_secs_f64()).collect();
         waits.sort_by(f64::total_cmp);
         let at = |percent: usize| waits[(waits.len() * percent).div_ceil(100).max(1) - 1];
         say(&format!(
-            "{:<10} {:>6} {:>7.3} {:>7.3} {:>7.3} {:>7.3}",
-            format!("{fault:?}"),
+            "{name:<10} {:>6} {:>7.3} {:>7.3} {:>7.3} {:>7.3}",
             waits.len(),
             at(50),
             at(90),
@@ -115,14 +86,4 @@ fn how_long_clients_wait_after_each_fault() {
     let at_the_end = lab.each_key(one, &lab.addresses(), Work::ReadEachOnce);
     history.assert_nothing_lost(&at_the_end);
     history.assert_linearizable(&at_the_end);
-}
-
-fn up(lab: &mut Lab, node: usize) {
-    let data = lab.file(&format!("data{node}"));
-    lab.up(node, &["--lan", "--open", "--data-dir", data.to_str().expect("a name")]);
-}
-
-fn pass(time: Duration) {
-    let begin = now();
-    within(LIMIT, "some time passes", || (since(begin) >= time).then_some(()));
 }

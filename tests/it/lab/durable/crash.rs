@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
-use rand::{RngExt, SeedableRng};
 
 use super::super::judge::History;
 use super::super::load::Work;
-use super::{Lab, Standing, now, pass, say, seed, since};
+use super::{Lab, Standing, now, pass, say, seeded, since};
 use crate::lab::rounds;
 
 const NODES: usize = 3;
@@ -22,7 +22,7 @@ const SOME: usize = 400;
 #[test]
 #[ignore = "slow"]
 fn nodes_killed_at_any_moment_lose_nothing() {
-    let mut rng = StdRng::seed_from_u64(seed());
+    let mut rng = seeded();
     let Some(mut lab) = Lab::durable_swarm(NODES) else { return };
     let standing = Standing::of(&mut lab);
     let host = lab.client_hosts()[0];

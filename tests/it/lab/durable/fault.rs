@@ -12,13 +12,12 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use rand::rngs::StdRng;
-use rand::{RngExt, SeedableRng};
+use rand::RngExt;
 
 use super::super::judge::History;
 use super::super::load::{Seen, Work};
 use super::disk::{files, flip, middle, records, written};
-use super::{LIMIT, Lab, Standing, now, say, seed, since, within};
+use super::{LIMIT, Lab, Standing, now, say, seeded, since, within};
 use crate::lab::{measured, rounds};
 use crate::skip::skip;
 
@@ -287,7 +286,7 @@ fn a_byte_changed_in_the_middle_of_a_log_is_noticed_and_healed() {
 #[test]
 #[ignore = "slow"]
 fn a_byte_changed_anywhere_in_a_log_is_never_served() {
-    let mut rng = StdRng::seed_from_u64(seed());
+    let mut rng = seeded();
     let Some(mut lab) = Lab::durable_swarm(NODES) else { return };
     let standing = Standing::of(&mut lab);
     let host = lab.client_hosts()[0];

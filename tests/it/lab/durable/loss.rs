@@ -4,13 +4,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use rand::rngs::StdRng;
-use rand::{RngExt, SeedableRng};
+use rand::RngExt;
 
 use super::super::judge::History;
 use super::super::load::{Seen, Work, key_name};
 use super::disk::{files, flip, written};
-use super::{LIMIT, Lab, Standing, say, seed, within};
+use super::{LIMIT, Lab, Standing, say, seeded, within};
 use crate::checker::Ret;
 
 const NODES: usize = 3;
@@ -95,7 +94,7 @@ fn highest(history: &[Seen], key: u32) -> Option<u64> {
 #[test]
 #[ignore = "slow"]
 fn damage_on_every_disk_is_never_silent() {
-    let mut rng = StdRng::seed_from_u64(seed());
+    let mut rng = seeded();
     let Some(mut lab) = Lab::durable_swarm(NODES) else { return };
     let host = lab.client_hosts()[0];
     let mut load = lab.load(host, &lab.addresses(), WRITERS, Work::Mixed);

@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
+use super::faults::{pass, seeded};
 use super::{LIMIT, Lab, now, say, setting, since, within};
 
 /// Nodes find their swarm by multicast DNS; their data directories remember its members.
@@ -82,7 +83,7 @@ impl Lab {
         self.up_durable_with(node, &FLAGS);
     }
 
-    fn up_durable_with(&mut self, node: usize, flags: &[&str]) {
+    pub(super) fn up_durable_with(&mut self, node: usize, flags: &[&str]) {
         let dir = self.data_dir(node);
         let dir = dir.to_str().expect("a name");
         self.up(node, &[flags, &["--data-dir", dir]].concat());
@@ -159,17 +160,4 @@ impl Standing {
         assert_eq!(self.places, now.places, "replicas have moved");
         assert_eq!(lab.heard("are rebuilt"), 0, "a disk that never failed has lost something");
     }
-}
-
-/// The random seed, printed so that the run can be repeated.
-fn seed() -> u64 {
-    let seed = setting("ROUNDTABLE_LAB_SEED").map_or_else(rand::random, |seed| seed.parse().expect("a seed"));
-    say(&format!("ROUNDTABLE_LAB_SEED={seed}"));
-    seed
-}
-
-/// Lets some time pass.
-fn pass(time: Duration) {
-    let begin = now();
-    within(LIMIT, "some time passes", || (since(begin) >= time).then_some(()));
 }

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
-use rand::{RngExt, SeedableRng};
 
 use super::super::judge::History;
 use super::super::load::Work;
-use super::{FLAGS, LIMIT, Lab, Standing, now, pass, say, seed, since, within};
+use super::{FLAGS, LIMIT, Lab, Standing, now, pass, say, seeded, since, within};
 use crate::lab::network::address;
 use crate::lab::{measured, rounds};
 
@@ -98,7 +98,7 @@ impl Switched {
     const NODES: usize = 5;
 
     fn on() -> Option<Self> {
-        let rng = StdRng::seed_from_u64(seed());
+        let rng = seeded();
         let mut lab = Lab::durable_swarm(Self::NODES)?;
         let standing = Standing::of(&mut lab);
         Some(Self { lab, standing, history: History::default(), rng })

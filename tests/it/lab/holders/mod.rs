@@ -12,9 +12,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::sleep;
 use std::time::Duration;
 
+use rand::RngExt as _;
 use roundtable::id::Version;
 use rustix::process::Signal;
 
+use super::faults::{Fault, pass, seeded};
 use super::process::Process;
 use super::{LIMIT, Lab, now, rounds, say, setting, within};
 use crate::checker::locks::{LockRequest, Section, violations};
@@ -141,33 +143,26 @@ fn run(rounds: usize) {
     let running = (0..WAYS.len()).map(|way| start_holder(&lab, way)).collect();
     let mut holders = Holders { running, past: Vec::new() };
     holders.go_on();
+    let mut rng = seeded();
     for round in 0..rounds {
-        let (node, way) = (rand::random_range(0..NODES), rand::random_range(0..WAYS.len()));
+        let (node, way) = (rng.random_range(0..NODES), rng.random_range(0..WAYS.len()));
         let holder = &mut holders.running[way];
-        match round % 3 {
-            0 => {
-                say(&format!("node {node} and holder {way} are paused"));
-                lab.pause(node);
+        match round % 4 {
+            0 => lab.suffer_while(&Fault::Pause(node), |_| {
+                say(&format!("holder {way} is paused"));
                 holder.signal(Signal::STOP);
-                sleep(FAULT);
-                lab.resume(node);
+                pass(FAULT);
                 holder.signal(Signal::CONT);
-            }
-            1 => {
-                say(&format!("the links of node {node} lose packets"));
-                lab.lose(&[node], 33);
-                sleep(FAULT);
-                lab.heal();
-            }
-            _ => {
-                say(&format!("node {node} and holder {way} are killed"));
-                lab.kill(node);
+            }),
+            1 => lab.suffer(&Fault::Lose(vec![node], 33), FAULT),
+            2 => lab.suffer_while(&Fault::Kill(node), |lab| {
+                say(&format!("holder {way} is killed"));
                 holder.kill();
                 holders.past.extend(sections_of(holder));
-                *holder = start_holder(&lab, way);
-                start_node(&mut lab, node);
-            }
-        }
+                *holder = start_holder(lab, way);
+            }),
+            _ => lab.suffer(&Fault::random(&lab, &mut rng), FAULT),
+        };
         holders.go_on();
     }
     within(LIMIT, "a late write is refused", || holders.judge().iter().any(|it| it.fenced).then_some(()));
@@ -202,5 +197,5 @@ fn no_lock_is_held_twice_whichever_way_its_holders_come() {
 #[test]
 #[ignore = "long"]
 fn no_lock_is_held_twice_in_many_rounds_of_faults() {
-    run(rounds(90));
+    run(rounds(120));
 }
