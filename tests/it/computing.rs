@@ -15,18 +15,13 @@ use roundtable::wire::{Rpc, Site, WorkError};
 
 use super::datasets::{get, lines, put};
 use super::sorting::fits_repeatedly;
-use super::swarm::{client_of, machine, on, settled, start, within};
+use super::swarm::{client_of, machine, on, settled, start, start_settled, within};
 
 /// Interval between checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) async fn nodes(count: usize, builder: impl Fn() -> NodeBuilder) -> Vec<Node> {
-    let mut nodes = Vec::new();
-    for _ in 0..count {
-        nodes.push(start(builder().replace_after(Duration::from_secs(1))).await);
-    }
-    settled(&nodes.iter().collect::<Vec<_>>(), count.min(3)).await;
-    nodes
+    start_settled(count, |_| builder().replace_after(Duration::from_secs(1))).await
 }
 
 pub(super) async fn run<R: Rpc>(job: Job<R>) -> JobSummary {

@@ -15,7 +15,7 @@ use roundtable::node::{Connection, Node};
 use roundtable::wire::{BlockRefusal, Rpc};
 
 use super::program::Machine;
-use super::swarm::{client_of, machine, on, settled, start, within};
+use super::swarm::{client_of, machine, on, settled, start, start_settled, until, within};
 
 /// Interval between checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -67,12 +67,8 @@ impl Disks {
 
     /// Waits until these nodes together hold `copies` copies of blocks.
     async fn hold(&self, nodes: &[usize], copies: usize) {
-        let hold = async {
-            while nodes.iter().map(|node| self.blocks(*node).len()).sum::<usize>() != copies {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-        };
-        within(&format!("{copies} copies on the nodes {nodes:?}"), hold).await;
+        let hold = || nodes.iter().map(|node| self.blocks(*node).len()).sum::<usize>() == copies;
+        until(&format!("{copies} copies on the nodes {nodes:?}"), hold).await;
     }
 }
 
@@ -102,8 +98,7 @@ async fn durable(machine: &Machine, disks: &Disks, count: usize) -> Vec<Node> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dataset_is_read_back_byte_for_byte() {
     let machine = machine();
-    let nodes = [start(on(&machine)).await, start(on(&machine)).await, start(on(&machine)).await];
-    settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
+    let nodes = start_settled(3, |_| on(&machine)).await;
     let connection = Connection::builder().runtime_directory(machine.path().join("run"));
     let connection = within("the connection is linked", connection.connect()).await.unwrap();
     let client = client_of(&connection);

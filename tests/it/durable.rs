@@ -14,7 +14,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::program::{Machine, Running};
-use super::swarm::{client_of, machine, on, settled, start, until, within};
+use super::swarm::{client_of, eventually, machine, on, settled, start, start_settled, until, within};
 
 /// A node on this machine with its own data directory.
 pub(super) fn durable(machine: &Machine, name: &str) -> NodeBuilder {
@@ -32,11 +32,7 @@ pub(super) fn port(node: &Node) -> u16 {
 async fn nodes_that_start_together_at_each_others_ports_find_each_other() {
     let machine = machine();
     let names = ["a", "b", "c"];
-    let mut nodes = Vec::new();
-    for name in names {
-        nodes.push(start(durable(&machine, name)).await);
-    }
-    settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
+    let nodes = start_settled(names.len(), |at| durable(&machine, names[at])).await;
     fill(&nodes[0], 0..20).await;
     let mut ports: Vec<u16> = nodes.iter().map(port).collect();
     for node in nodes {
@@ -91,11 +87,7 @@ fn json_lines(out: &str) -> Vec<Value> {
 async fn a_swarm_that_is_switched_off_comes_back_as_it_was() {
     let machine = machine();
     let names = ["a", "b", "c", "d"];
-    let mut nodes = Vec::new();
-    for name in names {
-        nodes.push(start(durable(&machine, name)).await);
-    }
-    settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
+    let mut nodes = start_settled(names.len(), |at| durable(&machine, names[at])).await;
     let swarm = nodes[0].swarm();
     fill(&nodes[0], 0..100).await;
     client_of(&nodes[1]).increment("count", 7).await.unwrap();
@@ -152,12 +144,8 @@ async fn when_two_of_three_are_gone_for_good_the_third_goes_on() {
 
     let lost_id = lost.id();
     drop((lost, gone));
-    let unlinked = async {
-        while !client_of(&survivor).status(survivor.id()).await.unwrap().links.is_empty() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    within("the links are cut", unlinked).await;
+    let unlinked = async || client_of(&survivor).status(survivor.id()).await.unwrap().links.is_empty();
+    eventually("the links are cut", unlinked).await;
     let refused = within("put", client_of(&survivor).put("key", "value")).await;
     assert!(matches!(refused, Err(Error::NoQuorum)), "{refused:?}");
 
@@ -264,11 +252,7 @@ async fn an_empty_swarm_on_disks_dissolves_and_leaves_nothing() {
 #[ignore = "slow"]
 async fn a_lost_partition_restarts_empty_only_on_request() {
     let machine = machine();
-    let mut nodes = Vec::new();
-    for _ in 0..4 {
-        nodes.push(start(on(&machine).partitions(16)).await);
-    }
-    settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
+    let mut nodes = start_settled(4, |_| on(&machine).partitions(16)).await;
     let survivor = nodes.remove(0);
     fill(&survivor, 0..60).await;
     // Followers learn last that a write is committed.

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::checker::locks::{Section, violations};
 use super::contender::Contender;
-use super::swarm::{client_of, machine, on, settled, start, within};
+use super::swarm::{client_of, eventually, machine, on, settled, start, start_settled, until, within};
 
 const LEASE: Duration = Duration::from_secs(2);
 const CONTENDERS: usize = 8;
@@ -48,12 +48,8 @@ impl Contest {
     /// Waits until the store has accepted some more sections.
     async fn goes_on(&self) {
         let enough = self.accepted.load(Ordering::Relaxed) + 30;
-        let more = async {
-            while self.accepted.load(Ordering::Relaxed) < enough {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        within("the contenders go on", more).await;
+        let more = || self.accepted.load(Ordering::Relaxed) >= enough;
+        until("the contenders go on", more).await;
     }
 }
 
@@ -77,11 +73,7 @@ async fn contend<R: Rpc>(mut contender: Contender<R>, contest: Arc<Contest>, beg
 #[tokio::test(flavor = "multi_thread")]
 async fn contenders_exclude_each_other_while_nodes_come_leave_and_die() {
     let machine = machine();
-    let mut nodes: Vec<Node> = Vec::new();
-    for _ in 0..4 {
-        nodes.push(start(on(&machine).replace_after(Duration::from_secs(2))).await);
-    }
-    settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
+    let mut nodes = start_settled(4, |_| on(&machine).replace_after(Duration::from_secs(2))).await;
     let contest = Arc::new(Contest::default());
     let begun = Instant::now();
     let mut contenders = JoinSet::new();
@@ -118,11 +110,7 @@ async fn contenders_exclude_each_other_while_nodes_come_leave_and_die() {
 #[tokio::test(flavor = "multi_thread")]
 async fn waiters_keep_their_order_when_the_leader_dies() {
     let machine = machine();
-    let mut nodes: Vec<Node> = Vec::new();
-    for _ in 0..3 {
-        nodes.push(start(on(&machine)).await);
-    }
-    settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
+    let mut nodes = start_settled(3, |_| on(&machine)).await;
     let leader = leader_of(&client_of(&nodes[0]), "lock").await;
     let at = nodes.iter().position(|node| node.id() == leader).unwrap();
     let dying = nodes.remove(at);
@@ -139,12 +127,8 @@ async fn waiters_keep_their_order_when_the_leader_dies() {
             guard.release().await.unwrap();
             (number, token)
         });
-        let queued = async {
-            while holder.lock_state("lock").await.unwrap().unwrap().waiters.len() <= number {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        within("the client is in the queue", queued).await;
+        let queued = async || holder.lock_state("lock").await.unwrap().unwrap().waiters.len() > number;
+        eventually("the client is in the queue", queued).await;
     }
     drop(dying);
     assert!(guard.is_held());
@@ -193,11 +177,7 @@ async fn the_lock_of_a_dead_holder_is_granted_after_its_lease() {
 #[ignore = "slow"]
 async fn many_locks_are_renewed_together_also_while_partitions_move() {
     let machine = machine();
-    let mut nodes: Vec<Node> = Vec::new();
-    for _ in 0..3 {
-        nodes.push(start(on(&machine)).await);
-    }
-    settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
+    let mut nodes = start_settled(3, |_| on(&machine)).await;
     let client = client_of(&nodes[0]);
     // Long enough for a machine that stalls for seconds.
     let lease = Duration::from_secs(20);

@@ -1,11 +1,9 @@
 //! Nodes with a low memory limit.
 
-use std::time::Duration;
-
 use roundtable::client::Error;
 use roundtable::node::{MIN_MEMORY_LIMIT, NodeEvent};
 
-use crate::swarm::{client_of, machine, on, settled, start, within};
+use crate::swarm::{client_of, eventually, machine, on, settled, start, within};
 
 const VALUE_BYTES: usize = 200_000;
 
@@ -45,12 +43,7 @@ async fn a_node_that_is_full_refuses_what_needs_more_until_something_is_deleted(
     for number in 0..kept {
         assert_eq!(client.delete(format!("key{number}")).await, Ok(true));
     }
-    within("writes go on", async {
-        while client.put("key", value()).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
+    eventually("writes go on", async || client.put("key", value()).await.is_ok()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -15,7 +15,7 @@ use tokio::process::Child;
 
 use super::program::Machine;
 use super::skip::skip;
-use super::swarm::{client_of, machine, on, settled, start, within};
+use super::swarm::{client_of, eventually, machine, on, start, start_settled, within};
 
 /// A connection to one member.
 pub(super) struct Redis(BufReader<TcpStream>);
@@ -64,8 +64,7 @@ pub(super) async fn serve(node: &Node) -> Server {
 #[tokio::test(flavor = "multi_thread")]
 async fn through_any_member_nothing_acknowledged_is_lost_when_one_crashes() {
     let machine = machine();
-    let mut nodes = vec![start(on(&machine)).await, start(on(&machine)).await, start(on(&machine)).await];
-    settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
+    let mut nodes = start_settled(3, |_| on(&machine)).await;
     let mut servers = Vec::new();
     for node in &nodes {
         servers.push(serve(node).await);
@@ -288,18 +287,13 @@ async fn sentinels_name_no_port_that_has_closed_while_its_node_goes_on() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_is_a_sentinel_that_names_the_same_master_as_the_others_while_it_has_a_quorum() {
     let machine = machine();
-    let mut nodes = vec![start(on(&machine)).await, start(on(&machine)).await, start(on(&machine)).await];
-    settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
+    let mut nodes = start_settled(3, |_| on(&machine)).await;
     let servers = [serve(&nodes[0]).await, serve(&nodes[1]).await, serve(&nodes[2]).await];
     let ports = servers.each_ref().map(|server| server.address().port().to_string());
     let name = nodes[0].client().view().await.unwrap().name;
     let until = async |command: &str, holds: &dyn Fn(&[String]) -> bool| {
-        let holds = async {
-            while !holds(&texts(&servers[0], &format!("sentinel {command} {name}")).await) {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        within(command, holds).await;
+        let holds = async || holds(&texts(&servers[0], &format!("sentinel {command} {name}")).await);
+        eventually(command, holds).await;
     };
     agreed_master(&servers, &name).await;
     until("sentinels", &|texts| texts.contains(&ports[1]) && texts.contains(&ports[2])).await;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use futures::future::join_all;
 
 use super::redis::{Redis, serve};
-use super::swarm::{machine, on, settled, start};
+use super::swarm::{machine, on, start_settled};
 
 const ACCOUNTS: u32 = 6;
 const EACH: i64 = 100;
@@ -55,8 +55,7 @@ async fn sum(bank: &mut Redis) -> i64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_of_a_transaction_are_counted_and_deleted_as_soon_as_it_is_answered() {
     let machine = machine();
-    let nodes = [start(on(&machine)).await, start(on(&machine)).await, start(on(&machine)).await];
-    settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
+    let nodes = start_settled(3, |_| on(&machine)).await;
     let server = serve(&nodes[0]).await;
     let mut client = Redis::connect(&server.address().to_string()).await;
     let keys: Vec<_> = (0..20).map(|number| number.to_string()).collect();
@@ -75,8 +74,7 @@ async fn keys_of_a_transaction_are_counted_and_deleted_as_soon_as_it_is_answered
 #[tokio::test(flavor = "multi_thread")]
 async fn money_is_neither_lost_nor_made_and_no_reader_sees_half() {
     let machine = machine();
-    let nodes = [start(on(&machine)).await, start(on(&machine)).await, start(on(&machine)).await];
-    settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
+    let nodes = start_settled(3, |_| on(&machine)).await;
     let (mut servers, mut banks) = (Vec::new(), Vec::new());
     for node in &nodes {
         let server = serve(node).await;

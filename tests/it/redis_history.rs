@@ -16,7 +16,7 @@ use roundtable::redis::Server;
 use super::checker::{Op, Recorder, Ret, Verdict};
 use super::durable::durable;
 use super::redis::{Redis, serve};
-use super::swarm::{machine, settled, start, within};
+use super::swarm::{machine, settled, start, until};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 const CLIENTS: u32 = 6;
@@ -199,12 +199,8 @@ impl Shared {
 
     async fn goes_on(&self) {
         let enough = self.answered.load(Ordering::Relaxed) + SOME;
-        let answered = async {
-            while self.answered.load(Ordering::Relaxed) < enough {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        within("commands are answered", answered).await;
+        let answered = || self.answered.load(Ordering::Relaxed) >= enough;
+        until("commands are answered", answered).await;
     }
 
     fn listen(&self, servers: &[Server]) {

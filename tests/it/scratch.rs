@@ -7,16 +7,13 @@ use roundtable::dataset::Format;
 
 use super::datasets::lines;
 use super::program::finish;
-use super::swarm::{client_of, machine, on, settled, start, within};
+use super::swarm::{client_of, machine, on, settled, start, start_settled, within};
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_file_is_sorted_although_a_node_dies_with_the_only_copy_of_a_part() {
-    let (machine, mut nodes) = (machine(), Vec::new());
-    for _ in 0..3 {
-        nodes.push(start(on(&machine)).await);
-    }
-    settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
+    let machine = machine();
+    let mut nodes = start_settled(3, |_| on(&machine)).await;
     let (client, data) = (client_of(&nodes[0]), lines(16 << 20, 13));
     std::fs::write(machine.path().join("in"), &data).unwrap();
     let mut sort = machine.command("--timeout 20s sort in --output out");

@@ -14,18 +14,13 @@ use roundtable::wire::Rpc;
 
 use super::datasets::{get, lines, put};
 use super::program::Machine;
-use super::swarm::{client_of, machine, on, settled, start, within};
+use super::swarm::{client_of, machine, on, settled, start, start_settled, within};
 
 /// Interval between checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 async fn three(machine: &Machine) -> Vec<Node> {
-    let mut nodes = Vec::new();
-    for _ in 0..3 {
-        nodes.push(start(on(machine).replace_after(Duration::from_secs(1))).await);
-    }
-    settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
-    nodes
+    start_settled(3, |_| on(machine).replace_after(Duration::from_secs(1))).await
 }
 
 async fn sort<R: Rpc>(client: &Client<R>, input: &str, output: &str, order: Order) -> Vec<u8> {

@@ -55,8 +55,13 @@ pub(super) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T 
 
 /// Waits until a condition holds.
 pub(super) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    eventually(what, async || holds()).await;
+}
+
+/// As [`until`], for a condition that asks a node.
+pub(super) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let waiting = async {
-        while !holds() {
+        while !holds().await {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
@@ -73,6 +78,16 @@ pub(super) async fn start(builder: NodeBuilder) -> Node {
     };
     within("the node has a swarm", has_swarm).await;
     node
+}
+
+/// Starts nodes one after the other, and waits until they have [`settled`].
+pub(super) async fn start_settled(count: usize, builder: impl Fn(usize) -> NodeBuilder) -> Vec<Node> {
+    let mut nodes = Vec::new();
+    for number in 0..count {
+        nodes.push(start(builder(number)).await);
+    }
+    settled(&nodes.iter().collect::<Vec<_>>(), count.min(3)).await;
+    nodes
 }
 
 /// A swarm of its own, in which every node has its replicas.
@@ -210,8 +225,7 @@ async fn two_swarms_with_data_stay_apart_and_say_so() {
 #[tokio::test(flavor = "multi_thread")]
 async fn from_three_down_to_one_nothing_is_lost() {
     let machine = machine();
-    let nodes = [start(on(&machine)).await, start(on(&machine)).await, start(on(&machine)).await];
-    settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
+    let nodes = start_settled(3, |_| on(&machine)).await;
     let client = client_of(&nodes[0]);
     for index in 0..100 {
         client.put(format!("key{index}"), "value").await.unwrap();
@@ -263,16 +277,8 @@ async fn a_dropped_node_is_gone_even_if_a_client_of_it_lives_on() {
     settled(&[&first, &second], 2).await;
     let (gone, _client) = (second.id(), client_of(&second));
     drop(second);
-    let unlinked = async {
-        loop {
-            let status = client_of(&first).status(first.id()).await.unwrap();
-            if !status.links.contains(&gone) {
-                break;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    within("the link is cut", unlinked).await;
+    let unlinked = async || !client_of(&first).status(first.id()).await.unwrap().links.contains(&gone);
+    eventually("the link is cut", unlinked).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -284,12 +290,9 @@ async fn a_joiner_dials_the_address_again_after_the_node_there_was_replaced() {
     let address = waiting.addresses().into_iter().find(|address| address.contains("127.0.0.1")).unwrap();
     let port: u16 = address.rsplit('/').next().unwrap().parse().unwrap();
     let joiner = on(&other).secret(secret.clone()).join([address]).start().await.unwrap();
-    let linked = async {
-        while !client_of(&joiner).status(joiner.id()).await.is_ok_and(|status| !status.links.is_empty()) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    within("the joiner is linked", linked).await;
+    let linked =
+        async || client_of(&joiner).status(joiner.id()).await.is_ok_and(|status| !status.links.is_empty());
+    eventually("the joiner is linked", linked).await;
     drop(waiting);
     let again = start(on(&one).secret(secret).port(port)).await;
     within("the joiner is in its swarm", joiner.ready()).await;
@@ -310,10 +313,6 @@ async fn a_node_that_left_or_was_dropped_leaves_no_task_behind() {
     assert!(tasks() > before);
     within("one leaves", nodes[0].leave()).await;
     drop(nodes);
-    let ended = async {
-        while tasks() > before {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    within("all tasks have ended", ended).await;
+    let ended = || tasks() <= before;
+    until("all tasks have ended", ended).await;
 }

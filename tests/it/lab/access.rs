@@ -25,8 +25,7 @@ impl Lab {
 #[test]
 fn rotation_and_expulsion_under_load_lose_nothing() {
     let Some(mut lab) = Lab::bridge(NODES) else { return };
-    lab.up(0, &["--lan", "--partitions", "4", "--replace-after", "1s"]);
-    lab.ready(0);
+    lab.up_ready(0, &["--lan", "--partitions", "4", "--replace-after", "1s"]);
     lab.joins_by_ticket(1);
     lab.settled();
     let needed = lab.id(1);
@@ -60,13 +59,11 @@ fn rotation_and_expulsion_under_load_lose_nothing() {
         lab.joins_by_ticket(victim);
         lab.settled();
     }
-    let mut history = History::default();
-    history.add(load.stop());
+    let history = History::of(load.stop());
     say(&format!("{} operations; errors {:?}", history.len(), history.errors()));
     let at_the_end = lab.each_key(host, &ticket, Work::ReadEachOnce);
     history.assert_no_error();
-    history.assert_nothing_lost(&at_the_end);
-    history.assert_linearizable(&at_the_end);
+    history.assert_correct(&at_the_end);
 
     let list = lab.done(0, &["ticket", "--list"]);
     let login = list.lines().find(|line| line.contains("login")).and_then(|line| line.split(' ').next());
@@ -79,8 +76,7 @@ fn rotation_and_expulsion_under_load_lose_nothing() {
 fn commands_beside_a_node_work_with_the_secret_from_before_a_rotation() {
     let mut lab = Lab::this_machine();
     let secret = super::start::secret_file(&lab, "first");
-    lab.up(0, &["--secret-file", &secret]);
-    lab.ready(0);
+    lab.up_ready(0, &["--secret-file", &secret]);
     lab.done(0, &["secret", "rotate", "--secret-file", &secret]);
     lab.done(0, &["status", "--secret-file", &secret]);
     let other = super::start::secret_file(&lab, "other");

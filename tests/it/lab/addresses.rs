@@ -141,8 +141,7 @@ fn nodes_with_one_command_line_and_one_name_create_one_swarm() {
 fn what_is_typed_wrong_gets_the_next_step() {
     let Some(mut lab) = Lab::bridge(1) else { return };
     std::fs::write(lab.file("hosts"), "").expect("a file");
-    lab.up(0, &["--lan", "--no-mdns"]);
-    lab.ready(0);
+    lab.up_ready(0, &["--lan", "--no-mdns"]);
     let client = lab.client_hosts()[0];
     for (words, part) in [
         (&["up", "--join", "4-violin"][..], "a number and two words"),
@@ -316,8 +315,7 @@ fn a_copy_through_a_slow_link_starves_nobody() {
 fn a_node_that_loses_packets_stops_leading_and_is_pointed_out() {
     let Some(mut lab) = Lab::bridge(3) else { return };
     for node in 0..3 {
-        lab.up(node, &["--lan", "--open"]);
-        lab.ready(node);
+        lab.up_ready(node, &["--lan", "--open"]);
     }
     lab.settled();
     let id = lab.id(2);
@@ -338,9 +336,7 @@ fn five_nodes_under_load_stay_calm_at_any_distance() {
     let seconds = super::setting("ROUNDTABLE_LAB_SECONDS").map_or(120, |it| it.parse().expect("a number"));
     for round_trip_ms in [1, 30, 150] {
         let Some(mut lab) = Lab::apart(5, Duration::from_millis(round_trip_ms)) else { return };
-        for node in 0..5 {
-            lab.up(node, &["--lan", "--open"]);
-        }
+        lab.up_all(0..5, &["--lan", "--open"]);
         lab.settled();
         let terms = |lab: &Lab| -> Option<Vec<u64>> {
             let statuses = (0..5).map(|node| lab.json(node, &["status"])).collect::<Option<Vec<_>>>()?;

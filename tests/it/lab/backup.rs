@@ -47,8 +47,7 @@ impl Lab {
 #[ignore = "slow"]
 fn an_interrupted_backup_does_not_replace_the_one_before() {
     let mut lab = Lab::this_machine();
-    lab.up(0, &[]);
-    lab.ready(0);
+    lab.up_ready(0, &[]);
     lab.fill_up();
     let (file, partial) = (lab.file("all.backup"), lab.file("all.backup.roundtable.partial"));
     let make = || lab.cli(0, &["backup", file.to_str().expect("a name")]);

@@ -79,7 +79,7 @@ async fn assert_total(client: &Client<Net>) {
 fn transfers_are_whole_whatever_fails() {
     let Some(mut lab) = Lab::bridge(NODES) else { return };
     let mut rng = seeded();
-    (0..NODES).for_each(|node| lab.up_durable_with(node, &["--lan", "--open"]));
+    lab.up_all_durable_with(0..NODES, &["--lan", "--open"]);
     lab.settled();
     let hosts = lab.client_hosts();
     let mut loads = hosts.map(|host| lab.load(host, &lab.addresses(), 4, Work::Bank));

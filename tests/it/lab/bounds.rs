@@ -13,8 +13,7 @@ const READY_LIMIT: Duration = Duration::from_secs(1);
 #[ignore = "slow"]
 fn an_idle_node_is_small() {
     let Some(mut lab) = Lab::bridge(3) else { return };
-    lab.up(0, &["--lan", "--open"]);
-    lab.ready(0);
+    lab.up_ready(0, &["--lan", "--open"]);
     for node in [1, 2] {
         lab.up(node, &["--lan", "--open"]);
         let ready = lab.ready(node);

@@ -27,9 +27,7 @@ fn random_faults_lose_nothing_and_all_is_linearizable() {
     } else {
         say("this kernel has no time namespaces: all clocks are one");
     }
-    for node in 0..NODES {
-        lab.up(node, &FLAGS);
-    }
+    lab.up_all(0..NODES, &FLAGS);
     lab.settled();
     let hosts = lab.client_hosts();
     let mut loads = hosts.map(|host| lab.load(host, &lab.addresses(), 8, Work::Mixed));
@@ -45,12 +43,8 @@ fn random_faults_lose_nothing_and_all_is_linearizable() {
     for load in &mut loads {
         load.goes_on(500);
     }
-    let mut history = History::default();
-    for load in loads {
-        history.add(load.stop());
-    }
+    let history = History::of(loads.into_iter().flat_map(super::load::Load::stop));
     say(&format!("{} operations, {}/s; errors {:?}", history.len(), history.rate(), history.errors()));
     let at_the_end = lab.each_key(hosts[0], &lab.addresses(), Work::ReadEachOnce);
-    history.assert_nothing_lost(&at_the_end);
-    history.assert_linearizable(&at_the_end);
+    history.assert_correct(&at_the_end);
 }

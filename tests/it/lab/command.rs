@@ -28,8 +28,7 @@ impl Lab {
 
 pub(super) fn one_node() -> Lab {
     let mut lab = Lab::this_machine();
-    lab.up(0, &[]);
-    lab.ready(0);
+    lab.up_ready(0, &[]);
     lab
 }
 

@@ -30,8 +30,7 @@ fn a_killed_node_is_a_pause_and_nothing_else() {
         load.goes_on(SOME);
         let seen = load.stop();
         say(&format!("round {}: node {victim} killed; {} operations", round + 1, seen.len()));
-        let mut this_round = History::default();
-        this_round.add(seen.clone());
+        let this_round = History::of(seen.clone());
         history.add(seen);
         let (pause, keys) = this_round.longest_pause(killed, WRITABLE_LIMIT);
         slowest = slowest.max(pause);

@@ -48,8 +48,7 @@ fn each_side_of_a_cut_serves_what_it_has_a_majority_of() {
     let (few, many) = ([0, 1], [2, 3, 4]);
     let [with_few, with_many] = lab.client_hosts();
     let on_many = replicas_on(&mut lab, &many);
-    let mut history = History::default();
-    history.add(lab.each_key(with_many, &lab.addresses(), Work::WriteEachOnce));
+    let mut history = History::of(lab.each_key(with_many, &lab.addresses(), Work::WriteEachOnce));
     let mut loads = [
         lab.load(with_few, &addresses(&few), 8, Work::Mixed),
         lab.load(with_many, &addresses(&many), 8, Work::Mixed),
@@ -138,8 +137,7 @@ fn end(lab: &Lab, host: usize, history: &History) {
         let read = lab.each_key(host, &lab.addresses(), Work::ReadEachOnce);
         read.iter().all(|seen| seen.result.is_ok()).then_some(read)
     });
-    history.assert_nothing_lost(&at_the_end);
-    history.assert_linearizable(&at_the_end);
+    history.assert_correct(&at_the_end);
 }
 
 #[test]
@@ -158,8 +156,7 @@ fn a_network_that_passes_one_way_only_does_no_harm() {
     lab.agreed(LIMIT);
     measured("one view of the membership after the heal", since(healed), HEAL_LIMIT);
     load.goes_on(SOME);
-    let mut history = History::default();
-    history.add(load.stop());
+    let history = History::of(load.stop());
     let (longest, which) = history.slowest_since(cut);
     say(&format!(
         "{} operations, {}/s, the longest {longest:.2?} ({which}); errors {:?}",
@@ -188,8 +185,7 @@ fn a_paused_leader_answers_no_stale_read() {
     load.goes_on(SOME);
     readers.goes_on(SOME);
     lab.agreed(LIMIT);
-    let mut history = History::default();
-    history.add(load.stop());
+    let mut history = History::of(load.stop());
     let (pause, _) = history.longest_pause(paused, SERVES_LIMIT);
     measured("the longest that a key took no write", pause, SERVES_LIMIT);
     history.assert_no_error();

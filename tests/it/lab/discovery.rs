@@ -13,8 +13,7 @@ fn a_node_waits_for_the_swarm_at_its_address() {
     lab.ready(0);
     lab.put(0, "whose", "the neighbour's");
     super::within(LIMIT, "the neighbour is linked", || lab.json(0, &["status"])?["links"].get(0).cloned());
-    lab.up(1, &["--lan", "--open", "--no-mdns", "--partitions", "1"]);
-    lab.ready(1);
+    lab.up_ready(1, &["--lan", "--open", "--no-mdns", "--partitions", "1"]);
     lab.ready(2);
     lab.put(1, "whose", "ours");
     assert_eq!(lab.get(2, "whose"), "ours");

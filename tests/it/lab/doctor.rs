@@ -17,8 +17,7 @@ fn finding(said: &Said, check: &str) -> (String, String) {
 #[ignore = "slow"]
 fn a_firewall_is_found_from_both_sides() {
     let Some(mut lab) = Lab::bridge(2) else { return };
-    lab.up(0, &["--lan"]);
-    lab.ready(0);
+    lab.up_ready(0, &["--lan"]);
     let ticket = lab.cli(0, &["ticket"]).out.trim().to_owned();
     lab.up(1, &["--join", &ticket]);
     lab.agreed(super::LIMIT);
@@ -52,9 +51,7 @@ fn a_firewall_is_found_from_both_sides() {
 fn a_node_that_only_dials_out_says_so() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.network().firewall(1, &["ct state new tcp dport 7400 reject"]);
-    for node in 0..2 {
-        lab.up(node, &["--lan", "--open", "--partitions", "1"]);
-    }
+    lab.up_all(0..2, &["--lan", "--open", "--partitions", "1"]);
     assert!(lab.says(1, "cannot dial this node").contains("--announce"));
     assert!(!lab.node(0).output().contains("cannot dial"));
     assert_eq!(lab.cli(0, &["members"]).out.matches("other machines cannot dial").count(), 1);

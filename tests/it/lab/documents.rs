@@ -148,9 +148,7 @@ fn status_has_the_fields_that_the_monitoring_chapter_names() {
 #[test]
 fn the_examples_of_the_usage_chapter_work() {
     let mut lab = Lab::this_machine();
-    for node in 0..3 {
-        lab.up(node, &[]);
-    }
+    lab.up_all(0..3, &[]);
     lab.settled();
     let home = files(&lab);
     for block in blocks(USAGE) {

@@ -33,8 +33,7 @@ impl Lab {
     /// A swarm of one node that other machines reach.
     fn with_a_node(hosts: usize) -> Option<Self> {
         let mut lab = Self::bridge(hosts)?;
-        lab.up(0, &["--lan"]);
-        lab.ready(0);
+        lab.up_ready(0, &["--lan"]);
         Some(lab)
     }
 }
@@ -212,8 +211,7 @@ fn a_new_node_tells_of_a_swarm_of_the_same_name_and_asks_at_a_terminal() {
 #[test]
 fn a_new_node_joins_an_open_swarm_at_a_terminal() {
     let Some(mut lab) = Lab::bridge(2) else { return };
-    lab.up(0, &["--lan", "--open"]);
-    lab.ready(0);
+    lab.up_ready(0, &["--lan", "--open"]);
     lab.joins_at_a_terminal(1);
 }
 

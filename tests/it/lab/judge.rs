@@ -16,6 +16,16 @@ pub(super) struct History {
 }
 
 impl History {
+    pub(super) fn of(seen: impl IntoIterator<Item = Seen>) -> Self {
+        Self { seen: seen.into_iter().collect() }
+    }
+
+    /// Asserts that nothing is lost, and that all is linearizable.
+    pub(super) fn assert_correct(&self, at_the_end: &[Seen]) {
+        self.assert_nothing_lost(at_the_end);
+        self.assert_linearizable(at_the_end);
+    }
+
     /// Adds what some clients saw.
     pub(super) fn add(&mut self, seen: Vec<Seen>) {
         self.seen.extend(seen);

@@ -10,8 +10,7 @@ use crate::skip::skip;
 
 fn one_node() -> Lab {
     let mut lab = Lab::this_machine();
-    lab.up(0, &["--partitions", "4"]);
-    lab.ready(0);
+    lab.up_ready(0, &["--partitions", "4"]);
     lab
 }
 

@@ -463,9 +463,7 @@ impl Contest {
 fn sections_under_a_lock_never_overlap_and_are_in_order_despite_faults() {
     let seconds = setting("ROUNDTABLE_LAB_SECONDS").map_or(0, |seconds| seconds.parse().expect("seconds"));
     let Some(mut lab) = Lab::bridge(NODES) else { return };
-    for node in 0..NODES {
-        lab.up(node, &FLAGS);
-    }
+    lab.up_all(0..NODES, &FLAGS);
     lab.settled();
     let hosts = lab.client_hosts().into_iter().flat_map(|host| std::iter::repeat_n(host, PROCESSES));
     let all: Vec<Contenders> = hosts.map(|host| lab.contend(host, &Plan::quick(&lab))).collect();
@@ -536,9 +534,7 @@ fn without_tokens_the_judge_finds_the_overlap() {
 #[ignore = "long"]
 fn the_next_is_granted_in_one_round_trip_and_one_round_of_the_partition() {
     let Some(mut lab) = Lab::bridge(3) else { return };
-    for node in 0..3 {
-        lab.up(node, &FLAGS);
-    }
+    lab.up_all(0..3, &FLAGS);
     lab.settled();
     // The lock and its key have one name, and so one partition: a write to the key is one round trip and one round.
     let plan = || Plan {
@@ -572,9 +568,7 @@ fn the_next_is_granted_in_one_round_trip_and_one_round_of_the_partition() {
 #[ignore = "long"]
 fn a_killed_holder_is_followed_within_its_lease_and_a_second() {
     let Some(mut lab) = Lab::bridge(3) else { return };
-    for node in 0..3 {
-        lab.up(node, &FLAGS);
-    }
+    lab.up_all(0..3, &FLAGS);
     lab.settled();
     let [one, other] = lab.client_hosts();
     let slowest = (0..rounds(1)).map(|_| {
@@ -604,9 +598,7 @@ fn waiters_keep_their_order_when_the_leader_is_killed() {
     // A claim ends if the failover outlasts its lease. That is a time limit, so only the strict lab sets it.
     let lease = if super::is_strict() { LEASE } else { LIMIT / 10 };
     let Some(mut lab) = Lab::bridge(NODES) else { return };
-    for node in 0..NODES {
-        lab.up(node, &FLAGS);
-    }
+    lab.up_all(0..NODES, &FLAGS);
     for _ in 0..rounds(1) {
         lab.settled();
         let leader = lab.leader_of("lock");

@@ -119,8 +119,7 @@ fn a_login_to_another_team_takes_no_writes_while_the_own_node_is_stopped() {
 
     // A node in memory leaves no directory behind.
     let [laptop, _] = lab.client_hosts();
-    lab.up(laptop, &["--partitions", "1"]);
-    lab.ready(laptop);
+    lab.up_ready(laptop, &["--partitions", "1"]);
     lab.up_with(0, &[]);
     lab.ready(0);
     for ticket in [lab.cli(0, &["ticket"]).out, blue] {
@@ -162,8 +161,7 @@ fn cron_and_a_session_find_the_node_of_each_other() {
 #[test]
 fn a_lock_runs_its_command_in_a_namespace_that_has_no_id_for_its_process_group() {
     let Some(mut lab) = Lab::machine_without_network() else { return };
-    lab.up(0, &["--partitions", "1"]);
-    lab.ready(0);
+    lab.up_ready(0, &["--partitions", "1"]);
     let mut lock = lab.command(0, Path::new("unshare"));
     lock.args(["--pid", "--fork", "--mount-proc"])
         .arg(binary())

@@ -68,9 +68,7 @@ fn watch_hosts(lab: &Lab, host: usize, options: &[&str]) -> impl Fn(&[usize]) + 
 #[test]
 fn a_client_leaves_a_node_that_is_cut_off_from_the_others() {
     let Some(mut lab) = Lab::bridge(3) else { return };
-    for node in 0..3 {
-        lab.up(node, &["--lan", "--open", "--partitions", "1"]);
-    }
+    lab.up_all(0..3, &["--lan", "--open", "--partitions", "1"]);
     lab.settled();
     let client = lab.client_hosts()[0];
     lab.cut(&[client], &[1, 2]);
@@ -88,8 +86,7 @@ fn a_client_leaves_a_node_that_is_cut_off_from_the_others() {
 #[test]
 fn the_loopback_address_of_another_machine_is_no_host() {
     let Some(mut lab) = Lab::bridge(2) else { return };
-    lab.up(0, &["--lan", "--open", "--partitions", "1"]);
-    lab.ready(0);
+    lab.up_ready(0, &["--lan", "--open", "--partitions", "1"]);
     std::fs::write(lab.file("boot"), "another machine").unwrap();
     lab.boots.insert(1, lab.file("boot"));
     lab.up(1, &["--open", "--listen", "127.0.0.1", "--join", &address(0), "--name", "hidden"]);

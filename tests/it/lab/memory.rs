@@ -78,8 +78,7 @@ fn no_node_is_killed_for_memory_and_deletes_free_it() {
             return skip("no control group with a limit for memory can be made here");
         };
         lab.memory.insert(node, group);
-        lab.up(node, &[]);
-        lab.ready(node);
+        lab.up_ready(node, &[]);
     }
     lab.settled();
     let value = lab.file("value");

@@ -65,6 +65,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::Write as _;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -317,6 +318,16 @@ impl Lab {
         self.up_with(node, &[flags, memory].concat());
     }
 
+    fn up_all(&mut self, nodes: Range<usize>, flags: &[&str]) {
+        nodes.for_each(|node| self.up(node, flags));
+    }
+
+    /// Starts node `i`, and waits until it is in a swarm.
+    fn up_ready(&mut self, node: usize, flags: &[&str]) {
+        self.up(node, flags);
+        self.ready(node);
+    }
+
     /// Starts node `i` with exactly these flags, without waiting for anything.
     fn up_with(&mut self, node: usize, flags: &[&str]) {
         assert!(!self.nodes.contains_key(&node), "node {node} runs");
@@ -565,9 +576,7 @@ impl Lab {
     /// Starts the nodes `0..n` of an open swarm at once, and waits until every partition has its replicas.
     fn open_swarm(nodes: usize, hosts: usize) -> Option<Self> {
         let mut lab = Self::bridge(hosts)?;
-        for node in 0..nodes {
-            lab.up(node, &["--lan", "--open"]);
-        }
+        lab.up_all(0..nodes, &["--lan", "--open"]);
         lab.settled();
         Some(lab)
     }

@@ -30,8 +30,7 @@ fn a_node_joins_and_another_leaves_unnoticed() {
     lab.settled();
     say(&format!("and all was in its place after {:.2?}", since(leaving)));
     load.goes_on(SOME);
-    let mut history = History::default();
-    history.add(load.stop());
+    let history = History::of(load.stop());
     let at_the_end = lab.each_key(host, &lab.addresses(), Work::ReadEachOnce);
     let (longest, which) = history.slowest_since(begin);
     say(&format!(
@@ -40,8 +39,7 @@ fn a_node_joins_and_another_leaves_unnoticed() {
         history.rate()
     ));
     history.assert_no_error();
-    history.assert_nothing_lost(&at_the_end);
-    history.assert_linearizable(&at_the_end);
+    history.assert_correct(&at_the_end);
     balanced(&lab, 0);
 }
 
@@ -50,8 +48,7 @@ fn a_node_joins_and_another_leaves_unnoticed() {
 fn three_nodes_leave_down_to_one() {
     let Some(mut lab) = Lab::open_swarm(3, 3) else { return };
     let host = lab.client_hosts()[0];
-    let mut history = History::default();
-    history.add(lab.each_key(host, &lab.addresses(), Work::WriteEachOnce));
+    let history = History::of(lab.each_key(host, &lab.addresses(), Work::WriteEachOnce));
     history.assert_no_error();
     let started = now();
     let left = lab.cli(2, &["leave"]);
@@ -61,8 +58,7 @@ fn three_nodes_leave_down_to_one() {
     lab.terminate(1);
     say(&format!("from three nodes to one took {:.2?}", since(started)));
     let at_the_end = lab.each_key(host, &lab.addresses(), Work::ReadEachOnce);
-    history.assert_nothing_lost(&at_the_end);
-    history.assert_linearizable(&at_the_end);
+    history.assert_correct(&at_the_end);
     // The last node has no other node that could take its data, and says so.
     let left = lab.cli(0, &["leave"]);
     assert_eq!(left.code, Some(1), "{left:?}");
@@ -76,8 +72,7 @@ fn three_nodes_leave_down_to_one() {
 fn a_swarm_with_more_nodes_than_replicas_settles() {
     let mut lab = Lab::this_machine();
     for node in 0..4 {
-        lab.up(node, &["--partitions", "1"]);
-        lab.ready(node);
+        lab.up_ready(node, &["--partitions", "1"]);
     }
     lab.settled();
     balanced(&lab, 0);

@@ -5,8 +5,7 @@ use super::{LIMIT, Lab, within};
 #[test]
 fn a_node_is_shown_and_chosen_by_its_name() {
     let mut lab = Lab::this_machine();
-    lab.up(0, &["--partitions", "2", "--name", "kitchen"]);
-    lab.ready(0);
+    lab.up_ready(0, &["--partitions", "2", "--name", "kitchen"]);
     lab.up(1, &["--name", "twin"]);
     lab.up(2, &["--name", "twin"]);
     lab.settled();

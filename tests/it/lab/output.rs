@@ -17,8 +17,7 @@ fn serves_with(output: File) {
     command.args(["up", "--in-memory", "--partitions", "1"]);
     lab.nodes.insert(0, Process::spawn_into(command, output, &lab.file("nothing")));
     within(LIMIT, "the node serves", || (lab.cli(0, &["put", "key", "value"]).code == Some(0)).then_some(()));
-    lab.up(1, &[]);
-    lab.ready(1);
+    lab.up_ready(1, &[]);
     lab.put(0, "key", "other");
     lab.node(0).signal(Signal::TERM);
     lab.gone(0);

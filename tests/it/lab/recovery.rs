@@ -34,9 +34,7 @@ fn faults(node: usize) -> [(&'static str, Fault); 4] {
 #[ignore = "long"]
 fn how_long_clients_wait_after_each_fault() {
     let Some(mut lab) = Lab::bridge(NODES) else { return };
-    for node in 0..NODES {
-        lab.up_durable_with(node, &["--lan", "--open"]);
-    }
+    lab.up_all_durable_with(0..NODES, &["--lan", "--open"]);
     lab.settled();
     let [one, other] = lab.client_hosts();
     let mut loads = [one, other].map(|host| lab.load(host, &lab.addresses(), CLIENTS, Work::Mixed));
@@ -60,10 +58,7 @@ fn how_long_clients_wait_after_each_fault() {
     for load in &mut loads {
         load.goes_on(SOME);
     }
-    let mut history = History::default();
-    for load in loads {
-        history.add(load.stop());
-    }
+    let history = History::of(loads.into_iter().flat_map(super::load::Load::stop));
     say(&format!("{} operations, {}/s; errors {:?}", history.len(), history.rate(), history.errors()));
     say(
         "fault       count     p50     p90     p99     max  (s until every write of the moment was acknowledged)",
@@ -84,6 +79,5 @@ fn how_long_clients_wait_after_each_fault() {
         ));
     }
     let at_the_end = lab.each_key(one, &lab.addresses(), Work::ReadEachOnce);
-    history.assert_nothing_lost(&at_the_end);
-    history.assert_linearizable(&at_the_end);
+    history.assert_correct(&at_the_end);
 }

@@ -17,9 +17,7 @@ const FIRST_PUT_LIMIT: Duration = Duration::from_secs(3);
 fn started_at_once(nodes: usize) {
     let mut lab = Lab::this_machine();
     let started = now();
-    for node in 0..nodes {
-        lab.up(node, &[]);
-    }
+    lab.up_all(0..nodes, &[]);
     for node in 0..nodes {
         lab.ready(node);
     }
@@ -47,8 +45,7 @@ fn fifty_nodes_started_at_once_on_this_machine_create_one_swarm() {
 #[test]
 fn a_node_beside_one_that_hangs_waits_for_it_and_creates_no_second_swarm() {
     let mut lab = Lab::this_machine();
-    lab.up(0, &[]);
-    lab.ready(0);
+    lab.up_ready(0, &[]);
     lab.pause(0);
     lab.up(1, &[]);
     let line = lab.says(1, "does not let this node in yet");
@@ -72,8 +69,7 @@ fn second_serves(mut lab: Lab, what: &str, flags: &[&str]) {
 #[test]
 fn two_nodes_on_this_machine_need_no_flag() {
     let mut lab = Lab::this_machine();
-    lab.up(0, &[]);
-    lab.ready(0);
+    lab.up_ready(0, &[]);
     second_serves(lab, "one machine", &[]);
 }
 
@@ -81,16 +77,14 @@ fn two_nodes_on_this_machine_need_no_flag() {
 #[ignore = "long"]
 fn two_nodes_on_a_machine_without_network_need_no_flag() {
     let Some(mut lab) = Lab::machine_without_network() else { return };
-    lab.up(0, &[]);
-    lab.ready(0);
+    lab.up_ready(0, &[]);
     second_serves(lab, "loopback only", &[]);
 }
 
 #[test]
 fn an_open_swarm_needs_multicast_dns_alone() {
     let Some(mut lab) = Lab::bridge(2) else { return };
-    lab.up(0, &["--lan", "--open"]);
-    lab.ready(0);
+    lab.up_ready(0, &["--lan", "--open"]);
     second_serves(lab, "--lan --open", &["--lan", "--open"]);
 }
 
@@ -100,8 +94,7 @@ fn a_shared_secret_and_multicast_dns_are_enough() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     let file = secret_file(&lab, "secret");
     let flags = ["--lan", "--secret-file", file.as_str()];
-    lab.up(0, &flags);
-    lab.ready(0);
+    lab.up_ready(0, &flags);
     second_serves(lab, "--lan --secret-file", &flags);
 }
 
@@ -125,8 +118,7 @@ fn two_nodes_started_at_once_on_a_slow_network_create_one_swarm() {
 #[test]
 fn a_ticket_is_enough_without_multicast_dns() {
     let Some(mut lab) = Lab::bridge(2) else { return };
-    lab.up(0, &["--lan", "--no-mdns"]);
-    lab.ready(0);
+    lab.up_ready(0, &["--lan", "--no-mdns"]);
     let file = lab.file("ticket");
     let saved = lab.cli(0, &["ticket", "--save", file.to_str().expect("a name")]);
     assert!(saved.code == Some(0) && !saved.out.contains("rt1"), "{saved:?}");
@@ -137,8 +129,7 @@ fn a_ticket_is_enough_without_multicast_dns() {
 #[test]
 fn a_ticket_comes_from_standard_input_before_the_value() {
     let mut lab = Lab::this_machine();
-    lab.up(0, &[]);
-    lab.ready(0);
+    lab.up_ready(0, &[]);
     let ticket = lab.cli(0, &["ticket"]).out.trim().to_owned();
     let elsewhere = lab.file("elsewhere");
     let mut put = lab.roundtable(0);
@@ -155,8 +146,7 @@ fn a_ticket_comes_from_standard_input_before_the_value() {
 #[ignore = "long"]
 fn a_machine_that_gets_another_address_is_joined_there() {
     let Some(mut lab) = Lab::bridge(2) else { return };
-    lab.up(0, &["--lan", "--no-mdns"]);
-    lab.ready(0);
+    lab.up_ready(0, &["--lan", "--no-mdns"]);
     lab.network().add_address(0, "10.78.0.1");
     lab.network().add_address(1, "10.78.0.2");
     lab.says(0, "listening on 10.78.0.1:");
@@ -172,8 +162,7 @@ fn a_machine_that_gets_another_address_is_joined_there() {
 fn another_secret_is_refused_and_both_sides_say_so() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     let (ours, theirs) = (secret_file(&lab, "ours"), secret_file(&lab, "theirs"));
-    lab.up(0, &["--lan", "--secret-file", &ours]);
-    lab.ready(0);
+    lab.up_ready(0, &["--lan", "--secret-file", &ours]);
     lab.put(0, "key", "value");
     lab.up(1, &["--lan", "--secret-file", &theirs, "--join", "192.168.77.1:7400"]);
     for node in [1, 0] {
@@ -194,9 +183,7 @@ fn five_nodes_started_at_once_make_one_swarm() {
     for round in 1..=rounds {
         let Some(mut lab) = Lab::bridge(5) else { return };
         let started = now();
-        for node in 0..5 {
-            lab.up(node, &["--lan", "--open"]);
-        }
+        lab.up_all(0..5, &["--lan", "--open"]);
         lab.agreed(LIMIT);
         let took = since(started);
         for node in 0..5 {

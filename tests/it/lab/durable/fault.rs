@@ -206,8 +206,7 @@ fn slow_disks_make_writes_slow_and_reads_hardly() {
     assert!(writes >= SLOW_SYNC, "a write was acknowledged before it was on any two disks");
     assert!(reads < writes / 2, "reads wait for the disk");
     let at_the_end = lab.each_key(host, &lab.addresses(), Work::ReadEachOnce);
-    history.assert_nothing_lost(&at_the_end);
-    history.assert_linearizable(&at_the_end);
+    history.assert_correct(&at_the_end);
 }
 
 #[test]

@@ -19,8 +19,7 @@ const LARGE: usize = 512 * 1024;
 #[test]
 fn a_download_to_a_full_disk_keeps_the_old_file() {
     let mut lab = Lab::this_machine();
-    lab.up(0, &[]);
-    lab.ready(0);
+    lab.up_ready(0, &[]);
     let source = lab.file("source");
     fs::write(&source, "a line\n".repeat(130_000)).expect("a file");
     let said = lab.cli(0, &["dataset", "put", "lines", source.to_str().expect("a name")]);
@@ -100,9 +99,7 @@ fn a_full_disk_stops_writes_and_nothing_else() {
     for disk in &disks {
         disk.fill();
     }
-    for node in 0..NODES {
-        lab.up_durable(node);
-    }
+    lab.up_all_durable(0..NODES);
     standing.assert_unchanged(&mut lab);
     let read = lab.each_key(host, &lab.addresses(), Work::ReadEachOnce);
     say(&format!("all were killed on full disks; every key was read after {:.2?}", since(died)));
@@ -137,13 +134,10 @@ fn a_full_disk_stops_writes_and_nothing_else() {
 
     // All nodes crash again.
     lab.kill_all();
-    for node in 0..NODES {
-        lab.up_durable(node);
-    }
+    lab.up_all_durable(0..NODES);
     standing.assert_unchanged(&mut lab);
     let at_the_end = lab.each_key(host, &lab.addresses(), Work::ReadEachOnce);
-    history.assert_nothing_lost(&at_the_end);
-    history.assert_linearizable(&at_the_end);
+    history.assert_correct(&at_the_end);
 }
 
 #[test]
@@ -151,9 +145,7 @@ fn a_full_disk_stops_writes_and_nothing_else() {
 fn one_full_disk_of_three_stops_nothing() {
     let Some(mut lab) = Lab::bridge(NODES) else { return };
     let Some(disk) = SmallDisk::mount(&lab.data_dir(0), DISK_MEBIBYTES) else { return };
-    for node in 0..NODES {
-        lab.up_durable(node);
-    }
+    lab.up_all_durable(0..NODES);
     let standing = Standing::of(&mut lab);
     let (host, full) = (lab.client_hosts()[0], lab.id(0));
     let mut history = History::default();
@@ -210,8 +202,7 @@ fn one_full_disk_of_three_stops_nothing() {
     history.assert_no_error();
     standing.assert_unchanged(&mut lab);
     let at_the_end = lab.each_key(host, &lab.addresses(), Work::ReadEachOnce);
-    history.assert_nothing_lost(&at_the_end);
-    history.assert_linearizable(&at_the_end);
+    history.assert_correct(&at_the_end);
 }
 
 #[test]

@@ -17,9 +17,7 @@ const WAIT_LIMIT: Duration = Duration::from_secs(1);
 /// Three nodes, and clients on another machine.
 fn under_load(partitions: &str) -> Option<(Lab, Load)> {
     let mut lab = Lab::bridge(3)?;
-    for node in 0..3 {
-        lab.up_durable_with(node, &[&FLAGS[..], &["--partitions", partitions]].concat());
-    }
+    lab.up_all_durable_with(0..3, &[&FLAGS[..], &["--partitions", partitions]].concat());
     lab.settled();
     let load = lab.load(lab.client_hosts()[0], &lab.addresses(), 8, Work::Mixed);
     Some((lab, load))
@@ -35,14 +33,7 @@ fn grow(lab: &Lab, flags: &[&str]) {
 fn judge(lab: &Lab, history: &History, host: usize, join: &[String]) {
     let at_the_end = lab.each_key(host, join, Work::ReadEachOnce);
     history.assert_no_error();
-    history.assert_nothing_lost(&at_the_end);
-    history.assert_linearizable(&at_the_end);
-}
-
-fn stopped(load: Load) -> History {
-    let mut history = History::default();
-    history.add(load.stop());
-    history
+    history.assert_correct(&at_the_end);
 }
 
 #[test]
@@ -84,7 +75,7 @@ fn a_swarm_grows_under_new_and_released_clients_and_is_the_same_after_a_crash() 
     load.goes_on(SOME);
     bank.goes_on(20);
     bank.end();
-    let history = stopped(load);
+    let history = History::of(load.stop());
     for holder in &mut holders {
         holder.close_input();
         assert!(holder.ended(LIMIT).success(), "{}", holder.output());
@@ -123,7 +114,7 @@ fn no_request_waits_long_for_the_split_of_100_mb() {
     let begin = now();
     grow(&lab, &[]);
     load.goes_on(10 * SOME);
-    let history = stopped(load);
+    let history = History::of(load.stop());
     measured("the longest operation during a split", history.slowest_since(begin).0, WAIT_LIMIT);
     judge(&lab, &history, lab.client_hosts()[0], &lab.addresses());
 }
@@ -133,12 +124,10 @@ fn no_request_waits_long_for_the_split_of_100_mb() {
 fn three_nodes_with_32_partitions_become_100_with_256() {
     let Some(mut lab) = Lab::machine_without_network() else { return };
     let first = [format!("127.0.0.1:{}", crate::lab::PORT)];
-    lab.up(0, &["--open", "--listen", &first[0]]);
-    lab.ready(0);
+    lab.up_ready(0, &["--open", "--listen", &first[0]]);
     let join = |lab: &mut Lab, members: usize| {
         for node in lab.nodes.len()..members {
-            lab.up(node, &["--open", "--listen", "127.0.0.1:0"]);
-            lab.ready(node);
+            lab.up_ready(node, &["--open", "--listen", "127.0.0.1:0"]);
         }
     };
     join(&mut lab, 3);
@@ -164,7 +153,7 @@ fn three_nodes_with_32_partitions_become_100_with_256() {
         });
     }
     load.goes_on(SOME);
-    let history = stopped(load);
+    let history = History::of(load.stop());
     say(&format!(
         "after {:.0?}, each member holds keys; the longest of {} operations took {:.2?}",
         since(begin),

@@ -226,8 +226,7 @@ fn two_swarms_from_old_directories_combine_or_say_why_not() {
 #[test]
 fn a_node_that_cannot_keep_its_data_does_not_start() {
     let mut lab = Lab::this_machine();
-    lab.up(0, &[]);
-    lab.ready(0);
+    lab.up_ready(0, &[]);
     lab.terminate(0);
     let state = lab.hosts[0].state_dir.clone();
     assert!(!state.exists(), "a node in memory keeps nothing");

@@ -78,8 +78,7 @@ fn a_missing_file_is_reported_or_rebuilt() {
     assert_eq!((&now.swarm, &now.ids, &now.places), (&standing.swarm, &standing.ids, &standing.places));
     lab.kill(VICTIM + 1);
     let read = lab.each_key(host, &lab.addresses(), Work::ReadEachOnce);
-    history.assert_nothing_lost(&read);
-    history.assert_linearizable(&read);
+    history.assert_correct(&read);
 }
 
 /// The highest version of a key that a client saw.
@@ -109,9 +108,7 @@ fn damage_on_every_disk_is_never_silent() {
             flip(&log, rng.random_range(0..written(&log)));
         }
     }
-    for node in 0..NODES {
-        lab.up_durable(node);
-    }
+    lab.up_all_durable(0..NODES);
     for node in 0..NODES {
         lab.ready(node);
     }

@@ -19,9 +19,7 @@ fn a_node_with_many_keys_is_soon_back() {
     let keys: u32 =
         setting("ROUNDTABLE_LAB_KEYS").map_or(2_000, |keys| keys.parse().expect("a number of keys"));
     let Some(mut lab) = Lab::bridge(NODES) else { return };
-    for node in 0..NODES {
-        lab.up_durable(node);
-    }
+    lab.up_all_durable(0..NODES);
     lab.settled();
     let empty = lab.node(1).resident_kib();
     let begin = now();

@@ -19,6 +19,7 @@ mod slow;
 mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -38,9 +39,7 @@ impl Lab {
     /// partition has its replicas.
     fn durable_swarm(nodes: usize) -> Option<Self> {
         let mut lab = Self::bridge(nodes)?;
-        for node in 0..nodes {
-            lab.up_durable(node);
-        }
+        lab.up_all_durable(0..nodes);
         lab.settled();
         Some(lab)
     }
@@ -83,7 +82,15 @@ impl Lab {
         self.up_durable_with(node, &FLAGS);
     }
 
-    pub(super) fn up_durable_with(&mut self, node: usize, flags: &[&str]) {
+    fn up_all_durable(&mut self, nodes: Range<usize>) {
+        self.up_all_durable_with(nodes, &FLAGS);
+    }
+
+    pub(super) fn up_all_durable_with(&mut self, nodes: Range<usize>, flags: &[&str]) {
+        nodes.for_each(|node| self.up_durable_with(node, flags));
+    }
+
+    fn up_durable_with(&mut self, node: usize, flags: &[&str]) {
         let dir = self.data_dir(node);
         let dir = dir.to_str().expect("a name");
         self.up(node, &[flags, &["--data-dir", dir]].concat());

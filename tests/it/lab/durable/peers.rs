@@ -16,9 +16,7 @@ impl Lab {
 #[test]
 fn one_of_two_machines_goes_on_after_a_stop_and_says_what_helps_after_a_crash() {
     let Some(mut lab) = Lab::bridge(2) else { return };
-    for node in 0..2 {
-        lab.up_durable_with(node, &SMALL);
-    }
+    lab.up_all_durable_with(0..2, &SMALL);
     lab.settled();
     lab.stop(1);
     lab.says(0, "writes are on one disk");

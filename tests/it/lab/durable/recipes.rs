@@ -134,9 +134,7 @@ fn a_node_that_a_quorum_or_a_dataset_needs_is_not_removed() {
 #[ignore = "long"]
 fn with_five_replicas_any_two_of_five_machines_may_fail() {
     let Some(mut lab) = Lab::named_machines(5) else { return };
-    for node in 0..5 {
-        lab.up_durable_with(node, &[&SMALL[..], &["--replicas", "5"]].concat());
-    }
+    lab.up_all_durable_with(0..5, &[&SMALL[..], &["--replicas", "5"]].concat());
     lab.members_show(0, "any two machines may stop now\nany two nodes may stop now");
     lab.writes_and_reads(0, "first");
     let (file, lines) = lab.lines(2);
@@ -154,9 +152,7 @@ fn with_five_replicas_any_two_of_five_machines_may_fail() {
     assert_eq!(lab.heard("only for a new swarm"), 0);
 
     lab.kill_all();
-    for node in 0..3 {
-        lab.up_durable_with(node, &SMALL);
-    }
+    lab.up_all_durable_with(0..3, &SMALL);
     within(LIMIT, "each partition has a quorum", || (lab.cli(0, &["status"]).code == Some(0)).then_some(()));
     assert_eq!(lab.output_of(0, &["replicas"]), "the swarm keeps 5 replicas\n");
     lab.has_its_data(0, &lines);

@@ -23,9 +23,7 @@ fn ask(address: &str, count: usize, command: impl Fn(usize) -> String) -> Vec<St
 #[ignore = "slow"]
 fn a_node_that_missed_a_growth_keeps_its_writes_and_locks_when_the_others_return() {
     let mut lab = Lab::this_machine();
-    for node in 0..3 {
-        lab.up_durable_with(node, &FLAGS);
-    }
+    lab.up_all_durable_with(0..3, &FLAGS);
     lab.settled();
     lab.writes_and_reads(0, "old");
     lab.kill(2);

@@ -63,8 +63,7 @@ fn rolling(stop: impl Fn(&mut Lab, usize)) {
     }
     measured("the longest operation in a rolling restart", slowest, PAUSE_LIMIT);
     let at_the_end = lab.each_key(host, &lab.addresses(), Work::ReadEachOnce);
-    history.assert_nothing_lost(&at_the_end);
-    history.assert_linearizable(&at_the_end);
+    history.assert_correct(&at_the_end);
 }
 
 #[test]
@@ -143,8 +142,7 @@ impl Switched {
         self.standing.assert_unchanged(&mut self.lab);
         let host = self.lab.client_hosts()[0];
         let read = self.lab.each_key(host, &self.lab.addresses(), Work::ReadEachOnce);
-        self.history.assert_nothing_lost(&read);
-        self.history.assert_linearizable(&read);
+        self.history.assert_correct(&read);
     }
 }
 
@@ -190,8 +188,7 @@ fn a_whole_swarm_comes_back_at_other_ports() {
     swarm.standing.assert_unchanged(&mut swarm.lab);
     let host = swarm.lab.client_hosts()[0];
     let read = swarm.lab.each_key(host, &join, Work::ReadEachOnce);
-    swarm.history.assert_nothing_lost(&read);
-    swarm.history.assert_linearizable(&read);
+    swarm.history.assert_correct(&read);
 }
 
 #[test]
@@ -230,9 +227,7 @@ fn a_replaced_node_comes_back_and_nothing_is_lost() {
     const NODES: usize = 5;
     let Some(mut lab) = Lab::bridge(NODES) else { return };
     let flags = [&FLAGS[..], &["--replace-after", "1s"]].concat();
-    for node in 0..NODES {
-        lab.up_durable_with(node, &flags);
-    }
+    lab.up_all_durable_with(0..NODES, &flags);
     lab.settled();
     let (ids, swarm) = (lab.ids(), lab.swarm(0));
     let host = lab.client_hosts()[0];
@@ -253,16 +248,13 @@ fn a_replaced_node_comes_back_and_nothing_is_lost() {
         assert_eq!((lab.ids(), lab.swarm(node)), (ids.clone(), swarm.clone()));
     }
     load.goes_on(SOME);
-    let mut history = History::default();
-    history.add(load.stop());
+    let history = History::of(load.stop());
     history.assert_no_error();
     let mut at_the_end = lab.each_key(host, &lab.addresses(), Work::ReadEachOnce);
     history.assert_nothing_lost(&at_the_end);
     // No old data on the disks replaces what the swarm has written since.
     lab.kill_all();
-    for node in 0..NODES {
-        lab.up_durable_with(node, &flags);
-    }
+    lab.up_all_durable_with(0..NODES, &flags);
     lab.settled();
     let from_disk = lab.each_key(host, &lab.addresses(), Work::ReadEachOnce);
     history.assert_nothing_lost(&from_disk);

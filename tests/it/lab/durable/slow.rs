@@ -93,9 +93,7 @@ fn a_client_behind_a_slow_link_writes_and_reads_a_dataset() {
 #[ignore = "long"]
 fn repair_sends_each_block_once_through_a_slow_link() {
     let Some(mut lab) = Lab::bridge(4) else { return };
-    for node in 0..3 {
-        lab.up_durable(node);
-    }
+    lab.up_all_durable(0..3);
     lab.settled();
     lab.succeeds(0, &["dataset", "put", "lines", &lab.lines(12).0]);
     lab.network().slow(3, KBIT, 100);

@@ -21,8 +21,7 @@ const STALL_TIMEOUT: Duration = LIMIT;
 
 fn serving() -> (Lab, u16) {
     let mut lab = Lab::this_machine();
-    lab.up(0, &[]);
-    lab.ready(0);
+    lab.up_ready(0, &[]);
     lab.put(0, "key", "value");
     let line = lab.says(0, " listens on ");
     let port = line.rsplit(':').next().and_then(|port| port.trim().parse().ok()).expect("a port");

@@ -64,8 +64,7 @@ impl Siege {
         let mut lab = Lab::this_machine();
         let file = crate::lab::start::secret_file(&lab, "secret");
         for node in 0..NODES {
-            lab.up(node, &["--secret-file", &file, "--replace-after", "1s"]);
-            lab.ready(node);
+            lab.up_ready(node, &["--secret-file", &file, "--replace-after", "1s"]);
         }
         lab.settled();
         let text = lab.cli(0, &["ticket"]).out.trim().to_owned();
@@ -120,12 +119,10 @@ impl Siege {
         self.load.goes_on(SOME);
         let seen = self.load.stop();
         tell_waits(&self.attacks, &seen);
-        let mut history = History::default();
-        history.add(seen);
+        let history = History::of(seen);
         let at_the_end = self.lab.each_key(0, &[self.ticket.to_string()], Work::ReadEachOnce);
         history.assert_no_error();
-        history.assert_nothing_lost(&at_the_end);
-        history.assert_linearizable(&at_the_end);
+        history.assert_correct(&at_the_end);
         for node in 0..NODES {
             let output = self.lab.node(node).output();
             assert!(!output.contains("panicked"), "{output}");
