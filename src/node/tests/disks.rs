@@ -43,9 +43,7 @@ fn a_damaged_node_on_its_own_keeps_its_swarm_and_serves_stale_reads() {
     for_seeds(|scenario| {
         let node = scenario.start_durable();
         scenario.settle();
-        for key in keys(200) {
-            scenario.put(&[node], &key, "value");
-        }
+        scenario.put_all(&[node], keys(200), "value");
         scenario.run(Duration::from_secs(1));
         let swarm = scenario.swarm_of(node);
         scenario.damage(node);
@@ -80,9 +78,7 @@ fn a_damaged_node_leaves_only_when_others_have_all_data() {
     for_seeds(|scenario| {
         let nodes: Vec<NodeId> = (0..2).map(|_| scenario.start_durable()).collect();
         scenario.settle();
-        for key in keys(40) {
-            scenario.put(&nodes, &key, "value");
-        }
+        scenario.put_all(&nodes, keys(40), "value");
         for node in &nodes {
             scenario.damage(*node);
         }
@@ -106,15 +102,11 @@ fn a_damaged_node_leaves_when_its_groups_have_replaced_it() {
     for_seeds(|scenario| {
         let nodes: Vec<NodeId> = (0..4).map(|_| scenario.start_durable()).collect();
         scenario.settle();
-        for key in keys(40) {
-            scenario.put(&nodes, &key, "value");
-        }
+        scenario.put_all(&nodes, keys(40), "value");
         scenario.damage(nodes[0]);
         scenario.leave(nodes[0]);
         scenario.settle();
-        for key in keys(40) {
-            assert_eq!(scenario.get(&nodes[1..], &key).as_deref(), Some("value"));
-        }
+        scenario.assert_all(&nodes[1..], keys(40), "value");
     });
 }
 
@@ -138,9 +130,7 @@ fn reads_continue_while_every_disk_is_stalled() {
     for_seeds(|scenario| {
         let nodes: Vec<NodeId> = (0..3).map(|_| scenario.start_durable()).collect();
         scenario.settle();
-        for key in keys(20) {
-            scenario.put(&nodes, &key, "value");
-        }
+        scenario.put_all(&nodes, keys(20), "value");
         let until = scenario.now() + STALL;
         for node in &nodes {
             scenario.world.stall(*node, until);

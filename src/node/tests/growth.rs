@@ -166,9 +166,7 @@ fn halves_for_a_node_that_is_away_do_not_fill_the_others() {
     finds(Mutation::HalvesUnbounded, || {
         let mut scenario = Scenario::new(1);
         let nodes = scenario.filled();
-        for key in keys(100) {
-            scenario.put(&nodes, &key, &"large".repeat(4000));
-        }
+        scenario.put_all(&nodes, keys(100), &"large".repeat(4000));
         scenario.world.crash(nodes[2], false);
         scenario.run(Duration::from_secs(5));
         let memory = |scenario: &Scenario, node| scenario.core(node).status(scenario.now()).memory;
@@ -190,9 +188,7 @@ fn nodes_close_to_their_limit_grow_without_reaching_it() {
     finds(Mutation::HalfCountedTwice, || {
         let mut scenario = Scenario::new(1);
         let nodes = scenario.filled();
-        for key in keys(100) {
-            scenario.put(&nodes, &key, &"large".repeat(4000));
-        }
+        scenario.put_all(&nodes, keys(100), &"large".repeat(4000));
         scenario.run(Duration::from_secs(5));
         let memory = |scenario: &Scenario, node| scenario.core(node).status(scenario.now()).memory;
         for node in &nodes {

@@ -264,6 +264,19 @@ impl Scenario {
             && no_removed_voter::check(&mut self.world).is_ok()
             && no_removed_voter::owners_lead(&mut self.world)
     }
+
+    fn put_all(&mut self, via: &[NodeId], keys: impl Iterator<Item = String>, value: &str) {
+        for key in keys {
+            self.put(via, &key, value);
+        }
+    }
+
+    #[track_caller]
+    fn assert_all(&mut self, via: &[NodeId], keys: impl Iterator<Item = String>, value: &str) {
+        for key in keys {
+            assert_eq!(self.get(via, &key).as_deref(), Some(value), "{key}, seed {}", self.seed);
+        }
+    }
 }
 
 fn partition_of(key: &str) -> PartitionId {
@@ -317,9 +330,7 @@ fn a_value_put_through_any_node_is_read_through_all() {
 fn a_crash_loses_nothing_and_recovery_is_fast() {
     for_seeds(|scenario| {
         let mut nodes = scenario.swarm(5);
-        for key in keys(40) {
-            scenario.put(&nodes, &key, "before");
-        }
+        scenario.put_all(&nodes, keys(40), "before");
         let victim = nodes.remove(scenario.world.rng.random_range(0..5));
         scenario.kill(victim);
         let killed = scenario.now();
@@ -332,9 +343,7 @@ fn a_crash_loses_nothing_and_recovery_is_fast() {
         // After a while, its replicas are rebuilt on other nodes.
         scenario.run(Duration::from_secs(40));
         scenario.settle();
-        for key in keys(40) {
-            assert_eq!(scenario.get(&nodes, &key).as_deref(), Some("after"));
-        }
+        scenario.assert_all(&nodes, keys(40), "after");
     });
 }
 
@@ -342,9 +351,7 @@ fn a_crash_loses_nothing_and_recovery_is_fast() {
 fn a_minority_serves_only_stale_reads_and_the_majority_continues() {
     for_seeds(|scenario| {
         let nodes = scenario.swarm(3);
-        for key in keys(10) {
-            scenario.put(&nodes, &key, "before");
-        }
+        scenario.put_all(&nodes, keys(10), "before");
         scenario.run(Duration::from_secs(1));
         let (minority, majority) = (nodes[0], &nodes[1..]);
         let swarm = scenario.swarm_of(minority);
@@ -363,9 +370,7 @@ fn a_minority_serves_only_stale_reads_and_the_majority_continues() {
         scenario.world.heal();
         scenario.run(Duration::from_secs(10));
         scenario.settle();
-        for key in keys(10) {
-            assert_eq!(scenario.get(&[minority], &key).as_deref(), Some("after"));
-        }
+        scenario.assert_all(&[minority], keys(10), "after");
     });
 }
 
@@ -373,9 +378,7 @@ fn a_minority_serves_only_stale_reads_and_the_majority_continues() {
 fn nodes_join_and_leave_and_nothing_is_lost() {
     for_seeds(|scenario| {
         let mut nodes = scenario.swarm(1);
-        for key in keys(30) {
-            scenario.put(&nodes, &key, "value");
-        }
+        scenario.put_all(&nodes, keys(30), "value");
         for _ in 0..4 {
             nodes.push(scenario.start());
             scenario.settle();
@@ -384,9 +387,7 @@ fn nodes_join_and_leave_and_nothing_is_lost() {
             let leaver = nodes.remove(scenario.world.rng.random_range(0..nodes.len()));
             scenario.leave(leaver);
             assert!(scenario.world.events[&leaver].contains(&NodeEvent::Left));
-            for key in keys(30) {
-                assert_eq!(scenario.get(&nodes, &key).as_deref(), Some("value"), "seed {}", scenario.seed);
-            }
+            scenario.assert_all(&nodes, keys(30), "value");
         }
         assert_eq!(scenario.replicas(nodes[0]).len(), PARTITIONS as usize);
     });
@@ -452,9 +453,7 @@ fn a_node_does_not_leave_a_partition_without_quorum() {
 fn a_leaving_node_stays_if_no_node_can_take_over() {
     for_seeds(|scenario| {
         let nodes = scenario.swarm(2);
-        for key in keys(20) {
-            scenario.put(&nodes, &key, "value");
-        }
+        scenario.put_all(&nodes, keys(20), "value");
         assert_eq!(scenario.call(nodes[0], Leave), Some(Response::Node(NodeResponse::Leave(()))));
         scenario.kill(nodes[1]);
         scenario.run(Duration::from_secs(60));
@@ -471,17 +470,13 @@ fn a_leaving_node_stays_if_no_node_can_take_over() {
 fn of_two_nodes_told_to_leave_at_once_one_stays() {
     for_seeds(|scenario| {
         let nodes = scenario.swarm(2);
-        for key in keys(20) {
-            scenario.put(&nodes, &key, "value");
-        }
+        scenario.put_all(&nodes, keys(20), "value");
         for node in &nodes {
             scenario.world.leave(*node);
         }
         scenario.run(Duration::from_secs(60));
         let up: Vec<NodeId> = scenario.world.up();
-        for key in keys(20) {
-            assert_eq!(scenario.get(&up, &key).as_deref(), Some("value"), "seed {}", scenario.seed);
-        }
+        scenario.assert_all(&up, keys(20), "value");
     });
 }
 

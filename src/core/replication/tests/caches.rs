@@ -37,7 +37,6 @@ fn renew(sim: &mut Sim, at: NodeId, renewal: CacheRenewal) -> CacheRenewed {
 /// A group whose leader, the first node, has granted `key` under a lease that runs for over 100 ms.
 fn with_cached_key() -> (Sim, Vec<NodeId>) {
     let (mut sim, nodes) = cluster(1, 1, 3);
-    sim.keep_outcomes = true;
     sim.run(ms(1000));
     assert!(is_granted(&mut sim, nodes[0], "key", 5));
     assert!(renew(&mut sim, nodes[0], CacheRenewal::default()).leases[0].1 > 100_000);

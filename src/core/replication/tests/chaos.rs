@@ -441,7 +441,6 @@ impl Chaos {
             let left = ms(10_000).saturating_sub(self.sim.now.since(healed));
             self.sim.run_while(left, |sim| {
                 let Some(leader) = sim.leader(partition) else { return true };
-                sim.keep_outcomes = true;
                 let request = sim.put(leader, partition, b"peace", b"yes");
                 sim.run(ms(20));
                 !matches!(sim.outcomes.get(&request), Some(crate::replication::Outcome::Reply(_)))

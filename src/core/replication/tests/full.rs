@@ -16,7 +16,6 @@ const STALL_TIMEOUT: Duration = Duration::from_millis(1500);
 fn durable(seed: u64, partitions: u32) -> (Sim, Vec<NodeId>) {
     let (mut sim, nodes) =
         cluster_with(seed, partitions, 3, DriverConfig { durable: true, ..DriverConfig::default() });
-    sim.keep_outcomes = true;
     sim.run(ms(700 + seed * 37));
     (sim, nodes)
 }

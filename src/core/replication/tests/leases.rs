@@ -55,7 +55,6 @@ fn is_its_turn(sim: &Sim, request: u64) -> bool {
 #[test]
 fn clients_change_a_key_in_the_order_in_which_they_asked() {
     let (mut sim, nodes) = cluster(1, 1, 3);
-    sim.keep_outcomes = true;
     let leader = nodes[0];
     sim.run(ms(300));
     let [first, second, third] = [1, 2, 3].map(|turn| ask(&mut sim, leader, turn, false));
@@ -79,7 +78,6 @@ fn clients_change_a_key_in_the_order_in_which_they_asked() {
 #[test]
 fn a_turn_ends_if_its_client_is_gone() {
     let (mut sim, nodes) = cluster(1, 1, 3);
-    sim.keep_outcomes = true;
     let leader = nodes[0];
     sim.run(ms(300));
     let [_gone, second, third] = [1, 2, 3].map(|turn| ask(&mut sim, leader, turn, false));
@@ -96,7 +94,6 @@ fn a_turn_ends_if_its_client_is_gone() {
 #[test]
 fn who_waits_for_a_turn_learns_that_the_leader_has_lost_its_place() {
     let (mut sim, nodes) = cluster(1, 1, 3);
-    sim.keep_outcomes = true;
     let leader = nodes[0];
     sim.run(ms(300));
     let asked: Vec<_> = (1..=10).map(|turn| ask(&mut sim, leader, turn, false)).collect();
@@ -123,7 +120,6 @@ fn write(sim: &mut Sim, at: NodeId, operation: Operation) -> u64 {
 #[test]
 fn a_plain_write_waits_for_one_turn_and_not_for_long() {
     let (mut sim, nodes) = cluster(1, 1, 3);
-    sim.keep_outcomes = true;
     let leader = nodes[0];
     sim.run(ms(300));
     let increment = |key: &str| Operation::Increment { key: key.into(), by: 1 };
@@ -149,7 +145,6 @@ fn a_plain_write_waits_for_one_turn_and_not_for_long() {
 fn transactions_give_way_to_a_write_that_has_met_a_lock_until_it_is_done() {
     for wanted in [Operation::Clear { key: "key".into() }, Operation::Delete { key: "key".into() }] {
         let (mut sim, nodes) = cluster(1, 1, 3);
-        sim.keep_outcomes = true;
         sim.run(ms(300));
         let mut reply = |operation| {
             let request = write(&mut sim, nodes[0], operation);
@@ -174,7 +169,6 @@ fn transactions_give_way_to_a_write_that_has_met_a_lock_until_it_is_done() {
 
 fn led() -> (Sim, NodeId) {
     let (mut sim, nodes) = cluster(1, 1, 3);
-    sim.keep_outcomes = true;
     sim.run(ms(300));
     (sim, nodes[0])
 }

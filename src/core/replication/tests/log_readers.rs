@@ -20,7 +20,6 @@ fn page(outcome: Outcome) -> Option<LogPage> {
 #[test]
 fn the_log_waits_for_a_reader_until_it_is_done_or_silent() {
     let (mut sim, nodes) = cluster(1, 1, 3);
-    sim.keep_outcomes = true;
     let (leader, now) = (nodes[0], sim.now);
     assert_eq!(read_log(&mut sim, leader, None, true), Outcome::Refused(Refusal::Unfinished));
     sim.driver(leader).raise_level(P, Level::TWO, now);

@@ -2,7 +2,7 @@
 
 use super::sim::{Sim, ms};
 use super::{P, apply_change, cluster, cluster_with, is_written};
-use crate::id::{NodeId, PartitionId, SessionId};
+use crate::id::{PartitionId, SessionId};
 use crate::replication::{Change, DriverConfig, Outcome, Refusal};
 use crate::seeds::seeds;
 use crate::state_machine::{Claim, LockMode, Operation, Reply, StateMachine};
@@ -21,16 +21,10 @@ fn put(sim: &mut Sim, key: &[u8], value: &[u8]) -> Outcome {
 
 const FULL: Outcome = Outcome::Refused(Refusal::MemoryFull);
 
-fn three(seed: u64) -> (Sim, Vec<NodeId>) {
-    let (mut sim, nodes) = cluster(seed, 1, 3);
-    sim.keep_outcomes = true;
-    (sim, nodes)
-}
-
 #[test]
 fn while_a_replica_is_at_its_memory_limit_only_growing_writes_are_refused() {
     for seed in seeds(6) {
-        let (mut sim, nodes) = three(seed);
+        let (mut sim, nodes) = cluster(seed, 1, 3);
         let claim = Claim { session: SessionId(7), number: 1 };
         let acquire = Operation::Acquire {
             name: b"lock".to_vec(),
@@ -72,7 +66,7 @@ fn while_a_replica_is_at_its_memory_limit_only_growing_writes_are_refused() {
 
 #[test]
 fn a_crashed_replica_at_its_memory_limit_blocks_no_writes() {
-    let (mut sim, nodes) = three(1);
+    let (mut sim, nodes) = cluster(1, 1, 3);
     sim.driver(nodes[2]).set_memory_limit(0);
     sim.run(ms(500));
     assert_eq!(put(&mut sim, b"key", b"value"), FULL);
@@ -115,7 +109,6 @@ fn a_node_takes_only_the_replicas_that_leave_room_for_writes() {
             sim.nodes[&late].driver.state(*partition).map(StateMachine::len) == Some(50)
         };
         assert_eq!(partitions().filter(held).count(), taken, "{limit} bytes, light: {is_light}");
-        sim.keep_outcomes = true;
         assert!(is_written(Some(&put(&mut sim, b"new", b"value"))), "{limit} bytes");
     }
 }
@@ -132,14 +125,13 @@ fn a_voter_that_returns_to_more_data_than_it_can_hold_stops_no_writes() {
     sim.driver(nodes[2]).set_memory_limit(5_000_000);
     sim.run(ms(5_000));
     assert!(sim.driver(nodes[2]).memory().used < 5_000_000);
-    sim.keep_outcomes = true;
     assert!(is_written(Some(&put(&mut sim, b"new", b"value"))));
 }
 
 /// It would be killed, start again, and be killed again.
 #[test]
 fn a_node_refuses_a_replica_that_alone_exceeds_its_memory_limit_and_the_leader_says_so() {
-    let (mut sim, nodes) = three(1);
+    let (mut sim, nodes) = cluster(1, 1, 3);
     for key in 0..4 {
         sim.put(nodes[0], P, &[key], &vec![0; 1_000_000]);
     }
@@ -168,7 +160,6 @@ fn a_node_refuses_a_replica_that_alone_exceeds_its_memory_limit_and_the_leader_s
 fn a_damaged_replica_at_its_memory_limit_blocks_no_writes() {
     let config = DriverConfig { durable: true, ..DriverConfig::default() };
     let (mut sim, nodes) = cluster_with(1, 1, 3, config);
-    sim.keep_outcomes = true;
     assert!(is_written(Some(&put(&mut sim, b"key", b"value"))));
     sim.driver(nodes[2]).set_memory_limit(0);
     sim.run(ms(500));
@@ -183,7 +174,7 @@ fn a_damaged_replica_at_its_memory_limit_blocks_no_writes() {
 #[test]
 fn deletes_free_memory() {
     const LIMIT: usize = 1_000_000;
-    let (mut sim, nodes) = three(1);
+    let (mut sim, nodes) = cluster(1, 1, 3);
     for node in &nodes {
         sim.driver(*node).set_memory_limit(LIMIT);
     }

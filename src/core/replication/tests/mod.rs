@@ -105,6 +105,20 @@ fn followers_apply_within_a_tick_without_further_entries() {
     }
 }
 
+/// Tries each of eight partitions at this interval until it takes a write. Returns the time for all.
+fn write_through_new_leaders(sim: &mut Sim, limit: Duration, interval: Duration) -> Duration {
+    let crashed = sim.now;
+    for partition in (0..8).map(PartitionId) {
+        sim.run_while(limit, |sim| {
+            let Some(leader) = sim.leader(partition) else { return true };
+            let request = sim.put(leader, partition, b"key", b"value");
+            sim.run(interval);
+            !is_written(sim.outcomes.get(&request))
+        });
+    }
+    sim.now.since(crashed)
+}
+
 fn is_written(outcome: Option<&Outcome>) -> bool {
     matches!(outcome, Some(Outcome::Reply(_)))
 }
@@ -124,20 +138,11 @@ fn the_check_of_invariants_finds_a_wait_that_is_still_counted() {
 fn survivors_take_over_at_once_when_the_leader_is_gone() {
     for seed in seeds(6) {
         let (mut sim, nodes) = cluster(seed, 8, 3);
-        sim.keep_outcomes = true;
         let pause = sim.seed * 37;
         sim.run(ms(700 + pause));
         sim.crash(nodes[0]);
-        let crashed = sim.now;
-        for partition in (0..8).map(PartitionId) {
-            sim.run_while(ms(200), |sim| {
-                let Some(leader) = sim.leader(partition) else { return true };
-                let request = sim.put(leader, partition, b"key", b"value");
-                sim.run(ms(4));
-                !is_written(sim.outcomes.get(&request))
-            });
-        }
-        assert!(sim.now.since(crashed) < ms(240), "{:?}", sim.now.since(crashed));
+        let took = write_through_new_leaders(&mut sim, ms(200), ms(4));
+        assert!(took < ms(240), "{took:?}");
     }
 }
 
@@ -214,7 +219,6 @@ fn a_transfer_ends_the_lease_when_it_starts() {
 #[test]
 fn leadership_moves_on_request_without_losing_a_proposal() {
     let (mut sim, nodes) = cluster(3, 16, 3);
-    sim.keep_outcomes = true;
     let mut requests = Vec::new();
     for partition in (0..16).map(PartitionId) {
         requests.push(sim.put(nodes[0], partition, b"key", b"value"));
@@ -239,7 +243,6 @@ fn leadership_moves_on_request_without_losing_a_proposal() {
 #[test]
 fn a_transfer_to_a_crashed_node_is_cancelled_at_once() {
     let (mut sim, nodes) = cluster(4, 1, 3);
-    sim.keep_outcomes = true;
     sim.run(ms(300));
     let now = sim.now;
     assert!(sim.driver(nodes[0]).transfer(P, nodes[1], now));
@@ -356,7 +359,6 @@ fn a_large_partition_gets_a_new_replica_while_it_is_written_to() {
 #[test]
 fn a_leader_that_lost_its_quorum_silently_answers_every_call() {
     let (mut sim, nodes) = cluster(1, 1, 3);
-    sim.keep_outcomes = true;
     sim.run(ms(500));
     // The others cannot reach each other either, so they elect no leader.
     for (from, to) in [(0, 1), (0, 2), (1, 2), (2, 1)] {
@@ -464,7 +466,6 @@ fn a_new_leader_serves_no_reads_before_it_knows_what_is_committed() {
 #[test]
 fn a_retry_after_an_unknown_outcome_is_applied_once() {
     let (mut sim, nodes) = cluster(1, 1, 3);
-    sim.keep_outcomes = true;
     sim.run(ms(500));
     let now = sim.now;
     let increment = Operation::Increment { key: COUNT.to_vec(), by: 1 };
@@ -516,7 +517,6 @@ fn late_messages_do_not_create_a_deleted_replica_again() {
 #[test]
 fn a_wait_ends_with_the_next_write_of_its_key() {
     let (mut sim, nodes) = cluster(1, 1, 3);
-    sim.keep_outcomes = true;
     let absent = sim.wait(nodes[0], P, b"key", None);
     let called_off = sim.wait(nodes[0], P, b"key", None);
     sim.run(ms(300));
@@ -595,7 +595,6 @@ fn survivors_take_over_at_once_even_after_restarts() {
     for seed in [5, 21].into_iter().take(seeds(1).end.min(2) as usize) {
         let config = DriverConfig { durable: true, ..DriverConfig::default() };
         let (mut sim, nodes) = cluster_with(seed, 8, 3, config);
-        sim.keep_outcomes = true;
         for (victim, next) in [(0, 1), (1, 2), (2, 0)] {
             let (victim, next) = (nodes[victim], nodes[next]);
             let write_to_all = |sim: &mut Sim| {
@@ -619,16 +618,8 @@ fn survivors_take_over_at_once_even_after_restarts() {
                 write_to_all(&mut sim);
             }
             sim.crash(next);
-            let crashed = sim.now;
-            for partition in (0..8).map(PartitionId) {
-                sim.run_while(ms(3000), |sim| {
-                    let Some(leader) = sim.leader(partition) else { return true };
-                    let request = sim.put(leader, partition, b"key", b"value");
-                    sim.run(ms(10));
-                    !is_written(sim.outcomes.get(&request))
-                });
-            }
-            assert!(sim.now.since(crashed) < ms(600), "{:?}", sim.now.since(crashed));
+            let took = write_through_new_leaders(&mut sim, ms(3000), ms(10));
+            assert!(took < ms(600), "{took:?}");
             sim.restart(next);
             sim.run(ms(1000));
         }

@@ -41,15 +41,9 @@ fn exchange(sim: &mut Sim, nodes: &[NodeId]) {
     }
 }
 
-fn two_partitions() -> (Sim, Vec<NodeId>) {
-    let (mut sim, nodes) = cluster(1, 2, 3);
-    sim.keep_outcomes = true;
-    (sim, nodes)
-}
-
 #[test]
 fn a_token_that_no_lock_can_have_issued_is_refused() {
-    let (mut sim, nodes) = two_partitions();
+    let (mut sim, nodes) = cluster(1, 2, 3);
     let unknown = Outcome::Refused(Refusal::UnknownToken);
     assert_eq!(put(&mut sim, u64::MAX), unknown);
     assert_eq!(put(&mut sim, 1 << 40), unknown);
@@ -68,7 +62,7 @@ fn a_token_that_no_lock_can_have_issued_is_refused() {
 
 #[test]
 fn an_invented_token_shuts_out_the_holders_of_a_lock_only_until_the_next_grant() {
-    let (mut sim, nodes) = two_partitions();
+    let (mut sim, nodes) = cluster(1, 2, 3);
     let earlier = grant(&mut sim, 1);
     assert!(is_written(Some(&put(&mut sim, earlier))));
     assert!(is_written(Some(&put(&mut sim, 1_000_000))));
@@ -82,7 +76,7 @@ fn an_invented_token_shuts_out_the_holders_of_a_lock_only_until_the_next_grant()
 
 #[test]
 fn clients_cannot_use_up_the_versions() {
-    let (mut sim, _) = two_partitions();
+    let (mut sim, _) = cluster(1, 2, 3);
     let raise = |sim: &mut Sim, above| ask(sim, P, Operation::RaiseVersions { above: Version(above) });
     let refused = Outcome::Refused(Refusal::TooFarAhead);
     assert_eq!(raise(&mut sim, MAX_VERSION_FLOOR), refused);

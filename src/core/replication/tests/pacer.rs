@@ -21,7 +21,6 @@ thread_local! {
 /// Two partitions of level 3. On the node with this number, a few keys fill a slice.
 fn paced_cluster(paced: usize) -> (Sim, Vec<NodeId>) {
     let (mut sim, nodes) = cluster(1, 2, 3);
-    sim.keep_outcomes = true;
     let now = sim.now;
     for partition in [P, OTHER] {
         sim.driver(nodes[0]).raise_level(partition, Level::THREE, now);

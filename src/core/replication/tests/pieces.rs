@@ -25,7 +25,6 @@ struct Staging {
 impl Staging {
     fn new() -> Self {
         let (mut sim, nodes) = cluster(1, 1, 3);
-        sim.keep_outcomes = true;
         let now = sim.now;
         sim.driver(nodes[0]).raise_level(P, Level::THREE, now);
         sim.run(ms(300));

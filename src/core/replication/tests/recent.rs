@@ -40,7 +40,6 @@ fn propose(sim: &mut Sim, at: NodeId, operation: Operation) {
 #[test]
 fn a_watcher_of_a_prefix_learns_each_change_after_its_position() {
     let (mut sim, nodes) = cluster(1, 1, 3);
-    sim.keep_outcomes = true;
     let leader = nodes[0];
     let first = watch(&mut sim, leader, None);
     sim.run(ms(300));
@@ -95,7 +94,6 @@ fn events(sim: &mut Sim, at: NodeId, after: Option<Position>) -> (Position, Vec<
 #[test]
 fn who_listens_is_told_each_change_and_what_it_was() {
     let (mut sim, nodes) = cluster(1, 1, 3);
-    sim.keep_outcomes = true;
     let leader = nodes[0];
     sim.put(leader, P, b"before", b"1");
     sim.run(ms(10));
@@ -143,7 +141,6 @@ fn who_listens_is_told_each_change_and_what_it_was() {
 #[test]
 fn a_new_leader_tells_watchers_to_list_the_keys_again() {
     let (mut sim, nodes) = cluster(1, 1, 3);
-    sim.keep_outcomes = true;
     let first = watch(&mut sim, nodes[0], None);
     sim.run(ms(300));
     let (position, _) = answer(&sim, first);
@@ -162,7 +159,6 @@ fn a_new_leader_tells_watchers_to_list_the_keys_again() {
 #[test]
 fn more_changes_than_the_record_holds_end_it() {
     let (mut sim, nodes) = cluster(1, 1, 3);
-    sim.keep_outcomes = true;
     let first = watch(&mut sim, nodes[0], None);
     sim.run(ms(300));
     let (position, _) = answer(&sim, first);

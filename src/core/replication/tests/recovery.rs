@@ -26,9 +26,14 @@ pub(super) fn three(seed: u64) -> (Sim, [NodeId; 3]) {
     three_with(seed, &DriverConfig::default())
 }
 
+fn three_filled(seed: u64, keys: std::ops::Range<u8>) -> (Sim, [NodeId; 3]) {
+    let (mut sim, nodes) = three(seed);
+    fill(&mut sim, keys);
+    (sim, nodes)
+}
+
 fn three_with(seed: u64, config: &DriverConfig) -> (Sim, [NodeId; 3]) {
-    let (mut sim, nodes) = cluster_with(seed, 1, 3, DriverConfig { durable: true, ..config.clone() });
-    sim.keep_outcomes = true;
+    let (sim, nodes) = cluster_with(seed, 1, 3, DriverConfig { durable: true, ..config.clone() });
     (sim, nodes.try_into().unwrap())
 }
 
@@ -124,8 +129,7 @@ pub(super) fn same_state(sim: &mut Sim, nodes: &[NodeId]) {
 #[test]
 fn a_recovered_survivor_keeps_its_whole_log() {
     for seed in 0..12 {
-        let (mut sim, [a, b, c]) = three(seed);
-        fill(&mut sim, 0..20);
+        let (mut sim, [a, b, c]) = three_filled(seed, 0..20);
         let token = lock(&mut sim, a, 1);
         let highest = version(&mut sim, a, 19);
         sim.run(ms(600));
@@ -183,8 +187,7 @@ fn a_recovered_survivor_keeps_its_whole_log() {
 #[test]
 fn an_older_generation_gives_way_even_if_it_has_a_leader() {
     for seed in 0..12 {
-        let (mut sim, [a, b, c]) = three(seed);
-        fill(&mut sim, 0..10);
+        let (mut sim, [a, b, c]) = three_filled(seed, 0..10);
         sim.crash(b);
         sim.crash(c);
         sim.run(ms(LEADERLESS));
@@ -215,8 +218,7 @@ fn an_older_generation_gives_way_even_if_it_has_a_leader() {
 #[test]
 fn of_two_new_generations_one_gives_way() {
     for seed in 0..6 {
-        let (mut sim, [a, b, c]) = three(seed);
-        fill(&mut sim, 0..10);
+        let (mut sim, [a, b, c]) = three_filled(seed, 0..10);
         sim.crash(c);
         sim.checks = false;
         for (from, to) in [(a, b), (b, a)] {
@@ -255,8 +257,7 @@ fn of_two_new_generations_one_gives_way() {
 #[test]
 fn recovery_is_refused_while_a_majority_can_elect_a_leader() {
     for seed in 0..6 {
-        let (mut sim, [a, b, c]) = three(seed);
-        fill(&mut sim, 0..5);
+        let (mut sim, [a, b, c]) = three_filled(seed, 0..5);
         for node in [a, b, c] {
             assert_eq!(recover(&mut sim, node), Err(RecoverError::HasQuorum));
         }
@@ -293,8 +294,7 @@ fn replace_lost(sim: &mut Sim, lost: NodeId, all: &[NodeId]) {
 #[test]
 fn a_damaged_replica_takes_no_part_and_is_replaced() {
     for seed in 0..12 {
-        let (mut sim, [a, b, c]) = three(seed);
-        fill(&mut sim, 0..20);
+        let (mut sim, [a, b, c]) = three_filled(seed, 0..20);
         sim.crash(c);
         fill(&mut sim, 20..25);
         sim.restart_damaged(c, |stored| {
@@ -334,8 +334,7 @@ fn a_damaged_replica_takes_no_part_and_is_replaced() {
 #[test]
 fn a_damaged_replica_does_not_vote_even_if_its_vote_is_needed() {
     for seed in 0..6 {
-        let (mut sim, [a, b, c]) = three(seed);
-        fill(&mut sim, 0..5);
+        let (mut sim, [a, b, c]) = three_filled(seed, 0..5);
         sim.crash(c);
         sim.restart_damaged(c, |stored| stored.replicas.get_mut(&P).unwrap().damaged = true);
         sim.crash(a);
@@ -353,8 +352,7 @@ fn a_damaged_replica_does_not_vote_even_if_its_vote_is_needed() {
 #[test]
 fn no_voter_is_removed_while_another_one_is_damaged() {
     for seed in 0..6 {
-        let (mut sim, [a, b, c]) = three(seed);
-        fill(&mut sim, 0..5);
+        let (mut sim, [a, b, c]) = three_filled(seed, 0..5);
         sim.crash(c);
         sim.restart_damaged(c, |stored| stored.replicas.get_mut(&P).unwrap().damaged = true);
         sim.crash(b);
@@ -396,8 +394,7 @@ fn a_replica_does_not_campaign_before_its_snapshot_is_on_the_disk() {
 #[test]
 fn a_damaged_replica_is_recovered_up_to_its_first_gap() {
     for seed in 0..6 {
-        let (mut sim, [a, b, c]) = three(seed);
-        fill(&mut sim, 0..20);
+        let (mut sim, [a, b, c]) = three_filled(seed, 0..20);
         for node in [a, b, c] {
             sim.crash(node);
         }
@@ -436,8 +433,7 @@ fn a_damaged_replica_is_recovered_up_to_its_first_gap() {
 #[test]
 fn a_lost_partition_restarts_above_all_earlier_versions() {
     for seed in 0..6 {
-        let (mut sim, [a, b, c]) = three(seed);
-        fill(&mut sim, 0..5);
+        let (mut sim, [a, b, c]) = three_filled(seed, 0..5);
         sim.crash(b);
         sim.crash(c);
         sim.run(ms(LEADERLESS));
@@ -551,8 +547,7 @@ fn versions_and_tokens_do_not_repeat_after_a_restart_without_a_clock() {
 /// The only replica lost its state: that is the same as none.
 #[test]
 fn a_replica_without_a_state_gives_way_to_an_empty_generation() {
-    let (mut sim, [a, b, c]) = three(1);
-    fill(&mut sim, 0..5);
+    let (mut sim, [a, b, c]) = three_filled(1, 0..5);
     for node in [a, b, c] {
         sim.crash(node);
     }
@@ -573,8 +568,7 @@ fn a_replica_without_a_state_gives_way_to_an_empty_generation() {
 /// A leader cannot bring a damaged learner up to date.
 #[test]
 fn a_damaged_learner_is_removed_and_added_again() {
-    let (mut sim, [a, b, c]) = three(3);
-    fill(&mut sim, 0..5);
+    let (mut sim, [a, b, c]) = three_filled(3, 0..5);
     let d = sim.start(4);
     apply_change(&mut sim, P, &Change::AddLearners(vec![d]));
     sim.run(ms(600));
@@ -595,8 +589,7 @@ fn a_damaged_learner_is_removed_and_added_again() {
 /// back, continued to send messages to the deleted replica.
 #[test]
 fn a_learner_that_deleted_itself_is_removed_and_added_again() {
-    let (mut sim, [a, b, c]) = three(4);
-    fill(&mut sim, 0..5);
+    let (mut sim, [a, b, c]) = three_filled(4, 0..5);
     let d = sim.start(4);
     apply_change(&mut sim, P, &Change::AddLearners(vec![d]));
     sim.run_while(ms(1000), |sim| sim.status(d, P).is_none());

@@ -91,7 +91,6 @@ pub(super) enum Call {
     },
 }
 
-#[expect(clippy::struct_excessive_bools, reason = "each is an independent switch for tests")]
 pub(super) struct Sim {
     pub(super) seed: u64,
     pub(super) now: Timestamp,
@@ -125,7 +124,6 @@ pub(super) struct Sim {
     /// Off in tests with malicious members, which can break any vote guard.
     pub(super) checks: bool,
     pub(super) outcomes: BTreeMap<u64, Outcome>,
-    pub(super) keep_outcomes: bool,
     pub(super) history: History,
     pub(super) counts: BTreeMap<&'static str, u64>,
     /// Writes a transcript of what the nodes do.
@@ -175,7 +173,6 @@ impl Sim {
             lose: None,
             checks: true,
             outcomes: BTreeMap::new(),
-            keep_outcomes: false,
             history: History::default(),
             counts: BTreeMap::new(),
             recorder: None,
@@ -433,9 +430,7 @@ impl Sim {
     }
 
     fn outcome(&mut self, request: u64, result: Outcome) {
-        if self.keep_outcomes {
-            self.outcomes.insert(request, result.clone());
-        }
+        self.outcomes.insert(request, result.clone());
         let Some(call) = self.calls.remove(&request) else { return };
         match (call, result) {
             (Call::Put { partition, key, value, floor }, Outcome::Reply(Reply::Written { version })) => {

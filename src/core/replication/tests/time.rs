@@ -4,14 +4,18 @@ use super::*;
 use crate::mutation::{Mutation, finds};
 use crate::state_machine::Origin;
 
+/// Writes a key whose expiry the history checks.
+fn put_brief(sim: &mut Sim, at: NodeId, ttl_ms: u64) {
+    let put = Operation::Put { key: BRIEF.to_vec(), value: vec![1], ttl_ms: Some(ttl_ms) };
+    let write = sim.history.begin(SessionId(7), P, put, sim.now);
+    sim.attempt(at, write);
+}
+
 #[test]
 fn a_wait_ends_when_the_key_expires() {
     let (mut sim, nodes) = cluster(1, 1, 3);
     sim.run(ms(300));
-    let now = sim.now;
-    let put = Operation::Put { key: BRIEF.to_vec(), value: vec![1], ttl_ms: Some(400) };
-    let write = sim.history.begin(SessionId(7), P, put, now);
-    sim.attempt(nodes[0], write);
+    put_brief(&mut sim, nodes[0], 400);
     sim.run(ms(10));
     let seen = sim.driver(nodes[0]).state(P).unwrap().version(BRIEF);
     assert!(seen.is_some());
@@ -28,10 +32,7 @@ fn partition_time_continues_after_a_failover() {
     let (mut sim, nodes) = cluster(1, 1, 3);
     sim.put(nodes[0], P, b"key", b"value");
     sim.run(ms(10_000));
-    let now = sim.now;
-    let put = Operation::Put { key: BRIEF.to_vec(), value: vec![1], ttl_ms: Some(400) };
-    let write = sim.history.begin(SessionId(7), P, put, now);
-    sim.attempt(nodes[0], write);
+    put_brief(&mut sim, nodes[0], 400);
     // Messages in flight arrive, but not the new commit index.
     for other in &nodes[1..] {
         sim.blocked.insert((nodes[0], *other));
@@ -57,9 +58,7 @@ fn partition_time_stands_still_while_a_leader_hears_no_quorum() {
         let (mut sim, nodes) = cluster(seed, 1, 3);
         sim.run(ms(300));
         let now = sim.now;
-        let put = Operation::Put { key: BRIEF.to_vec(), value: vec![1], ttl_ms: Some(900) };
-        let write = sim.history.begin(SessionId(7), P, put, now);
-        sim.attempt(nodes[0], write);
+        put_brief(&mut sim, nodes[0], 900);
         sim.run(ms(20));
         for other in &nodes[1..] {
             sim.blocked.insert((*other, nodes[0]));
@@ -81,10 +80,7 @@ fn partition_time_stands_still_while_a_leader_hears_no_quorum() {
 fn partition_time_stands_still_while_its_leader_is_paused() {
     let (mut sim, nodes) = cluster(1, 1, 3);
     sim.run(ms(300));
-    let now = sim.now;
-    let put = Operation::Put { key: BRIEF.to_vec(), value: vec![1], ttl_ms: Some(900) };
-    let write = sim.history.begin(SessionId(7), P, put, now);
-    sim.attempt(nodes[0], write);
+    put_brief(&mut sim, nodes[0], 900);
     sim.run(ms(200));
     sim.nodes.get_mut(&nodes[0]).unwrap().paused_until = sim.now + ms(800);
     sim.run(ms(850));
@@ -105,7 +101,6 @@ fn put_for_long(sim: &mut Sim, at: NodeId, key: &[u8]) {
 fn ask_leader(sim: &mut Sim, query: &Query) -> Answer {
     sim.run_while(ms(5000), |sim| sim.leader(P).is_none());
     let (leader, now) = (sim.leader(P).unwrap(), sim.now);
-    sim.keep_outcomes = true;
     sim.driver(leader).read(P, 0, query.clone(), now);
     sim.settle(leader);
     sim.run(ms(20));
@@ -256,7 +251,6 @@ fn the_keys_of_a_prepared_transaction_age_while_all_nodes_are_off() {
     let put = logged::Change::Put { value: Vec::new(), ttl_ms: Some(4000), token: None };
     let part = Part { conditions: Vec::new(), changes: vec![("token".into(), put)] };
     let now = sim.now;
-    sim.keep_outcomes = true;
     sim.driver(nodes[0]).raise_level(P, crate::level::Level::THREE, now);
     sim.driver(nodes[0]).propose(P, 1 << 40, None, Operation::Prepare { id, part }, now);
     sim.settle(nodes[0]);

@@ -95,7 +95,6 @@ fn no_replica_leads_with_a_log_that_it_cannot_read() {
 #[test]
 fn a_command_that_cannot_be_decoded_is_not_proposed() {
     let (mut sim, nodes) = cluster(1, 1, 3);
-    sim.keep_outcomes = true;
     let renew = Operation::Renew { name: b"lock".to_vec(), session: SessionId(1), numbers: vec![0; 600_000] };
     let now = sim.now;
     sim.driver(nodes[0]).propose(P, 77, None, renew, now);
