@@ -22,6 +22,7 @@ mod legacy;
 mod local_nodes;
 mod machine;
 mod older_work;
+mod own_client;
 mod pace;
 mod protocol;
 mod relay;
@@ -63,7 +64,6 @@ use ending::Holder;
 use inbox::Input;
 use local_nodes::LocalNodes;
 use roundtable_client::blocks::{Fetcher, Repair, Scrub};
-use roundtable_client::connection::OwnSwarm;
 use roundtable_client::connection::new_client;
 use roundtable_client::jobs::{Assignments, Programs, Worker};
 use roundtable_core::future::boxed;
@@ -108,8 +108,8 @@ const SHARE_LIMIT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Node {
     rpc: NodeRpc,
-    /// The swarm of its clients. A node without data may find itself in another one.
-    own_swarm: OwnSwarm,
+    /// The program's client. The node's own tasks have others.
+    client: Client<NodeRpc>,
     signals: Arc<NodeSignals>,
     swarm: String,
     reach: Reach,
@@ -187,13 +187,15 @@ impl Node {
         tasks.spawn(boxed(async { ready.await.unwrap_or_default() }));
         let twins = boxed(twins::watch(parts.rpc.clone(), parts.swarm.clone(), parts.has_mdns));
         let dial_back = boxed(runtime::dial_back::watch(parts.rpc.clone(), Arc::clone(&parts.signals)));
-        for check in [twins, dial_back] {
+        let client = new_client(parts.rpc.clone());
+        let views = boxed(own_client::update_views(client.erased(), parts.signals.events.subscribe()));
+        for check in [twins, dial_back, views] {
             let check = parts.signals.stop.clone().run_until_cancelled_owned(check);
             tasks.spawn(boxed(async { check.await.unwrap_or_default() }));
         }
         Self {
             rpc: parts.rpc,
-            own_swarm: OwnSwarm::default(),
+            client,
             signals: parts.signals,
             swarm: parts.swarm,
             reach: parts.reach,
@@ -256,9 +258,9 @@ impl Node {
             .to_string()
     }
 
-    /// A client of the node's swarm. Cheap to create; its clones share one session.
+    /// A client of the node's swarm. This is as cheap as a clone: all share one session.
     pub fn client(&self) -> Client<NodeRpc> {
-        self.own_swarm.client(self.rpc.clone())
+        self.client.clone()
     }
 
     /// Events of the node and its swarm. The first listener receives all events since the start, others only new

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use roundtable::{Client, Error, KeyError, KeyErrorKind, MAX_DEADLINE, Rights};
+use roundtable::{Client, Connection, Error, KeyError, KeyErrorKind, MAX_DEADLINE, Rights};
 
 use super::swarm::{client_of, private_swarm, within};
 
@@ -46,4 +46,18 @@ async fn a_ticket_limits_all_of_them_and_its_end_stops_them() {
     for error in within("all have ended", ends).await {
         assert_eq!(error.unwrap().kind, Error::Revoked.into());
     }
+}
+
+#[tokio::test]
+async fn the_clients_of_a_node_or_a_connection_share_one_session() {
+    let swarm = private_swarm(1).await;
+    let node = swarm.node(0);
+    let connection = Connection::builder().join([node.ticket()]).connect().await.unwrap();
+    let session = async |client: Client| {
+        let client = client.with_deadline(MAX_DEADLINE);
+        let _guard = client.lock("door").acquire().await.unwrap();
+        client.lock_state("door").await.unwrap().unwrap().holders[0].claim.session
+    };
+    assert_eq!(session(node.client().into()).await, session(node.client().into()).await);
+    assert_eq!(session(connection.client().into()).await, session(connection.client().into()).await);
 }

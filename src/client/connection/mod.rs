@@ -22,12 +22,12 @@ use crate::net::{
     Secret, Ticket, Unhandled, canonical,
 };
 use crate::report::view::plain_address;
-pub use crate::routing::own_swarm::OwnSwarm;
 use follow::{follow, is_at};
 use rendezvous::{LocalSecret, RegisteredStage, Registration, Rendezvous, meant};
 use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
+use roundtable_core::time::Clock;
 use roundtable_core::wire::Rpc;
 pub use start::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES, StartError, addresses_in, split};
 
@@ -197,7 +197,8 @@ impl ConnectionBuilder {
             reasons.truncate(MAX_REASONS);
             return Err(ConnectError::Unreachable { swarm, reasons });
         }
-        Ok(Connection { net, local, swarm: OwnSwarm::default(), _events: events, _following: following })
+        let client = new_client(net.clone());
+        Ok(Connection { net, client, local, _events: events, _following: following })
     }
 }
 
@@ -261,7 +262,7 @@ async fn first_link(linked: &Notify, events: &mut mpsc::Receiver<NetEvent>, reas
 #[derive(Debug)]
 pub struct Connection {
     net: Net,
-    swarm: OwnSwarm,
+    client: Client<Net>,
     local: Vec<NodeId>,
     _events: mpsc::Receiver<NetEvent>,
     _following: JoinSet<()>,
@@ -280,9 +281,9 @@ impl Connection {
         }
     }
 
-    /// A client of the swarm. Cheap to create; its clones share one session.
+    /// A client of the swarm. This is as cheap as a clone: all share one session.
     pub fn client(&self) -> Client<Net> {
-        self.swarm.client(self.net.clone())
+        self.client.clone()
     }
 
     /// A node that the connection is currently linked with, if any.
@@ -323,7 +324,7 @@ impl Erasable for Net {}
 
 /// A client with this machine's clock and a random session of its own.
 pub fn new_client<R: Rpc>(rpc: R) -> Client<R> {
-    OwnSwarm::default().client(rpc)
+    Client::new(rpc, Arc::new(|| Clock.now()), rand::make_rng())
 }
 
 impl Client<Net> {

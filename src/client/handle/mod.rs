@@ -41,7 +41,6 @@ use roundtable_core::ring::Growth;
 use roundtable_core::state_machine::{Answer, MAX_DEADLINE, Operation, Query, Reply};
 
 use crate::routing::call::{Action, Call, ask, unexpected};
-use crate::routing::own_swarm::OwnSwarm;
 use crate::routing::router::Router;
 use crate::routing::session::Session;
 use background::Background;
@@ -58,7 +57,7 @@ pub const DEFAULT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Reads the time. The clock must go on while the machine is suspended, see [`MAX_DEADLINE`].
 pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
-/// A client of a swarm. Cheap to clone; clones share the session and the cached view of the swarm.
+/// A client of a swarm. Cheap to clone. All clients of one node or connection share a session and a view of the swarm.
 ///
 /// `R` says how it reaches the swarm. A plain `Client` may be of either kind, so keep that in your structs:
 ///
@@ -97,12 +96,12 @@ pub(crate) struct ClientState {
 }
 
 impl ClientState {
-    pub(crate) fn new(rpc: AnyRpc, clock: Clock, mut rng: StdRng, own: OwnSwarm) -> Arc<Self> {
+    pub(crate) fn new(rpc: AnyRpc, clock: Clock, mut rng: StdRng) -> Arc<Self> {
         let keeper = Arc::default();
         Arc::new(Self {
             session: Arc::new(Session::new(SessionId(rng.random()))),
             background: Background::new(&rpc),
-            router: Router::new(rpc, Arc::clone(&clock), rng, own, Arc::clone(&keeper)),
+            router: Router::new(rpc, Arc::clone(&clock), rng, Arc::clone(&keeper)),
             clock,
             keeper,
             subscribers: Mutex::default(),
@@ -167,12 +166,7 @@ impl<R: Rpc> Client<R> {
     /// it from the system, except in tests.
     #[doc(hidden)]
     pub fn new(rpc: R, clock: Clock, rng: StdRng) -> Self {
-        Self::of_swarm(OwnSwarm::default(), rpc, clock, rng)
-    }
-
-    /// Creates a client that belongs to the same swarm as others.
-    pub(crate) fn of_swarm(own: OwnSwarm, rpc: R, clock: Clock, rng: StdRng) -> Self {
-        let shared = ClientState::new(AnyRpc::new(rpc), clock, rng, own);
+        let shared = ClientState::new(AnyRpc::new(rpc), clock, rng);
         Self { shared, options: CallOptions::DEFAULT, rpc: PhantomData }
     }
 
@@ -335,6 +329,14 @@ impl<R: Rpc> Client<R> {
         match self.shared.router.cached() {
             Some(view) => Ok(view),
             None => self.map().await,
+        }
+    }
+
+    /// Requests a new view, if the client has one.
+    #[doc(hidden)]
+    pub async fn update_view(&self) {
+        if self.shared.router.cached().is_some() {
+            self.shared.router.fetch().await;
         }
     }
 

@@ -18,20 +18,18 @@ use std::time::Duration;
 
 use super::any_rpc::AnyRpc;
 use super::map::Map;
-use crate::handle::Client;
 use roundtable_core::log::warn;
 use roundtable_core::state_machine::{Answer, Query};
 use roundtable_core::sync::lock;
-use roundtable_core::time::{Clock, Timestamp};
+use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Consistency, Request, Response, Rpc};
 
 /// Timeout of the question whether a swarm is restored.
 const CONTENTS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The swarm of a client, or of all clients of one connection or node.
-#[derive(Debug, Clone, Default)]
-#[doc(hidden)]
-pub struct OwnSwarm(Arc<Mutex<LastSeen>>);
+/// The swarm of a client.
+#[derive(Debug, Default)]
+pub(crate) struct OwnSwarm(Mutex<LastSeen>);
 
 #[derive(Debug, Default)]
 struct LastSeen {
@@ -43,11 +41,6 @@ struct LastSeen {
 }
 
 impl OwnSwarm {
-    /// A client of this swarm, with this machine's clock and a random session of its own.
-    pub fn client<R: Rpc>(&self, rpc: R) -> Client<R> {
-        Client::of_swarm(self.clone(), rpc, Arc::new(|| Clock.now()), rand::make_rng())
-    }
-
     /// Its last view; `None`: any swarm will do.
     pub(super) fn view(&self) -> Option<Arc<Map>> {
         lock(&self.0).view.clone()

@@ -116,12 +116,12 @@ pub(crate) enum NextNode {
 }
 
 impl Router {
-    pub(crate) fn new(rpc: AnyRpc, clock: Clock, rng: StdRng, own: OwnSwarm, keeper: Arc<Keeper>) -> Self {
+    pub(crate) fn new(rpc: AnyRpc, clock: Clock, rng: StdRng, keeper: Arc<Keeper>) -> Self {
         Self {
             rpc,
             clock,
             rng: Mutex::new(rng),
-            own,
+            own: OwnSwarm::default(),
             keeper,
             routes: Mutex::default(),
             refreshing: tokio::sync::Mutex::new(()),
