@@ -198,6 +198,7 @@ impl ConnectionBuilder {
             return Err(ConnectError::Unreachable { swarm, reasons });
         }
         let client = new_client(net.clone());
+        client.keep_view_current();
         Ok(Connection { net, client, local, _events: events, _following: following })
     }
 }

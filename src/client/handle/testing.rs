@@ -78,6 +78,8 @@ pub(crate) struct World {
     /// Partitions that answer nothing.
     pub(crate) stuck: BTreeSet<PartitionId>,
     pub(crate) linked: Vec<NodeId>,
+    /// The numbers of the members that views list.
+    pub(crate) members: std::ops::RangeInclusive<u8>,
     /// The client's own node, if it has one.
     pub(crate) home: Option<NodeId>,
     /// Linked nodes of another swarm with the same name.
@@ -136,6 +138,7 @@ impl Net {
             leads: BTreeMap::new(),
             stuck: BTreeSet::new(),
             linked: vec![node(1), node(2), node(3)],
+            members: 1..=3,
             home: None,
             others: BTreeMap::new(),
             behaviours: BTreeMap::new(),
@@ -373,7 +376,7 @@ impl World {
             name: "test".to_owned(),
             partitions: division.count().get(),
             node: from,
-            members: other.map_or(1..=3, |_| 9..=9).map(member).collect(),
+            members: other.map_or(self.members.clone(), |_| 9..=9).map(member).collect(),
             leaders: division.spans().map(|span| Some(self.leader_of(span.id()))).collect(),
         }
     }

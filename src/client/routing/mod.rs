@@ -11,3 +11,4 @@ pub(super) mod own_swarm;
 pub(super) mod renewal_outbox;
 pub(super) mod router;
 pub(super) mod session;
+mod upkeep;

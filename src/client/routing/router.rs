@@ -34,6 +34,8 @@ const VIEW_FANOUT: usize = 3;
 const VIEW_TIMEOUT: Duration = Duration::from_secs(1);
 /// Members to connect to at once when no linked node is of use.
 const MEMBERS_TO_DIAL: usize = 3;
+/// The most absent members whose addresses a client remembers.
+const MAX_ABSENT: usize = 64;
 /// Shortest time between two requests for a view, per client.
 const VIEW_INTERVAL: Duration = Duration::from_millis(100);
 /// A client is *busy* if nodes forward this many of its requests within a second.
@@ -63,6 +65,8 @@ pub(crate) struct Router {
 #[derive(Default)]
 struct RouteCache {
     view: Option<Arc<Map>>,
+    /// The members of this view and of earlier ones that serve no data now, and have not left; the latest first.
+    absent: Vec<MemberView>,
     /// By the id of each partition.
     leaders: Vec<Option<NodeId>>,
     /// A node contradicted the view: request a new one before using it.
@@ -86,6 +90,15 @@ impl RouteCache {
         }
         *count += 1;
         if *count > BUSY_DETOURS { BUSY_LINKS } else { CLIENT_LINKS }
+    }
+
+    /// Notes who is absent from a new view of the same swarm. A node that has restarted may know fewer members.
+    fn note_absent(&mut self, view: &SwarmView) {
+        let mut seen: BTreeSet<_> = view.holders().map(|member| member.node).collect();
+        let earlier = self.view.iter().filter(|old| old.swarm == view.swarm);
+        let all = view.members.iter().chain(earlier.flat_map(|old| old.members.iter().chain(&self.absent)));
+        let absent = all.filter(|member| seen.insert(member.node) && member.state != MemberState::Left);
+        self.absent = absent.take(MAX_ABSENT).cloned().collect();
     }
 
     fn leader_mut(&mut self, partition: PartitionId) -> &mut Option<NodeId> {
@@ -215,6 +228,16 @@ impl Router {
         })
     }
 
+    /// [`Router::fetch`] with one request, if the node that sent the last view still answers for its swarm.
+    pub(super) async fn fetch_from_last(&self) -> Option<Arc<Map>> {
+        if let Some(last) = self.cached().filter(|last| self.rpc.is_linked(last.node))
+            && let Some(view) = self.map_of(last.node).await.filter(|view| view.swarm == last.swarm)
+        {
+            return Some(self.note(view));
+        }
+        self.fetch().await
+    }
+
     async fn map_of(&self, node: NodeId) -> Option<Map> {
         let (view, growth) = match self.rpc.call(node, wire::Routes.into(), VIEW_TIMEOUT).await.ok()? {
             // The node runs a program of level 1.
@@ -227,9 +250,16 @@ impl Router {
         Map::new(view, growth)
     }
 
-    /// Requests links to some members of the last view: the linked ones may all be gone.
+    /// Requests links to some members of the last view: the linked ones may all be gone. Without any link, repeated
+    /// calls try every member that the client has known.
     pub(crate) fn dial_members(&self) {
         self.dial(MEMBERS_TO_DIAL);
+        if self.rpc.linked().is_empty() {
+            let absent = lock(&self.routes).absent.clone();
+            for member in absent.sample(&mut lock(&self.rng), MEMBERS_TO_DIAL) {
+                self.rpc.request_link(member.node, &member.addresses);
+            }
+        }
     }
 
     /// Requests further links, as far as a client may have them: a linked node can't reach a leader, but another one may.
@@ -277,6 +307,7 @@ impl Router {
             let known = routes.leader_mut(span.id());
             *known = told.or(*known);
         }
+        routes.note_absent(&view);
         let view = Arc::new(view);
         routes.view = Some(Arc::clone(&view));
         routes.distrusted = false;

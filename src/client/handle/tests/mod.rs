@@ -554,3 +554,22 @@ async fn a_client_that_lost_its_only_link_dials_the_other_members() {
     assert!(client.with_deadline(300 * MS).view().await.is_err());
     assert!(net.world().wanted.contains(&node(2)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_quiet_client_learns_of_new_members_and_dials_all_that_it_has_known() {
+    let net = Net::new();
+    net.world().linked = vec![node(1)];
+    let client = net.client();
+    client.keep_view_current();
+    for members in [1..=1, 1..=6, 1..=3] {
+        net.world().members = members;
+        sleep(MAX_DEADLINE).await;
+    }
+    net.world().views = 0;
+    sleep(MAX_DEADLINE).await;
+    assert_eq!(net.world().views, 4);
+    net.world().linked.clear();
+    sleep(DEFAULT_DEADLINE).await;
+    let wanted: BTreeSet<_> = net.world().wanted.drain(..).collect();
+    assert_eq!(wanted, (1..=6).map(node).collect());
+}

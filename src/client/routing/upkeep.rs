@@ -1,0 +1,69 @@
+//! Keeps the view of a client without a node current, also while it sends nothing.
+//!
+//! **Problem.** A node forwards requests, so nothing tells its client of new members. When that node fails, the client knows
+//! no other address.
+//!
+//! **Method.** A client that knows few members leaves a request with its node, which answers when the members change. One
+//! that knows enough asks for a view now and then, and when it loses its node. The interval grows with the swarm as the
+//! view does, so the cost for each client stays the same.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::any_rpc::AnyRpc;
+use super::map::Map;
+use crate::handle::{Client, ClientState};
+use roundtable_core::wire::{ListMembers, NodeResponse, Response, Rpc};
+
+/// With so many members that hold data, a client has another address if any one fails.
+const ENOUGH_MEMBERS: usize = 3;
+/// Time between two looks at the link, and the shortest time between two views.
+const TICK: Duration = Duration::from_secs(1);
+/// A view is used for so many ticks for each of its members.
+const TICKS_PER_MEMBER: usize = 5;
+
+impl<R: Rpc> Client<R> {
+    /// Starts the task that keeps the view current. It ends with the last clone.
+    #[doc(hidden)]
+    pub fn keep_view_current(&self) {
+        self.spawn(keep_current(Arc::downgrade(&self.shared), self.rpc().clone()));
+    }
+}
+
+async fn keep_current(client: Weak<ClientState>, rpc: AnyRpc) {
+    let mut checksum = None;
+    // A short command sends nothing for this.
+    sleep(TICK).await;
+    while let Some(client) = client.upgrade() {
+        let view = client.router.fetch_from_last().await;
+        drop(client);
+        sleep(TICK).await;
+        if let Some(view) = view {
+            outdated(&view, &rpc, &mut checksum).await;
+        }
+    }
+}
+
+/// Waits until the view may be outdated. `checksum` is that of a list of members that is older than the view.
+async fn outdated(view: &Map, rpc: &AnyRpc, checksum: &mut Option<u64>) {
+    let has_few = view.holders().count() < ENOUGH_MEMBERS;
+    for _ in 1..TICKS_PER_MEMBER * view.members.len() {
+        if !rpc.is_linked(view.node) {
+            return;
+        }
+        if has_few {
+            match rpc.call(view.node, ListMembers { known: *checksum }.into(), 2 * ListMembers::WAIT).await {
+                Ok(Response::Node(NodeResponse::ListMembers(list))) => {
+                    *checksum = Some(list.checksum());
+                    return;
+                }
+                Ok(Response::Unchanged) => continue,
+                // The node is busy, gone or below level 5.
+                _ => {}
+            }
+        }
+        sleep(TICK).await;
+    }
+}
