@@ -10,6 +10,7 @@
 pub(super) mod background;
 pub(super) mod error;
 pub(super) mod key_error;
+mod outage;
 #[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
 pub mod testing;

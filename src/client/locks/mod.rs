@@ -42,6 +42,7 @@ use crate::routing::any_rpc::AnyRpc;
 use crate::routing::call::{Action, Call, CallOutcome, unexpected};
 pub(super) use keeper::Keeper;
 use keeper::LeaseView;
+use roundtable_core::future::boxed;
 use roundtable_core::id::{FencingToken, SwarmId, Version};
 use roundtable_core::log::warn;
 use roundtable_core::state_machine::{
@@ -104,7 +105,7 @@ impl<R: Rpc> Lock<R> {
         self
     }
 
-    /// Sets how long to wait for the lock; by default without limit.
+    /// Sets how long to wait for the lock, also through an outage; by default without limit.
     #[must_use]
     pub fn wait(mut self, wait: Duration) -> Self {
         self.terms.wait = Some(wait);
@@ -130,7 +131,8 @@ impl<R: Rpc> Lock<R> {
     /// Dropping the future gives up the position in the queue.
     ///
     /// # Errors
-    /// [`LockError::NotAcquired`] when the wait is over; [`LockError::Reentrant`] if this `Lock` is already held.
+    /// [`LockError::NotAcquired`] when the wait is over, or [`LockError::Store`] if it ends during an outage.
+    /// [`LockError::Reentrant`] if this `Lock` is already held.
     pub async fn acquire(&self) -> Result<LockGuard<R>, LockError> {
         self.take(true).await
     }
@@ -193,7 +195,7 @@ async fn take(
     wait: bool,
     begin: &(dyn Fn() -> Result<Begun, LockError> + Sync),
 ) -> Result<Arc<LockSession>, LockError> {
-    let until = terms.wait.map_or(Timestamp::NEVER, |wait| client.now() + wait);
+    let until = client.now() + if wait { terms.wait.unwrap_or(Duration::MAX) } else { Duration::ZERO };
     // A holder in a swarm that was lost and restored may trust its lease this much longer. It likely has the same terms.
     let lost_lease = || {
         client.shared.router.own.lost_at().map_or(Duration::ZERO, |at| (at + terms.lease).since(client.now()))
@@ -203,7 +205,7 @@ async fn take(
             warn!(left = ?lost_lease(), "the swarm was restored: this lock waits for one lease, since a holder in the lost swarm may still run");
         }
         while !lost_lease().is_zero() {
-            if !wait || client.now() >= until {
+            if client.now() >= until {
                 return Err(LockError::NotAcquired { ahead: 1 });
             }
             tokio::time::sleep(lost_lease().min(until.since(client.now())).min(CLOCK_SLICE)).await;
@@ -212,13 +214,19 @@ async fn take(
             Begun::New(session) => session,
             Begun::Held(session) => return Ok(session),
         };
-        if let Some(ahead) = session.ask(terms, wait).await?
+        // Each attempt names the same claim, so one whose answer was lost doesn't block the next.
+        let is_outage = |error: &_| matches!(error, LockError::Store(cause) if cause.is_outage());
+        if let Some(ahead) =
+            client.through_outages(until, is_outage, || boxed(session.ask(terms, wait))).await?
             && wait
             && let ClaimState::Waiting { .. } = session.wait(until).await
         {
             // Leave the queue, so that later waiters move up. If this fails, the lease still ends.
-            drop(session.release().await);
-            return Err(LockError::NotAcquired { ahead });
+            return Err(match session.release().await {
+                Err(LockError::Store(Error::Unknown)) => Error::TimedOut.into(),
+                Err(outage) if is_outage(&outage) => outage,
+                _ => LockError::NotAcquired { ahead },
+            });
         }
         if !lost_lease().is_zero() {
             // This request has found the restored swarm.
@@ -230,7 +238,7 @@ async fn take(
             return Ok(session);
         }
         // The position was lost during the wait, or the answer came too late to be of use: try again.
-        if !wait || client.now() >= until {
+        if client.now() >= until {
             return Err(LockError::Lost);
         }
     }

@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 
 use super::{DEFAULT_LEASE, LockSession, Subject};
 use crate::handle::{Client, Error, KeyError, KeyErrorKind, ttl_ms, version};
+use roundtable_core::future::boxed;
 use roundtable_core::id::{FencingToken, Version};
 use roundtable_core::state_machine::{MAX_CLAIMS, Operation, RegisterIf, Reply, Watch};
 use roundtable_core::sync::lock;
@@ -55,17 +56,24 @@ pub struct RegistrationBuilder {
     value: Result<Vec<u8>, KeyError>,
     lease: Duration,
     heals: bool,
+    wait: Duration,
 }
 
 impl RegistrationBuilder {
     pub(crate) fn new(client: Client, key: &[u8], value: Result<Vec<u8>, KeyError>) -> Self {
-        Self { client, key: key.to_vec(), value, lease: DEFAULT_LEASE, heals: true }
+        Self { client, key: key.to_vec(), value, lease: DEFAULT_LEASE, heals: true, wait: Duration::ZERO }
     }
 
     /// Sets how long the key stays after its process falls silent. The client renews the lease after a third of it. From
     /// 100 ms to an hour; default [`DEFAULT_LEASE`].
     pub fn lease(mut self, lease: Duration) -> Self {
         self.lease = lease;
+        self
+    }
+
+    /// Sets how long to wait through an outage: by default until the client's deadline, and with [`Duration::MAX`] for ever.
+    pub fn wait(mut self, wait: Duration) -> Self {
+        self.wait = wait;
         self
     }
 
@@ -89,7 +97,9 @@ impl IntoFuture for RegistrationBuilder {
                 version: AtomicU64::new(0),
                 heals: AtomicBool::new(self.heals),
             });
-            key.write(Some(self.value?), RegisterIf::Always).await.map_err(|it| key.failed(it))?;
+            let (value, until) = (self.value?, self.client.now() + self.wait);
+            let write = || boxed(key.write(Some(value.clone()), RegisterIf::Always));
+            self.client.through_outages(until, Error::is_outage, write).await.map_err(|it| key.failed(it))?;
             let mut healer = JoinSet::new();
             if self.heals {
                 self.client.spawn_in(&mut healer, Arc::clone(&key).heal());

@@ -22,7 +22,7 @@ use super::plan::{Plan, Seat};
 use super::pool::{Note, Pool, checked, member_of};
 use super::watched::Watched;
 use super::{DEFAULT_SHARDS, RETRY_PAUSE, Shard, ShardError, ShardResult};
-use crate::handle::{Error, ttl_ms};
+use crate::handle::{Client, Error, ttl_ms};
 use crate::locks::{DEFAULT_LEASE, LockError, LockGuard};
 use crate::routing::call::unexpected;
 use roundtable_core::future::{Boxed, boxed};
@@ -31,6 +31,7 @@ use roundtable_core::log::warn;
 use roundtable_core::state_machine::{Answer, MAX_HOLDERS, MAX_LEASE_MS, MIN_LEASE_MS, Watch};
 use roundtable_core::state_machine::{LimitError, LockView};
 use roundtable_core::sync::lock;
+use roundtable_core::time::Timestamp;
 use roundtable_core::wire::Rpc as _;
 
 /// The default of [`Serve::handover`].
@@ -52,7 +53,8 @@ type Function = Arc<dyn Fn(Shard) -> Boxed<'static, ShardResult> + Send + Sync>;
 type Report = Box<dyn Fn(u32, &(dyn std::error::Error + 'static)) + Send + Sync>;
 
 /// The options of [`Shards::serve`](super::Shards::serve). Await it to serve; it returns when the member has left, or if
-/// it cannot go on, as with a revoked ticket. It fails if it cannot join, and rides out all later outages.
+/// it cannot go on, as with a revoked ticket. It fails if it cannot join [in time](Serve::wait), and
+/// rides out all later outages.
 ///
 /// Dropping the future cancels the functions, and frees their shards. To let them save first, use [`Serve::until`]. If
 /// one of them fails then, the result is [`ShardError::NotSaved`].
@@ -65,6 +67,7 @@ pub struct Serve {
     terms: Terms,
     count: Option<u32>,
     name: Option<String>,
+    wait: Duration,
     until: Boxed<'static, ()>,
 }
 
@@ -89,7 +92,14 @@ impl Serve {
             report,
             takes_requests: true,
         };
-        Self { pool, terms, count: None, name: None, until: boxed(std::future::pending()) }
+        Self {
+            pool,
+            terms,
+            count: None,
+            name: None,
+            wait: Duration::ZERO,
+            until: boxed(std::future::pending()),
+        }
     }
 
     /// Sets the number of shards, from 1 to 4,096. The first member decides it, by default 64. A later member that names
@@ -102,6 +112,13 @@ impl Serve {
     /// Sets how long the shards of this member have no owner after it has crashed. As [`Lock::lease`](crate::Lock::lease).
     pub fn lease(mut self, lease: Duration) -> Self {
         self.terms.lease = lease;
+        self
+    }
+
+    /// Sets how long to wait through an outage to join: by default until the client's deadline, and with [`Duration::MAX`]
+    /// for ever.
+    pub fn wait(mut self, wait: Duration) -> Self {
+        self.wait = wait;
         self
     }
 
@@ -162,13 +179,14 @@ impl Serve {
     }
 
     async fn serve(self) -> Result<(), ShardError> {
-        let Self { pool, terms, count: named, name, until } = self;
+        let Self { pool, terms, count: named, name, wait, until } = self;
+        let mut joining = Joining { client: pool.client.clone(), limit: pool.client.now() + wait, until };
         let (wanted, takes_requests) = (checked(named.unwrap_or(DEFAULT_SHARDS))?, terms.takes_requests);
         let secret = pool.random();
         let number = member_of(secret);
         let name = name.unwrap_or_else(|| format!("{:08x}", number >> 96));
         check(&name, terms.lease)?;
-        let count = pool.create(wanted).await?;
+        let Some(count) = joining.run(|| boxed(pool.create(wanted))).await? else { return Ok(()) };
         if let Some(named) = named.filter(|named| *named != count.get()) {
             return Err(ShardError::OtherCount { pool: count.get(), named });
         }
@@ -204,10 +222,33 @@ impl Serve {
                 join(async move { link.receive(&inbox, &closing).await }, link.answer(results)).await;
             }));
         }
-        let served = member.serve(until).await;
+        let served = member.serve(joining).await;
         closing.cancel();
         drop(timeout(LAST_RESULTS, traffic.join_next()).await);
         served
+    }
+}
+
+/// What ends a member's wait to join.
+struct Joining {
+    client: Client,
+    limit: Timestamp,
+    /// The signal of [`Serve::until`].
+    until: Boxed<'static, ()>,
+}
+
+impl Joining {
+    /// Runs a step through outages. `None`: the signal came first.
+    async fn run<'a, T>(
+        &mut self,
+        step: impl Fn() -> Boxed<'a, Result<T, ShardError>>,
+    ) -> Result<Option<T>, ShardError> {
+        let is_outage = |error: &_| matches!(error, ShardError::Store(cause) if cause.is_outage());
+        tokio::select! {
+            biased;
+            done = self.client.through_outages(self.limit, is_outage, step) => done.map(Some),
+            () = &mut self.until, if self.client.now() < self.limit => Ok(None),
+        }
     }
 }
 
@@ -273,8 +314,8 @@ pub(super) enum Phase {
 }
 
 impl Member {
-    async fn serve(self: Arc<Self>, until: Boxed<'static, ()>) -> Result<(), ShardError> {
-        let seat = self.join().await?;
+    async fn serve(self: Arc<Self>, mut joining: Joining) -> Result<(), ShardError> {
+        let Some(seat) = joining.run(|| boxed(self.join())).await? else { return Ok(()) };
         let mut shards = JoinSet::new();
         for shard in 0..self.note.count.get() {
             shards.spawn(boxed(tend(Arc::clone(&self), shard)));
@@ -287,7 +328,7 @@ impl Member {
         };
         let served = tokio::select! {
             biased;
-            ended = try_join(tending, self.stay(seat, until)) => ended.map(drop),
+            ended = try_join(tending, self.stay(seat, joining.until)) => ended.map(drop),
             error = self.follow() => Err(error),
             never = self.end_without_successors() => match never {},
         };

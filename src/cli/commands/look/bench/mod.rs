@@ -32,7 +32,7 @@ pub(crate) use messages::echo;
 use messages::{Receivers, Sender};
 use plan::{Mix, Plan};
 use report::Report;
-use roundtable_client::client::{Error, LockError, LockGuard};
+use roundtable_client::client::{Error, LockError, LockGuard, MAX_DEADLINE};
 use roundtable_client::report::plural;
 
 /// Concurrent operations while the keys are written before the measurement and removed after it.
@@ -127,7 +127,11 @@ impl Bench {
     async fn take_locks(&self, client: &Client) -> Result<Vec<LockGuard>, LockError> {
         let lanes = if matches!(self.plan.mix, Mix::Held1 | Mix::Held2) { self.plan.lanes() } else { 0 };
         let take = |lane: usize| async move {
-            client.lock(format!("bench/{{{}}}/{lane}", lane % self.plan.keys)).acquire().await
+            client
+                .lock(format!("bench/{{{}}}/{lane}", lane % self.plan.keys))
+                .wait(MAX_DEADLINE)
+                .acquire()
+                .await
         };
         stream::iter(0..lanes).map(take).buffered(BULK_IN_FLIGHT).try_collect().await
     }
@@ -330,7 +334,8 @@ impl Worker {
     }
 
     async fn cycle(&mut self) -> Result<(), LockError> {
-        self.client.lock(key(self.locks.next())).acquire().await?.release().await
+        let limit = self.plan.duration.saturating_add(self.client.deadline());
+        self.client.lock(key(self.locks.next())).wait(limit).acquire().await?.release().await
     }
 }
 

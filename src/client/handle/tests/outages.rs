@@ -1,0 +1,60 @@
+//! Waits that meet an outage.
+
+use super::*;
+use crate::client::{LockError, Shard};
+
+const OUTAGE: Duration = Duration::from_secs(20);
+
+async fn outage(net: &Net, behaviour: NodeBehaviour) {
+    (1..=3).for_each(|node| net.behaviour(node, behaviour.clone()));
+    sleep(OUTAGE).await;
+    net.world().behaviours.clear();
+}
+
+#[tokio::test(start_paused = true)]
+async fn locks_registrations_and_pools_wait_through_it() {
+    for behaviour in [NodeBehaviour::Refusing(Refusal::NoQuorum), NodeBehaviour::Silent] {
+        let net = Net::new().upgraded();
+        let client = net.client();
+        let (lock, hasty, pool) = (client.lock("a"), client.lock("b"), client.shards("pool"));
+        let serve = |until| {
+            let function = async |shard: Shard| {
+                shard.closing().await;
+                Ok(())
+            };
+            pool.serve(function).count(1).without_requests().wait(Duration::MAX).until(sleep(until))
+        };
+        let ((), guard, tried, key, served, called_off) = tokio::join!(
+            outage(&net, behaviour),
+            lock.acquire(),
+            hasty.try_acquire(),
+            client.register("k", "v").wait(2 * OUTAGE),
+            serve(2 * OUTAGE),
+            tokio::time::timeout(OUTAGE / 2, serve(OUTAGE / 4)),
+        );
+        assert!(guard.unwrap().is_held() && key.unwrap().is_held());
+        assert!(matches!(tried, Err(LockError::Store(_))), "{tried:?}");
+        assert_eq!((served, called_off, pool.owners().await.unwrap().len()), (Ok(()), Ok(Ok(())), 1));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_that_ends_in_it_names_it() {
+    let net = Net::new();
+    let client = net.client();
+    let _holder = client.lock("a").acquire().await.unwrap();
+    let wait = async || client.lock("a").wait(OUTAGE / 2).acquire().await.unwrap_err();
+    let (queued, ((), later)) = tokio::join!(wait(), async {
+        sleep(100 * MS).await;
+        tokio::join!(outage(&net, NodeBehaviour::Refusing(Refusal::NoQuorum)), wait())
+    });
+    assert_eq!([queued, later], [Error::NoQuorum.into(), Error::NoQuorum.into()]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_grant_whose_answer_was_lost_in_it_does_not_block_its_own_waiter() {
+    let net = Net::new().upgraded();
+    net.script([Fault::LoseAnswer].into_iter().chain(vec![Fault::Silence; 12]));
+    let lock = net.client().lock("a").lease(10 * MAX_DEADLINE).wait(MAX_DEADLINE);
+    assert!(lock.acquire().await.unwrap().is_held());
+}
