@@ -10,6 +10,7 @@ pub use tracing;
 /// keeps its released target by a line here.
 const CRATES: &[(&str, &str)] = &[
     ("roundtable_client::locks", "roundtable::client::lock"),
+    ("roundtable_client::handle::ending", "roundtable::client::lock::keeper"),
     ("roundtable_client::shards", "roundtable::client::shards"),
     ("roundtable_net::link::connection", "roundtable::net::connection"),
     ("roundtable_net::admission::refusals", "roundtable::net::refusals"),

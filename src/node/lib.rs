@@ -87,6 +87,7 @@ const SHARE_LIMIT: Duration = Duration::from_secs(2);
 /// a drop.
 ///
 /// Before an orderly end, the members of [pools](Client::shards) that use the node's clients hand their shards over.
+/// Those clients [end](Client#the-end-of-a-client) with the node, so drop your guards first.
 ///
 /// In tests, use a [`TestSwarm`]: a node with the default options joins the user's own swarm.
 ///
@@ -188,6 +189,8 @@ impl Node {
         let twins = boxed(twins::watch(parts.rpc.clone(), parts.swarm.clone(), parts.has_mdns));
         let dial_back = boxed(runtime::dial_back::watch(parts.rpc.clone(), Arc::clone(&parts.signals)));
         let client = new_client(parts.rpc.clone());
+        client.release_at_exit(parts.rpc.net.clone());
+        tasks.spawn(boxed(own_client::end_with_node(client.erased(), Arc::clone(&parts.signals))));
         let views = boxed(own_client::update_views(client.erased(), parts.signals.events.subscribe()));
         for check in [twins, dial_back, views] {
             let check = parts.signals.stop.clone().run_until_cancelled_owned(check);
@@ -311,6 +314,7 @@ impl Node {
     /// [`Node::stop`] ([`NodeEvent::NotLeft`]).
     pub async fn leave(&self) {
         self.rpc.shards.drain().await;
+        self.client.finish_clean_ups().await;
         if self.rpc.inputs.send(Input::Leave).await.is_ok() {
             self.left().await;
         }
@@ -329,6 +333,7 @@ impl Node {
     pub async fn hand_over(&self) {
         self.unregister.cancel();
         self.rpc.shards.drain().await;
+        self.client.finish_clean_ups().await;
         let (done, handed_over) = oneshot::channel();
         if self.rpc.inputs.send(Input::HandOver(done)).await.is_ok() {
             // After the limit, it is a crash for the other nodes.
@@ -341,6 +346,7 @@ impl Node {
     pub async fn end(&self) {
         self.unregister.cancel();
         self.rpc.mailboxes.close().await;
+        self.client.end().await;
         // Close the links first, so that what is queued on them is still sent.
         self.rpc.net.shutdown().await;
         self.signals.stop.cancel();
@@ -357,6 +363,7 @@ impl Node {
 impl Drop for Node {
     /// Like a crash: clients that outlive the node lose their links as well.
     fn drop(&mut self) {
+        self.client.end_at_once();
         self.signals.stop.cancel();
         self.rpc.net.abort();
         self.rpc.shards.node_end.finish();

@@ -1,12 +1,14 @@
 //! Keeps the program's client in step with its node.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 use tokio::time::sleep;
 
 use crate::protocol::NodeEvent;
-use roundtable_client::Client;
+use crate::runtime::NodeSignals;
+use roundtable_client::{Client, DEFAULT_DEADLINE};
 
 /// The shortest time between two views: a large swarm has many events, and a large view.
 const VIEW_PAUSE: Duration = Duration::from_millis(250);
@@ -18,4 +20,16 @@ pub(super) async fn update_views(client: Client, mut events: Receiver<NodeEvent>
         client.update_view().await;
         sleep(VIEW_PAUSE).await;
     }
+}
+
+/// Ends the client if the node ends by itself: its disk has failed, or an operator has made it leave.
+pub(super) async fn end_with_node(client: Client, signals: Arc<NodeSignals>) {
+    let left = async {
+        signals.left.cancelled().await;
+        // The links still lead to the other members, so the calls under way can finish.
+        sleep(DEFAULT_DEADLINE).await;
+        client.end().await;
+    };
+    signals.stop.run_until_cancelled(left).await;
+    client.end_at_once();
 }

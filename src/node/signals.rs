@@ -22,6 +22,23 @@ impl Node {
     /// # }
     /// ```
     ///
+    /// Work that holds locks or registered keys must end before the node does, or others wait for its leases. Then wait for
+    /// the signal yourself:
+    ///
+    /// ```no_run
+    /// # use roundtable_node as roundtable;
+    /// # async fn lead(_: roundtable::Client) {}
+    /// # async fn example(node: roundtable::Node) -> std::io::Result<()> {
+    /// tokio::select! {
+    ///     () = lead(node.client().into()) => {}
+    ///     caught = roundtable::shutdown_signal() => caught?,
+    /// }
+    /// // The work has dropped its guards, and this finishes their releases. With a data directory, call `stop`.
+    /// node.leave().await;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
     /// # Errors
     /// If the process can't catch signals. The node goes on.
     pub async fn leave_on_signal(&self) -> io::Result<()> {

@@ -8,6 +8,7 @@ mod channels;
 #[allow(dead_code, unused, reason = "the simulator uses more of it")]
 #[path = "../../src/node/sim/checker/mod.rs"]
 mod checker;
+mod client_life;
 mod clients;
 mod commands;
 mod computing;

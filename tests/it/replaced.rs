@@ -88,14 +88,14 @@ async fn a_client_that_follows_a_restore_waits_for_the_lease_of_a_lost_holder() 
     let mut own = backup(&standby).await;
     let holder = client_of(&site.node).lock("till").lease(LEASE).acquire().await.unwrap();
 
-    let lost = Instant::now();
+    let (lost, lease_left) = (Instant::now(), holder.remaining());
     site.replace_swarm().await;
     client_of(&site.node).restore(&mut own, drop).await.unwrap();
     let till = |client: &Client| client.lock("till").lease(LEASE);
     assert!(matches!(till(&standby).try_acquire().await, Err(LockError::NotAcquired { .. })));
     let waited = till(&site.client()).wait(SHORT_LEASE / 4).acquire().await;
     assert!(matches!(waited, Err(LockError::NotAcquired { .. })));
-    assert!(holder.is_held());
+    assert!(lost.elapsed() < lease_left);
 
     standby.lock("door").lease(SHORT_LEASE).acquire().await.unwrap();
     assert!(lost.elapsed() >= SHORT_LEASE);

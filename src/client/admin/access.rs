@@ -157,7 +157,11 @@ impl Client {
 
     /// Why no node could be asked.
     pub(crate) fn unreachable(&self) -> Error {
-        if self.rpc().is_revoked() { Error::Revoked } else { Error::Unreachable }
+        match self.check_open() {
+            Err(closed) => closed,
+            Ok(()) if self.rpc().is_revoked() => Error::Revoked,
+            Ok(()) => Error::Unreachable,
+        }
     }
 
     pub(crate) fn check_rights(&self, request: &Request) -> Result<(), Error> {

@@ -219,6 +219,7 @@ impl Receiver {
         tokio::select! {
             () = all.topics.receive(&client, &deliver) => {}
             () = checks => {}
+            () = client.shared.ending.ended.cancelled() => all.close(&Error::Closed),
         }
     }
 }

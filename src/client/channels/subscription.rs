@@ -85,7 +85,9 @@ impl SubscriptionBuilder {
         client.check_rights(&fetching).map_err(failed)?;
         client.link_with_member().await.map_err(failed)?;
         let subscriber = Subscriber::join(&client, topics);
-        subscriber.confirmed(client.deadline()).await.map_err(failed)?;
+        let confirmed =
+            client.shared.ending.ended.run_until_cancelled(subscriber.confirmed(client.deadline()));
+        confirmed.await.unwrap_or(Err(Error::Closed)).map_err(failed)?;
         subscriber.begin(reports_gaps);
         Ok(Subscription { name, subscriber })
     }
@@ -117,7 +119,7 @@ pub struct Message {
 ///
 /// A join, an orderly stop or an outage of up to 10 s loses nothing. It reports `Missed(0)` after a longer outage, and
 /// after the end of a member that was out of reach, or whose messages were flowing. Then reload what the messages were
-/// about. See also [`SubscriptionBuilder::report_gaps`]. It ends with an error if the ticket is revoked.
+/// about. See also [`SubscriptionBuilder::report_gaps`]. It ends with an error if the ticket is revoked, or the client ends.
 #[derive(Debug)]
 pub struct Subscription {
     name: Vec<u8>,

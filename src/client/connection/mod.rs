@@ -1,6 +1,7 @@
 //! A client without a node: it is linked to the swarm, but stores nothing and is not a member.
 
 pub(super) mod follow;
+mod last_resort;
 pub(super) mod start;
 #[cfg(test)]
 mod tests;
@@ -199,6 +200,7 @@ impl ConnectionBuilder {
         }
         let client = new_client(net.clone());
         client.keep_view_current();
+        client.release_at_exit(net.clone());
         Ok(Connection { net, client, local, _events: events, _following: following })
     }
 }
@@ -315,8 +317,9 @@ impl Connection {
         &self.local
     }
 
-    /// Closes the links.
+    /// [Ends](Client#the-end-of-a-client) its clients, and closes the links. Drop your guards first.
     pub async fn close(self) {
+        self.client.end().await;
         self.net.shutdown().await;
     }
 }

@@ -100,6 +100,9 @@ pub enum Error {
     /// The lock of a [`Held`](crate::Held) was released or lost, or never had this token. Nothing changed.
     #[error("fenced: the lock is not held with this token")]
     NotHeld,
+    /// The client's connection was closed, or its node has ended. Not applied.
+    #[error("closed: this client's connection or node has ended; use the client of a new one")]
+    Closed,
 }
 
 /// Whether a failed operation was applied.
@@ -151,6 +154,7 @@ impl Error {
             | Self::OtherSwarm
             | Self::Denied(_)
             | Self::Revoked
+            | Self::Closed
             | Self::Split
             | Self::Unfinished
             | Self::Refused(_) => Outcome::NotApplied,

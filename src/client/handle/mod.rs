@@ -8,6 +8,7 @@
 //! recognises a retry.
 
 pub(super) mod background;
+mod ending;
 pub(super) mod error;
 pub(super) mod key_error;
 mod outage;
@@ -70,6 +71,13 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # The end of a client
+///
+/// A client ends when its connection is closed, or its node ends. An orderly end waits up to 5 s for the releases
+/// of dropped guards, and a return from `main` up to 1 s. A guard that still exists learns that its lock is
+/// [lost](crate::LockGuard::lost), and others wait for its lease. Afterwards every call and wait fails with
+/// [`Error::Closed`]; a write in flight may fail with [`Error::Unknown`].
 pub struct Client<R = AnyRpc> {
     pub(crate) shared: Arc<ClientState>,
     pub(crate) options: CallOptions,
@@ -88,6 +96,7 @@ pub(crate) struct ClientState {
     pub(crate) session: Arc<Session>,
     pub(crate) clock: Clock,
     pub(crate) background: Background,
+    pub(crate) ending: ending::Ending,
     pub(crate) keeper: Arc<locks::Keeper>,
     pub(crate) subscribers: SubscribersSlot,
     pub(crate) publishes_at: Mutex<Option<NodeId>>,
@@ -102,6 +111,7 @@ impl ClientState {
         Arc::new(Self {
             session: Arc::new(Session::new(SessionId(rng.random()))),
             background: Background::new(&rpc),
+            ending: ending::Ending::default(),
             router: Router::new(rpc, Arc::clone(&clock), rng, Arc::clone(&keeper)),
             clock,
             keeper,
@@ -120,6 +130,7 @@ impl ClientState {
 
 /// What each clone of a client has for itself.
 #[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub(crate) struct CallOptions {
     pub(crate) deadline: Duration,
     /// The program has chosen the deadline, so no request may extend it.
@@ -136,6 +147,8 @@ pub(crate) struct CallOptions {
     pub(crate) takes_envelopes: bool,
     /// The caller gets [`Error::Unfinished`].
     pub(crate) tells_unfinished: bool,
+    /// The calls go on while the client ends.
+    pub(crate) cleans_up: bool,
     pub(crate) cache: Option<cache::SharedCache>,
 }
 
@@ -150,6 +163,7 @@ impl CallOptions {
         rights: Rights::Member,
         takes_envelopes: false,
         tells_unfinished: false,
+        cleans_up: false,
         cache: None,
     };
 
@@ -327,6 +341,7 @@ impl<R: Rpc> Client<R> {
     /// The view by which the client routes operations.
     #[doc(hidden)]
     pub async fn known_view(&self) -> Result<Arc<Map>, Error> {
+        self.check_open()?;
         match self.shared.router.cached() {
             Some(view) => Ok(view),
             None => self.map().await,

@@ -51,6 +51,7 @@ impl<R: Rpc> Invitation<R> {
                 known: self.known,
                 timeout_ms: WAIT_MS,
             };
+            self.client.check_open()?;
             match self.client.rpc().call(self.node, Request::Invite(request), ANSWER_LIMIT).await {
                 Ok(Response::Invitation(view)) if view.step == self.known => last_answer = Instant::now(),
                 Ok(Response::Invitation(view)) => {

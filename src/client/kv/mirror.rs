@@ -238,7 +238,7 @@ impl<T> Mirror<T> {
     /// change.
     ///
     /// # Errors
-    /// If the mirror has stopped for good: it is full, or its ticket was revoked. An outage is no error.
+    /// If the mirror has stopped for good: it is full, its ticket was revoked, or its client has ended. An outage is no error.
     pub async fn changed(&mut self) -> Result<(), KeyError> {
         let changed = self.copy.changed().await;
         let copy = self.copy.borrow();

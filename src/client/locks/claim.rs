@@ -57,7 +57,7 @@ struct Unanswered<'a> {
 impl Drop for Unanswered<'_> {
     fn drop(&mut self) {
         if let Some(release) = self.release.take() {
-            self.client.write_later(release);
+            self.client.release_later(release, None);
         }
     }
 }

@@ -150,6 +150,10 @@ impl Keeper {
         let mut claims = lock(&self.claims);
         let Claims { kept, trust, .. } = &mut *claims;
         let Some(trust) = trust.get(&number) else { return false };
+        if session.client.shared.ending.has_ended() {
+            trust.send_modify(|trust| trust.lose(now));
+            return false;
+        }
         trust.send_replace(LeaseView { token, until, lost: false, lapses: lapses_at(sent, lease) });
         let next = sent + lease / RENEW_SHARE;
         kept.insert(
@@ -202,12 +206,17 @@ impl Keeper {
         }
     }
 
-    /// The swarm that knew the claims is gone. They count as lapsed, so registered keys come back.
+    /// The swarm that knew the claims is gone, or the client ends. They count as lapsed, so registered keys come back.
     pub(crate) fn lose_all(&self, now: Timestamp) {
         let Claims { kept, trust, .. } = &mut *lock(&self.claims);
         for trust in std::mem::take(kept).keys().filter_map(|number| trust.get(number)) {
             trust.send_modify(|trust| (trust.lost, trust.lapses) = (true, now));
         }
+    }
+
+    /// Whether any guard or waiter exists.
+    pub(crate) fn has_claims(&self) -> bool {
+        !lock(&self.claims).trust.is_empty()
     }
 
     /// Stops renewing a claim.
@@ -350,19 +359,6 @@ fn trusted_until(sent: Timestamp, lease: Duration, subject: Subject) -> Timestam
 /// The earliest end of a lease that a request has renewed.
 fn lapses_at(sent: Timestamp, lease: Duration) -> Timestamp {
     sent + lease.saturating_sub((lease / MARGIN_SHARE).max(MIN_MARGIN))
-}
-
-impl Client {
-    /// Ends a claim in the background. Failures are only logged.
-    pub(super) fn write_later(&self, operation: Operation) {
-        let client = self.clone();
-        self.spawn(async move {
-            // If this fails, the lease ends by itself.
-            if let Err(error) = client.write(operation).await {
-                roundtable_core::log::debug!(%error, "a lock or a registered key was not released");
-            }
-        });
-    }
 }
 
 /// The task that renews holds this. Once it is dropped, no guard claims anything, and the next claim starts another task.

@@ -37,7 +37,7 @@ pub use held::Held;
 pub use registration::{Registration, RegistrationBuilder};
 pub use semaphore::{RwLock, Semaphore};
 
-use crate::handle::{Client, Error, Via, ttl_ms, version};
+use crate::handle::{Client, Error, Outcome, Via, ttl_ms, version};
 use crate::routing::any_rpc::AnyRpc;
 use crate::routing::call::{Action, Call, CallOutcome, unexpected};
 pub(super) use keeper::Keeper;
@@ -205,6 +205,7 @@ async fn take(
             warn!(left = ?lost_lease(), "the swarm was restored: this lock waits for one lease, since a holder in the lost swarm may still run");
         }
         while !lost_lease().is_zero() {
+            client.check_open()?;
             if client.now() >= until {
                 return Err(LockError::NotAcquired { ahead: 1 });
             }
@@ -237,6 +238,7 @@ async fn take(
         if session.token().is_some() && session.is_alive() {
             return Ok(session);
         }
+        client.check_open()?;
         // The position was lost during the wait, or the answer came too late to be of use: try again.
         if client.now() >= until {
             return Err(LockError::Lost);
@@ -336,15 +338,16 @@ impl LockSession {
             note: terms.note.clone(),
         };
         operation.check().map_err(Error::from)?;
-        *lock(&self.over) = false;
         let sent = self.client.now();
-        let reply = if let Some(reply) = self.ask_with_place(terms, wait).await {
-            reply
-        } else {
+        let write = std::pin::pin!(async {
+            if let Some(reply) = self.ask_with_place(terms, wait).await {
+                return reply;
+            }
             let limit = (self.lease / ASK_SHARE).max(MIN_ASK);
             let mut call = Call::new(&self.client, Action::Write(operation)).retrying_after(limit);
             call.run().await.and_then(CallOutcome::reply)
-        };
+        });
+        let reply = self.claiming(write).await;
         let keeper = &self.client.shared.keeper;
         match reply {
             Ok(Reply::Granted { token } | Reply::AlreadyHeld { token }) => {
@@ -406,12 +409,34 @@ impl LockSession {
                     let told = tokio::time::timeout(remaining, changed(&mut trust)).await;
                     return told.unwrap_or(ClaimState::Waiting { ahead: 0 });
                 }
-                Ok(CallOutcome::Answer(Answer::Claim(ClaimState::Gone))) => return ClaimState::Gone,
+                // After such an error, the next request reports it.
+                Ok(CallOutcome::Answer(Answer::Claim(ClaimState::Gone)))
+                | Err(Error::Closed | Error::Revoked) => return ClaimState::Gone,
                 // The partition replicates the queue, so a new leader knows the position while it is renewed.
                 Ok(_) => {}
                 Err(_) => tokio::time::sleep(WATCH_PAUSE.min(remaining)).await,
             }
         }
+    }
+
+    /// Ends the claim in the background.
+    fn abandon(&self) {
+        let (shared, number) = (&self.client.shared, self.claim.number);
+        // An end that no longer finds the claim must find its clean-up.
+        let clean_up =
+            (!std::mem::replace(&mut *lock(&self.over), true)).then(|| shared.ending.clean_ups.token());
+        shared.keeper.forget(number);
+        if clean_up.is_some() {
+            self.client.release_later(self.ending(), self.is_alive().then_some(number));
+        }
+    }
+
+    /// Runs a write that may create the claim, and notes whether it needs a release.
+    async fn claiming(&self, write: impl Future<Output = Result<Reply, Error>>) -> Result<Reply, Error> {
+        let was_over = std::mem::replace(&mut *lock(&self.over), false);
+        write
+            .await
+            .inspect_err(|error| *lock(&self.over) = was_over && error.outcome() == Outcome::NotApplied)
     }
 
     async fn release(&self) -> Result<(), LockError> {
@@ -445,11 +470,7 @@ async fn changed(trust: &mut watch::Receiver<LeaseView>) -> ClaimState {
 
 impl Drop for LockSession {
     fn drop(&mut self) {
-        let keeper = &self.client.shared.keeper;
-        keeper.forget(self.claim.number);
-        if !*lock(&self.over) {
-            self.client.write_later(self.ending());
-        }
+        self.abandon();
     }
 }
 
@@ -490,7 +511,7 @@ impl<R: Rpc> LockGuard<R> {
     /// Waits until the lock is lost: renewals were not acknowledged for most of a lease, the machine slept or the
     /// process was paused for that long, or the partition reports that the lease is over. Resolves before another
     /// client can hold the lock, if this process runs at that time; otherwise as soon as it runs. Also resolves after a
-    /// release. The future does not keep the lock.
+    /// release, and when the client ends. The future does not keep the lock.
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<R> {
         self.session.lost()
     }

@@ -99,7 +99,10 @@ impl IntoFuture for RegistrationBuilder {
             });
             let (value, until) = (self.value?, self.client.now() + self.wait);
             let write = || boxed(key.write(Some(value.clone()), RegisterIf::Always));
-            self.client.through_outages(until, Error::is_outage, write).await.map_err(|it| key.failed(it))?;
+            if let Err(error) = self.client.through_outages(until, Error::is_outage, write).await {
+                let may_be_written = error.is_outage() && !*lock(&key.session.over);
+                return Err(key.failed(if may_be_written { Error::Unknown } else { error }));
+            }
             let mut healer = JoinSet::new();
             if self.heals {
                 self.client.spawn_in(&mut healer, Arc::clone(&key).heal());
@@ -190,8 +193,7 @@ impl Registration {
         }
     }
 
-    /// Deletes the key, unless another write has replaced it. Call it before the process exits, which leaves no time for
-    /// the background. Cancelling the future is like dropping the guard.
+    /// Deletes the key, unless another write has replaced it. Cancelling the future is like dropping the guard.
     ///
     /// # Errors
     /// If the swarm did not answer. The key then goes when its lease ends.
@@ -207,6 +209,14 @@ impl Registration {
     }
 }
 
+impl Drop for Registration {
+    /// The healer shares the claim, and its task ends only later.
+    fn drop(&mut self) {
+        self.key.stop_healing();
+        self.key.session.abandon();
+    }
+}
+
 impl RegisteredKey {
     /// Registers the key with a new value, or else with its last.
     async fn write(&self, value: Option<Vec<u8>>, when: RegisterIf) -> Result<(), Error> {
@@ -216,9 +226,8 @@ impl RegisteredKey {
         let (key, lease_ms) = (session.name.clone(), ttl_ms(session.lease));
         let operation = Operation::Register { key, value: value.clone(), claim: *claim, lease_ms, when };
         operation.check()?;
-        *lock(&session.over) = false;
         let sent = client.now();
-        let reply = client.write(operation).await?;
+        let reply = session.claiming(boxed(client.write(operation))).await?;
         match reply {
             Reply::TooManyLocks => {
                 return Err(Error::Refused(format!("the key's partition has {MAX_CLAIMS} registered keys")));
@@ -258,6 +267,7 @@ impl RegisteredKey {
                 break "another write has deleted or replaced it".to_owned();
             }
             match self.write(None, RegisterIf::OwnOrAbsent).await {
+                Err(Error::Closed) => return,
                 Err(error) if !may_pass(&error) => break error.to_string(),
                 _ => tokio::time::sleep(RESTORE_PAUSE).await,
             }

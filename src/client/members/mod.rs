@@ -72,16 +72,18 @@ impl Members {
     /// The list, then its changes. Changes between two reads of the stream may appear as one.
     ///
     /// The stream shows what one node sees: if that node is cut off, the others die. A connection goes on through another
-    /// node when it loses its own, or when that sees no majority and another sees more. The stream never ends: it
-    /// yields an error after each deadline without an answer.
+    /// node when it loses its own, or when that sees no majority and another sees more. The stream yields an error after
+    /// each deadline without an answer, and ends only after [`Error::Closed`].
     pub fn watch(self) -> MemberEvents {
         let start = (self, ListSource::default(), KnownMembers::default());
-        let batches = stream::unfold(start, |(choice, mut source, mut known)| async move {
+        let batches = stream::unfold(Some(start), |state| async move {
+            let (choice, mut source, mut known) = state?;
             let events = match source.next(&choice.client).await {
                 Ok(list) => known.update(list, |it| choice.wants(it)).into_iter().map(Ok).collect(),
                 Err(error) => vec![Err(error)],
             };
-            Some((stream::iter(events), (choice, source, known)))
+            let goes_on = events != [Err(Error::Closed)];
+            Some((stream::iter(events), goes_on.then_some((choice, source, known))))
         });
         MemberEvents(batches.flatten().boxed())
     }
@@ -130,6 +132,7 @@ impl ListSource {
         let router = &client.shared.router;
         let mut failing_since = None;
         loop {
+            client.check_open()?;
             let (node, known) = match self.last.take() {
                 Some((node, list)) => (Some(node), Some(list)),
                 None => (router.reach(None, self.attempts).await, None),

@@ -330,6 +330,9 @@ impl<'a> Call<'a> {
 
     /// Rare waits are boxed: every operation would otherwise copy their space.
     async fn attempt(&mut self) -> NextStep {
+        if self.client.ending.has_ended() && !self.options.cleans_up {
+            return NextStep::Fail(Error::Closed);
+        }
         let router = &self.client.router;
         if let Action::AskNode { to, request, changes, attempts } = &mut self.action {
             *attempts += 1;

@@ -36,7 +36,7 @@ async fn keep_current(client: Weak<ClientState>, rpc: AnyRpc) {
     let mut checksum = None;
     // A short command sends nothing for this.
     sleep(TICK).await;
-    while let Some(client) = client.upgrade() {
+    while let Some(client) = client.upgrade().filter(|client| !client.ending.has_ended()) {
         let view = client.router.fetch_from_last().await;
         drop(client);
         sleep(TICK).await;

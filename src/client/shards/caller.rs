@@ -163,6 +163,7 @@ impl Asking<'_> {
     async fn run(mut self) -> Result<Bytes, ShardError> {
         let (mut pause, mut earlier) = (PAUSES.0, None);
         loop {
+            self.pool.client.check_open()?;
             let error = match self.attempt().await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,

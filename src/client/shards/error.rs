@@ -103,5 +103,5 @@ impl ShardError {
 
 /// Whether waiting cannot mend this error, as with a revoked ticket.
 pub(super) fn is_final(error: &Error) -> bool {
-    matches!(error, Error::Denied(_) | Error::Revoked | Error::Limit(_) | Error::Refused(_))
+    matches!(error, Error::Denied(_) | Error::Revoked | Error::Closed | Error::Limit(_) | Error::Refused(_))
 }

@@ -402,7 +402,7 @@ impl Member {
                         self.state.change(|state| state.has_seat = true);
                     }
                     Err(
-                        error @ (ShardError::Store(Error::Denied(_) | Error::Revoked)
+                        error @ (ShardError::Store(Error::Denied(_) | Error::Revoked | Error::Closed)
                         | ShardError::OtherCount { .. }),
                     ) => return error,
                     Err(_) => sleep(RETRY_PAUSE).await,

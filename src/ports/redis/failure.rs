@@ -70,7 +70,9 @@ impl ExecFailure {
 /// An error, with the code that tells clients what to do.
 pub(super) fn refusal(error: &Error) -> Reply {
     let code = match error {
-        Error::NoQuorum | Error::Unreachable | Error::NotServing | Error::OtherSwarm => "CLUSTERDOWN",
+        Error::NoQuorum | Error::Unreachable | Error::NotServing | Error::OtherSwarm | Error::Closed => {
+            "CLUSTERDOWN"
+        }
         Error::Overloaded | Error::Dissolved | Error::Locked => "TRYAGAIN",
         Error::StorageFull => "MISCONF",
         Error::Denied(_) | Error::Revoked => "NOPERM",

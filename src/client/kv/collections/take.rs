@@ -101,9 +101,8 @@ struct ListWait<'a> {
 
 impl Drop for ListWait<'_> {
     fn drop(&mut self) {
-        let (KeyHandle { client, key, .. }, place) = (self.list.clone(), self.place);
-        let leave = async move { drop(client.wait_for_elements(key, None, place).await) };
-        self.list.client.spawn(leave);
+        let (key, place) = (self.list.key.clone(), self.place);
+        self.list.client.clean_up(async move |client| drop(client.wait_for_elements(key, None, place).await));
     }
 }
 

@@ -1,0 +1,149 @@
+//! The end of a client, and the clean-ups that should come before it.
+//!
+//! **Guarantee.** After the end, every call fails with [`Error::Closed`], and every guard knows that it has lost its claim.
+//! Only the drop of a guard releases a claim: its holder may still be at work.
+//!
+//! **Method.** A drop can't wait, so it starts a *clean-up* task. An orderly end waits for those. A return from `main`
+//! doesn't: it cancels them, together with the tasks of the links. So a release that is cancelled goes to the *last
+//! resort*, which needs no runtime.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, OnceLock};
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::{Client, Error};
+use roundtable_core::state_machine::Operation;
+use roundtable_core::sync::lock;
+use roundtable_core::wire::{Rpc, SwarmView};
+
+/// How long an end waits for clean-ups: longer than a failover.
+const CLEAN_UP_LIMIT: Duration = Duration::from_secs(2);
+/// How long an end waits for holders and waiters to notice it and drop their claims, and how often it looks.
+const DROP_LIMIT: Duration = Duration::from_millis(200);
+const DROP_LOOK: Duration = Duration::from_millis(5);
+
+/// Sends releases to this swarm, and blocks meanwhile.
+pub(crate) type LastResort = Box<dyn Fn(&SwarmView, Vec<Operation>) + Send + Sync>;
+
+/// Whether a client has ended, and what it has yet to clean up.
+#[derive(Default)]
+pub(crate) struct Ending {
+    /// As `ended`, without a lock: every request reads it.
+    has_ended: AtomicBool,
+    pub(crate) ended: CancellationToken,
+    /// The links are gone, so no more clean-ups begin.
+    is_cut: AtomicBool,
+    pub(crate) clean_ups: TaskTracker,
+    /// The releases under way, by the numbers of their claims.
+    releases: Mutex<BTreeMap<u64, Operation>>,
+    pub(crate) last_resort: OnceLock<LastResort>,
+}
+
+impl Ending {
+    pub(crate) fn has_ended(&self) -> bool {
+        self.has_ended.load(Ordering::SeqCst)
+    }
+}
+
+impl<R: Rpc> Client<R> {
+    /// Waits a moment for the clean-ups that have begun. The client goes on.
+    #[doc(hidden)]
+    pub async fn finish_clean_ups(&self) {
+        let clean_ups = &self.shared.ending.clean_ups;
+        clean_ups.close();
+        drop(timeout(CLEAN_UP_LIMIT, clean_ups.wait()).await);
+    }
+
+    /// Ends all clones in order. Close the links afterwards, which ends the requests in flight.
+    #[doc(hidden)]
+    pub async fn end(&self) {
+        if self.shared.ending.is_cut.load(Ordering::SeqCst) {
+            return;
+        }
+        self.refuse_calls();
+        let dropped = async {
+            while self.shared.keeper.has_claims() {
+                sleep(DROP_LOOK).await;
+            }
+        };
+        drop(timeout(DROP_LIMIT, dropped).await);
+        self.finish_clean_ups().await;
+        self.end_at_once();
+        // They have had their time.
+        lock(&self.shared.ending.releases).clear();
+    }
+
+    /// Ends all clones, because their links are gone.
+    #[doc(hidden)]
+    pub fn end_at_once(&self) {
+        self.shared.ending.is_cut.store(true, Ordering::SeqCst);
+        self.refuse_calls();
+    }
+
+    fn refuse_calls(&self) {
+        self.shared.ending.has_ended.store(true, Ordering::SeqCst);
+        self.shared.keeper.lose_all(self.now());
+        self.shared.ending.ended.cancel();
+    }
+
+    pub(crate) fn check_open(&self) -> Result<(), Error> {
+        if self.shared.ending.has_ended() { Err(Error::Closed) } else { Ok(()) }
+    }
+}
+
+impl Client {
+    /// Starts a task that an orderly end waits for. Its client works until the links are gone.
+    pub(crate) fn clean_up<F: Future<Output = ()> + Send + 'static>(&self, work: impl FnOnce(Self) -> F) {
+        let ending = &self.shared.ending;
+        if !ending.is_cut.load(Ordering::SeqCst) {
+            self.spawn(ending.clean_ups.track_future(work(self.with(|options| options.cleans_up = true))));
+        }
+    }
+
+    /// Ends a claim in the background. If the claim's `number` is given, the release is worth the last resort.
+    pub(crate) fn release_later(&self, release: Operation, number: Option<u64>) {
+        self.clean_up(|client| {
+            lock(&client.shared.ending.releases).extend(number.map(|number| (number, release.clone())));
+            PendingRelease { client, number }.send(release)
+        });
+    }
+}
+
+/// A release that its task has yet to finish.
+struct PendingRelease {
+    client: Client,
+    number: Option<u64>,
+}
+
+impl PendingRelease {
+    async fn send(mut self, release: Operation) {
+        // If this fails, the lease ends by itself.
+        if let Err(error) = self.client.write(release).await {
+            roundtable_core::log::debug!(%error, "a lock or a registered key was not released");
+        }
+        if let Some(number) = self.number.take() {
+            lock(&self.client.shared.ending.releases).remove(&number);
+        }
+    }
+}
+
+impl Drop for PendingRelease {
+    /// Only the end of the runtime cancels the task. So the other releases are cancelled too, and go with this one.
+    fn drop(&mut self) {
+        if self.number.is_none() {
+            return;
+        }
+        let shared = &self.client.shared;
+        let releases = std::mem::take(&mut *lock(&shared.ending.releases));
+        if !releases.is_empty()
+            && let Some((send, view)) = shared.ending.last_resort.get().zip(shared.router.cached())
+        {
+            send(&view, releases.into_values().collect());
+        }
+    }
+}
