@@ -465,8 +465,7 @@ impl NodeBuilder {
             LocalNodes { rendezvous, registered, net: net.clone(), creates: self.creates() }
                 .listening_at(listening)
         });
-        let rpc = inlet.rpc(net);
-        let signals = Arc::new(signals(&core));
+        let (rpc, signals) = (inlet.rpc(net), Arc::new(signals(&core)));
         let runtime = Runtime::new(core, swarm.clone(), inbox, rpc.clone(), net_events, Arc::clone(&signals))
             .with_data(data);
         let node = Node::assemble(Parts {
@@ -474,6 +473,7 @@ impl NodeBuilder {
             signals,
             swarm,
             has_mdns: self.has_mdns(&reach),
+            owns_process: self.owns_process,
             reach,
             runtime,
             assignments,

@@ -131,6 +131,7 @@ struct Parts {
     swarm: String,
     reach: Reach,
     has_mdns: bool,
+    owns_process: bool,
     runtime: Runtime,
     assignments: Assignments,
     programs: Arc<Programs>,
@@ -189,6 +190,9 @@ impl Node {
         let twins = boxed(twins::watch(parts.rpc.clone(), parts.swarm.clone(), parts.has_mdns));
         let dial_back = boxed(runtime::dial_back::watch(parts.rpc.clone(), Arc::clone(&parts.signals)));
         let client = new_client(parts.rpc.clone());
+        if !parts.owns_process {
+            client.watch_runtime();
+        }
         client.release_at_exit(parts.rpc.net.clone());
         tasks.spawn(boxed(own_client::end_with_node(client.erased(), Arc::clone(&parts.signals))));
         let views = boxed(own_client::update_views(client.erased(), parts.signals.events.subscribe()));

@@ -1,11 +1,11 @@
-//! The end of a client and of its runtime, against real nodes.
+//! A client that ends, and one whose runtime ends or blocks, against real nodes.
 
 use std::time::Duration;
 
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use roundtable::{Client, Connection, Error, LockError, LockGuard, MAX_DEADLINE, Registration, TestSwarm};
 use tokio::runtime::Builder;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinSet, spawn_blocking};
 
 use super::swarm::{client_of, private_swarm, within};
 
@@ -92,4 +92,26 @@ async fn a_return_from_main_releases_dropped_guards() {
         spawn_blocking(move || runtime.enable_all().build().unwrap().block_on(main)).await.unwrap();
         within("both are free", async { while taken(&swarm, "job").await != [false; 2] {} }).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_task_that_blocks_keeps_its_lock() {
+    let swarm = private_swarm(1).await;
+    let client = Client::connect(swarm.node(0).ticket()).await.unwrap();
+    let work = async move {
+        // The first round blocks right after the start of the renewals, and the second when all other workers sleep.
+        for rest in [None, Some(Duration::from_millis(100))] {
+            let guard = client.lock("report").acquire().await.unwrap();
+            if let Some(rest) = rest {
+                tokio::time::sleep(rest).await;
+            }
+            let mut before = guard.remaining();
+            while guard.remaining() <= before {
+                assert!(guard.is_held(), "no renewal came");
+                before = guard.remaining();
+                std::thread::sleep(Duration::from_millis(10));
+            }
+        }
+    };
+    JoinSet::from_iter([work]).join_all().await;
 }

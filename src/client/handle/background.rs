@@ -6,11 +6,12 @@
 
 use std::future::pending;
 use std::marker::PhantomData;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
+use super::watchdog::{Watchdog, free_woken_task};
 use super::{CallOptions, Client};
 use roundtable_core::future::boxed;
 use roundtable_core::sync::lock;
@@ -21,12 +22,13 @@ use roundtable_core::wire::Rpc;
 pub(crate) struct Background {
     runtime: Mutex<Option<Handle>>,
     tasks: Mutex<JoinSet<()>>,
+    watchdog: OnceLock<Option<Watchdog>>,
 }
 
 impl Background {
     pub(crate) fn new(rpc: &impl Rpc) -> Self {
         let runtime = rpc.runtime().or_else(|| Handle::try_current().ok());
-        Self { runtime: Mutex::new(runtime), tasks: Mutex::default() }
+        Self { runtime: Mutex::new(runtime), tasks: Mutex::default(), watchdog: OnceLock::new() }
     }
 
     /// The client's runtime. If there is none, or it has ended, that of the caller takes its place.
@@ -67,6 +69,13 @@ impl<R> Client<R> {
         let mut tasks = lock(&self.shared.background.tasks);
         while tasks.try_join_next().is_some() {}
         self.spawn_in(&mut tasks, work);
+        free_woken_task();
+    }
+
+    /// From now on, one task that blocks doesn't stop the client's network.
+    #[doc(hidden)]
+    pub fn watch_runtime(&self) {
+        self.shared.background.watchdog.get_or_init(|| self.shared.router.rpc.runtime().map(Watchdog::of));
     }
 
     /// A clone with the default options, for a task that serves all clones.

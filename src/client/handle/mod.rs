@@ -17,6 +17,7 @@ mod outage;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+pub(super) mod watchdog;
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -71,6 +72,11 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # Blocking
+///
+/// Renewals run on the Tokio runtime that started the node or the connection, and need one free worker. If tasks block all
+/// its threads for most of a lease, locks are lost. Move such work to [`tokio::task::spawn_blocking`].
 ///
 /// # The end of a client
 ///

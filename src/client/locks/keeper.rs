@@ -22,6 +22,7 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::{Notify, watch};
 
 use super::{CLOCK_SLICE, LockSession, MAX_PLACE, Subject};
+use crate::handle::watchdog::free_woken_task;
 use crate::handle::{CallOptions, Client, ClientState, Error};
 use crate::routing::call::{Action, Call, CallOutcome};
 use crate::routing::map::PartitionRef;
@@ -173,11 +174,13 @@ impl Keeper {
         let is_first = !std::mem::replace(&mut claims.renewing, true);
         drop(claims);
         if is_first {
+            session.client.watch_runtime();
             let renewer = Renewer(Arc::downgrade(&session.client.shared));
             session.client.spawn(renew(renewer, Arc::clone(&self.news)));
         }
         if is_news {
             self.news.notify_one();
+            free_woken_task();
         }
         token.is_some()
     }
