@@ -89,6 +89,8 @@ const SHARE_LIMIT: Duration = Duration::from_secs(2);
 /// Before an orderly end, the members of [pools](Client::shards) that use the node's clients hand their shards over.
 /// Those clients [end](Client#the-end-of-a-client) with the node, so drop your guards first.
 ///
+/// The methods that only wait are cancel safe. After a cancelled `leave` or `stop`, call it again.
+///
 /// In tests, use a [`TestSwarm`]: a node with the default options joins the user's own swarm.
 ///
 /// ```

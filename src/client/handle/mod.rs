@@ -73,6 +73,11 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 /// # }
 /// ```
 ///
+/// # Cancel safety
+///
+/// Cancelling a read or a wait, as `select!` and `timeout` do, has no effect. A cancelled write, transaction or request to a
+/// shard may still be applied, once and as a whole. Calls that differ from this say so.
+///
 /// # Blocking
 ///
 /// Renewals run on the Tokio runtime that started the node or the connection, and need one free worker. If tasks block all

@@ -187,7 +187,7 @@ impl<R: Rpc> Client<R> {
     }
 
     /// Waits until a key exists in a version other than `seen` (`None`: until it exists) and returns it, or `None` at
-    /// the deadline. A delete alone does not end the wait.
+    /// the deadline. A delete alone does not end the wait. It is cancel safe.
     ///
     /// # Errors
     /// If no node could be asked.

@@ -42,8 +42,11 @@ impl<R: Rpc> Election<R> {
 
     /// Waits until this candidate leads, and shows `proclaims` to observers.
     ///
+    /// # Cancel safety
+    /// As [`Lock::acquire`](super::Lock::acquire).
+    ///
     /// # Errors
-    /// [`LockError::NotAcquired`] when the wait is over.
+    /// [`LockError::NotAcquired`] when the wait is over, or [`LockError::Store`] if it ends during an outage.
     pub async fn campaign(&self, proclaims: impl Into<Vec<u8>>) -> Result<Leadership<R>, LockError> {
         let terms = LockTerms { note: proclaims.into(), ..self.terms.clone() };
         let guard = take_another(&self.client, &terms, true).await?;
@@ -59,7 +62,8 @@ impl<R: Rpc> Election<R> {
     }
 
     /// Streams the leader, now and after each change. Changes in quick succession may be seen as one. The stream
-    /// survives a failover, and ends with an error after an outage longer than the client's deadline.
+    /// survives a failover, and ends with an error after an outage longer than the client's deadline. Waiting for its
+    /// next item is cancel safe.
     pub fn observe(&self) -> impl Stream<Item = Result<Option<Leader>, Error>> + Send + 'static {
         self.client.erased().watch_lock(self.terms.name.clone()).map_ok(leader)
     }

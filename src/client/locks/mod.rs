@@ -128,7 +128,8 @@ impl<R: Rpc> Lock<R> {
 
     /// Takes the lock after all earlier waiters have had it.
     ///
-    /// Dropping the future gives up the position in the queue.
+    /// # Cancel safety
+    /// Cancelling gives up the position in the queue, and releases a lock that was granted meanwhile.
     ///
     /// # Errors
     /// [`LockError::NotAcquired`] when the wait is over, or [`LockError::Store`] if it ends during an outage.
@@ -511,12 +512,13 @@ impl<R: Rpc> LockGuard<R> {
     /// Waits until the lock is lost: renewals were not acknowledged for most of a lease, the machine slept or the
     /// process was paused for that long, or the partition reports that the lease is over. Resolves before another
     /// client can hold the lock, if this process runs at that time; otherwise as soon as it runs. Also resolves after a
-    /// release, and when the client ends. The future does not keep the lock.
+    /// release, and when the client ends. The future does not keep the lock, and is cancel safe.
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<R> {
         self.session.lost()
     }
 
-    /// Releases the lock to the next waiter; a reentrant lock only with its last guard.
+    /// Releases the lock to the next waiter; a reentrant lock only with its last guard. Cancelling the future is like
+    /// dropping the guard.
     ///
     /// # Errors
     /// [`LockError::Lost`], at once, if the lock was already lost: another holder may have acted at the same time.

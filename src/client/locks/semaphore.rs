@@ -37,8 +37,11 @@ impl<R: Rpc> Semaphore<R> {
 
     /// Takes a permit when one is free, after all earlier waiters. Each call is a separate holder.
     ///
+    /// # Cancel safety
+    /// As [`Lock::acquire`](super::Lock::acquire).
+    ///
     /// # Errors
-    /// [`LockError::NotAcquired`] when the wait is over.
+    /// [`LockError::NotAcquired`] when the wait is over, or [`LockError::Store`] if it ends during an outage.
     pub async fn acquire(&self) -> Result<LockGuard<R>, LockError> {
         take_another(&self.client, &self.terms, true).await
     }
@@ -90,8 +93,11 @@ impl<R: Rpc> RwLock<R> {
 
     /// Takes the lock together with other readers. The token is useful if readers write as well.
     ///
+    /// # Cancel safety
+    /// As [`Lock::acquire`](super::Lock::acquire).
+    ///
     /// # Errors
-    /// [`LockError::NotAcquired`] when the wait is over.
+    /// [`LockError::NotAcquired`] when the wait is over, or [`LockError::Store`] if it ends during an outage.
     pub async fn read(&self) -> Result<LockGuard<R>, LockError> {
         let terms = LockTerms { mode: LockMode::Shared, ..self.terms.clone() };
         take_another(&self.client, &terms, true).await
@@ -99,8 +105,11 @@ impl<R: Rpc> RwLock<R> {
 
     /// Takes the lock exclusively.
     ///
+    /// # Cancel safety
+    /// As [`Lock::acquire`](super::Lock::acquire).
+    ///
     /// # Errors
-    /// [`LockError::NotAcquired`] when the wait is over.
+    /// [`LockError::NotAcquired`] when the wait is over, or [`LockError::Store`] if it ends during an outage.
     pub async fn write(&self) -> Result<LockGuard<R>, LockError> {
         take_another(&self.client, &self.terms, true).await
     }

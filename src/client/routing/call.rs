@@ -26,7 +26,9 @@ use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::{NodeId, PartitionId, SessionId, SwarmId};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::Entry;
-use roundtable_core::state_machine::{Answer, Operation, Origin, Query, Reply, Transacted, Watch};
+use roundtable_core::state_machine::{
+    Answer, MAX_DEADLINE, Operation, Origin, Query, Reply, Transacted, Watch,
+};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Listed, MAX_WAIT_MS, Refusal, Request, Response, Rpc, RpcError};
@@ -151,7 +153,25 @@ enum NextStep {
     Pause,
 }
 
+/// A write that may have been applied, and whose call has failed or was cancelled.
+pub(crate) struct UnansweredWrite {
+    operation: Operation,
+    in_flight: InFlight,
+    began: Timestamp,
+}
+
+impl UnansweredWrite {
+    /// Repeats the write with its number, for as long as its partition is sure to recognise that.
+    pub(crate) async fn finish(self, client: &Client) -> Result<Reply, Error> {
+        let mut call = Call::new(client, Action::Write(self.operation));
+        (call.in_flight, call.maybe_applied) = (Some(self.in_flight), true);
+        call.deadline = self.began + MAX_DEADLINE;
+        call.run().await?.reply()
+    }
+}
+
 /// The state of one operation.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Call<'a> {
     client: &'a ClientState,
     options: &'a CallOptions,
@@ -177,6 +197,8 @@ pub(crate) struct Call<'a> {
     in_flight: Option<InFlight>,
     /// A write was sent and not answered.
     maybe_applied: bool,
+    /// An attempt is waiting for its answer.
+    is_sending: bool,
     /// A leader answered that nothing changed yet.
     was_answered: bool,
     /// A wait ends after one slice of this length. `None`: at the deadline.
@@ -206,6 +228,7 @@ impl<'a> Call<'a> {
             last: Error::Unreachable,
             in_flight: None,
             maybe_applied: false,
+            is_sending: false,
             was_answered: false,
             only_slice: None,
             outbox: None,
@@ -225,6 +248,14 @@ impl<'a> Call<'a> {
     /// For a write that is about more than one name of this partition: fails with [`Error::Split`] if that is split.
     pub(crate) fn within(self, place: PartitionRef) -> Self {
         Self { whole: Some(place), ..self }
+    }
+
+    /// Takes the write out of a call that has no reply. `None`: it was not applied.
+    pub(crate) fn take_unanswered(&mut self) -> Option<UnansweredWrite> {
+        let Action::Write(operation) = &self.action else { return None };
+        let in_flight = self.in_flight.take().filter(|_| self.maybe_applied || self.is_sending)?;
+        let began = self.deadline - self.options.deadline;
+        Some(UnansweredWrite { operation: operation.clone(), in_flight, began })
     }
 
     /// By reference, because the future would otherwise hold the call twice.
@@ -377,7 +408,9 @@ impl<'a> Call<'a> {
             Ok(answer) => answer,
             Err(error) => return NextStep::Fail(error),
         };
+        self.is_sending = true;
         let answer = answer.await;
+        self.is_sending = false;
         if !matches!(self.action, Action::Wait(_) | Action::WaitAt { .. }) {
             router.note_answer(remaining.saturating_sub(self.remaining()));
         }

@@ -200,7 +200,7 @@ impl<R: Rpc> Transaction<R> {
 
     /// Does all of it at one moment, or nothing.
     ///
-    /// A transaction that meets others is tried again until the client's deadline.
+    /// A transaction that meets others is tried again until the client's deadline. A cancelled one may still commit.
     ///
     /// # Errors
     /// Nothing changed, except after [`Error::Unknown`].

@@ -123,3 +123,22 @@ async fn a_subscriber_gets_its_channels_and_learns_what_it_has_missed() -> Resul
     assert!(named.next().await.unwrap().is_ok() && client.publish("b", vec![0; 1 << 20]).await.is_err());
     Ok(())
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_element_that_no_caller_has_received_returns_to_its_end_of_the_list() {
+    let net = Net::new().upgraded();
+    let jobs = net.client().list("jobs");
+    for job in ["a", "b", "c"] {
+        jobs.push_back(job).await.unwrap();
+    }
+    // Cancelled in the first attempt, cancelled in a later one, and past the client's deadline.
+    for limit in [Duration::ZERO, 100 * MS, MAX_DEADLINE] {
+        for pop in [jobs.pop_front(), jobs.pop_back()] {
+            net.script([Fault::LoseAnswer].into_iter().chain(vec![Fault::Silence; 4]));
+            assert!(!matches!(tokio::time::timeout(limit, pop).await, Ok(Ok(_))));
+            sleep(MAX_DEADLINE).await;
+            net.world().faults.clear();
+            assert_eq!(jobs.range(..).await.unwrap().concat(), b"abc", "after {limit:?}");
+        }
+    }
+}

@@ -7,6 +7,7 @@
 
 mod hash;
 mod list;
+mod pop;
 mod set;
 mod sorted_set;
 mod take;
@@ -105,8 +106,8 @@ impl<R: Rpc> Attempt<R> {
 /// change may have been applied. A read of more than 2 MiB takes several requests, and fails with [`Error::Locked`] if the
 /// collection keeps changing until the deadline.
 ///
-/// # Cancellation
-/// Cancelling a read has no effect. A cancelled change may still be applied.
+/// # Cancel safety
+/// Cancelling a read has no effect. A cancelled change may still be applied, except for the [pop of a list](Take).
 #[derive(Debug, Clone)]
 pub struct Database {
     client: Client,

@@ -31,12 +31,12 @@ impl SortedSet {
         self.0.remove(member.as_ref()).await
     }
 
-    /// Removes the member with the lowest score, and returns both.
+    /// Removes the member with the lowest score, and returns both. Not cancel safe: the member may be lost.
     pub async fn pop_first(&self) -> Result<Option<(Vec<u8>, f64)>, KeyError> {
         Ok(self.0.pop(false).await?.as_deref().map(scored))
     }
 
-    /// Removes the member with the highest score, and returns both.
+    /// Removes the member with the highest score, and returns both. Not cancel safe: the member may be lost.
     pub async fn pop_last(&self) -> Result<Option<(Vec<u8>, f64)>, KeyError> {
         Ok(self.0.pop(true).await?.as_deref().map(scored))
     }

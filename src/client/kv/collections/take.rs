@@ -19,8 +19,12 @@ use roundtable_core::time::Clock;
 
 /// A pop or a move of a [`List`](super::List). Await it for the element; `None`: the list is empty.
 ///
-/// Cancelling it while it waits takes nothing. But if an element has just arrived, a cancelled pop may lose it, and a
-/// cancelled move may leave it in the other list. So limit the time with [`Take::wait`].
+/// # Cancel safety
+/// Outside a transaction, a pop is cancel safe. If it is cancelled or fails after it has taken an element, the client pushes
+/// that back to the same end. Other pops may overtake it meanwhile, and a list that was emptied has lost its time to live.
+/// The element is lost if the process ends first, or the pop gets no answer for a minute.
+///
+/// A move survives both. A cancelled move may have happened, so look for its element in the other list.
 #[derive(Debug)]
 #[must_use = "nothing is taken until this is awaited"]
 pub struct Take {
@@ -77,8 +81,8 @@ impl Take {
 
     async fn take(&self) -> Result<Option<Vec<u8>>, KeyError> {
         match &self.taking {
-            Taking::First => self.list.pop(false).await,
-            Taking::Last => self.list.pop(true).await,
+            Taking::First => self.list.pop_from_list(false).await,
+            Taking::Last => self.list.pop_from_list(true).await,
             Taking::MoveTo(target) => self.list.move_to(target).await,
         }
     }

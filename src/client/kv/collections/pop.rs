@@ -1,0 +1,80 @@
+//! Pops an element from a list, and puts it back if the caller doesn't receive it.
+//!
+//! A pop that is cancelled, or gets no answer in time, may have taken an element. A clean-up repeats it with the same
+//! sequence number, and so learns which.
+
+use std::time::Duration;
+
+use super::KeyHandle;
+use crate::handle::{Error, KeyError, KeyErrorKind, Outcome, failure};
+use crate::routing::call::{self, Call, CallOutcome, UnansweredWrite};
+use roundtable_core::log::warn;
+use roundtable_core::state_machine::collection::Action;
+use roundtable_core::state_machine::{Edits, MAX_DEADLINE, Operation, Reply, joined, strings};
+
+/// Pause before a list that has refused an element is asked again.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// A pop under way.
+struct Pop<'a> {
+    list: &'a KeyHandle,
+    reverse: bool,
+    call: Call<'a>,
+    is_answered: bool,
+}
+
+impl Drop for Pop<'_> {
+    fn drop(&mut self) {
+        if !self.is_answered
+            && let Some(pop) = self.call.take_unanswered()
+        {
+            let (mut list, reverse) = (self.list.clone(), self.reverse);
+            self.list.client.clean_up(async move |client| {
+                list.client = client.with_deadline(MAX_DEADLINE);
+                if let Err(error) = list.undo(pop, reverse).await {
+                    warn!(%error, "an element that no caller has received may be missing from its list");
+                }
+            });
+        }
+    }
+}
+
+impl KeyHandle {
+    /// [`KeyHandle::pop`] for a list. It is cancel safe outside a transaction.
+    pub(super) async fn pop_from_list(&self, reverse: bool) -> Result<Option<Vec<u8>>, KeyError> {
+        if self.attempt.is_some() {
+            return self.pop(reverse).await;
+        }
+        let edits = Edits::of(self.kind, Action::Take { reverse, count: 1 });
+        let operation = Operation::Edit { key: self.key.clone(), edits };
+        operation.check().map_err(|limit| self.failed(Error::Limit(limit)))?;
+        let call = Call::new(&self.client, call::Action::Write(operation));
+        let mut pop = Pop { list: self, reverse, call, is_answered: false };
+        let reply = pop.call.run().await.and_then(CallOutcome::reply);
+        pop.is_answered = reply.is_ok();
+        self.popped(reply)
+    }
+
+    fn popped(&self, reply: Result<Reply, Error>) -> Result<Option<Vec<u8>>, KeyError> {
+        match reply.map_err(|error| self.failed(error))? {
+            Reply::Edited(edited) => Ok(strings(&self.returned(edited)?.strings).next().map(<[u8]>::to_vec)),
+            other => Err(self.failed(failure(&other))),
+        }
+    }
+
+    async fn undo(&self, pop: UnansweredWrite, reverse: bool) -> Result<(), KeyError> {
+        let elements = &match self.popped(pop.finish(&self.client).await) {
+            Ok(Some(element)) => joined([element]),
+            Err(error) if error.outcome() == Outcome::MayBeApplied => return Err(error),
+            _ => return Ok(()),
+        };
+        loop {
+            match self.run(Action::Push { elements, front: !reverse, creates: true }).await {
+                Err(KeyError { kind: KeyErrorKind::Store(cause), .. })
+                    if cause.is_retryable() && self.client.check_open().is_ok() => {}
+                pushed => return pushed.map(drop),
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+}
