@@ -56,6 +56,7 @@
 //! | serve clients in any language | [`redis`], [`http`], [`tls`] |
 //! | start nodes, and connect to them | [`nodes`] |
 //! | limit what clients may do | [`tickets`] |
+//! | list the members, and follow who comes and goes | [`members`] |
 //! | inspect, grow and upgrade a swarm | [`swarm`] |
 //! | back up and restore | [`backups`] |
 //! | write code that is generic over a client's network | [`transport`] |
@@ -163,12 +164,14 @@
 //! # Errors
 //!
 //! A failed write was either not applied, or its outcome is unknown because no answer came in time. A write that the
-//! client repeats by itself is applied once.
+//! client repeats by itself is applied once. The errors of keys, transactions, locks, shards and datasets all have
+//! [`outcome`](Error::outcome) and [`is_retryable`](Error::is_retryable).
 //!
 //! ```
 //! # use roundtable::{Error, Outcome};
 //! assert_eq!(Error::NoQuorum.outcome(), Outcome::NotApplied);
 //! assert_eq!(Error::Unknown.outcome(), Outcome::MayBeApplied);
+//! assert!(Error::NoQuorum.is_retryable() && !Error::Unknown.is_retryable());
 //! ```
 //!
 //! # A smaller build
@@ -252,6 +255,8 @@ by_task! {
         NodeEvent OpenError PartitionCountError Reach ReplicaCount StartError StoreError ZoneError;
     /// Who may use a swarm, and for what: [`Client::issue_ticket`] and its like.
     tickets: AccessChanged Grant Hidden Invitation InvitationState Rights Secret SecretError Ticket TicketError TicketId;
+    /// The members of a swarm, with their labels: [`Client::members`].
+    members: LabelError Labels MAX_LABELS_BYTES MemberEvent MemberEvents MemberInfo Members Presence;
     /// The state of a swarm, its growth and its upgrades: [`Client::view`], [`Client::status`], [`Client::grow`].
     swarm: GrowError KeyPlacement KeyRule Level MemberState MemberView MemoryStatus NodeId NodeProgram NodeStatus ParseIdError PartitionId
         PartitionStatus StorageStatus SwarmId SwarmState SwarmView UpgradeError UpgradeStatus;

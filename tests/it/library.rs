@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use roundtable::{Client, Connection, Error, KeyError, KeyErrorKind, MAX_DEADLINE, Rights};
+use roundtable::{Client, Connection, Error, KeyError, KeyErrorKind, MAX_DEADLINE, Node, Rights};
 
 use super::swarm::{client_of, private_swarm, within};
 
@@ -60,4 +60,13 @@ async fn the_clients_of_a_node_or_a_connection_share_one_session() {
     };
     assert_eq!(session(node.client().into()).await, session(node.client().into()).await);
     assert_eq!(session(connection.client().into()).await, session(connection.client().into()).await);
+}
+
+#[tokio::test]
+async fn a_node_may_look_for_its_swarm_for_ever() {
+    let builder = Node::builder().port(0).without_runtime_directory();
+    let node = builder.discovery_window(Duration::MAX).start().await.unwrap();
+    client_of(&node).status(node.id()).await.unwrap();
+    assert_eq!(node.swarm(), None);
+    within("the node ends", node.leave()).await;
 }

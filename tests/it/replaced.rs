@@ -97,7 +97,7 @@ async fn a_client_that_follows_a_restore_waits_for_the_lease_of_a_lost_holder() 
     assert!(matches!(waited, Err(LockError::NotAcquired { .. })));
     assert!(lost.elapsed() < lease_left);
 
-    standby.lock("door").lease(SHORT_LEASE).acquire().await.unwrap();
+    drop(standby.lock("door").lease(SHORT_LEASE).acquire().await.unwrap());
     assert!(lost.elapsed() >= SHORT_LEASE);
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::Stream;
 
 use super::{DatasetReader, DatasetWriter};
-use crate::client::{AnyRpc, Client, Error, failure, unexpected};
+use crate::client::{AnyRpc, Client, Error, Outcome, failure, unexpected};
 use crate::handle::Via;
 use roundtable_core::dataset::{CutError, Format, Manifest};
 use roundtable_core::id::DatasetId;
@@ -183,6 +183,21 @@ pub enum DatasetError {
     /// that may have happened.
     #[error(transparent)]
     Store(#[from] Error),
+}
+
+impl DatasetError {
+    /// Whether the failed operation may have been applied.
+    pub fn outcome(&self) -> Outcome {
+        if let Self::Store(error) = self { error.outcome() } else { Outcome::NotApplied }
+    }
+
+    /// As [`Error::is_retryable`].
+    pub fn is_retryable(&self) -> bool {
+        match self {
+            Self::Store(error) => error.is_retryable(),
+            other => matches!(other, Self::NotKept { .. } | Self::BlockMissing { .. } | Self::Dissolved),
+        }
+    }
 }
 
 fn because(reason: Option<&BlockRefusal>) -> String {

@@ -20,11 +20,17 @@ impl<R: Rpc> Client<R> {
     ///
     /// ```no_run
     /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
-    /// use futures::TryStreamExt as _;
+    /// # use roundtable_client::{KeyError, KeyErrorKind};
+    /// use futures::StreamExt as _;
     ///
     /// let mut news = client.subscribe("news").and("weather").await?;
-    /// while let Some(message) = news.try_next().await? {
-    ///     println!("{}", message.payload.escape_ascii());
+    /// while let Some(next) = news.next().await {
+    ///     match next {
+    ///         Ok(message) => println!("{}", message.payload.escape_ascii()),
+    ///         // The failure of any member can cause this, and the subscription goes on.
+    ///         Err(KeyError { kind: KeyErrorKind::Missed(_), .. }) => println!("some news may be missing"),
+    ///         Err(error) => return Err(error),
+    ///     }
     /// }
     /// # Ok(())
     /// # }

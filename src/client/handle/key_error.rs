@@ -54,6 +54,11 @@ impl KeyError {
         Self { key: key.to_vec(), kind: kind.into() }
     }
 
+    /// As [`Error::is_retryable`].
+    pub fn is_retryable(&self) -> bool {
+        matches!(&self.kind, KeyErrorKind::Store(error) if error.is_retryable())
+    }
+
     /// Whether the failed operation may have been applied.
     pub fn outcome(&self) -> Outcome {
         if let KeyErrorKind::Store(error) = &self.kind { error.outcome() } else { Outcome::NotApplied }

@@ -120,6 +120,7 @@ impl<R: Rpc> LockGuard<R> {
 }
 
 /// The leadership of an election. Dropping it resigns in the background.
+#[must_use = "dropping it resigns"]
 pub struct Leadership<R: Rpc = AnyRpc> {
     guard: LockGuard<R>,
 }

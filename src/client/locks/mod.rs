@@ -85,7 +85,8 @@ impl LockTerms {
 
 /// A lock of the swarm, created by [`Client::lock`], which has an example.
 ///
-/// Each `Lock` holds the lock at most once. Two of the same name exclude each other, also within one process.
+/// Each `Lock` holds the lock at most once. Two of the same name exclude each other, also within one process. So
+/// give each task its own, rather than sharing one as you would a `Mutex`.
 pub struct Lock<R: Rpc = AnyRpc> {
     client: Client<R>,
     terms: LockTerms,
@@ -120,6 +121,8 @@ impl<R: Rpc> Lock<R> {
     }
 
     /// Lets [`Lock::acquire`] succeed while this same `Lock` is held. Dropping the last guard releases the lock.
+    ///
+    /// This is for nested calls of one task. Tasks that share a reentrant `Lock` don't exclude each other.
     #[must_use]
     pub fn reentrant(mut self) -> Self {
         self.reentrant = true;
@@ -477,6 +480,7 @@ impl Drop for LockSession {
 
 /// A held lock. Dropping it releases the lock in the background, on a best-effort basis; [`LockGuard::release`] reports
 /// the result.
+#[must_use = "dropping it releases the lock"]
 pub struct LockGuard<R: Rpc = AnyRpc> {
     session: Arc<LockSession>,
     rpc: Via<R>,
@@ -552,7 +556,7 @@ pub enum LockError {
     },
     /// This [`Lock`] is already held or waiting.
     #[error(
-        "not acquired: the same `Lock` already holds it or waits for it; create another, or make it reentrant"
+        "not acquired: the same `Lock` already holds it or waits for it; give each task its own, from `client.lock`"
     )]
     Reentrant,
     /// The lease ended. Another holder may have acted at the same time.
@@ -566,6 +570,21 @@ pub enum LockError {
     /// The request to the store failed. A lock that may have been acquired is released.
     #[error(transparent)]
     Store(#[from] Error),
+}
+
+impl LockError {
+    /// Whether the failed request may have been applied.
+    pub fn outcome(&self) -> Outcome {
+        if let Self::Store(error) = self { error.outcome() } else { Outcome::NotApplied }
+    }
+
+    /// As [`Error::is_retryable`].
+    pub fn is_retryable(&self) -> bool {
+        match self {
+            Self::Store(error) => error.is_retryable(),
+            other => matches!(other, Self::NotAcquired { .. } | Self::Full),
+        }
+    }
 }
 
 impl<R: Rpc> Client<R> {

@@ -215,7 +215,7 @@ async fn a_dropped_guard_releases_in_the_background() {
     let guard = take(&other, "a").await;
     drop(other);
     drop(guard);
-    take(&one, "a").await;
+    drop(take(&one, "a").await);
     assert!(start.elapsed() < 50 * MS, "{:?}", start.elapsed());
 }
 
@@ -335,7 +335,7 @@ async fn a_semaphore_lets_in_as_many_as_it_has_permits() {
     let (first, second) = (ours.acquire().await.unwrap(), theirs.try_acquire().await.unwrap());
     assert!(matches!(ours.try_acquire().await, Err(LockError::NotAcquired { ahead: 2 })));
     first.release().await.unwrap();
-    ours.try_acquire().await.unwrap();
+    drop(ours.try_acquire().await.unwrap());
     second.release().await.unwrap();
 }
 

@@ -328,7 +328,8 @@ impl<'a> Call<'a> {
         let timeout = self.options.timeout;
         let is_over = |since: Option<Timestamp>, limit| since.is_some_and(|since| now.since(since) >= limit);
         !self.maybe_applied
-            && (is_over(self.no_quorum_since, timeout) || is_over(self.no_leader_since, timeout * 2))
+            && (is_over(self.no_quorum_since, timeout)
+                || is_over(self.no_leader_since, timeout.saturating_mul(2)))
     }
 
     /// A node that may serve the partition was reached.

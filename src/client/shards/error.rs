@@ -81,6 +81,14 @@ pub enum ShardError {
 }
 
 impl ShardError {
+    /// As [`Error::is_retryable`].
+    pub fn is_retryable(&self) -> bool {
+        match self {
+            Self::Store(error) => error.is_retryable(),
+            other => matches!(other, Self::NoOwner(_) | Self::Busy(_)),
+        }
+    }
+
     /// Whether the request may have been handled.
     pub fn outcome(&self) -> Outcome {
         match self {

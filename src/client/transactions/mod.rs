@@ -24,7 +24,7 @@ pub use engine::{Basis, Draft, Engine};
 pub use grant::LockGrant;
 pub use optimistic::Attempt;
 
-use crate::handle::{Client, Error, KeyError, KeyErrorKind, ttl_ms};
+use crate::handle::{Client, Error, KeyError, KeyErrorKind, Outcome, ttl_ms};
 use crate::routing::any_rpc::AnyRpc;
 use commit::check_size;
 use roundtable_core::future::{ALL_AT_ONCE, Boxed, boxed, try_join_all};
@@ -58,6 +58,21 @@ pub enum TransactionError {
     /// A key doesn't hold what the function of [`Client::transact`] expects there. Nothing changed.
     #[error(transparent)]
     Key(Box<KeyError>),
+}
+
+impl TransactionError {
+    /// Whether the transaction may have committed.
+    pub fn outcome(&self) -> Outcome {
+        if let Self::Store(error) = self { error.outcome() } else { Outcome::NotApplied }
+    }
+
+    /// As [`Error::is_retryable`].
+    pub fn is_retryable(&self) -> bool {
+        match self {
+            Self::Store(error) => error.is_retryable(),
+            other => matches!(other, Self::Contended),
+        }
+    }
 }
 
 impl From<KeyError> for TransactionError {

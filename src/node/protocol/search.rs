@@ -98,7 +98,7 @@ impl SwarmSearch {
             may_create,
             expected: None,
             window,
-            latest: now + window * MAX_WINDOWS,
+            latest: now + window.saturating_mul(MAX_WINDOWS),
             listen_until: now + window,
             busy: VecMap::new(),
             answered: VecMap::new(),

@@ -58,3 +58,24 @@ async fn a_grant_whose_answer_was_lost_in_it_does_not_block_its_own_waiter() {
     let lock = net.client().lock("a").lease(10 * MAX_DEADLINE).wait(MAX_DEADLINE);
     assert!(lock.acquire().await.unwrap().is_held());
 }
+
+#[tokio::test(start_paused = true)]
+async fn each_error_says_whether_it_happened_and_whether_to_retry() {
+    for (behaviour, expected) in [
+        (NodeBehaviour::Refusing(Refusal::NoQuorum), (Outcome::NotApplied, true)),
+        (NodeBehaviour::Refusing(Refusal::BadRequest(String::new())), (Outcome::NotApplied, false)),
+        (NodeBehaviour::Silent, (Outcome::MayBeApplied, false)),
+    ] {
+        let net = Net::new().upgraded();
+        let client = net.client().with_quorum_wait(Duration::MAX);
+        client.view().await.unwrap();
+        (1..=3).for_each(|node| net.behaviour(node, behaviour.clone()));
+        let said = [
+            client.put("k", "v").await.err().map(|it| (it.outcome(), it.is_retryable())),
+            client.list("l").push_back("v").await.err().map(|it| (it.outcome(), it.is_retryable())),
+            client.lock("a").try_acquire().await.err().map(|it| (it.outcome(), it.is_retryable())),
+            client.transaction().delete("k").commit().await.err().map(|it| (it.outcome(), it.is_retryable())),
+        ];
+        assert_eq!(said, [Some(expected); 4], "{behaviour:?}");
+    }
+}

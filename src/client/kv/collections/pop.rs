@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::KeyHandle;
-use crate::handle::{Error, KeyError, KeyErrorKind, Outcome, failure};
+use crate::handle::{Error, KeyError, Outcome, failure};
 use crate::routing::call::{self, Call, CallOutcome, UnansweredWrite};
 use roundtable_core::log::warn;
 use roundtable_core::state_machine::collection::Action;
@@ -70,8 +70,7 @@ impl KeyHandle {
         };
         loop {
             match self.run(Action::Push { elements, front: !reverse, creates: true }).await {
-                Err(KeyError { kind: KeyErrorKind::Store(cause), .. })
-                    if cause.is_retryable() && self.client.check_open().is_ok() => {}
+                Err(error) if error.is_retryable() && self.client.check_open().is_ok() => {}
                 pushed => return pushed.map(drop),
             }
             tokio::time::sleep(RETRY_PAUSE).await;
