@@ -1,44 +1,31 @@
 //! A chat without a server, with shared keys and locks: a client to copy.
 //!
 //! ```sh
-//! cargo run --example chat -- ada            # in one terminal
-//! cargo run --example chat -- bob            # in another one
+//! cargo run --example chat -- ada            # in each terminal, with another name
 //! cargo run --example chat -- ada --lan      # for other machines: the first user gets a ticket,
 //! cargo run --example chat -- cleo rt1...    # and the others give it,
 //! cargo run --example chat -- dan rt1... 192.168.1.7:7400    # with an address if the ticket has none that works
 //! ```
 //!
-//! Each process runs a node in memory. A message takes the next number from a counter and is written under that number.
-//! Every process waits for the counter to change, so all show the same messages in the same order.
-//!
+//! Each process runs a node in memory. One transaction numbers and writes a message, so all show the same ones in order.
 //! Ctrl-C or Ctrl-D moves the node's data to the others, who go on. To survive a crash, the chat needs three users.
 
-#![expect(clippy::print_stdout, reason = "an example prints its results")]
+#![expect(clippy::print_stdout, clippy::print_stderr, reason = "an example prints its results")]
 
-use std::collections::HashMap;
-use std::io::BufRead as _;
-use std::time::Duration;
+use std::{collections::HashMap, io::BufRead as _, process::ExitCode, time::Duration};
 
 use clap::Parser;
-use roundtable::{Client, Entry, LockGuard, Node, NodeBuilder, NodeId, Reach};
+use roundtable::{Attempt, Client, LockGuard, Node, NodeId, Reach};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
+use tokio::{sync::mpsc, sync::watch, task::JoinSet};
 
-type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 const HELP: &str =
     "type a message, or /put KEY VALUE, /get KEY, /del KEY, /where KEY, /lock NAME, /unlock NAME, /who";
-/// The counter of messages.
-const HEAD: &str = "chat/head";
-/// A lock that all users share, each with their nick as its note. A crashed user's lease ends by itself.
+const COUNTER: &str = "chat/head";
+/// A lock that all users share, with their nicks as notes. `/who` lists it, in earlier versions of this chat too.
 const PRESENT: &str = "chat/present";
-/// Messages expire after a day.
-const KEPT: Duration = Duration::from_secs(24 * 60 * 60);
-/// How long to wait for a message whose number is taken, and before asking again after an error.
-const GAP: Duration = Duration::from_secs(2);
-/// How long to look for the swarm of a ticket.
-const JOIN_LIMIT: Duration = Duration::from_secs(15);
 
 /// A chat without a server, with shared keys and locks
 #[derive(Parser)]
@@ -54,155 +41,168 @@ struct Options {
     lan: bool,
 }
 
-impl Options {
-    /// The user's nick and node.
-    fn settle(mut self) -> Result<(String, NodeBuilder)> {
-        let is_ticket = |word: &String| word.starts_with("rt1");
-        let has_port = self.nick.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-        // The user has left the nick out.
-        if is_ticket(&self.nick) || has_port || self.nick.parse::<std::net::IpAddr>().is_ok() {
-            self.join.push(std::mem::replace(&mut self.nick, "guest".to_owned()));
-        }
-        if !self.join.is_empty() && !self.join.iter().any(is_ticket) {
-            return Err("to join a chat, give its ticket (rt1...): an address alone lacks the secret".into());
-        }
-        let reach = if self.lan || !self.join.is_empty() { Reach::Lan } else { Reach::ThisMachine };
-        Ok((self.nick, Node::builder().swarm("chat-example").reach(reach).join(self.join)))
+#[tokio::main]
+async fn main() -> ExitCode {
+    run().await.map_err(|error| eprintln!("error: {error}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+async fn run() -> Result {
+    let Options { mut nick, mut join, lan } = Options::parse();
+    let has_port = nick.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    // The user has left the nick out.
+    if nick.starts_with("rt1") || has_port || nick.parse::<std::net::IpAddr>().is_ok() {
+        join.push(std::mem::replace(&mut nick, "guest".to_owned()));
+    }
+    if !join.is_empty() && !join.iter().any(|word| word.starts_with("rt1")) {
+        return Err("to join a chat, give its ticket (rt1...): an address alone lacks the secret".into());
+    }
+    let reach = if lan || !join.is_empty() { Reach::Lan } else { Reach::ThisMachine };
+    let node = Node::builder().swarm("chat-example").reach(reach).join(join).start().await?;
+    let mut hangup = signal(SignalKind::hangup())?;
+    let ended = tokio::select! {
+        ended = chat(&node, &nick) => ended,
+        _ = roundtable::shutdown_signal() => Ok(()),
+        _ = hangup.recv() => Ok(()),
+    };
+    // The chat has dropped its guards, and `leave` releases them. Without it, the end is a crash for the others.
+    tokio::select! {
+        () = node.leave() => ended,
+        _ = tokio::signal::ctrl_c() => Err("ended before the other nodes had taken over".into()),
     }
 }
 
-#[tokio::main]
-async fn main() -> Result<()> {
-    let (nick, builder) = Options::parse().settle()?;
-    // A program that has no locks to release first needs only `Node::leave_on_signal`, as in the example `peer`.
-    let (mut ctrl_c, mut hangup) = (signal(SignalKind::interrupt())?, signal(SignalKind::hangup())?);
-    let mut terminate = signal(SignalKind::terminate())?;
-    let node = builder.start().await.map_err(|error| error.to_string())?;
-    let mut user = User { client: node.client().erased(), nick, locks: HashMap::new(), said: 0 };
-    let ended = tokio::select! {
-        ended = user.chat(&node) => ended,
-        _ = ctrl_c.recv() => Ok(()),
-        _ = hangup.recv() => Ok(()),
-        _ = terminate.recv() => Ok(()),
-    };
-    // Without this, the end is a crash for the others.
-    let leaving = async {
-        for guard in user.locks.into_values() {
-            drop(guard.release().await);
+/// Runs the chat until the input ends.
+async fn chat(node: &Node, nick: &str) -> Result {
+    show("looking for the other users");
+    let swarm = tokio::time::timeout(Duration::from_secs(15), node.ready()).await.ok().flatten().ok_or(
+        "no user of this chat answers: ask for a new ticket, add an address, or open TCP port 7400 there",
+    )?;
+    let client = node.client().erased().with_deadline(Duration::from_secs(30));
+    let mut user = User { nick, ..User::default() };
+    let mut present = client.rw_lock(PRESENT).note(nick).wait(Duration::from_secs(15)).read().await?;
+    let heard = watch::Sender::new(client.json().get(COUNTER).await?.unwrap_or(0));
+    show(match node.reach() {
+        Reach::Lan => format!("in the swarm {swarm}; others join with this ticket: {}", node.ticket()),
+        _ => format!("in the swarm {swarm}, on this machine only; --lan lets other machines join"),
+    });
+    user.run(&client, "/who").await?;
+    show(format!("you are {nick} on node ..{}; {HELP}", node.id().short()));
+    let stay = async {
+        loop {
+            present.lost().await;
+            present = client.rw_lock(PRESENT).note(nick).read().await?;
         }
-        node.leave().await;
     };
     tokio::select! {
-        () = leaving => ended,
-        _ = ctrl_c.recv() => Err("ended before the other nodes had taken over".into()),
+        ended = user.talk(&client, heard.subscribe()) => ended,
+        failed = listen(node.client().into(), &heard) => failed,
+        failed = announce(&client, node.id(), nick) => failed,
+        failed = stay => failed,
     }
 }
 
-struct User {
-    client: Client,
-    nick: String,
+#[derive(Default)]
+struct User<'a> {
+    nick: &'a str,
     locks: HashMap<String, LockGuard>,
-    /// The number of the user's last message.
-    said: i64,
+    losses: JoinSet<()>,
+    last_said: u64,
 }
 
-impl User {
-    /// Runs the chat until the input ends.
-    async fn chat(&mut self, node: &Node) -> Result<()> {
-        show("looking for the other users");
-        let swarm = tokio::time::timeout(JOIN_LIMIT, node.ready()).await.ok().flatten().ok_or(
-            "no user of this chat answers: ask for a new ticket, add an address, or open TCP port 7400 there",
-        )?;
-        let present = self.client.rw_lock(PRESENT).note(self.nick.as_str()).read().await?;
-        self.locks.insert(PRESENT.to_owned(), present);
-        let (heard_sender, mut heard) = watch::channel(0);
-        let mut tasks = JoinSet::new();
-        tasks.spawn(listen(self.client.clone(), self.client.get(HEAD).await?, heard_sender));
-        if *node.reach() == Reach::Lan {
-            show(format!("in the swarm {swarm}; other machines join with this ticket: {}", node.ticket()));
-        } else {
-            show(format!("in the swarm {swarm}, on this machine only; --lan lets other machines join"));
-        }
-        self.run("/who").await?;
-        show(format!("you are {} on node ..{}; {HELP}", self.nick, node.id().short()));
+impl User<'_> {
+    /// Runs the typed lines, and reports lost locks. In the end it waits until the user's last message is shown.
+    async fn talk(&mut self, client: &Client, mut heard: watch::Receiver<u64>) -> Result {
         let mut lines = typed_lines();
-        while let Some(line) = lines.recv().await {
-            // The error says whether the operation may have happened.
-            self.run(line.trim()).await.unwrap_or_else(|error| show(format!("error: {error}")));
+        loop {
+            tokio::select! {
+                line = lines.recv() => match line {
+                    Some(line) => self.run(client, line.trim()).await.unwrap_or_else(|it| show(format!("error: {it}"))),
+                    None => return Ok(heard.wait_for(|&number| number >= self.last_said).await.map(drop)?),
+                },
+                Some(_) = self.losses.join_next() => for (name, _) in self.locks.extract_if(|_, it| !it.is_held()) {
+                    show(format!("* you have lost the lock {name}"));
+                },
+            }
         }
-        // Show the user's last message before the end.
-        heard.wait_for(|&number| number >= self.said).await?;
-        Ok(())
     }
 
-    async fn run(&mut self, line: &str) -> Result<()> {
-        let client = &self.client;
-        // The prefix keeps the users' keys and locks apart from those of the chat.
+    async fn run(&mut self, client: &Client, line: &str) -> Result {
         let shared = |name| format!("shared/{name}");
         match line.splitn(3, ' ').collect::<Vec<_>>()[..] {
             ["/put", key, value] => show(format!("version {}", client.put(shared(key), value).await?)),
             ["/get", key] => show(client.get(shared(key)).await?.ok_or("there is no such key")?.value),
-            ["/del", key] => {
-                show(if client.delete(shared(key)).await? { "deleted" } else { "there is no such key" });
-            }
+            ["/del", key] => show(if client.delete(shared(key)).await? { "deleted" } else { "no such key" }),
             ["/where", key] => {
-                // The key's hash gives its partition, and the ring gives the partition's nodes.
                 let place = client.locate(shared(key)).await?;
                 let role = |node: &NodeId| if place.leader == Some(*node) { " (leader)" } else { "" };
-                let nodes: Vec<_> =
-                    place.replicas.iter().map(|it| format!("..{}{}", it.short(), role(it))).collect();
-                show(format!("partition {} is on {}", place.partition, nodes.join(", ")));
+                let nodes = place.replicas.iter().map(|it| format!("..{}{}", it.short(), role(it)));
+                show(format!("partition {} is on {}", place.partition, nodes.collect::<Vec<_>>().join(", ")));
             }
             ["/lock", name] => {
                 let guard = client.lock(shared(name)).try_acquire().await?;
                 show(format!("you hold {name} (token {})", guard.token()));
-                self.locks.insert(shared(name), guard);
+                self.losses.spawn(guard.lost());
+                self.locks.insert(name.to_owned(), guard);
             }
             ["/unlock", name] => {
-                self.locks.remove(&shared(name)).ok_or("you don't hold this lock")?.release().await?;
+                self.locks.remove(name).ok_or("you don't hold this lock")?.release().await?;
                 show(format!("{name} is free"));
             }
             ["/who"] => {
                 let users = client.lock_state(PRESENT).await?.into_iter().flat_map(|lock| lock.holders);
-                let nicks: Vec<_> =
-                    users.map(|user| String::from_utf8_lossy(&user.note).into_owned()).collect();
-                show(format!("here: {}", nicks.join(", ")));
+                let nicks = users.map(|user| user.note).collect::<Vec<_>>().join(&b", "[..]);
+                show(format!("here: {}", String::from_utf8_lossy(&nicks)));
             }
             [""] => {}
             _ if line.starts_with('/') => show(HELP),
-            _ => {
-                self.said = client.increment(HEAD, 1).await?;
-                client.put_with_ttl(message(self.said), format!("{}: {line}", self.nick), KEPT).await?;
-            }
+            _ => self.last_said = client.transact(|t| say(t, format!("{}: {line}", self.nick))).await?,
         }
         Ok(())
     }
 }
 
-/// Shows, in order, every message that follows the counter `head`.
-async fn listen(client: Client, mut head: Option<Entry>, heard: watch::Sender<i64>) {
-    let count = |head: &Entry| String::from_utf8_lossy(&head.value).parse().unwrap_or(0);
+/// Writes a message under the next number, and keeps it for a day.
+async fn say(t: Attempt, text: String) -> Result<u64> {
+    let number = str::from_utf8(&t.get(COUNTER).await?.unwrap_or("0".into()))?.parse::<u64>()? + 1;
+    t.put(COUNTER, number.to_string());
+    t.put_with_ttl(format!("chat/{number:020}"), text, Duration::from_hours(24));
+    Ok(number)
+}
+
+/// Shows every message after the one that was last `heard`, in order and through any outage.
+async fn listen(client: Client, heard: &watch::Sender<u64>) -> Result {
+    let mut is_waiting = false;
     loop {
-        let (seen, last) = head.as_ref().map_or((None, 0), |head| (Some(head.version), count(head)));
-        // Returns as soon as the counter is at another version than the one seen; no polling.
-        let changed = client.wait_for_change(HEAD, seen).await;
-        if changed.is_err() {
-            tokio::time::sleep(GAP).await;
+        let number = *heard.borrow() + 1;
+        let is_sent = client.json().get(COUNTER).await.is_ok_and(|sent| sent >= Some(number));
+        let next = client.wait_for_change(format!("chat/{number:020}"), None).await;
+        if std::mem::replace(&mut is_waiting, next.is_err()) != is_waiting {
+            show(if is_waiting { "* waiting for a quorum of the users" } else { "* the chat goes on" });
         }
-        let Ok(Some(now)) = changed else { continue };
-        for number in last + 1..=count(&now) {
-            // The sender takes the number before it writes the message, so the message may not exist yet.
-            if let Ok(Some(text)) = client.with_deadline(GAP).wait_for_change(message(number), None).await {
-                show(text.value);
-            }
-            heard.send_replace(number);
+        match next {
+            Ok(Some(text)) => show(text.value),
+            Ok(None) if is_sent => show("* a message has expired, or its sender has crashed"),
+            Err(error) if !error.is_retryable() => return Err(error.into()),
+            _ => continue,
         }
-        head = Some(now);
+        heard.send_replace(number);
     }
 }
 
-fn message(number: i64) -> String {
-    format!("chat/{number:020}")
+/// Shows who comes and goes. A registered key ends with its user, and comes back after a pause.
+async fn announce(client: &Client, me: NodeId, nick: &str) -> Result {
+    // A chat that an early version has started refuses the key, and works without it.
+    let _me = client.json().register(format!("chat/users/{me}"), &nick.to_owned()).wait(Duration::MAX).await;
+    let mut users = client.json::<String>().mirror("chat/users/").await?;
+    loop {
+        for change in users.changes().await? {
+            match (change.before?, change.after?) {
+                (None, Some(nick)) => show(format!("* {nick} is here")),
+                (Some(nick), None) => show(format!("* {nick} has left")),
+                _ => {}
+            }
+        }
+    }
 }
 
 /// Prints one line. It escapes control characters, with which other users could clear the screen or forge lines.

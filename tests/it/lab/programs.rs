@@ -114,11 +114,20 @@ fn the_chat_example_goes_on_after_the_other_user_presses_ctrl_c() {
     let invitation = host.says("this ticket: rt1", LIMIT);
     let mut guest = start("guest", invitation.rsplit(' ').next().unwrap());
     guest.says("here: guest, guest", LIMIT);
+    // The guest shuts the laptop for a whole lease.
+    guest.types("/lock window\n");
+    guest.says("you hold window", LIMIT);
+    guest.signal(Signal::STOP);
+    std::thread::sleep(roundtable::DEFAULT_LEASE);
+    guest.signal(Signal::CONT);
+    guest.says("* you have lost the lock window", LIMIT);
     guest.signal(Signal::TERM);
     assert!(guest.ended(LIMIT).success() && !start("lost", "127.0.0.1:7400").ended(LIMIT).success());
 
+    ada.says("* bob is here", LIMIT);
     bob.signal(Signal::INT);
     assert!(bob.ended(LIMIT).success(), "{}", bob.output());
+    ada.says("* bob has left", LIMIT);
     ada.types("/get menu\n/lock door\n/who\nanyone?\n");
     ada.close_input();
     assert!(ada.ended(LIMIT).success());
