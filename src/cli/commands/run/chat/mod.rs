@@ -356,16 +356,30 @@ impl Talk {
 
 /// Shows messages, except the user's own if the terminal shows them already.
 async fn hear(mut listener: Listener, screen: Screen, from: u64, shown: watch::Sender<u64>) {
+    let mut is_waiting = false;
     loop {
         match listener.next().await {
             Ok((number, line)) => {
+                is_waiting = false;
                 let typed_here = screen.is_typed_at() && line.from == from;
                 if !typed_here && screen.show(&timed(&line, &screen)).await.is_err() {
                     return;
                 }
                 shown.send_replace(number);
             }
-            Err(_) => tokio::time::sleep(RETRY_AFTER).await,
+            Err(error) => {
+                // `look` reports a swarm that doesn't answer at all.
+                let is_news = error == Error::NoQuorum && !std::mem::replace(&mut is_waiting, true);
+                if is_news
+                    && screen
+                        .show("the room waits for a quorum; /members shows who is missing")
+                        .await
+                        .is_err()
+                {
+                    return;
+                }
+                tokio::time::sleep(RETRY_AFTER).await;
+            }
         }
     }
 }

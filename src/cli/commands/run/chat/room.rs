@@ -1,9 +1,9 @@
 //! A chat room, kept as keys in the store.
 //!
-//! To send a message, a client takes the next number from the counter `chat/ROOM/head` and writes
+//! To send a message, one transaction takes the next number from the counter `chat/ROOM/head` and writes
 //! `chat/ROOM/<number>`. A listener waits for the counter to change, then reads the new numbers in order. So every
 //! listener sees the same messages in the same order, and a newcomer sees the last ones. A listener skips a number
-//! whose message does not appear within [`LINE_WAIT`]: its writer died between the two writes.
+//! whose message does not appear within [`LINE_WAIT`]: earlier versions write twice, and may die in between.
 //!
 //! Each person in the room has a key that expires unless the chat renews it.
 
@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
 
-use roundtable_client::client::{Changes, Client, Error};
+use roundtable_client::client::{Changes, Client, Error, TransactionError};
 use roundtable_core::id::Version;
 
 /// The keys of all rooms begin with this.
@@ -68,13 +68,18 @@ impl Room {
     /// Sends a message and returns its number.
     ///
     /// # Errors
-    /// As [`Client::put`]. After [`Error::Unknown`] the message may still appear.
+    /// As [`Client::transact`]. After [`Error::Unknown`] the message may still appear.
     pub(super) async fn say(&self, line: &ChatMessage) -> Result<u64, Error> {
-        let number = self.client.increment(self.key("head"), 1).await?;
-        let number = u64::try_from(number).map_err(|_| Error::NotAnInteger)?;
-        let json = serde_json::to_vec(line).map_err(|error| Error::Refused(error.to_string()))?;
-        self.client.put_with_ttl(self.line_key(number), json, LINE_TTL).await?;
-        Ok(number)
+        let json = &serde_json::to_vec(line).map_err(|error| Error::Refused(error.to_string()))?;
+        let said = self.client.transact(|t| async move {
+            let last = t.get(self.key("head")).await?.map_or(Ok(0), |head| number_in(&head))?;
+            let number = last.checked_add(1).ok_or(Error::NotAnInteger)?;
+            t.put(self.key("head"), number.to_string());
+            t.put_with_ttl(self.line_key(number), json.clone(), LINE_TTL);
+            Ok(number)
+        });
+        said.await
+            .map_err(|error| if let TransactionError::Store(error) = error { error } else { Error::Locked })
     }
 
     /// Returns a listener that begins with the last [`HISTORY`] messages.
@@ -176,7 +181,7 @@ impl Room {
 enum Gap {
     /// It is old: the message has expired.
     Skip,
-    /// It is new: its writer is between its two writes.
+    /// It is new: its writer, of an earlier version, is between its two writes.
     Wait,
 }
 
@@ -307,6 +312,18 @@ mod tests {
         client.increment("chat/tea/head", 1).await.expect("a number without a message");
         say(&room, "after it").await;
         assert_eq!(hear(&mut listener).await, (2, "after it".to_owned()));
+        node.stop().await;
+    }
+
+    #[tokio::test]
+    async fn a_message_that_is_not_written_takes_no_number() {
+        let node = alone().await;
+        let room = Room::new(node.client().erased(), "tea");
+        let text = "x".repeat(roundtable_client::MAX_VALUE_BYTES);
+        room.say(&ChatMessage { nick: "ada".to_owned(), text, from: 1, age_ms: None })
+            .await
+            .expect_err("too long");
+        assert_eq!(say(&room, "one").await, 1);
         node.stop().await;
     }
 
