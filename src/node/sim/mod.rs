@@ -22,6 +22,7 @@
 //! - `outages`: whole machines and zones stop, whenever the health report allows it; `unequal`: small machines beside large
 //!   ones; `visitors`: members without data come and go; `recoveries`: nodes return after a forced recovery;
 //! - `half_there`: members lose packets, stutter or are far, and the others must serve as fast as without them;
+//! - `early_clients`: programs start before the swarm grows, stay quiet, and cancel their calls;
 //! - `accidents`: nodes are destroyed in the middle of a change; `operator` runs the real `recover`;
 //! - `library` runs the real client, over the links of `rpc`. Its programs are `clients` (keys), `contenders` and
 //!   `claimants` (locks),
@@ -42,6 +43,7 @@ mod contenders;
 mod coverage;
 mod disaster;
 pub(super) mod disk;
+mod early_clients;
 mod engine;
 mod features;
 mod growth;

@@ -253,6 +253,7 @@ impl Simulation {
             self.apart("contention", Self::contention)?;
             self.apart("half there", Self::half_there)?;
             self.apart("accidents", Self::accident)?;
+            self.apart("early clients", Self::early_clients)?;
         }
         self.apart("unequal machines", Self::unequal_machines)
     }

@@ -22,6 +22,14 @@ fn a_swarm_comes_back_after_an_accident_during_any_change() {
 }
 
 #[test]
+fn clients_outlive_their_first_node_and_lose_nothing_by_cancelling() {
+    for seed in seeds(2) {
+        let result = Simulation::new(Scenario::of(seed), &Options::default()).early_clients();
+        assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
+    }
+}
+
+#[test]
 fn small_machines_stay_within_their_memory() {
     use roundtable_core::mutation::{Mutation, finds, planted};
     finds(Mutation::ReplicaIgnoresRoom, || {
