@@ -10,7 +10,7 @@ use rustix::process::Signal;
 
 use crate::commands::Command;
 use crate::connect::{Target, connect};
-use crate::machine::signals::Signals;
+use crate::machine::signals::{Signals, interruptible};
 use crate::options::input::{Key, Source};
 use crate::output::entry::written;
 use crate::output::exit::{Code, Failure};
@@ -49,7 +49,8 @@ impl Command for Register {
         let value = self.value.read()?;
         let session = connect(target).await?;
         let mut signals = Signals::new()?;
-        let registration = session.client.register(self.key.0, value).lease(self.lease).await?;
+        let registering = session.client.register(self.key.0, value).lease(self.lease).wait(Duration::MAX);
+        let registration = interruptible(registering.into_future()).await??;
         if self.command.is_empty() {
             let version = registration.version();
             let ended = async {

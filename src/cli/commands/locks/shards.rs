@@ -139,9 +139,13 @@ impl Shards {
 
 fn member(pool: &client::Shards, commands: &Arc<Commands>) -> Serve {
     let (leaving, commands) = (commands.leaving.clone().cancelled_owned(), Arc::clone(commands));
-    pool.serve(move |shard| Arc::clone(&commands).run(shard)).without_requests().until(leaving).on_error(
-        |shard, error| note(&format!("roundtable: shard {shard}: {}", visible(error.to_string().as_bytes()))),
-    )
+    pool.serve(move |shard| Arc::clone(&commands).run(shard))
+        .wait(Duration::MAX)
+        .without_requests()
+        .until(leaving)
+        .on_error(|shard, error| {
+            note(&format!("roundtable: shard {shard}: {}", visible(error.to_string().as_bytes())));
+        })
 }
 
 impl Commands {
