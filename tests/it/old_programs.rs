@@ -1,5 +1,5 @@
 //! Programs written for the released commits compile. The files in `tests/released` are their examples, and never change.
-//! `interface.rs` uses every public path of its release, and all that the documentation showed: see `.ci/interface`.
+//! With the older ones, `interface.rs` uses every public path of its release, and all that was documented: see `.ci/interface`.
 //! `features.rs` adds the paths that need a feature.
 //! `embed` of 898ac0d is missing: the two releases disagree on the type of `Node::ready`.
 

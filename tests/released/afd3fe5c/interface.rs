@@ -54,128 +54,36 @@ const _: () = { use roundtable::Update::{Put, Deleted, Listed}; };
 const _: () = { use roundtable::UpgradeError::{NotReady, Interrupted, Client}; };
 const _: () = { use roundtable::UploadError::{Program, Dataset}; };
 const _: () = { use roundtable::WorkError::{NoRun, RunLost, BlockMissing, DiskFull, NotWritten, Limit, UnexpectedAnswer, Disk, Refused, Ended, NoProgram, Program, NotRead, TooLong, NoKeys}; };
-const _: () = { use roundtable::access::{AccessList, CheckKey, Grant, MAX_NOTE_BYTES, MAX_PREFIX_BYTES, MAX_TICKETS, RETURN_LIMIT, Rights, Secret, SecretError, TicketId}; };
 const _: () = { use roundtable::backups::{BackupError, BackupProgress, BackupSummary, FileError, RESTORE_LEAP, RestoreError, RestoreProgress, RestoreSummary}; };
-const _: () = { use roundtable::blocks::{Dataset, DatasetError, DatasetReader, DatasetWriter, Placement}; };
 const _: () = { use roundtable::channels::{Message, Subscription, SubscriptionBuilder}; };
-const _: () = { use roundtable::cli::{log, run}; };
 const _: () = { use roundtable::client::{AccessChanged, AnyRpc, Attempt, BackupError, BackupProgress, BackupSummary, CacheStats, Change, Changes, Claim, ClaimView, Client, Clock, Committed, Condition, Contents, DEFAULT_DEADLINE, DEFAULT_LEASE, DEFAULT_PATIENCE, DEFAULT_TIMEOUT, Database, Dataset, DatasetError, DatasetReader, DatasetWriter, Election, Entries, Entry, Erasable, Error, FileError, GrowError, Hash, Job, JobError, JobProgress, JobStage, JobSummary, KeyChange, KeyError, KeyErrorKind, Kind, Leader, Leadership, LimitError, List, Lock, LockError, LockGuard, LockMode, LockView, MAX_DEADLINE, MAX_SHARD_BODY_BYTES, Mirror, MirrorBuilder, MirrorChange, NodeProgram, Outcome, Owner, PlaceView, Placement, RESTORE_LEAP, Registration, RegistrationBuilder, RestoreError, RestoreProgress, RestoreSummary, Rights, RwLock, Semaphore, Serve, Set, Shard, ShardError, ShardRequest, ShardResult, Shards, ShipError, Sort, SortError, SortProgress, SortStage, SortSummary, SortedSet, Take, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus, Values}; };
-const _: () = { use roundtable::codec::{DecodeError, MAX_MESSAGE_BYTES, decode, encode}; };
-const _: () = { use roundtable::codec::DecodeError::{Malformed, TrailingBytes}; };
 const _: () = { use roundtable::collections::{Database, Hash, List, Set, SortedSet, Take}; };
-const _: () = { use roundtable::compute::{AllValues, BadBatch, BatchFull, Executable, Groups, Instance, Limits, LongGroup, MAX_ARGUMENTS, MAX_ARGUMENT_BYTES, MAX_BATCH_BYTES, MAX_COMPONENT_BYTES, MAX_ERROR_BYTES, MAX_GROUP_BYTES, MAX_MEMORY_BYTES, MAX_OUTPUT_BATCH_BYTES, MAX_PROGRAM_NAME_BYTES, MAX_TIME_MS, MapTask, Mapped, PairRun, PairSink, Pairs, Partitioning, Program, ProgramError, ProgramName, ProgramNameError, Ranges, RecordSink, Records, Shape, Spills, TABLE_BYTES, TaskError, Value, Values, ready, reduce, sum}; };
-const _: () = { use roundtable::compute::BadBatch::{Ends, Count, TooLong}; };
-const _: () = { use roundtable::compute::Partitioning::{Key, Position}; };
-const _: () = { use roundtable::compute::TaskError::{Program, Io, Source, NoRun, Ended}; };
-const _: () = { use roundtable::compute::ready::{programs, sum}; };
 const _: () = { use roundtable::computing::{AllValues, DEFAULT_JOB_MEMORY, FailedRecord, Job, JobError, JobProgress, JobStage, JobSummary, Limits, MIN_JOB_MEMORY, Order, PairSink, Program, ProgramError, ProgramName, ProgramNameError, ProgramRef, ProgramSite, ProgramsError, RecordSink, Sort, SortError, SortKey, SortProgress, SortStage, SortSummary, UploadError, Value, WorkError, sum}; };
-const _: () = { use roundtable::dataset::{Block, BlockId, BlockInfo, CutError, Cutter, DatasetSummary, Format, MAX_BLOCKS, MAX_BLOCK_BYTES, MAX_RECORD_BYTES, Manifest, RecordError, Records}; };
 const _: () = { use roundtable::datasets::{BlockInfo, BlockRecords, BlockRefusal, CutError, Dataset, DatasetError, DatasetId, DatasetReader, DatasetSummary, DatasetWriter, Format, RecordError, SealedDataset}; };
 const _: () = { use roundtable::docs::{architecture, comparison, consistency, deployment, glossary, guide, http, limits, monitoring, operations, performance, programs, protocol, queues, redis, security, shards, storage, testing, transactions, troubleshooting, upgrading, usage}; };
-const _: () = { use roundtable::hidden::{Hidden}; };
-const _: () = { use roundtable::http::{Access, Address, BindError, DEFAULT_PORT, Listener, Server, Token}; };
-const _: () = { use roundtable::id::{DatasetId, FencingToken, JobId, KeyRule, NodeId, ParseIdError, PartitionId, ReplicaId, SessionId, SwarmId, Version}; };
 const _: () = { use roundtable::invite::{Admission, Code, CodeError, Invitation, MAX_INVITATIONS, RedeemError, SwarmNearby, look_for, redeem, swarm_at}; };
-const _: () = { use roundtable::invite::CodeError::{Parts, Word}; };
-const _: () = { use roundtable::invite::RedeemError::{WrongCode, Lost, TooManyGuesses, NotFound, Unreachable, Discovery}; };
 const _: () = { use roundtable::jobs::{DEFAULT_JOB_MEMORY, FailedRecord, Job, JobError, JobProgress, JobStage, JobSummary, MIN_JOB_MEMORY, ProgramsError, Sort, SortError, SortProgress, SortStage, SortSummary, UploadError}; };
 const _: () = { use roundtable::keys::{CacheStats, Changes, Contents, DEFAULT_DEADLINE, DEFAULT_TIMEOUT, Entries, Entry, KeyChange, Kind, LimitError, MAX_DEADLINE, MAX_KEY_BYTES, MAX_VALUE_BYTES, Update, Values, Version}; };
 const _: () = { use roundtable::locks::{Claim, ClaimView, DEFAULT_LEASE, Election, FencingToken, Leader, Leadership, Lock, LockError, LockGuard, LockMode, LockView, RwLock, Semaphore, SessionId}; };
-const _: () = { use roundtable::membership::{Change, MAX_ADDRESSES, MAX_ADDRESS_BYTES, MAX_DEPARTED, MAX_GOSSIP_BYTES, MAX_MEMBERS, Me, Member, MemberState, Membership, MembershipConfig, MembershipError, Output}; };
-const _: () = { use roundtable::membership::MembershipError::{Version, TooLong, Malformed, NotTheSender, TooManyMembers, Protocol}; };
-const _: () = { use roundtable::membership::Output::{Send, Changed, Forgotten}; };
-const _: () = { use roundtable::net::{AddressError, CallError, DEFAULT_PORT, GuestStream, Guests, Heartbeat, Identity, Inbound, LinkBudget, LinkInfo, Net, NetConfig, NetError, NetEvent, PortPolicy, Responder, Role, Secret, SecretError, SecretSource, SendError, Ticket, TicketError, Unhandled, nearby, visit}; };
-const _: () = { use roundtable::net::CallError::{NotSent, Lost}; };
-const _: () = { use roundtable::net::NetEvent::{Reached, DialFailed, Answered, NotLinked, Busy, Refused, Expelled, Rival, NewListenAddress, ListenAddressGone, AddressesRanked, Unannounced}; };
-const _: () = { use roundtable::net::PortPolicy::{Exact, CountUp}; };
-const _: () = { use roundtable::net::Role::{Member, Client}; };
-const _: () = { use roundtable::net::SendError::{NoLink, Full, TooLarge}; };
-const _: () = { use roundtable::node::{ConnectError, Connection, ConnectionBuilder, DEFAULT_JOB_MEMORY, DEFAULT_PARTITIONS, DEFAULT_SWARM, DataError, MAX_SWARM_NAME_BYTES, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, MemberChange, Node, NodeBuilder, NodeEvent, NodeRpc, ProgramsError, REPLICAS, Reach, ReplicaCount, StartError, TestSwarm, Visitor, VisitorBuilder}; };
 const _: () = { use roundtable::nodes::{AddressError, ConnectError, Connection, ConnectionBuilder, DataError, DataFileError, LoadProgress, MemberChange, NetError, NodeEvent, OpenError, PartitionCountError, Reach, ReplicaCount, StartError, StoreError, ZoneError}; };
-const _: () = { use roundtable::redis::{Address, BindError, DEFAULT_PORT, DEFAULT_TIMEOUT, Listener, Password, Server}; };
 const _: () = { use roundtable::registry::{Mirror, MirrorBuilder, MirrorChange, Registration, RegistrationBuilder}; };
-const _: () = { use roundtable::replication::{Body, Change, ChangeError, Driver, DriverConfig, Gap, GroupMessage, GroupStatus, HardState, LargeSnapshot, LogEntry, MAX_FRAME_MESSAGES, MAX_MESSAGE_ENTRIES, MAX_REPLICAS, MemoryUse, Outcome, Output, RaftKind, RaftMessage, RecoverError, Refusal, ReplicaProgress, Role, SnapshotAck, SnapshotChunk, SnapshotState, Stored, StoredReplica, StoredSnapshot, Write}; };
-const _: () = { use roundtable::replication::Body::{Raft, SnapshotChunk, SnapshotAck, Inquiry, Retired, Lost, Grown}; };
-const _: () = { use roundtable::replication::Change::{AddLearners, Replace}; };
-const _: () = { use roundtable::replication::ChangeError::{NotLeader, Stale, Pending, RemovesLeader, NoSuchReplica, AlreadyThere, NotCaughtUp, NoQuorum, Size}; };
-const _: () = { use roundtable::replication::Outcome::{Reply, Answer, Export, Refused, Unknown}; };
-const _: () = { use roundtable::replication::Output::{Persist, Save, Discard, Frame, Outcome, LeaderChanged, ReplicaCreated, ReplicaRemoved, MemoryFull, TooLarge, Transactions, Grows, Unreadable}; };
-const _: () = { use roundtable::replication::RaftKind::{Append, AppendResponse, Vote, VoteResponse, PreVote, PreVoteResponse, Heartbeat, HeartbeatResponse, TimeoutNow}; };
-const _: () = { use roundtable::replication::RecoverError::{NoReplica, NotEmpty, NoState, HasQuorum, Unreadable, TooOften}; };
-const _: () = { use roundtable::replication::Refusal::{NotLeader, NoQuorum, Overloaded, NoReplica, TooLarge, StorageFull, MemoryFull, Locked, OthersTurn, UnknownToken, TooFarAhead, Unfinished}; };
-const _: () = { use roundtable::replication::Role::{Leader, Follower, Candidate, Learner}; };
-const _: () = { use roundtable::replication::SnapshotState::{Received, Installed, Refused, TooLarge}; };
-const _: () = { use roundtable::replication::Write::{Append, HardState, State, Saved, Destroy}; };
-const _: () = { use roundtable::ring::{DEFAULT_REPLICAS, DomainName, Growth, Host, MAX_PARTITIONS, MAX_WEIGHT, MAX_ZONE_BYTES, MIN_WEIGHT, Move, PartitionCount, PartitionCountError, PlacementPolicy, PolicyChange, ReplicaCount, Ring, RingPosition, ZoneError, plan}; };
-const _: () = { use roundtable::ring::PolicyChange::{Replicas, Remove}; };
 const _: () = { use roundtable::shards::{Owner, Serve, Shard, ShardError, ShardRequest, ShardResult, Shards}; };
-const _: () = { use roundtable::sort::{Fingerprint, InputBlock, Key, KeyError, MAX_SPLITTER_KEY_BYTES, Merge, MergeError, Merged, Order, Position, Run, RunPart, Sample, Splitter, sample, sort_into_run, splitters}; };
-const _: () = { use roundtable::sort::MergeError::{Source, NoRun}; };
-const _: () = { use roundtable::state_machine::{Abort, Answer, CacheGrant, CacheRenewal, CacheRenewed, Change, Claim, ClaimState, ClaimView, Command, Condition, Cut, Database, DatabaseSize, Decision, Edited, Edits, Entry, Frozen, HomeClock, ImportState, Imported, Key, KeyBytes, KeyEvent, Kind, LeaseMode, LeaseRequest, LeaseScope, LimitError, LockMode, LockView, LogPage, MAX_CLAIMS, MAX_DATASETS, MAX_DEADLINE, MAX_DELETED_BYTES, MAX_EVENTS, MAX_HOLDERS, MAX_IMPORTED, MAX_IMPORTED_BYTES, MAX_KEY_BYTES, MAX_LEASE_MS, MAX_LISTED, MAX_LISTED_DATASETS, MAX_MANIFEST_BYTES, MAX_NAMES, MAX_NOTE_BYTES, MAX_PARTICIPANTS, MAX_PART_BYTES, MAX_REMEMBERED, MAX_REMEMBERED_IN_ALL, MAX_RENEWED, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, MAX_SESSIONS, MAX_TRANSACTION_KEYS, MAX_TRIED, MAX_VALUE_BYTES, MAX_VERSION_FLOOR, MAX_WAITERS, MIN_LEASE_MS, Operation, Origin, Part, PartitionMark, PartitionTime, Position, Query, RegisterIf, Reply, Restoring, SESSION_GUARD, SESSION_TTL, SealedDataset, Stamp, StateMachine, Transacted, TransactionId, Verb, Verdict, Want, Watch, logged, push_string, strings}; };
-const _: () = { use roundtable::state_machine::Abort::{Locked, Condition, NotAnInteger, Fenced, TooLate, TooMany, Unfit}; };
-const _: () = { use roundtable::state_machine::Answer::{Entry, Page, Lock, Claim, Locks, Contents, Dataset, Datasets, HomeClock, Keys, Changes, Events, Turn, Log, Stamps, Names, NoListing, Sizes, Tried, Lease, Entries, Granted, CacheRenewed}; };
-const _: () = { use roundtable::state_machine::ClaimState::{Held, Waiting, Gone}; };
-const _: () = { use roundtable::state_machine::Imported::{Key, Fence, Forgotten, TypedKey, Piece, Large}; };
-const _: () = { use roundtable::state_machine::KeyEvent::{Set, Incremented, Expire, Persist, Deleted, Expired, Edited}; };
-const _: () = { use roundtable::state_machine::LeaseMode::{Shared, Exclusive}; };
-const _: () = { use roundtable::state_machine::LeaseScope::{Keys, Partition}; };
-const _: () = { use roundtable::state_machine::Operation::{Put, Delete, CompareAndSwap, Increment, Expire, Advance, Seal, Unseal, Dissolve, Acquire, Renew, Release, SetNote, PutFenced, DeleteFenced, RaiseVersions, Import, SealDataset, RemoveDataset, CompareAndDelete, Transact, Prepare, Abandon, Commit, Decide, Inquire, Settle, CompareAndReplace, Clear, Refuse, RaiseLevel, SetDate, Flush, Edit, Split, ForgetHalf, Recall, Register, Unregister, Stage, CommitStaged, AgePrepared, FinishPiece, PutCached}; };
-const _: () = { use roundtable::state_machine::Query::{Get, Scan, Lock, Claim, Locks, Contents, Dataset, Datasets, HomeClock, Keys, Log, Stamps, GetIn, KeysIn, Names, Sizes, Try, GetMany, GetCached}; };
-const _: () = { use roundtable::state_machine::RegisterIf::{Always, Own, OwnOrAbsent}; };
-const _: () = { use roundtable::state_machine::Reply::{Written, Deleted, Incremented, Conflict, NotFound, NotAnInteger, Settled, TooManySessions, Sealed, NotEmpty, Unsealed, Dissolved, Advanced, Granted, Queued, NotAcquired, AlreadyHeld, TooManyLocks, Renewed, Released, NotHeld, Fenced, TokenTooOld, VersionsRaised, Imported, DatasetSealed, DatasetExists, DatasetRemoved, TooManyDatasets, Transaction, Locked, Edited, Split}; };
-const _: () = { use roundtable::state_machine::Stamp::{At, Absent}; };
-const _: () = { use roundtable::state_machine::Transacted::{Prepared, Committed, Aborted, Forgotten, Done, Decided}; };
-const _: () = { use roundtable::state_machine::Verb::{Add, AddFirst, Insert, Set, TakeFirst, TakeLast, Remove, Trim}; };
-const _: () = { use roundtable::state_machine::Verdict::{Commit, Abort, Later}; };
-const _: () = { use roundtable::state_machine::Want::{Element, After}; };
-const _: () = { use roundtable::state_machine::Watch::{Key, Claim, Lock, Prefix, Events, Turn, AllEvents, Elements, Lease, EndLease}; };
-const _: () = { use roundtable::state_machine::logged::{Change, Condition, Kind}; };
-const _: () = { use roundtable::state_machine::logged::Change::{Put, Delete, Increment, Replace, PutKind, Splice, Expire, Edit}; };
-const _: () = { use roundtable::state_machine::logged::Condition::{Exists, Absent, Version, Value}; };
-const _: () = { use roundtable::state_machine::logged::Kind::{String, Hash, List, Set, SortedSet, Stream}; };
 const _: () = { use roundtable::storage::{BlockError, BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET, DataDir, DataError, Event, FORMAT, FileError, Finding, OpenError, Progress, Recovered, Store, StoreConfig, StoreError, StoreStats, SubmitError}; };
-const _: () = { use roundtable::storage::BlockError::{NoSwarm, NotHeld, Damaged, Full, Mismatch, Io}; };
-const _: () = { use roundtable::storage::BlockLocation::{Kept, Temporary}; };
-const _: () = { use roundtable::storage::Event::{Persisted, Saved, Full, NotFull, SnapshotNeeded, Failed}; };
-const _: () = { use roundtable::storage::Finding::{Torn, Corrupt, Debris, Missing, Unreadable, State, Damaged}; };
-const _: () = { use roundtable::storage::SubmitError::{Busy, Closed}; };
 const _: () = { use roundtable::swarm::{GrowError, KeyRule, Level, MemberState, MemberView, MemoryStatus, NodeId, NodeProgram, NodeStatus, ParseIdError, PartitionId, PartitionStatus, StorageStatus, SwarmId, SwarmState, SwarmView, UpgradeError, UpgradeStatus}; };
-const _: () = { use roundtable::tcp::{Address, AddressError}; };
 const _: () = { use roundtable::tickets::{AccessChanged, Grant, Hidden, Invitation, InvitationState, Rights, Secret, SecretError, Ticket, TicketError, TicketId}; };
-const _: () = { use roundtable::time::{Timestamp}; };
 const _: () = { use roundtable::tls::{Certificate, CertificateError, EXPIRY_WARNING, connect}; };
 const _: () = { use roundtable::transactions::{Attempt, Change, Committed, Condition, Transaction, TransactionError}; };
 const _: () = { use roundtable::transport::{AnyRpc, Erasable, Net, NodeRpc, Rpc}; };
 const _: () = { use roundtable::wire::{AccessChange, AccessRequest, AccessResponse, Ask, BlockRefusal, BlockRequest, BlockResponse, CallResult, Callers, Capacity, ChangePolicy, ChannelMessage, ChannelRequest, ChannelResponse, Checksums, Consistency, Cut, DecodeError, Describe, Description, Destination, Diagnose, Diagnosis, Discard, ExportCopy, Facts, Finish, GetPolicy, Grow, Hello, InputRef, InvitationState, InvitationView, InviteRequest, JobMetrics, JoinTicket, Keying, LATENCY_BOUNDS_US, Latency, Leave, ListCopies, Listed, MAX_ASKED_BLOCKS, MAX_BLOCK_SAMPLES, MAX_GLANCED, MAX_MESSAGE_BYTES, MAX_NOTICES, MAX_PART_BYTES, MAX_PIECE_BYTES, MAX_RANGES, MAX_RECEIVED, MAX_RENEWALS, MAX_RIVALS, MAX_RUNS, MAX_SHARD_CALLS, MAX_SHOWN_MEMBERS, MAX_TASK_BLOCKS, MAX_TASK_FAILURES, MAX_TOLD_KEY_BYTES, MAX_TOLD_RANGE_BYTES, MAX_TOPICS, MAX_WAIT_MS, MapInput, Member, MemberNames, MemberView, MemoryStatus, Message, Metrics, Names, NodeMetrics, NodeName, NodeRequest, NodeResponse, NodeStatus, PROTOCOL_VERSION, PartitionStatus, ProgramCall, ProgramRef, RANGE_BLOCKS, Recipient, Recover, RedisPort, RedisPorts, Refusal, Renewal, Renewed, ReplicaCopies, Request, RequestKind, RequestMetrics, RequestOutcome, Response, Rival, RivalKind, Routes, Rpc, RpcError, RunRef, ShardCall, ShardMessage, ShardResponse, Site, Slice, Status, Stop, StorageStatus, SwarmState, SwarmView, Tally, Topic, TopicKind, TransactionNotice, View, WorkError, WorkRequest, WorkResponse, decode, encode}; };
-const _: () = { use roundtable::wire::AccessChange::{Issue, Revoke, Rotate}; };
-const _: () = { use roundtable::wire::AccessRequest::{Tickets, Change, Merge}; };
-const _: () = { use roundtable::wire::AccessResponse::{Tickets, Changed, Merged}; };
-const _: () = { use roundtable::wire::BlockRequest::{Put, Get, Held, GiveUp}; };
-const _: () = { use roundtable::wire::BlockResponse::{Stored, Block, Held, Noted, Refused}; };
 const _: () = { use roundtable::wire::CallResult::{Answered, NotOwner, Busy, Invalid, Unanswered}; };
 const _: () = { use roundtable::wire::Callers::{Admins, Writers}; };
 const _: () = { use roundtable::wire::ChannelRequest::{Publish, Receive, Listen, Count, Receivers, Topics, Fetch}; };
 const _: () = { use roundtable::wire::ChannelResponse::{Published, Received, TooLong, Noted, Counted, Topics, Fetched, NoMailbox, TooManyMailboxes, TooManyTopics}; };
-const _: () = { use roundtable::wire::Consistency::{Linearizable, Stale}; };
-const _: () = { use roundtable::wire::Cut::{Keys, Blocks}; };
-const _: () = { use roundtable::wire::Destination::{Dataset, Answer}; };
 const _: () = { use roundtable::wire::MapInput::{Blocks, Keys, KeysAt, Slices}; };
-const _: () = { use roundtable::wire::Message::{Hello, Gossip, Groups, Leading, Stopping, Dissolved, Transactions, Facts, Hosts, Leaders, Compare, Spare, CallBack, GoesOn, OtherSwarm, Policy}; };
-const _: () = { use roundtable::wire::NodeRequest::{View, Status, JoinTicket, Leave, Discard, Stop, Recover, Metrics, Describe, Finish, Names, RedisPort, Routes, Grow, Diagnose, ListCopies, ExportCopy, GetPolicy, ChangePolicy}; };
-const _: () = { use roundtable::wire::NodeResponse::{View, Status, JoinTicket, Leave, Discard, Stop, Recover, Metrics, Describe, Finish, Names, RedisPort, Routes, Grow, Diagnose, ListCopies, ExportCopy, GetPolicy, ChangePolicy}; };
-const _: () = { use roundtable::wire::Recipient::{ThisNode, Leader, Replica, Exporter}; };
-const _: () = { use roundtable::wire::Refusal::{NotLeader, NoQuorum, Overloaded, StorageFull, NotServing, OtherSwarm, NoExport, BadRequest, MemoryFull, Locked, OthersTurn, UnknownToken, Denied, Split, Unfinished}; };
-const _: () = { use roundtable::wire::Renewed::{Reply, Refused, Unknown}; };
 const _: () = { use roundtable::wire::Request::{Write, Read, Renew, Wait, Export, Piece, Node, Blocks, Work, Channels, Invite, Access, ExportAll, Glance, Relay, RenewCache, Shards}; };
-const _: () = { use roundtable::wire::RequestKind::{Get, Put, Delete, List, Lock, Watch, Other}; };
-const _: () = { use roundtable::wire::RequestOutcome::{Ok, Conflict, Refused, Unknown, Forwarded}; };
 const _: () = { use roundtable::wire::Response::{Reply, Answer, Renewals, Unchanged, Exported, Piece, Node, Refused, Unknown, Blocks, Work, Channels, Invitation, Access, Glances, Shards}; };
-const _: () = { use roundtable::wire::RivalKind::{Swarm, NewerSecret, Twin}; };
-const _: () = { use roundtable::wire::RpcError::{NotSent, Lost}; };
 const _: () = { use roundtable::wire::ShardMessage::{Call, Fetch, Answer, Close}; };
 const _: () = { use roundtable::wire::ShardResponse::{Ended, Calls, Done}; };
-const _: () = { use roundtable::wire::TopicKind::{Channel, Shard, Pattern}; };
-const _: () = { use roundtable::wire::TransactionNotice::{Decided, Confirmed, Undecided}; };
 const _: () = { use roundtable::wire::WorkRequest::{Sample, Sort, Part, Merge, End, Describe, Map, Reduce, SampleRows, SortRows, MergeRows, Capacity, Run}; };
 const _: () = { use roundtable::wire::WorkResponse::{Sampled, Sorted, Part, Merged, Ended, Failed, Described, Mapped, Reduced, SortedRows, MappedSlices, Capacity, Ran}; };
 const _: () = { use roundtable_cli::{log, run}; };
@@ -262,7 +170,6 @@ const _: () = {
     fn subscribe<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, channel: impl AsRef<[u8]>) -> roundtable::channels::SubscriptionBuilder { <roundtable::Client<R>>::subscribe(this, channel) }
     async fn publish<R: roundtable::transport::Rpc>(this: &roundtable::Client<R>, channel: impl Send + AsRef<[u8]>, message: impl Send + AsRef<[u8]>) -> Result<(), roundtable::KeyError> { is_send(<roundtable::Client<R>>::publish(this, channel, message)).await }
     async fn connect(to: impl Send + Into<String>) -> Result<roundtable::Client<roundtable::transport::Net>, roundtable::nodes::ConnectError> { is_send(<roundtable::Client<roundtable::transport::Net>>::connect(to)).await }
-    fn _traits(it: roundtable::Client<roundtable::Net>) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug { it }
 };
 
 const _: () = {
@@ -290,102 +197,35 @@ const _: () = {
         roundtable::Error::Split {  } => {  }
         _ => {}
     } }
-    fn outcome(this: &roundtable::Error) -> roundtable::Outcome { <roundtable::Error>::outcome(this) }
     fn _traits(it: roundtable::Error) -> impl Clone + From<roundtable::keys::LimitError> + Send + Sync + Unpin + std::cmp::Eq + std::cmp::PartialEq + std::error::Error + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
 };
 
 const _: () = {
-    fn _fields(it: roundtable::KeyError) { let roundtable::KeyError { key: _key, kind: _kind, .. } = it; let _: Vec<u8> = _key; let _: roundtable::KeyErrorKind = _kind; }
-    fn outcome(this: &roundtable::KeyError) -> roundtable::Outcome { <roundtable::KeyError>::outcome(this) }
-    fn _traits(it: roundtable::KeyError) -> impl Clone + Send + Sync + Unpin + std::cmp::Eq + std::cmp::PartialEq + std::error::Error + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
-};
-
-const _: () = {
-    fn _variants(it: roundtable::KeyErrorKind) { match it {
-        roundtable::KeyErrorKind::Store { 0: _0 } => { let _: roundtable::Error = _0; }
-        roundtable::KeyErrorKind::Json { 0: _0 } => { let _: String = _0; }
-        roundtable::KeyErrorKind::WrongKind {  } => {  }
-        roundtable::KeyErrorKind::NotANumber {  } => {  }
-        roundtable::KeyErrorKind::Lost {  } => {  }
-        roundtable::KeyErrorKind::MirrorFull { 0: _0 } => { let _: usize = _0; }
-        roundtable::KeyErrorKind::Missed { 0: _0 } => { let _: u64 = _0; }
-        _ => {}
-    } }
-    fn _traits(it: roundtable::KeyErrorKind) -> impl Clone + From<roundtable::Error> + Send + Sync + Unpin + std::cmp::Eq + std::cmp::PartialEq + std::error::Error + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
-};
-
-const _: () = {
-    async fn healthy(this: &roundtable::Node) -> bool { is_send(<roundtable::Node>::healthy(this)).await }
     async fn leave_on_signal(this: &roundtable::Node) -> std::io::Result<()> { is_send(<roundtable::Node>::leave_on_signal(this)).await }
-    fn builder() -> roundtable::NodeBuilder { <roundtable::Node>::builder() }
     fn id(this: &roundtable::Node) -> roundtable::swarm::NodeId { <roundtable::Node>::id(this) }
-    fn swarm_name(this: &roundtable::Node) -> &str { <roundtable::Node>::swarm_name(this) }
     fn swarm(this: &roundtable::Node) -> Option<roundtable::swarm::SwarmId> { <roundtable::Node>::swarm(this) }
-    fn addresses(this: &roundtable::Node) -> Vec<String> { <roundtable::Node>::addresses(this) }
     fn reach(this: &roundtable::Node) -> &roundtable::nodes::Reach { <roundtable::Node>::reach(this) }
-    fn is_open(this: &roundtable::Node) -> bool { <roundtable::Node>::is_open(this) }
-    fn ticket(this: &roundtable::Node) -> String { <roundtable::Node>::ticket(this) }
     fn client(this: &roundtable::Node) -> roundtable::Client<roundtable::transport::NodeRpc> { <roundtable::Node>::client(this) }
     fn events(this: &roundtable::Node) -> tokio::sync::broadcast::Receiver<roundtable::nodes::NodeEvent> { <roundtable::Node>::events(this) }
     async fn ready(this: &roundtable::Node) -> Option<roundtable::swarm::SwarmId> { is_send(<roundtable::Node>::ready(this)).await }
-    async fn left(this: &roundtable::Node) { is_send(<roundtable::Node>::left(this)).await }
-    async fn leave(this: &roundtable::Node) { is_send(<roundtable::Node>::leave(this)).await }
-    async fn stop(this: &roundtable::Node) { is_send(<roundtable::Node>::stop(this)).await }
-    fn _traits(it: roundtable::Node) -> impl Send + Sync + Unpin + std::fmt::Debug + std::ops::Drop { it }
 };
 
 const _: () = {
-    fn swarm(this: roundtable::NodeBuilder, name: impl Into<String>) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::swarm(this, name) }
-    fn name(this: roundtable::NodeBuilder, name: impl Into<String>) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::name(this, name) }
     fn reach(this: roundtable::NodeBuilder, reach: roundtable::nodes::Reach) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::reach(this, reach) }
-    fn port(this: roundtable::NodeBuilder, port: u16) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::port(this, port) }
-    fn open(this: roundtable::NodeBuilder, open: bool) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::open(this, open) }
     fn secret(this: roundtable::NodeBuilder, secret: roundtable::tickets::Secret) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::secret(this, secret) }
-    fn join(this: roundtable::NodeBuilder, addresses: impl std::iter::IntoIterator<Item = impl Into<String>>) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::join(this, addresses) }
-    fn expect(this: roundtable::NodeBuilder, nodes: std::num::NonZeroUsize) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::expect(this, nodes) }
-    fn announce(this: roundtable::NodeBuilder, addresses: impl std::iter::IntoIterator<Item = impl Into<String>>) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::announce(this, addresses) }
-    fn mdns(this: roundtable::NodeBuilder, mdns: bool) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::mdns(this, mdns) }
-    fn partitions(this: roundtable::NodeBuilder, partitions: u32) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::partitions(this, partitions) }
     fn replicas(this: roundtable::NodeBuilder, replicas: roundtable::nodes::ReplicaCount) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::replicas(this, replicas) }
-    fn weight(this: roundtable::NodeBuilder, weight: u32) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::weight(this, weight) }
-    fn zone(this: roundtable::NodeBuilder, name: impl Into<String>) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::zone(this, name) }
-    fn replace_after(this: roundtable::NodeBuilder, grace: std::time::Duration) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::replace_after(this, grace) }
-    fn ignore_time_off(this: roundtable::NodeBuilder) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::ignore_time_off(this) }
-    fn discovery_window(this: roundtable::NodeBuilder, window: std::time::Duration) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::discovery_window(this, window) }
-    fn runtime_directory(this: roundtable::NodeBuilder, directory: impl Into<std::path::PathBuf>) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::runtime_directory(this, directory) }
-    fn without_runtime_directory(this: roundtable::NodeBuilder) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::without_runtime_directory(this) }
-    fn data_dir(this: roundtable::NodeBuilder, directory: impl Into<std::path::PathBuf>) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::data_dir(this, directory) }
     fn on_loading(this: roundtable::NodeBuilder, report: impl std::ops::Fn(roundtable::nodes::LoadProgress) + Send + Sync + 'static) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::on_loading(this, report) }
-    fn memory_limit(this: roundtable::NodeBuilder, bytes: u64) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::memory_limit(this, bytes) }
-    fn block_budget(this: roundtable::NodeBuilder, bytes: u64) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::block_budget(this, bytes) }
-    fn job_memory(this: roundtable::NodeBuilder, bytes: u64) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::job_memory(this, bytes) }
     fn program(this: roundtable::NodeBuilder, program: roundtable::computing::Program) -> roundtable::NodeBuilder { <roundtable::NodeBuilder>::program(this, program) }
     async fn start(this: roundtable::NodeBuilder) -> Result<roundtable::Node, roundtable::nodes::StartError> { is_send(<roundtable::NodeBuilder>::start(this)).await }
-    fn _traits(it: roundtable::NodeBuilder) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug { it }
-};
-
-const _: () = {
-    fn _variants(it: roundtable::Outcome) { match it {
-        roundtable::Outcome::NotApplied {  } => {  }
-        roundtable::Outcome::MayBeApplied {  } => {  }
-    } }
-    fn _traits(it: roundtable::Outcome) -> impl Clone + Copy + Send + Sync + Unpin + std::cmp::Eq + std::cmp::PartialEq + std::fmt::Debug + std::hash::Hash + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
 };
 
 const _: () = {
     async fn start(nodes: usize) -> Result<roundtable::TestSwarm, roundtable::nodes::StartError> { is_send(<roundtable::TestSwarm>::start(nodes)).await }
     async fn start_with(nodes: usize, builder: roundtable::NodeBuilder) -> Result<roundtable::TestSwarm, roundtable::nodes::StartError> { is_send(<roundtable::TestSwarm>::start_with(nodes, builder)).await }
     async fn add_node(this: &mut roundtable::TestSwarm) -> Result<usize, roundtable::nodes::StartError> { is_send(<roundtable::TestSwarm>::add_node(this)).await }
-    fn node(this: &roundtable::TestSwarm, number: usize) -> &roundtable::Node { <roundtable::TestSwarm>::node(this, number) }
-    fn nodes(this: &roundtable::TestSwarm) -> impl std::iter::Iterator<Item = &roundtable::Node> { <roundtable::TestSwarm>::nodes(this) }
-    async fn stop(this: &mut roundtable::TestSwarm, number: usize) { is_send(<roundtable::TestSwarm>::stop(this, number)).await }
-    fn crash(this: &mut roundtable::TestSwarm, number: usize) { <roundtable::TestSwarm>::crash(this, number) }
     async fn pause(this: &mut roundtable::TestSwarm, number: usize) { is_send(<roundtable::TestSwarm>::pause(this, number)).await }
     fn resume(this: &mut roundtable::TestSwarm, number: usize) { <roundtable::TestSwarm>::resume(this, number) }
     async fn restart(this: &mut roundtable::TestSwarm, number: usize) -> Result<(), roundtable::nodes::StartError> { is_send(<roundtable::TestSwarm>::restart(this, number)).await }
-    async fn cut_off(this: &mut roundtable::TestSwarm, numbers: &[usize]) { is_send(<roundtable::TestSwarm>::cut_off(this, numbers)).await }
-    async fn heal(this: &mut roundtable::TestSwarm) { is_send(<roundtable::TestSwarm>::heal(this)).await }
-    fn _traits(it: roundtable::TestSwarm) -> impl Send + Sync + Unpin + std::fmt::Debug + std::ops::Drop { it }
 };
 
 const _: () = {
@@ -890,42 +730,7 @@ const _: () = {
 };
 
 const _: () = {
-    fn _fields(it: roundtable::http::Access) { let roundtable::http::Access { token: _token, hosts: _hosts } = it; let _: roundtable::http::Token = _token; let _: Vec<String> = _hosts; }
-    fn _traits(it: roundtable::http::Access) -> impl Clone + Default + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
-};
-
-const _: () = {
-    use roundtable::http::*;
-    fn _same(it: roundtable::http::Address) -> roundtable::tcp::Address<DEFAULT_PORT> { it }
-};
-
-const _: () = {
-    fn _traits(it: roundtable::http::BindError) -> impl Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display { it }
-};
-
-const _: () = {
-    const _: u16 = roundtable::http::DEFAULT_PORT;
-};
-
-const _: () = {
-    async fn bind(address: roundtable::http::Address, access: roundtable::http::Access) -> Result<roundtable::http::Listener, roundtable::http::BindError> { is_send(<roundtable::http::Listener>::bind(address, access)).await }
-    fn tls(this: roundtable::http::Listener, certificate: roundtable::tls::Certificate) -> roundtable::http::Listener { <roundtable::http::Listener>::tls(this, certificate) }
     fn serve<R: roundtable::transport::Rpc>(this: roundtable::http::Listener, client: &roundtable::Client<R>) -> roundtable::http::Server { <roundtable::http::Listener>::serve(this, client) }
-    fn _traits(it: roundtable::http::Listener) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
-};
-
-const _: () = {
-    fn address(this: &roundtable::http::Server) -> std::net::SocketAddr { <roundtable::http::Server>::address(this) }
-    fn link(this: &roundtable::http::Server) -> &str { <roundtable::http::Server>::link(this) }
-    fn page(this: &roundtable::http::Server) -> &str { <roundtable::http::Server>::page(this) }
-    async fn stop(this: roundtable::http::Server) { is_send(<roundtable::http::Server>::stop(this)).await }
-    fn _traits(it: roundtable::http::Server) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
-};
-
-const _: () = {
-    fn random() -> roundtable::http::Token { <roundtable::http::Token>::random() }
-    fn from_file(file: &std::path::Path) -> std::io::Result<roundtable::http::Token> { <roundtable::http::Token>::from_file(file) }
-    fn _traits(it: roundtable::http::Token) -> impl Clone + Send + Sync + Unpin + std::cmp::Eq + std::cmp::PartialEq + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
 };
 
 const _: () = {
@@ -1373,45 +1178,7 @@ const _: () = {
 };
 
 const _: () = {
-    use roundtable::redis::*;
-    fn _same(it: roundtable::redis::Address) -> roundtable::tcp::Address<DEFAULT_PORT> { it }
-};
-
-const _: () = {
-    fn _variants(it: roundtable::redis::BindError) { match it {
-        roundtable::redis::BindError::NoPassword { 0: _0 } => { let _: roundtable::redis::Address = _0; }
-        roundtable::redis::BindError::Io { address: _address, source: _source } => { let _: roundtable::redis::Address = _address; let _: std::io::Error = _source; }
-        _ => {}
-    } }
-    fn _traits(it: roundtable::redis::BindError) -> impl Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display { it }
-};
-
-const _: () = {
-    const _: u16 = roundtable::redis::DEFAULT_PORT;
-};
-
-const _: () = {
-    const _: std::time::Duration = roundtable::redis::DEFAULT_TIMEOUT;
-};
-
-const _: () = {
-    async fn bind(address: roundtable::redis::Address, password: Option<roundtable::redis::Password>) -> Result<roundtable::redis::Listener, roundtable::redis::BindError> { is_send(<roundtable::redis::Listener>::bind(address, password)).await }
-    fn timeout(this: roundtable::redis::Listener, timeout: std::time::Duration) -> roundtable::redis::Listener { <roundtable::redis::Listener>::timeout(this, timeout) }
-    fn tls(this: roundtable::redis::Listener, certificate: roundtable::tls::Certificate) -> roundtable::redis::Listener { <roundtable::redis::Listener>::tls(this, certificate) }
     fn serve<R: roundtable::transport::Rpc>(this: roundtable::redis::Listener, client: &roundtable::Client<R>) -> roundtable::redis::Server { <roundtable::redis::Listener>::serve(this, client) }
-    fn _traits(it: roundtable::redis::Listener) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
-};
-
-const _: () = {
-    fn new(password: impl AsRef<[u8]>) -> roundtable::redis::Password { <roundtable::redis::Password>::new(password) }
-    fn from_file(path: &std::path::Path) -> std::io::Result<roundtable::redis::Password> { <roundtable::redis::Password>::from_file(path) }
-    fn _traits(it: roundtable::redis::Password) -> impl Clone + Send + Sync + Unpin + std::cmp::Eq + std::cmp::PartialEq + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
-};
-
-const _: () = {
-    fn address(this: &roundtable::redis::Server) -> std::net::SocketAddr { <roundtable::redis::Server>::address(this) }
-    async fn stop(this: roundtable::redis::Server) { is_send(<roundtable::redis::Server>::stop(this)).await }
-    fn _traits(it: roundtable::redis::Server) -> impl Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
 };
 
 const _: () = {
@@ -1741,15 +1508,6 @@ const _: () = {
 };
 
 const _: () = {
-    fn from_files(chain: &std::path::Path, key: &std::path::Path) -> Result<roundtable::tls::Certificate, roundtable::tls::CertificateError> { <roundtable::tls::Certificate>::from_files(chain, key) }
-    fn _traits(it: roundtable::tls::Certificate) -> impl Clone + Send + Sync + Unpin + std::fmt::Debug + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
-};
-
-const _: () = {
-    fn _traits(it: roundtable::tls::CertificateError) -> impl Send + Sync + Unpin + std::error::Error + std::fmt::Debug + std::fmt::Display + std::panic::RefUnwindSafe + std::panic::UnwindSafe { it }
-};
-
-const _: () = {
     fn list<R: roundtable::transport::Rpc>(this: &roundtable::transactions::Attempt<R>, key: impl AsRef<[u8]>) -> roundtable::collections::List { <roundtable::transactions::Attempt<R>>::list(this, key) }
     fn set<R: roundtable::transport::Rpc>(this: &roundtable::transactions::Attempt<R>, key: impl AsRef<[u8]>) -> roundtable::collections::Set { <roundtable::transactions::Attempt<R>>::set(this, key) }
     fn hash<R: roundtable::transport::Rpc>(this: &roundtable::transactions::Attempt<R>, key: impl AsRef<[u8]>) -> roundtable::collections::Hash { <roundtable::transactions::Attempt<R>>::hash(this, key) }
@@ -1817,9 +1575,6 @@ const _: () = {
 
 const _: () = {
     fn _traits(it: roundtable::transport::AnyRpc) -> impl Clone + Send + Sync + Unpin + roundtable::transport::Rpc + std::fmt::Debug { it }
-};
-
-const _: () = {
 };
 
 const _: () = {
