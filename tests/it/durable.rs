@@ -14,7 +14,9 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::program::{Machine, Running};
-use super::swarm::{client_of, eventually, machine, on, settled, start, start_settled, until, within};
+use super::swarm::{
+    client_of, eventually, machine, on, settled, spare_port, start, start_settled, until, within,
+};
 
 /// A node on this machine with its own data directory.
 pub(super) fn durable(machine: &Machine, name: &str) -> NodeBuilder {
@@ -32,7 +34,7 @@ pub(super) fn port(node: &Node) -> u16 {
 async fn nodes_that_start_together_at_each_others_ports_find_each_other() {
     let machine = machine();
     let names = ["a", "b", "c"];
-    let nodes = start_settled(names.len(), |at| durable(&machine, names[at])).await;
+    let nodes = start_settled(names.len(), |at| durable(&machine, names[at]).port(spare_port())).await;
     fill(&nodes[0], 0..20).await;
     let mut ports: Vec<u16> = nodes.iter().map(port).collect();
     for node in nodes {

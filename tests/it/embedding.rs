@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::durable::{durable, port};
 use super::program::Machine;
-use super::swarm::{client_of, machine, on, private_swarm, start, within};
+use super::swarm::{client_of, machine, on, private_swarm, spare_port, start, within};
 
 /// How long `ready` waits for replicas.
 const SHARE_LIMIT: Duration = Duration::from_secs(2);
@@ -62,7 +62,7 @@ async fn ready_needs_no_quorum_and_healthy_ends_with_its_node() {
 
 async fn drop_and_start_again() {
     let machine = machine();
-    let mut node = start(durable(&machine, "data").partitions(1)).await;
+    let mut node = start(durable(&machine, "data").partitions(1).port(spare_port())).await;
     let (id, first_port) = (node.id(), port(&node));
     for round in 1..=6 {
         assert_eq!(client_of(&node).increment("starts", 1).await, Ok(round));

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::program::Machine;
 use super::shards::LEASE;
-use super::swarm::{client_of, machine, on, start, within};
+use super::swarm::{client_of, machine, on, spare_port, start, within};
 
 const SHORT_LEASE: Duration = Duration::from_secs(2);
 
@@ -30,7 +30,7 @@ async fn new_swarm(secret: &Secret, is_durable: bool, port: u16) -> (Node, Machi
 impl Site {
     async fn new(is_durable: bool) -> Self {
         let secret = Secret::random();
-        let (node, machine) = new_swarm(&secret, is_durable, 0).await;
+        let (node, machine) = new_swarm(&secret, is_durable, spare_port()).await;
         let builder = Connection::builder().runtime_directory(machine.path().join("client"));
         let connection = builder.timeout(MAX_DEADLINE).join([node.ticket()]).connect().await.unwrap();
         Self { node, secret, is_durable, connection, machine }

@@ -1,12 +1,17 @@
 //! Real nodes in this process, linked over loopback: they create, join, refuse, dissolve and leave swarms.
 
+use std::collections::BTreeSet;
+use std::net::TcpListener;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use roundtable::client::Client;
+use roundtable::id::PartitionId;
 use roundtable::net::{Net, Secret};
 use roundtable::node::{Connection, Node, NodeBuilder, NodeEvent, NodeRpc, TestSwarm};
 use roundtable::state_machine::MAX_DEADLINE;
 use roundtable::wire::Rpc;
+use roundtable_client::report::layout::Layout;
 use tokio::sync::broadcast;
 
 use super::program::Machine;
@@ -95,21 +100,34 @@ pub(super) async fn private_swarm(nodes: usize) -> TestSwarm {
     within("all replicas are in place", TestSwarm::start(nodes)).await.unwrap()
 }
 
-/// Waits until every node sees exactly these nodes on the ring, and `replicas` voters in every partition.
+/// A free port for a node that starts again at it. The kernel gives none so low to another test meanwhile.
+pub(super) fn spare_port() -> u16 {
+    static TAKEN: AtomicU32 = AtomicU32::new(0);
+    // Each run of the tests begins at a place of its own.
+    let next =
+        |_| 20_000 + ((std::process::id() * 20 + TAKEN.fetch_add(1, Ordering::Relaxed)) % 12_000) as u16;
+    (0..100).map(next).find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).expect("a free port")
+}
+
+/// Waits until every node sees exactly these nodes on the ring, and holds just the replicas that the ring gives it, each
+/// with `replicas` voters.
 pub(super) async fn settled(nodes: &[&Node], replicas: usize) {
+    async fn is_settled(node: &Node, members: usize, replicas: usize) -> Option<bool> {
+        let client: Client = client_of(node).into();
+        let (view, status) = (client.view().await.ok()?, client.status(node.id()).await.ok()?);
+        let ring = Layout::look(&client, &view).await.ring(&view)?;
+        let share =
+            (0..view.partitions).map(PartitionId).filter(|it| ring.replicas(*it).contains(&node.id()));
+        let held: BTreeSet<_> = status.replicas.iter().map(|replica| replica.partition).collect();
+        Some(
+            view.members.iter().filter(|member| member.on_ring).count() == members
+                && share.eq(held)
+                && status.replicas.iter().all(|replica| replica.voters.len() == replicas),
+        )
+    }
     let all_in_place = async {
         for node in nodes {
-            loop {
-                let view = client_of(*node).view().await;
-                let status = client_of(*node).status(node.id()).await;
-                let seen = view.map_or(0, |view| view.members.iter().filter(|member| member.on_ring).count());
-                let placed = status.is_ok_and(|status| {
-                    status.replicas.iter().all(|replica| replica.voters.len() == replicas)
-                        && !status.replicas.is_empty()
-                });
-                if seen == nodes.len() && placed {
-                    break;
-                }
+            while is_settled(node, nodes.len(), replicas).await != Some(true) {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         }
@@ -284,11 +302,10 @@ async fn a_dropped_node_is_gone_even_if_a_client_of_it_lives_on() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_joiner_dials_the_address_again_after_the_node_there_was_replaced() {
     let (one, other) = (machine(), machine());
-    let secret = Secret::random();
+    let (secret, port) = (Secret::random(), spare_port());
     // This node creates no swarm during the test: a node that links with it has an address that worked, and no swarm.
-    let waiting = on(&one).secret(secret.clone()).join(["127.0.0.1:9"]).start().await.unwrap();
+    let waiting = on(&one).secret(secret.clone()).port(port).join(["127.0.0.1:9"]).start().await.unwrap();
     let address = waiting.addresses().into_iter().find(|address| address.contains("127.0.0.1")).unwrap();
-    let port: u16 = address.rsplit('/').next().unwrap().parse().unwrap();
     let joiner = on(&other).secret(secret.clone()).join([address]).start().await.unwrap();
     let linked =
         async || client_of(&joiner).status(joiner.id()).await.is_ok_and(|status| !status.links.is_empty());

@@ -76,13 +76,14 @@ mod tests {
 
     #[test]
     fn a_shell_finds_the_program_at_any_path() {
-        use std::os::unix::fs::PermissionsExt as _;
         let directory = tempfile::tempdir().expect("a directory");
         let folder = directory.path().join("it's a $HOME");
         std::fs::create_dir(&folder).expect("made");
         let program = folder.join(PROGRAM);
-        std::fs::write(&program, "#!/bin/sh\nfor word; do echo \"<$word>\"; done\n").expect("written");
-        std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).expect("executable");
+        // A shell writes it. Another test's child could inherit it from this process, and a file that is open can't run.
+        let write = r#"printf '#!/bin/sh\nfor word; do echo "<$word>"; done\n' >"$0" && chmod +x "$0""#;
+        let written = std::process::Command::new("sh").args(["-c", write]).arg(&program).status();
+        assert!(written.expect("a shell").success());
         let lines = lines(&program, false, Some(&folder), true);
         let script = lines[..2].join("\n");
         let output = std::process::Command::new("sh").arg("-c").arg(&script).output().expect("a shell");
