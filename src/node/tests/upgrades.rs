@@ -62,7 +62,7 @@ fn a_new_operation_is_refused_until_the_upgrade_is_finished() {
 
 #[test]
 fn one_node_that_has_saved_the_level_completes_the_finish_after_its_crash() {
-    for (seed, old) in seeds(3).zip(RELEASED.into_iter().cycle()) {
+    for (seed, old) in seeds(RELEASED.len() as u64).zip(RELEASED.into_iter().cycle()) {
         let mut scenario = Scenario::new(seed);
         let nodes = scenario.old_swarm(old);
         scenario.put(&nodes, "key", "old");
@@ -82,7 +82,7 @@ fn one_node_that_has_saved_the_level_completes_the_finish_after_its_crash() {
 
 #[test]
 fn a_partition_waits_for_a_node_that_went_back_during_the_finish() {
-    for (seed, old) in seeds(3).zip(RELEASED.into_iter().cycle()) {
+    for (seed, old) in seeds(RELEASED.len() as u64).zip(RELEASED.into_iter().cycle()) {
         let mut scenario = Scenario::new(seed);
         let nodes = scenario.old_swarm(old);
         for node in &nodes {
