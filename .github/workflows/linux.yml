@@ -39,7 +39,7 @@ jobs:
       - run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
-      # `.ci/platforms oldest` takes its compiler from conda-forge.
+      # `.ci/platforms oldest` takes its compiler from conda-forge, and the Redis suites take Node.js.
       - if: inputs.script == 'long'
         uses: mamba-org/setup-micromamba@v2
         with:

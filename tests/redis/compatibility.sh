@@ -21,4 +21,4 @@ END
 "$PYTHON" "$SOURCE/resp_compatibility.py" --port "$PORT" --testfile "$WORK/cts.json" \
     --specific-version 7.2.0 --show-failed | tee "$WORK/result"
 # It succeeds whatever it finds.
-! grep -q FailedTest "$WORK/result"
+grep -qE 'total tests: ([1-9][0-9]*), passed: \1,' "$WORK/result" && ! grep -q FailedTest "$WORK/result"

@@ -106,5 +106,5 @@ for (let quiet = 0, before = -1; lost() > 0 && quiet < 20; await sleep(1000)) {
     [quiet, before] = [ran.size === before ? quiet + 1 : 0, ran.size];
 }
 console.log(`${kills} kills in ${Math.round((Date.now() - began) / 1000)} s: ${acknowledged.size} acknowledged, ${refused} refused, ${lost()} lost`);
-process.exit(real || (lost() === 0 && kills > 0) ? 0 : 1);
+process.exit(real || (lost() === 0 && kills > 0 && acknowledged.size > refused) ? 0 : 1);
 END

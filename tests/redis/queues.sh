@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
 # Job queues, unchanged: the manual's example with RQ, Celery, Dramatiq, Huey and Sidekiq. Needs Debian's `ruby-sidekiq`.
 #   cargo build --features lua && tests/redis/queues.sh
-# shellcheck source=/dev/null
 . "$(dirname "$0")/swarm.sh"
 
 python_with queues redis==5.2.1 rq==2.6.0 celery==5.5.3 dramatiq==1.18.0 huey==2.5.3

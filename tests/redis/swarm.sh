@@ -1,3 +1,4 @@
+# shellcheck shell=bash disable=SC2034 # the suites use the ports
 # Starts three nodes that answer Redis clients, for the suites in this folder; they end with the script.
 # Sets PORT and OTHER (the ports of two nodes), CACHE (what suites download stays there) and PYTHON.
 # Needs the binary: `cargo build`, or BIN=...
@@ -21,7 +22,10 @@ for i in 0 1 2; do
         >"$WORK/log$i" 2>&1 &
     pids+=($!)
 done
-until [ "$(grep -lE '"event":"(created|joined)"' "$WORK"/log? 2>/dev/null | wc -l)" = 3 ]; do sleep 0.1; done
+until [ "$(grep -lE '"event":"(created|joined)"' "$WORK"/log? 2>/dev/null | wc -l)" = 3 ]; do
+    [ $SECONDS -lt 60 ] || { echo "the nodes formed no swarm within a minute:" && cat "$WORK"/log? && exit 1; } >&2
+    sleep 0.1
+done
 PORT=$(grep -oE '"address":"127.0.0.1:[0-9]+","event":"redis"' "$WORK/log0" | grep -oE ':[0-9]+' | tr -d :)
 OTHER=$(grep -oE '"address":"127.0.0.1:[0-9]+","event":"redis"' "$WORK/log1" | grep -oE ':[0-9]+' | tr -d :)
 
@@ -41,6 +45,6 @@ repository() {
     [ -d "$SOURCE/.git" ] || {
         rm -rf "$SOURCE"
         git clone --quiet "https://github.com/$name" "$SOURCE"
-        git -C "$SOURCE" checkout --quiet "$version"
     }
+    git -C "$SOURCE" checkout --quiet "$version"
 }

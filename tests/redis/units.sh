@@ -13,6 +13,7 @@ sed -i '/r function flush/d' tests/support/server.tcl
 sed -i 's/^foreach is_eval {0 1}/foreach is_eval 1/' tests/unit/scripting.tcl
 # Collections have no settings for their encodings.
 sed -i -E '/memory_usage/d' tests/unit/type/hash.tcl
+# shellcheck disable=SC2016 # The variable is Tcl's.
 sed -i '/^proc r {args} {/a if {[regexp {^config [gs]et ((hash|list|z?set|stream)-|sanitize|save)} $args]} {return {0 0}}' \
     tests/test_helper.tcl
 ./runtest --host 127.0.0.1 --port "$PORT" --clients 1 --singledb --ignore-encoding --ignore-digest --durable \
