@@ -126,7 +126,11 @@ fn each_released_log_target_still_has_messages() {
     let sources = CRATES.iter().flat_map(|member| files(&src().join(member)));
     let modules = sources.filter(|file| logs(code_of(file))).map(|file| module_of(&file).join("::"));
     let targets: Vec<_> = modules.map(|module| LogTarget::of(&format!("roundtable_{module}"))).collect();
-    for released in include_str!("../../tests/released/afd3fe5c/log-targets.txt").lines() {
+    let lists = [
+        include_str!("../../tests/released/afd3fe5c/log-targets.txt"),
+        include_str!("../../tests/released/cc25e54b/log-targets.txt"),
+    ];
+    for released in lists.into_iter().flat_map(str::lines) {
         let is_kept = targets.iter().any(|target| target.as_str().starts_with(released));
         assert!(is_kept, "nothing logs to {released}: add the moved module to `CRATES` in core/log.rs");
     }

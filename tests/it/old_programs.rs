@@ -97,6 +97,15 @@ mod peer_afd3fe5c;
 #[rustfmt::skip]
 #[path = "../released/afd3fe5c/shards.rs"]
 mod shards_afd3fe5c;
+#[rustfmt::skip]
+#[path = "../released/cc25e54b/chat.rs"]
+mod chat_cc25e54b;
+#[rustfmt::skip]
+#[path = "../released/cc25e54b/interface.rs"]
+mod interface_cc25e54b;
+#[rustfmt::skip]
+#[path = "../released/cc25e54b/shards.rs"]
+mod shards_cc25e54b;
 
 async fn ship(builder: VisitorBuilder) -> Result<Option<PlaceView>, Box<dyn std::error::Error>> {
     let visitor: Visitor = builder.connect().await?;

@@ -19,9 +19,9 @@ use super::first_format::copy;
 use super::redis::{Redis, serve};
 use super::swarm::{client_of, machine, on, start};
 
-const RELEASED: [&str; 5] = ["898ac0d", "e20d971", "abab7b5", "acdeed99", "afd3fe5c"];
+const RELEASED: [&str; 6] = ["898ac0d", "e20d971", "abab7b5", "acdeed99", "afd3fe5c", "cc25e54b"];
 /// The folders with a data directory, each with its level and its number of partitions.
-const DIRECTORIES: [(&str, u8, usize); 8] = [
+const DIRECTORIES: [(&str, u8, usize); 10] = [
     ("898ac0d", 1, 2),
     ("e20d971", 1, 2),
     ("abab7b5", 2, 2),
@@ -30,6 +30,8 @@ const DIRECTORIES: [(&str, u8, usize); 8] = [
     ("acdeed99/grown", 3, 4),
     ("afd3fe5c", 4, 2),
     ("afd3fe5c/grown", 4, 4),
+    ("cc25e54b", 5, 2),
+    ("cc25e54b/grown", 5, 4),
 ];
 /// How the entry of a collection begins.
 const ENVELOPE: [u8; 5] = [u8::MAX; 5];

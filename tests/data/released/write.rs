@@ -151,6 +151,9 @@ async fn seals_and_imports(writer: &mut Writer) {
         Imported::Large { key: key("imported-large").into(), ttl_ms: LONG },
     ];
     writer.send(Operation::Import { backup: 9, number: 0, items }).await;
+    let items = vec![Imported::End { from: SwarmId(2 << 64) }];
+    let reply = writer.send(Operation::Import { backup: 9, number: 1, items }).await;
+    assert!(matches!(reply, Reply::Imported { state } if state.continues(SwarmId(2 << 64))), "{reply:?}");
 }
 
 async fn keys(writer: &mut Writer) {
@@ -280,6 +283,8 @@ async fn transactions(writer: &mut Writer) -> Operation {
 async fn start_with_an_aged_transaction(to: &Path) -> (Node, Writer) {
     let node = start(to).await;
     let mut writer = Writer::connect(&node, 0).await;
+    // Only an empty partition accepts these.
+    seals_and_imports(&mut writer).await;
     let lock = writer.stage(0, id(10), "aged", LONG).await;
     node.stop().await;
     tokio::time::sleep(Duration::from_secs(3)).await;
@@ -345,6 +350,37 @@ async fn replacements(writer: &mut Writer) {
         let reply = writer.send(Operation::Transact { part: Part { conditions: Vec::new(), changes } }).await;
         assert!(matches!(reply, Reply::Transaction(Transacted::Committed { .. })), "{reply:?}");
     }
+}
+
+/// The first claim writes under its lock. The second loses its place, the third is passed, and the fifth goes on waiting.
+async fn contenders(writer: &mut Writer) {
+    let claim = |number| Claim { session: SESSION, number };
+    let contend = |number, mode, place_ms, wait_ms| {
+        let (name, note) = (key("contended"), b"a note".to_vec());
+        Operation::Contend { name, claim: claim(number), mode, lease_ms: 600_000, place_ms, wait_ms, note }
+    };
+    let Reply::Granted { token } = writer.send(contend(41, LockMode::Exclusive, 500_000, None)).await else {
+        panic!()
+    };
+    for (number, place_ms, wait_ms) in [
+        (42, MIN_LEASE_MS as u32, None),
+        (43, 500_000, Some(1)),
+        (44, 500_000, None),
+        (45, 500_000, Some(400_000)),
+    ] {
+        let reply = writer.send(contend(number, LockMode::Exclusive, place_ms, wait_ms)).await;
+        assert!(matches!(reply, Reply::Queued { .. }), "{reply:?}");
+    }
+    writer.send(contend(45, LockMode::Shared, 500_000, None)).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    for is_held in [true, false] {
+        let conditions = vec![(key("contended").into(), Condition::Holding(token))];
+        let changes = vec![(key("under a lock").into(), Change::Increment { by: 1 })];
+        let reply = writer.send(Operation::Transact { part: Part { conditions, changes } }).await;
+        assert_eq!(matches!(reply, Reply::Transaction(Transacted::Committed { .. })), is_held, "{reply:?}");
+        writer.send(Operation::Release { name: key("contended"), claim: claim(41) }).await;
+    }
+    writer.send(contend(44, LockMode::Exclusive, 500_000, None)).await;
 }
 
 async fn policy(node: &Node) {
@@ -415,13 +451,13 @@ async fn finish(node: Node, to: &Path) {
 async fn main() {
     let to = PathBuf::from(std::env::args_os().nth(1).expect("a new directory"));
     let (node, mut writer) = start_with_an_aged_transaction(&to).await;
-    seals_and_imports(&mut writer).await;
     keys(&mut writer).await;
     locks_and_datasets(&mut writer).await;
     let open = transactions(&mut writer).await;
     staged_transactions(&mut writer).await;
     registrations(&mut writer).await;
     replacements(&mut writer).await;
+    contenders(&mut writer).await;
     policy(&node).await;
     redis(&node, WRITES).await;
     let answers = redis(&node, READS).await;

@@ -168,6 +168,16 @@ fn from_level_4_nodes_are_replaced_put_back_replaced_and_finished_without_a_fail
     );
 }
 
+#[test]
+#[ignore = "slow"]
+fn from_level_5_nodes_are_replaced_put_back_replaced_and_finished_without_a_failed_operation() {
+    replace_put_back_replace_and_finish(
+        "cc25e54b",
+        5,
+        &format!("one has level 5, and the other's swarm is at level {NEW}"),
+    );
+}
+
 /// The program of this commit has this level. If that is lower than the new one, the finished swarm keeps the program
 /// out, and it says `refusal`.
 fn replace_put_back_replace_and_finish(commit: &str, level: u64, refusal: &str) {
@@ -260,6 +270,12 @@ fn from_level_3_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_
 #[ignore = "slow"]
 fn from_level_4_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
     upgrade_with_faults("afd3fe5c", 4);
+}
+
+#[test]
+#[ignore = "slow"]
+fn from_level_5_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
+    upgrade_with_faults("cc25e54b", 5);
 }
 
 fn upgrade_with_faults(commit: &str, level: u64) {
