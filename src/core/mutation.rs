@@ -1,7 +1,7 @@
 //! Faults to plant, to show that the simulator finds them.
 //!
-//! Without the feature `mutations`, `planted` is `false` at compile time and the faults are not compiled in. With
-//! it, the crate refuses to build as a release, because it would contain them.
+//! Only debug builds with the feature `testing` have them, and there only a call of `plant` turns one on. In all others,
+//! `planted` is `false` at compile time.
 
 #[cfg(all(feature = "mutations", not(debug_assertions)))]
 compile_error!("the feature `mutations` plants faults: it is for `cargo test` and `--profile sim` only");
@@ -189,17 +189,28 @@ pub enum Mutation {
 }
 
 /// Whether this fault is planted on this thread.
-#[cfg(not(feature = "mutations"))]
+#[cfg(not(any(test, feature = "testing")))]
 #[inline]
 pub const fn planted(_: Mutation) -> bool {
     false
 }
 
-#[cfg(feature = "mutations")]
+#[cfg(any(test, feature = "testing"))]
+pub use planting::{
+    FOUND_FAULTS, finds, finds_in_seeds, finds_in_time, is_searching, plant, planted, search,
+};
+
+#[cfg(any(test, feature = "testing"))]
 mod planting {
     use std::cell::Cell;
+    use std::ops::Range;
+    use std::panic::{AssertUnwindSafe, catch_unwind};
+    use std::path::Path;
 
     use super::Mutation;
+
+    /// If this variable names a directory, each fault that a test has found gets a file there.
+    pub const FOUND_FAULTS: &str = "FOUND_FAULTS";
 
     thread_local! {
         static PLANTED: Cell<Option<Mutation>> = const { Cell::new(None) };
@@ -207,7 +218,7 @@ mod planting {
 
     /// Whether this fault is planted on this thread.
     pub fn planted(mutation: Mutation) -> bool {
-        PLANTED.get() == Some(mutation)
+        cfg!(debug_assertions) && PLANTED.get() == Some(mutation)
     }
 
     /// Plants a fault on this thread; `None` removes it.
@@ -250,39 +261,55 @@ mod planting {
             Self::IdleSessionIndexedTwice,
         ];
     }
-}
 
-/// Whether this thread searches a whole run for a planted fault.
-#[cfg(any(test, feature = "testing"))]
-pub fn is_searching() -> bool {
-    #[cfg(feature = "mutations")]
-    return Mutation::ALL.into_iter().any(planted);
-    #[cfg(not(feature = "mutations"))]
-    false
-}
-
-#[cfg(feature = "mutations")]
-pub use planting::plant;
-#[cfg(feature = "mutations")]
-pub use planting::planted;
-
-/// Runs a test. Where faults can be planted, runs it again with this one, and then it must fail.
-#[cfg(any(test, feature = "testing"))]
-pub fn finds(mutation: Mutation, test: impl Fn()) {
-    test();
-    #[cfg(feature = "mutations")]
-    {
-        plant(Some(mutation));
-        let is_found = std::panic::catch_unwind(std::panic::AssertUnwindSafe(test)).is_err();
-        plant(None);
-        assert!(is_found, "{mutation:?} was not found");
+    /// Whether this thread searches a whole run for a planted fault.
+    pub fn is_searching() -> bool {
+        Mutation::ALL.into_iter().any(planted)
     }
-    assert!(!planted(mutation));
-}
 
-/// [`finds`], for a test that runs on a paused clock.
-#[cfg(any(test, feature = "testing"))]
-pub fn finds_in_time(mutation: Mutation, test: impl AsyncFn()) {
-    let runtime = || tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-    finds(mutation, || runtime().expect("a runtime needs only memory").block_on(test()));
+    /// Plants a fault, and returns the first seed that finds it. Panics if none does.
+    pub fn search(
+        mutation: Mutation,
+        seeds: impl IntoIterator<Item = u64>,
+        is_found: impl Fn(u64) -> bool,
+    ) -> u64 {
+        plant(Some(mutation));
+        let finder = seeds.into_iter().find(|seed| is_found(*seed));
+        plant(None);
+        let finder = finder.unwrap_or_else(|| panic!("{mutation:?} was not found"));
+        if let Some(directory) = std::env::var_os(FOUND_FAULTS) {
+            std::fs::write(Path::new(&directory).join(format!("{mutation:?}")), "").expect(FOUND_FAULTS);
+        }
+        finder
+    }
+
+    /// Runs a test. A debug build runs it again with this fault, and then it must fail.
+    pub fn finds(mutation: Mutation, test: impl Fn()) {
+        test();
+        if cfg!(debug_assertions) {
+            search(mutation, [0], |_| catch_unwind(AssertUnwindSafe(&test)).is_err());
+        }
+    }
+
+    /// [`finds`], for a fault that only some schedules show. Any change of the code may change which, so the search goes
+    /// beyond these seeds.
+    pub fn finds_in_seeds(mutation: Mutation, seeds: Range<u64>, test: impl Fn(u64)) {
+        const MAX_SEEDS: u64 = 20;
+        seeds.clone().for_each(&test);
+        if cfg!(debug_assertions) {
+            let fails = |seed| catch_unwind(AssertUnwindSafe(|| test(seed))).is_err();
+            let finder = search(mutation, seeds.start..seeds.start + MAX_SEEDS, fails);
+            // Nothing but the fault may have failed it.
+            if !seeds.contains(&finder) {
+                test(finder);
+            }
+        }
+    }
+
+    /// [`finds`], for a test that runs on a paused clock.
+    pub fn finds_in_time(mutation: Mutation, test: impl AsyncFn()) {
+        let runtime =
+            || tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+        finds(mutation, || runtime().expect("a runtime needs only memory").block_on(test()));
+    }
 }

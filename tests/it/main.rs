@@ -30,6 +30,7 @@ mod machine;
 mod memory;
 mod old_programs;
 mod openapi;
+mod planted;
 mod program;
 mod redis;
 mod redis_bank;
@@ -44,8 +45,6 @@ mod replaced;
 mod scratch;
 mod shards;
 mod signal;
-#[cfg(feature = "mutations")]
-mod simulated;
 mod skew;
 mod skip;
 mod small_inputs;

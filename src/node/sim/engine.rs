@@ -188,10 +188,9 @@ impl Simulation {
 #[test]
 #[ignore = "slow"]
 fn a_cancelled_transaction_holds_up_no_other() {
-    roundtable_core::mutation::finds(roundtable_core::mutation::Mutation::CancelKeepsLeases, || {
-        for seed in roundtable_core::seeds::seeds(1) {
-            let result = Simulation::new(super::Scenario::of(seed), &super::Options::default()).contention();
-            assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
-        }
+    use roundtable_core::mutation::{Mutation, finds_in_seeds};
+    finds_in_seeds(Mutation::CancelKeepsLeases, roundtable_core::seeds::seeds(1), |seed| {
+        let result = Simulation::new(super::Scenario::of(seed), &super::Options::default()).contention();
+        assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
     });
 }

@@ -15,7 +15,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::run::{Options, Report};
 use roundtable_core::level::Level;
-#[cfg(feature = "mutations")]
+#[cfg(any(test, feature = "mutations"))]
 use roundtable_core::mutation::Mutation;
 
 /// Something that only some runs have.
@@ -196,7 +196,7 @@ impl Scenario {
     }
 
     /// The scenario of this seed, with the features that a planted fault needs.
-    #[cfg(feature = "mutations")]
+    #[cfg(any(test, feature = "mutations"))]
     pub fn for_finding(mutation: Mutation, seed: u64) -> Self {
         // Large swarms, pools and rests take the most time. No planted fault needs level 3 or 4.
         let quick = Self::of(seed).without(&[

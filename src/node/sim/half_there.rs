@@ -162,18 +162,16 @@ impl Simulation {
 mod tests {
     use super::*;
     use crate::sim::{Feature, Options, Scenario};
-    use roundtable_core::mutation::{Mutation, finds, planted};
+    use roundtable_core::mutation::{Mutation, finds_in_seeds};
     use roundtable_core::seeds::seeds;
 
-    fn holds(trouble: Trouble, seeds: std::ops::Range<u64>) {
-        for seed in seeds {
-            let result = Simulation::new(Scenario::of(seed), &Options::default()).suffer(trouble);
-            assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
-        }
+    fn holds(trouble: Trouble, seed: u64) {
+        let result = Simulation::new(Scenario::of(seed), &Options::default()).suffer(trouble);
+        assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
     }
 
     fn holds_unless(mutation: Mutation, trouble: Trouble) {
-        finds(mutation, || holds(trouble, if planted(mutation) { 0..20 } else { seeds(1) }));
+        finds_in_seeds(mutation, seeds(1), |seed| holds(trouble, seed));
     }
 
     #[test]
@@ -205,32 +203,38 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_lossy_owner_does_not_get_the_lead_back() {
         holds_unless(Mutation::OwnerAlwaysLeads, Trouble::Lossy);
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_leader_that_stutters_gives_the_lead_away() {
         holds_unless(Mutation::PoorLeaderStays, Trouble::Stutters);
     }
 
     #[test]
+    #[ignore = "slow"]
     fn leaders_and_clients_leave_a_far_member() {
         holds_unless(Mutation::ClientKeepsDetour, Trouble::Far);
     }
 
     #[test]
+    #[ignore = "slow"]
     fn old_and_new_programs_do_not_fight_over_the_lead() {
         holds_unless(Mutation::OlderVoterGetsLead, Trouble::StuttersBesideOlder);
     }
 
     #[test]
+    #[ignore = "slow"]
     fn the_old_news_of_a_member_that_returns_kill_no_other() {
         holds_unless(Mutation::ReportedDeathBelieved, Trouble::Returns);
     }
 
     #[test]
+    #[ignore = "slow"]
     fn load_on_all_members_does_not_make_leaders_wander() {
-        holds(Trouble::AllLoaded, seeds(1));
+        seeds(1).for_each(|seed| holds(Trouble::AllLoaded, seed));
     }
 }

@@ -71,6 +71,8 @@ mod transactors;
 mod unequal;
 mod upgrade;
 mod visitors;
+#[cfg(test)]
+mod whole_tests;
 mod workers;
 pub(super) mod world;
 

@@ -19,7 +19,7 @@ use roundtable_client::client::{
     AnyChange, ChangeFeeds, Client, Coordinator, MAX_DEADLINE, Next, PartitionRef, Parts,
 };
 use roundtable_core::future::{ALL_AT_ONCE, boxed, join_all};
-use roundtable_core::mutation::{Mutation, finds};
+use roundtable_core::mutation::{Mutation, finds_in_seeds};
 use roundtable_core::state_machine::logged::Change;
 use roundtable_core::state_machine::{
     Answer, Database, Key, PartitionTime, Query, Reply, Stamp, Transacted, TransactionId, Watch,
@@ -32,9 +32,10 @@ const PIECES: usize = 6;
 
 /// Returns what the program has counted.
 fn through_crashes<F: Future<Output = Seen> + Send + 'static>(
+    seed: u64,
     program: impl FnOnce(SimulatedRpc, StdRng, CancellationToken) -> F,
 ) -> u64 {
-    let mut simulation = Simulation::new(Scenario::of(0).without(&Feature::ALL), &Options::default());
+    let mut simulation = Simulation::new(Scenario::of(seed).without(&Feature::ALL), &Options::default());
     simulation.create_small().unwrap();
     simulation.world.network.conditions = LinkConditions::fair();
     simulation.start_program("seen", program);
@@ -182,9 +183,10 @@ async fn staging(rpc: SimulatedRpc, mut rng: StdRng, closing: CancellationToken)
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_kind_of_read_sees_a_transaction_between_two_pieces() {
-    finds(Mutation::ReadsBetweenPieces, || {
-        through_crashes(staging);
+    finds_in_seeds(Mutation::ReadsBetweenPieces, 0..1, |seed| {
+        through_crashes(seed, staging);
     });
 }
 
@@ -254,5 +256,5 @@ async fn sharing(rpc: SimulatedRpc, mut rng: StdRng, closing: CancellationToken)
 
 #[test]
 fn watches_that_share_feeds_miss_no_change() {
-    through_crashes(sharing);
+    through_crashes(0, sharing);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{PARTITIONS, Scenario, for_seeds, keys, partition_of, read};
 use crate::sim::invariants::one_holder;
 use roundtable_core::id::{NodeId, PartitionId, SessionId};
-use roundtable_core::mutation::{Mutation, finds};
+use roundtable_core::mutation::{Mutation, finds_in_seeds};
 use roundtable_core::ring::{Growth, RingPosition};
 use roundtable_core::state_machine::{Answer, Operation, Origin, Query, Reply};
 use roundtable_core::wire::{
@@ -66,8 +66,8 @@ fn a_node_that_was_off_during_the_growth_catches_up() {
 
 #[test]
 fn a_survivor_that_missed_the_split_has_the_keys_of_both_halves() {
-    finds(Mutation::RecoveryMissesSplit, || {
-        let mut scenario = Scenario::new(1);
+    finds_in_seeds(Mutation::RecoveryMissesSplit, 1..2, |seed| {
+        let mut scenario = Scenario::new(seed);
         let nodes = scenario.filled();
         let survivor = nodes[2];
         scenario.world.crash(survivor, false);
@@ -99,8 +99,8 @@ fn a_survivor_that_missed_the_split_has_the_keys_of_both_halves() {
 
 #[test]
 fn a_leader_that_applies_its_split_last_hides_no_write_to_the_child() {
-    finds(Mutation::LeaseBehindSplit, || {
-        let mut scenario = Scenario::new(1);
+    finds_in_seeds(Mutation::LeaseBehindSplit, 1..2, |seed| {
+        let mut scenario = Scenario::new(seed);
         let nodes = scenario.filled();
         let halves = scenario.world.division_at(1);
         let half_of = |key: &String| halves.holding(RingPosition::of_key(key.as_bytes())).id();
@@ -138,8 +138,8 @@ fn a_leader_that_applies_its_split_last_hides_no_write_to_the_child() {
 
 #[test]
 fn a_restore_delays_the_split_under_a_new_leader_too() {
-    finds(Mutation::NewLeaderEndsRestore, || {
-        let mut scenario = Scenario::new(1);
+    finds_in_seeds(Mutation::NewLeaderEndsRestore, 1..2, |seed| {
+        let mut scenario = Scenario::new(seed);
         let nodes = scenario.swarm(3);
         let (swarm, partition) = (scenario.swarm_of(nodes[0]), PartitionId(0));
         let leader = scenario.world.ring().owner(partition).unwrap();
@@ -163,8 +163,8 @@ fn a_restore_delays_the_split_under_a_new_leader_too() {
 
 #[test]
 fn halves_for_a_node_that_is_away_do_not_fill_the_others() {
-    finds(Mutation::HalvesUnbounded, || {
-        let mut scenario = Scenario::new(1);
+    finds_in_seeds(Mutation::HalvesUnbounded, 1..2, |seed| {
+        let mut scenario = Scenario::new(seed);
         let nodes = scenario.filled();
         scenario.put_all(&nodes, keys(100), &"large".repeat(4000));
         scenario.world.crash(nodes[2], false);
@@ -185,8 +185,8 @@ fn halves_for_a_node_that_is_away_do_not_fill_the_others() {
 /// Writes may fill a node after `Client::grow` has checked its room.
 #[test]
 fn nodes_close_to_their_limit_grow_without_reaching_it() {
-    finds(Mutation::HalfCountedTwice, || {
-        let mut scenario = Scenario::new(1);
+    finds_in_seeds(Mutation::HalfCountedTwice, 1..2, |seed| {
+        let mut scenario = Scenario::new(seed);
         let nodes = scenario.filled();
         scenario.put_all(&nodes, keys(100), &"large".repeat(4000));
         scenario.run(Duration::from_secs(5));
@@ -227,8 +227,8 @@ fn a_renewal_of_the_lower_half_is_no_answer_for_the_whole() {
 
 #[test]
 fn a_swarm_that_has_grown_is_whole_after_a_power_cut() {
-    finds(Mutation::RestartDropsChildren, || {
-        let mut scenario = Scenario::new(1);
+    finds_in_seeds(Mutation::RestartDropsChildren, 1..2, |seed| {
+        let mut scenario = Scenario::new(seed);
         let nodes = scenario.filled();
         scenario.grow(nodes[0]);
         scenario.check_grown(nodes[0]);
@@ -243,8 +243,8 @@ fn a_swarm_that_has_grown_is_whole_after_a_power_cut() {
 
 #[test]
 fn a_partition_that_was_split_says_whether_it_has_applied_a_write() {
-    finds(Mutation::RetryNotRecalled, || {
-        let mut scenario = Scenario::new(1);
+    finds_in_seeds(Mutation::RetryNotRecalled, 1..2, |seed| {
+        let mut scenario = Scenario::new(seed);
         let node = scenario.swarm(1)[0];
         let (swarm, partition) = (scenario.swarm_of(node), PartitionId(0));
         let operation = Operation::Increment { key: scenario.world.key_in(partition, "key"), by: 1 };

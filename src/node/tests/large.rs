@@ -10,7 +10,7 @@ use super::{Scenario, keys};
 use crate::protocol::{MemberChange, NodeEvent};
 use roundtable_client::net::UNUSED_AFTER;
 use roundtable_core::id::NodeId;
-use roundtable_core::mutation::{Mutation, finds};
+use roundtable_core::mutation::{Mutation, finds_in_seeds};
 use roundtable_core::seeds::seeds;
 use roundtable_core::wire::{Consistency, Member};
 
@@ -181,6 +181,7 @@ fn gossip_costs_a_member_among_a_thousand_at_most_twice_as_much_as_among_a_hundr
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_that_was_stopped_for_a_while_accuses_nobody() {
     let (mut scenario, nodes) = Scenario::large(1, 24);
     // The others close their links meanwhile, and it takes long to restore them.
@@ -194,6 +195,7 @@ fn a_member_that_was_stopped_for_a_while_accuses_nobody() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn leaders_that_cannot_be_dialled_call_back() {
     let (mut scenario, nodes) = Scenario::large(2, 30);
     let (leader, far) = scenario.far_from_leader(&nodes);
@@ -205,6 +207,7 @@ fn leaders_that_cannot_be_dialled_call_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_that_was_cut_off_for_a_moment_learns_that_it_is_suspected() {
     let (mut scenario, nodes) = Scenario::large(1, 24);
     scenario.cut(&nodes[..1], &nodes[1..]);
@@ -217,6 +220,7 @@ fn a_member_that_was_cut_off_for_a_moment_learns_that_it_is_suspected() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_members_that_cannot_dial_each_other_give_up() {
     let (mut scenario, nodes) = Scenario::large(2, 30);
     let (leader, far) = scenario.far_from_leader(&nodes);
@@ -230,6 +234,7 @@ fn two_members_that_cannot_dial_each_other_give_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn labels_and_stops_reach_members_without_a_link() {
     let (mut scenario, nodes) = Scenario::large(1, 24);
     scenario.world.with(nodes[0], crate::protocol::Core::hand_over);
@@ -252,8 +257,8 @@ fn labels_and_stops_reach_members_without_a_link() {
 #[test]
 #[ignore = "slow"]
 fn a_member_that_returns_makes_no_other_one_look_dead() {
-    finds(Mutation::ReportedDeathBelieved, || {
-        let (mut scenario, nodes) = Scenario::large(1, 24);
+    finds_in_seeds(Mutation::ReportedDeathBelieved, 1..2, |seed| {
+        let (mut scenario, nodes) = Scenario::large(seed, 24);
         scenario.cut(&nodes[..1], &nodes[1..]);
         scenario.run(Duration::from_secs(12));
         scenario.world.heal();

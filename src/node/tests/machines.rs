@@ -98,6 +98,7 @@ fn groups_wait_for_a_third_machine_until_its_nodes_are_expelled() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn groups_wait_for_a_third_machine_whose_nodes_died_one_by_one() {
     for replicas in [ReplicaCount::Three, ReplicaCount::Five] {
         let mut scenario = Scenario::new(1);

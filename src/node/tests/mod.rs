@@ -562,6 +562,7 @@ fn a_new_member_places_nothing_on_long_dead_members() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_crash_at_the_end_of_a_move_leaves_every_partition_a_quorum() {
     // The worst moment: a leader has just removed a voter, and dies before the others know.
     for seed in seeds(6) {

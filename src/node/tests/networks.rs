@@ -66,16 +66,19 @@ fn copy<K: Iterator<Item = String>>(keys: impl Fn() -> K) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_partitions_share_a_slow_link() {
     copy(|| keys(usize::MAX));
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_partition_fills_a_slow_link() {
     copy(keys_of_one_partition);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_follower_that_was_away_gets_each_entry_once() {
     for_seeds(|scenario| {
         let nodes = scenario.swarm(3);

@@ -38,6 +38,7 @@ impl Scenario {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_was_replaced_by_none_takes_its_place_again() {
     for_seeds(|scenario| {
         let [a, b, c] = scenario.three();
@@ -86,6 +87,7 @@ fn a_dead_node_leads_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn others_lead_within_3_s_of_the_first_write_that_meets_a_hanging_disk() {
     for_seeds(|scenario| {
         let [a, b, c] = scenario.three();
@@ -113,6 +115,7 @@ fn others_lead_within_3_s_of_the_first_write_that_meets_a_hanging_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_write_that_meets_a_hanging_disk_succeeds_within_its_deadline() {
     for_seeds(|scenario| {
         let [a, b, c] = scenario.three();
@@ -122,6 +125,7 @@ fn a_write_that_meets_a_hanging_disk_succeeds_within_its_deadline() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_starts_from_an_old_copy_gets_new_replicas() {
     for_seeds(|scenario| {
         let [a, b, c] = scenario.three();

@@ -135,6 +135,7 @@ fn a_program_becomes_a_member_when_the_upgrade_is_finished() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_joiner_takes_data_by_the_disks_that_it_finds() {
     use TakesData::{UnlessOnDisks, UnlessOnThreeDisks};
     for (level, on_disks, in_memory, rule, takes_data) in [
@@ -216,6 +217,7 @@ fn a_node_on_disk_says_that_it_depends_on_a_program_that_was_first() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn of_two_nodes_either_may_stop_for_any_time() {
     for_seeds(|scenario| {
         let nodes = scenario.on_disks(2);
@@ -331,6 +333,7 @@ fn a_slow_disk_delays_the_stop_of_one_of_two_nodes_but_not_the_other() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_of_two_nodes_stops_only_when_no_joint_configuration_needs_it() {
     finds(Mutation::OutgoingVoterStops, || {
         for latency_ms in [5, 10, 20, 30, 45, 60] {

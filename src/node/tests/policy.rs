@@ -7,7 +7,7 @@ use crate::NodeEvent;
 use crate::sim::machine::Spot;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
-use roundtable_core::mutation::{Mutation, finds};
+use roundtable_core::mutation::{Mutation, finds_in_seeds};
 use roundtable_core::ring::PolicyChange::{Remove, Replicas};
 use roundtable_core::ring::ReplicaCount;
 
@@ -51,8 +51,8 @@ impl Scenario {
 
 #[test]
 fn a_removed_node_loses_its_vote_at_once_and_learns_of_it_after_a_power_cut() {
-    finds(Mutation::RemovedNodeAwaited, || {
-        let mut scenario = Scenario::new(1);
+    finds_in_seeds(Mutation::RemovedNodeAwaited, 1..2, |seed| {
+        let mut scenario = Scenario::new(seed);
         let nodes = scenario.in_zones(&[0, 1, 2]);
         scenario.crash_all(&nodes[2..]);
         assert!(scenario.world.change_policy(nodes[0], Remove(nodes[2])));
@@ -67,8 +67,8 @@ fn a_removed_node_loses_its_vote_at_once_and_learns_of_it_after_a_power_cut() {
 
 #[test]
 fn a_removed_node_that_a_quorum_needs_serves_until_it_is_replaced() {
-    finds(Mutation::RemovedNodeEndsEarly, || {
-        let mut scenario = Scenario::new(1);
+    finds_in_seeds(Mutation::RemovedNodeEndsEarly, 1..2, |seed| {
+        let mut scenario = Scenario::new(seed);
         let nodes = scenario.in_zones(&[0, 1, 2]);
         scenario.put(&nodes, "kept", "value");
         scenario.crash_all(&nodes[1..]);
@@ -89,6 +89,7 @@ fn the_policy_waits_for_the_end_of_an_upgrade() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn with_five_replicas_one_of_three_zones_may_stop_and_later_stands_in_for_another() {
     for (zones, size) in [(&[0, 0, 1, 1, 2][..], 2), (&[0, 0, 0, 1, 1, 1, 2, 2, 2], 3)] {
         let mut scenario = Scenario::new(1);

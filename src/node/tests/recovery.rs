@@ -4,7 +4,7 @@ use super::*;
 use crate::sim::network::SlowLink;
 use crate::sim::operator;
 use roundtable_client::recovery::{Findings, Outage};
-use roundtable_core::mutation::{Mutation, finds};
+use roundtable_core::mutation::{Mutation, finds, finds_in_seeds};
 use roundtable_core::ring::{Division, Growth, RingPosition};
 use roundtable_core::wire::{Grow, Member as _, PartitionStatus};
 
@@ -88,8 +88,8 @@ impl Scenario {
 
 #[test]
 fn one_of_two_nodes_is_lost_while_a_third_gains_its_vote() {
-    finds(Mutation::JointTakenForSimple, || {
-        let mut scenario = Scenario::new(1);
+    finds_in_seeds(Mutation::JointTakenForSimple, 1..2, |seed| {
+        let mut scenario = Scenario::new(seed);
         let [kept, lost] = scenario.on_disks(2)[..] else { unreachable!() };
         scenario.write_keys(&[kept], "value");
         scenario.world.network.conditions.latency_us = (20_000, 20_000);
@@ -109,8 +109,8 @@ fn one_of_two_nodes_is_lost_while_a_third_gains_its_vote() {
 
 #[test]
 fn a_learner_is_recovered_although_its_last_leader_is_linked() {
-    finds(Mutation::LearnerAwaitsLeader, || {
-        let mut scenario = Scenario::new(1);
+    finds_in_seeds(Mutation::LearnerAwaitsLeader, 1..2, |seed| {
+        let mut scenario = Scenario::new(seed);
         let [one, other] = scenario.on_disks(2)[..] else { unreachable!() };
         scenario.write_keys(&[one], "value");
         // Of equal copies, `recover` keeps that of the smallest node.
@@ -154,8 +154,8 @@ fn a_recovery_waits_for_a_change_that_counts_on_a_lost_node() {
 
 #[test]
 fn old_nodes_that_have_grown_neither_stop_a_recovered_one_nor_answer_for_it() {
-    finds(Mutation::OldGrowthBelieved, || {
-        let mut scenario = Scenario::new(1);
+    finds_in_seeds(Mutation::OldGrowthBelieved, 1..2, |seed| {
+        let mut scenario = Scenario::new(seed);
         let (survivor, old) = scenario.recovered_before_a_growth();
         // A restore holds up each split for 10 s.
         for partition in (0..PARTITIONS).map(PartitionId) {
@@ -184,8 +184,8 @@ fn old_nodes_that_have_grown_neither_stop_a_recovered_one_nor_answer_for_it() {
 
 #[test]
 fn a_recovered_partition_catches_up_with_a_growth_while_it_fills_a_learner() {
-    finds(Mutation::OldGrowthBelieved, || {
-        let mut scenario = Scenario::new(1);
+    finds_in_seeds(Mutation::OldGrowthBelieved, 1..2, |seed| {
+        let mut scenario = Scenario::new(seed);
         let (survivor, [old, _]) = scenario.recovered_before_a_growth();
         for partition in (0..PARTITIONS).map(PartitionId) {
             let key = String::from_utf8(scenario.world.key_in(partition, "large")).unwrap();

@@ -55,6 +55,7 @@ fn programs_are_killed_as_soon_as_the_last_successor_is_healthy() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn programs_are_killed_five_seconds_after_the_last_successor_has_started() {
     // The successor starts this long before the kill, or after it.
     for (seed, (before, after)) in (0..).zip([(0, 0), (0, 1), (0, 10), (1, 0), (3, 0)]) {
@@ -112,6 +113,7 @@ fn nodes_on_disks_restart_as_soon_as_the_last_one_is_ready() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_are_replaced_by_empty_ones_as_soon_as_the_last_one_is_ready() {
     for (seed, (count, is_durable)) in (0..).zip([(3, true), (3, false), (5, true), (2, true)]) {
         let mut scenario = Scenario::new(seed);

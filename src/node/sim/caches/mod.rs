@@ -4,7 +4,7 @@
 
 mod handovers;
 mod link;
-#[cfg(all(test, feature = "mutations"))]
+#[cfg(test)]
 mod planted;
 #[cfg(test)]
 mod tests;

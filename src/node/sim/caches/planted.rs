@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::super::features::{Feature, Scenario};
 use super::super::run::{Failure, Options, Simulation};
 use super::handovers::Handover;
-use roundtable_core::mutation::{Mutation, plant};
+use roundtable_core::mutation::{Mutation, search};
 
 /// Without a fault, nothing is violated. With each of these, some seed has a stale read.
 fn cause_stale_reads(mutations: &[Mutation], part: impl Fn(&mut Simulation) -> Result<(), Failure>) {
@@ -15,10 +15,11 @@ fn cause_stale_reads(mutations: &[Mutation], part: impl Fn(&mut Simulation) -> R
     };
     assert_eq!(failure(0), None);
     for mutation in mutations {
-        plant(Some(*mutation));
-        let property = (0..20).find_map(failure).map(|failure| failure.property);
-        plant(None);
-        assert_eq!(property.as_deref(), Some("cached reads are linearizable"), "{mutation:?}");
+        search(*mutation, 0..20, |seed| {
+            let Some(failure) = failure(seed) else { return false };
+            assert_eq!(failure.property, "cached reads are linearizable", "{mutation:?}");
+            true
+        });
     }
 }
 

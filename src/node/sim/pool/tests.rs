@@ -12,13 +12,13 @@ use crate::sim::run::{Options, Simulation};
 use crate::sim::{Feature, Scenario};
 use roundtable_client::client::DEFAULT_LEASE;
 use roundtable_core::id::NodeId;
-use roundtable_core::mutation::{Mutation, finds, planted};
+use roundtable_core::mutation::{Mutation, finds, finds_in_seeds, planted};
 use roundtable_core::wire::{Request, Response, Rpc, RpcError};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn small_swarm() -> Simulation {
-    let mut run = Simulation::new(Scenario::of(0).without(&Feature::ALL), &Options::default());
+fn small_swarm(seed: u64) -> Simulation {
+    let mut run = Simulation::new(Scenario::of(seed).without(&Feature::ALL), &Options::default());
     run.create_small().unwrap();
     run.world.network.conditions = LinkConditions::fair();
     run
@@ -26,8 +26,8 @@ fn small_swarm() -> Simulation {
 
 /// Runs the pool while each node crashes once. It must violate nothing, and this property with the fault planted.
 fn is_found_by(mutation: Mutation, property: &str) {
-    finds(mutation, || {
-        let mut simulation = small_swarm();
+    finds_in_seeds(mutation, 0..1, |seed| {
+        let mut simulation = small_swarm(seed);
         simulation.start_program("answered", run);
         for node in simulation.world.up() {
             simulation.run_for(5 * SECOND).unwrap();
@@ -109,7 +109,7 @@ impl Pool {
     }
 
     fn test<F: Future<Output = ()> + Send + 'static>(shards: u32, test: impl FnOnce(Self) -> F) {
-        let mut run = small_swarm();
+        let mut run = small_swarm(0);
         let pool = Self::new(run.library.rpc(), shards);
         let (ledger, test) = (pool.ledger.clone(), test(pool));
         let judged = async move {
@@ -201,8 +201,8 @@ fn a_slow_save_within_the_default_fails_no_request() {
 
 #[test]
 fn a_rolling_restart_of_the_nodes_fails_no_request() {
-    finds(Mutation::ShardQueuesNotDrained, || {
-        let mut run = small_swarm();
+    finds_in_seeds(Mutation::ShardQueuesNotDrained, 0..1, |seed| {
+        let mut run = small_swarm(seed);
         run.start_program("answered", async |rpc, _, closing| {
             let mut pool = Pool::new(rpc, SHARDS);
             let _members = [(); 2].map(|()| pool.start());

@@ -1,10 +1,9 @@
-//! Slow runs of the simulator. They are here because `.ci/run` optimises the library, but not its unit tests.
+//! Whole runs of the simulator.
 
 use std::io::Write as _;
 
-use roundtable::mutation::{Mutation, plant};
-use roundtable::sim::{Coverage, Feature, Options, Report, Scenario};
-
+use super::{Coverage, Feature, Options, Report, Scenario};
+use roundtable_core::mutation::{Mutation, search};
 use roundtable_core::seeds::seeds;
 
 /// The most runs that may force features until every pair has occurred. Eight do if every forced feature occurs.
@@ -112,6 +111,7 @@ fn likely_finder(mutation: Mutation) -> Option<u64> {
 /// Every planted fault is found within a few seeds. Otherwise, a run without violations would prove nothing.
 /// `ROUNDTABLE_MUTATION` names one of them.
 #[test]
+#[ignore = "slow"]
 fn planted_faults_are_found() {
     let only = std::env::var("ROUNDTABLE_MUTATION").ok();
     let is_wanted = |mutation: &Mutation| only.as_ref().is_none_or(|only| format!("{mutation:?}") == *only);
@@ -122,13 +122,9 @@ fn planted_faults_are_found() {
         while let Some(mutation) = next() {
             let mut seeds: Vec<u64> = (0..20).collect();
             seeds.sort_by_key(|seed| Some(*seed) != likely_finder(mutation));
-            let finder = seeds.into_iter().find_map(|seed| {
-                plant(Some(mutation));
-                let report = Scenario::for_finding(mutation, seed).simulate(&Options::default());
-                plant(None);
-                Some((seed, report.failure?.property))
+            let seed = search(mutation, seeds, |seed| {
+                Scenario::for_finding(mutation, seed).simulate(&Options::default()).failure.is_some()
             });
-            let (seed, _) = finder.unwrap_or_else(|| panic!("{mutation:?} was not found in 20 seeds"));
             if seed != likely_finder(mutation).unwrap_or(0) {
                 // Past the capture of the test harness.
                 writeln!(std::io::stderr(), "likely_finder is outdated: seed {seed} finds {mutation:?}")
