@@ -56,7 +56,9 @@ pub(super) fn risk(words: &[String]) -> Risk {
         // Any program may pass its last words on to a shell or an interpreter.
         if at == command && is_command { risk } else { risk.min(Risk::Unclear) }
     };
-    (0..words.len()).map(risk_at).max().unwrap_or(Risk::None)
+    // The words after a shell are its own, as the second `sh` is in `sh -c SCRIPT sh {}`.
+    let last = words.iter().position(|word| is_one_of(word, &SHELLS)).unwrap_or(words.len() - 1);
+    (0..=last).map(risk_at).max().unwrap_or(Risk::None)
 }
 
 fn of_shell(arguments: &[&str]) -> Risk {
