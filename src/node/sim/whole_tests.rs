@@ -94,11 +94,15 @@ fn a_queue_loses_no_job() {
 /// The seed to try first. An outdated one only costs time.
 fn likely_finder(mutation: Mutation) -> Option<u64> {
     Some(match mutation {
-        Mutation::EachAtItsOwnMoment | Mutation::EndedWaitReleases | Mutation::StaleLease => 1,
-        Mutation::AbortNotRecorded
-        | Mutation::ConditionsNotLocked
-        | Mutation::ReadsPassLocks
+        Mutation::CommitForgottenEarly
+        | Mutation::EndedWaitReleases
+        | Mutation::EntryBeforeFinish
+        | Mutation::LostHolderWrites
         | Mutation::ReleasedAfterCommit
+        | Mutation::StaleLease => 1,
+        Mutation::AbortNotRecorded
+        | Mutation::EachAtItsOwnMoment
+        | Mutation::ReadsPassLocks
         | Mutation::StalledDiskStopsNode
         | Mutation::WipedNodeVotes
         | Mutation::WriteBehindSplit => 2,
