@@ -32,8 +32,10 @@ impl Level {
     pub const FOUR: Self = Self(4);
     /// What came with version 0.1.4.
     pub const FIVE: Self = Self(5);
+    /// What came with version 0.1.5.
+    pub const SIX: Self = Self(6);
     /// The level of this program.
-    pub const LATEST: Self = Self::FIVE;
+    pub const LATEST: Self = Self::SIX;
 
     /// The level as a number.
     pub const fn get(self) -> u8 {

@@ -50,6 +50,8 @@ const FORMAT_OF_LEVEL_THREE: u8 = 8;
 const FORMAT_OF_LEVEL_FOUR: u8 = 9;
 /// First byte of the snapshot of a partition of level 5, whatever it holds.
 const FORMAT_OF_LEVEL_FIVE: u8 = 10;
+/// First byte of the snapshot of a partition of level 6, whatever it holds.
+const FORMAT_OF_LEVEL_SIX: u8 = 11;
 /// The SHA-1 of everything before it. It detects damage, not forgery: a node that can send snapshots can write keys
 /// anyway.
 const CHECKSUM_BYTES: usize = 20;

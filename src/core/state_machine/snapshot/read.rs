@@ -7,9 +7,9 @@ use bincode::config;
 use sha1::{Digest, Sha1};
 
 use super::{
-    CHECKSUM_BYTES, FORMAT, FORMAT_OF_LEVEL_FIVE, FORMAT_OF_LEVEL_FOUR, FORMAT_OF_LEVEL_THREE,
-    FORMAT_OF_LEVEL_TWO, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS, FORMAT_WITH_TRANSACTIONS, LEASE_IN_NOTE,
-    LENGTH_BYTES, Record, malformed,
+    CHECKSUM_BYTES, FORMAT, FORMAT_OF_LEVEL_FIVE, FORMAT_OF_LEVEL_FOUR, FORMAT_OF_LEVEL_SIX,
+    FORMAT_OF_LEVEL_THREE, FORMAT_OF_LEVEL_TWO, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS,
+    FORMAT_WITH_TRANSACTIONS, LEASE_IN_NOTE, LENGTH_BYTES, Record, malformed,
 };
 use crate::codec::{DecodeError, decode};
 use crate::dataset::Manifest;
@@ -140,7 +140,7 @@ impl Restoring {
         if self.format == 0 {
             match records.split_first() {
                 None => return Ok(0),
-                Some((format @ FORMAT..=FORMAT_OF_LEVEL_FIVE, rest)) => {
+                Some((format @ FORMAT..=FORMAT_OF_LEVEL_SIX, rest)) => {
                     (self.format, records) = (*format, rest);
                 }
                 Some(_) => return Err(malformed("unknown snapshot format")),
@@ -186,6 +186,7 @@ impl Restoring {
             return Err(malformed("snapshot has a version floor above the limit"));
         }
         let level = match self.format {
+            FORMAT_OF_LEVEL_SIX => Level::SIX,
             FORMAT_OF_LEVEL_FIVE => Level::FIVE,
             FORMAT_OF_LEVEL_FOUR => Level::FOUR,
             FORMAT_OF_LEVEL_THREE => Level::THREE,

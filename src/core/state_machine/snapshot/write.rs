@@ -8,8 +8,9 @@ use std::vec;
 use sha1::{Digest, Sha1};
 
 use super::{
-    FORMAT, FORMAT_OF_LEVEL_FIVE, FORMAT_OF_LEVEL_FOUR, FORMAT_OF_LEVEL_THREE, FORMAT_OF_LEVEL_TWO,
-    FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS, FORMAT_WITH_TRANSACTIONS, LEASE_IN_NOTE, LENGTH_BYTES, Record,
+    FORMAT, FORMAT_OF_LEVEL_FIVE, FORMAT_OF_LEVEL_FOUR, FORMAT_OF_LEVEL_SIX, FORMAT_OF_LEVEL_THREE,
+    FORMAT_OF_LEVEL_TWO, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS, FORMAT_WITH_TRANSACTIONS, LEASE_IN_NOTE,
+    LENGTH_BYTES, Record,
 };
 use crate::codec::{encode, encode_into};
 use crate::id::FencingToken;
@@ -80,6 +81,7 @@ impl Frozen {
     pub(in crate::state_machine) fn new(state: &StateMachine, level: Level) -> Self {
         let mut buffer = Vec::new();
         buffer.push(match state.datasets.is_empty() {
+            _ if level >= Level::SIX => FORMAT_OF_LEVEL_SIX,
             _ if level >= Level::FIVE => FORMAT_OF_LEVEL_FIVE,
             _ if level >= Level::FOUR => FORMAT_OF_LEVEL_FOUR,
             _ if level >= Level::THREE => FORMAT_OF_LEVEL_THREE,
