@@ -186,6 +186,14 @@ pub enum Mutation {
     OlderVoterGetsLead,
     /// A client goes on asking a former leader for as long as that forwards its requests.
     ClientKeepsDetour,
+    /// Each entry about a lock makes the leader look at all its waiters.
+    EveryWaiterLooks,
+    /// Nodes propose, and clients send, every write at once.
+    WritesPassAtOnce,
+    /// Writes that wait are served in the order of their arrival.
+    WritesWaitInOneLine,
+    /// A leader proposes each attempt of a write.
+    RetryProposedAgain,
 }
 
 /// Whether this fault is planted on this thread.

@@ -21,9 +21,15 @@ pub struct Observed {
     pub written: Vec<(PartitionId, u8, Vec<u8>)>,
     /// The keys and values that partitions wrote when a transaction that they had prepared committed.
     pub committed: Vec<(Vec<u8>, Vec<u8>)>,
+    /// How often a leader has looked whether a wait is over.
+    pub looks: usize,
 }
 
 impl Observed {
+    pub(super) fn look_at_waits(&mut self, count: usize) {
+        self.looks += count;
+    }
+
     pub(super) fn found(&mut self, partition: PartitionId, (index, term): (u64, u64), voters: &[u64]) {
         self.founded.push(AppliedConfig {
             partition,

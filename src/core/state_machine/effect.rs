@@ -227,6 +227,22 @@ impl Operation {
         }
     }
 
+    /// Whether a holder or other clients suffer while the operation waits: it renews or ends a claim, or goes on with a
+    /// transaction that has locked keys.
+    #[doc(hidden)]
+    pub fn keeps_promise(&self) -> bool {
+        matches!(
+            self,
+            Self::Renew { .. }
+                | Self::Release { .. }
+                | Self::Unregister { .. }
+                | Self::Stage { after: Some(_), .. }
+                | Self::Commit { .. }
+                | Self::CommitStaged { .. }
+                | Self::Abandon { .. }
+        )
+    }
+
     /// Whether the operation may add data to the partition: a sealed partition refuses it.
     pub fn is_about_content(&self) -> bool {
         self.key().is_some() || matches!(self.effect().target, Target::Imported(_))

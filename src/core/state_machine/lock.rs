@@ -553,7 +553,10 @@ impl LockTable {
     fn ahead(&self, claim: Claim) -> u32 {
         let Some(entry) = self.claims.get(&claim) else { return 0 };
         let Some(lock) = self.by_name.get(&entry.name) else { return 0 };
-        let waiting = lock.waiters.range(..(entry.arrival, claim)).count();
+        let own = (entry.arrival, claim);
+        // A new waiter is the last, and needs no count.
+        let is_last = lock.waiters.last() == Some(&own);
+        let waiting = if is_last { lock.waiters.len() - 1 } else { lock.waiters.range(..own).count() };
         count(lock.holders.len() + waiting)
     }
 
@@ -563,6 +566,22 @@ impl LockTable {
             Some(Some(token)) => ClaimState::Held { token },
             Some(None) => ClaimState::Waiting { ahead: self.ahead(claim) },
         }
+    }
+
+    /// Whether [`LockTable::claim_state`] is [`ClaimState::Waiting`], without counting the claims ahead.
+    pub(super) fn is_waiting(&self, name: &[u8], claim: Claim) -> bool {
+        self.claims.get(&claim).is_some_and(|entry| entry.name == name && entry.token.is_none())
+    }
+
+    /// The holders of a lock that have a higher token.
+    pub(super) fn granted_after(&self, name: &[u8], token: FencingToken) -> impl Iterator<Item = Claim> {
+        let holders = self.by_name.get(name).into_iter().flat_map(|lock| lock.holders.iter().rev());
+        holders.take_while(move |(theirs, _)| *theirs > token).map(|(_, claim)| *claim)
+    }
+
+    /// The locks of the claims whose leases are over at a time.
+    pub(super) fn names_due_by(&self, now: PartitionTime) -> impl Iterator<Item = &[u8]> {
+        self.due_by(now).map(|claim| &self.claims[&claim].name[..])
     }
 
     /// When the holders of a name or their notes changed last; `None`: the lock is free.

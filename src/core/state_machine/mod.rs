@@ -117,6 +117,7 @@ pub use transaction::{MAX_STAGED_BYTES, MAX_STAGED_KEYS};
 #[cfg(feature = "member")]
 pub(crate) use work::SLICE_US;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -654,15 +655,15 @@ impl StateMachine {
             {
                 Some(self.query(&Query::Get { key: key.clone() }))
             }
-            Watch::Claim { name, claim } => match self.locks.claim_state(name, *claim) {
-                ClaimState::Waiting { .. } => None,
-                state => Some(Answer::Claim(state)),
-            },
+            Watch::Claim { name, claim } if !self.locks.is_waiting(name, *claim) => {
+                Some(Answer::Claim(self.locks.claim_state(name, *claim)))
+            }
             Watch::Lock { name, seen } if self.locks.changed(name) != *seen => {
                 Some(Answer::Lock(self.locks.view(name, self.time)))
             }
             // Unchanged, or known only to the leader.
             Watch::Key { .. }
+            | Watch::Claim { .. }
             | Watch::Lock { .. }
             | Watch::Prefix { .. }
             | Watch::Events { .. }
@@ -696,6 +697,26 @@ impl StateMachine {
             .each()
             .flat_map(move |(database, keys)| keys.due_by(at).map(move |name| database.key(name)))
             .chain(lapsed)
+    }
+
+    /// The names of the keys and locks that a command of this time changes before its operation begins.
+    pub(crate) fn names_due(&self, at: PartitionTime) -> BTreeSet<Vec<u8>> {
+        let at = at.max(self.time);
+        self.keys_due(at).map(|key| key.name).chain(self.locks.names_due_by(at).map(Vec::from)).collect()
+    }
+
+    /// The highest fencing token that a lock has granted.
+    pub(crate) fn last_token(&self) -> FencingToken {
+        self.locks.last_token()
+    }
+
+    /// The holders of a lock that have a higher token.
+    pub(crate) fn granted_after(&self, name: &[u8], token: FencingToken) -> impl Iterator<Item = Claim> {
+        self.locks.granted_after(name, token)
+    }
+
+    pub(crate) fn is_held(&self, lock: &[u8]) -> bool {
+        self.locks.changed(lock).is_some()
     }
 
     /// When the next key, lease or session is due: the leader then proposes [`Operation::Advance`].

@@ -58,6 +58,8 @@ use roundtable_core::wire::RpcError;
 const UNREAD: &str = "the other side does not read what it asked for";
 /// Maximum number of a peer's unanswered requests, per link. Further ones are refused as overloaded.
 const MAX_UNANSWERED_REQUESTS: usize = 4096;
+/// Maximum number of a peer's requests that only wait for a change, per link. They don't count as unanswered.
+const MAX_WAITING_REQUESTS: usize = 8192;
 /// Maximum number of a peer's requests and messages that the handler has not processed yet, per link. The reader pauses
 /// at this limit, so that other peers wait for these at most, and not for everything that one peer sends.
 const MAX_UNHANDLED: usize = 256;
@@ -112,6 +114,7 @@ pub(crate) struct Link {
     /// The highest id of a request that the handler has got; [`SAID_GOODBYE`] once it gets no more.
     last_taken: AtomicU64,
     unanswered: AtomicUsize,
+    waiting: AtomicUsize,
     unhandled: Arc<Semaphore>,
     /// Number of successful reads on both substreams. It grows as long as the peer is alive.
     reads: AtomicU64,
@@ -184,6 +187,7 @@ impl Link {
             refuses_requests: AtomicBool::new(false),
             last_taken: AtomicU64::new(0),
             unanswered: AtomicUsize::new(0),
+            waiting: AtomicUsize::new(0),
             unhandled: Arc::new(Semaphore::new(MAX_UNHANDLED)),
             reads: AtomicU64::new(0),
             always_watches: AtomicBool::new(true),
@@ -471,6 +475,7 @@ pub struct Responder {
     link: Arc<Link>,
     id: u64,
     answered: bool,
+    is_waiting: bool,
 }
 
 impl Responder {
@@ -497,6 +502,16 @@ impl Responder {
         (!is_out).then_some(self.link.node)
     }
 
+    /// The request only waits for a change, so it leaves the link's room for work to others. `false`: too many wait.
+    #[doc(hidden)]
+    pub fn begin_wait(&mut self) -> bool {
+        if !std::mem::replace(&mut self.is_waiting, true) {
+            self.link.unanswered.fetch_sub(1, Ordering::Relaxed);
+            self.link.waiting.fetch_add(1, Ordering::Relaxed);
+        }
+        self.link.waiting.load(Ordering::Relaxed) <= MAX_WAITING_REQUESTS
+    }
+
     /// Sends the response; at most [`MAX_MESSAGE_BYTES`](roundtable_core::codec::MAX_MESSAGE_BYTES). If it is too large or the
     /// queue is full, the caller learns that there is no response.
     #[expect(clippy::needless_pass_by_value, reason = "callers have encoded it for this")]
@@ -508,7 +523,8 @@ impl Responder {
 
 impl Drop for Responder {
     fn drop(&mut self) {
-        self.link.unanswered.fetch_sub(1, Ordering::Relaxed);
+        let count = if self.is_waiting { &self.link.waiting } else { &self.link.unanswered };
+        count.fetch_sub(1, Ordering::Relaxed);
         if !self.answered {
             self.link.push_control(FrameKind::NotServed, self.id);
         }
@@ -773,7 +789,7 @@ fn handle(
                 && link.last_taken.fetch_max(id, Ordering::Relaxed) != SAID_GOODBYE
             {
                 link.unanswered.fetch_add(1, Ordering::Relaxed);
-                let responder = Responder { link: Arc::clone(link), id, answered: false };
+                let responder = Responder { link: Arc::clone(link), id, answered: false, is_waiting: false };
                 inbound.request(link.node, body, responder, unhandled);
             } else {
                 link.push_control(FrameKind::Overloaded, id);
@@ -860,7 +876,7 @@ mod tests {
         // Nothing confirms the pieces of the large request.
         for (bytes, is_announced, seconds) in [(10, false, 1), (10, true, 30), (100_000, false, 30)] {
             let (link, started) = (link_with(Role::Member), Instant::now());
-            let first = Responder { link: link_with(Role::Client), id: 9, answered: true };
+            let first = Responder { link: link_with(Role::Client), id: 9, answered: true, is_waiting: false };
             let body = vec![0; bytes];
             let announce = async { is_announced.then(|| link.note_coming(1)) };
             let (outcome, _) = tokio::join!(link.call(&body, patience, limit, Some(&first)), announce);
@@ -889,6 +905,24 @@ mod tests {
             lock(&self.0).push(respond);
         }
         fn message(&self, _: NodeId, _: Bytes, _: Unhandled) {}
+    }
+
+    #[test]
+    fn waits_have_their_own_limit_and_leave_the_room_for_work() {
+        let (link, holding) = (link_with(Role::Member), Arc::new(Holding::default()));
+        let inbound: Arc<dyn Inbound> = holding.clone();
+        let ask = || {
+            let unhandled = Arc::clone(&link.unhandled).try_acquire_owned().ok().map(Unhandled);
+            let request = Frame { kind: FrameKind::Request, id: 1, body: Bytes::new() };
+            handle(&link, Channel::Requests, &inbound, request, unhandled);
+            lock(&holding.0).pop()
+        };
+        let wait = || ask().and_then(|mut responder| responder.begin_wait().then_some(responder));
+        let waits: Vec<_> = std::iter::from_fn(wait).collect();
+        let work: Vec<_> = std::iter::from_fn(ask).collect();
+        assert_eq!((waits.len(), work.len()), (MAX_WAITING_REQUESTS, MAX_UNANSWERED_REQUESTS));
+        drop((waits, work));
+        assert!(wait().is_some());
     }
 
     #[tokio::test(start_paused = true)]

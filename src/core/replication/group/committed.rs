@@ -144,7 +144,7 @@ impl Group {
     /// advance.
     pub(super) fn end_preparation(&mut self, index: u64, cx: &mut GroupContext) {
         if let (Some(keys), Some(lead)) = (mem::take(&mut self.committed.first).expired, &mut self.lead) {
-            lead.waits.watchers.notify(None, &self.machine, cx);
+            lead.waits.watchers.notify_all(&self.machine, cx);
             if keys > 0 {
                 lead.forget_changes(index, cx);
             }

@@ -29,7 +29,7 @@ impl Group {
         let requests = self.proposals.len() + self.lead.as_ref().map_or(0, LeaderState::table_entries);
         if self.checks.requests.allows(requests * ENTRY_BYTES) {
             self.proposals.check_invariants()?;
-            self.lead.iter().try_for_each(LeaderState::check_invariants)?;
+            self.lead.iter().try_for_each(|lead| lead.check_invariants(&self.machine))?;
         }
         if self.checks.checked != self.applied() && self.checks.state.allows(self.machine.memory()) {
             self.checks.checked = self.applied();

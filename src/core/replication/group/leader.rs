@@ -23,7 +23,7 @@ use crate::id::{NodeId, ReplicaId};
 use crate::invariant::Checked;
 use crate::replication::convert;
 use crate::replication::message::Body;
-use crate::state_machine::{Operation, PartitionTime};
+use crate::state_machine::{Operation, PartitionTime, StateMachine};
 use crate::time::Timestamp;
 use crate::vec_map::VecMap;
 
@@ -73,8 +73,8 @@ impl LeaderState {
         self.waits.watchers.len() + self.waits.leases.len() + self.waits.blocked.len() + recent
     }
 
-    pub(super) fn check_invariants(&self) -> Checked {
-        self.waits.watchers.check_invariants()?;
+    pub(super) fn check_invariants(&self, machine: &StateMachine) -> Checked {
+        self.waits.watchers.check_invariants(machine)?;
         self.waits.leases.check_invariants()?;
         self.waits.blocked.check_invariants()?;
         self.recent.iter().try_for_each(RecentChanges::check_invariants)

@@ -11,7 +11,7 @@
 //! on, serves nothing, does not lead, and accepts no more entries (as if its disk were full), until a program that can
 //! read the entry continues with its log.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -466,7 +466,10 @@ impl Group {
         let has_blocked = self.lead.as_ref().is_some_and(|lead| !lead.waits.blocked.is_empty());
         let keys =
             if watched || has_blocked { self.machine.changed_by(&command.operation) } else { Vec::new() };
-        let expires = watched && self.machine.next_due().is_some_and(|due| due <= command.time);
+        let expired = if watched { self.machine.names_due(command.time) } else { BTreeSet::new() };
+        let last_token = self.machine.last_token();
+        let released =
+            if let Operation::Release { claim, .. } = command.operation { Some(claim) } else { None };
         let target = command.operation.effect().target;
         let releases = matches!(target, Target::Held(_));
         let locks = matches!(target, Target::Part(_, Step::Prepare | Step::Commit(_)))
@@ -502,14 +505,15 @@ impl Group {
             lead.priority_keys.insert(key.to_vec(), cx.now + WRITE_PRIORITY);
         }
         if let Some(lead) = &mut self.lead {
-            if watched && (expires || clears) {
-                lead.waits.watchers.notify(None, &self.machine, cx);
-            } else {
-                for (key, _) in &keys {
-                    lead.waits.watchers.notify(Some(&key.name), &self.machine, cx);
-                }
+            if clears {
+                lead.waits.watchers.notify_all(&self.machine, cx);
+            }
+            for name in expired {
+                lead.waits.watchers.notify(&name, &self.machine, cx);
             }
             for (key, _) in &keys {
+                let claims = self.machine.granted_after(&key.name, last_token).chain(released);
+                lead.waits.watchers.notify_claims(&key.name, claims, &self.machine, cx);
                 lead.waits.blocked.notify(key, &self.machine, cx);
             }
         }

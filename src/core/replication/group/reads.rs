@@ -24,13 +24,13 @@ use super::{Group, GroupContext, RaftCore};
 use crate::id::Version;
 use crate::mutation::{Mutation, planted};
 use crate::replication::{Outcome, Refusal};
-use crate::state_machine::{Answer, Database, Query, StateMachine, Watch};
+use crate::state_machine::{Answer, Database, MAX_WAITERS, Query, StateMachine, Watch};
 use crate::time::Timestamp;
 
 /// Maximum number of reads of one group that wait for a round.
 const MAX_READS: usize = 4096;
-/// Maximum number of waits of one group.
-pub(super) const MAX_WATCHERS: usize = 4096;
+/// Maximum number of waits of one group: for all waiters of a lock, and as many others.
+pub(super) const MAX_WATCHERS: usize = 2 * MAX_WAITERS;
 /// Maximum number of reads of one group that wait for transactions.
 const MAX_LOCKED_READS: usize = 4096;
 /// Longest wait of a read for a transaction. The client then knows why it waits, and asks again.

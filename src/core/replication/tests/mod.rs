@@ -21,6 +21,7 @@ mod sim;
 mod time;
 mod transcript;
 mod versions;
+mod waiters;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
