@@ -64,6 +64,13 @@ groups:
           summary: "{{ $labels.instance }} refuses clients at its {{ $labels.port }} port"
           description: "Raise its limit of open files, or add nodes."
 
+      - alert: RoundtableOverloaded
+        expr: avg_over_time(roundtable_overloaded[10m]) > 0.5
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} gets more work than it can do"
+          description: "Writes wait or are refused. Slow the busiest client down, or add nodes."
+
       - alert: RoundtableSlow
         expr: >
           histogram_quantile(0.99, sum by (instance, le)

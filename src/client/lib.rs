@@ -89,6 +89,7 @@ pub mod client {
     pub use crate::routing::any_rpc::{AnyRpc, Erasable};
     pub use crate::routing::call::unexpected;
     pub use crate::routing::map::{Map, PartitionRef};
+    pub use crate::routing::send_windows::{SendPermit, SendWindows};
     pub use crate::shards::{
         MAX_SHARD_BODY_BYTES, Owner, PoolMember, Serve, Shard, ShardError, ShardQueues, ShardRequest,
         ShardResult, Shards,

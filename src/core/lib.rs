@@ -63,6 +63,8 @@ pub mod log;
 #[doc(hidden)]
 pub mod mutation;
 #[doc(hidden)]
+pub mod overload;
+#[doc(hidden)]
 pub mod pace;
 #[doc(hidden)]
 pub mod private;

@@ -5,9 +5,7 @@
 use roundtable_core::state_machine::logged::Change;
 use roundtable_core::state_machine::{KeyWrite, Query, Reply, Target};
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{
-    LATENCY_BOUNDS_US, Latency, Request, RequestKind, RequestMetrics, RequestOutcome, Response,
-};
+use roundtable_core::wire::{Latency, Request, RequestKind, RequestMetrics, RequestOutcome, Response};
 
 /// A request about a partition that is not answered yet.
 #[derive(Debug, Clone, Copy)]
@@ -36,10 +34,7 @@ impl Counters {
     pub(super) fn answered(&mut self, request: Counted, response: &Response, now: Timestamp) {
         let Counted { kind, arrived } = request;
         self.outcomes[kind as usize][outcome(response) as usize] += 1;
-        let took_us = u64::try_from(now.since(arrived).as_micros()).unwrap_or(u64::MAX);
-        let latency = &mut self.latencies[kind as usize];
-        latency.buckets[LATENCY_BOUNDS_US.partition_point(|bound| *bound < took_us)] += 1;
-        latency.sum_us = latency.sum_us.saturating_add(took_us);
+        self.latencies[kind as usize].add(now.since(arrived));
     }
 
     /// Another node answers a request.

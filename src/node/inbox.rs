@@ -111,6 +111,22 @@ impl Respond {
     }
 }
 
+/// Counts the requests that a node refuses as overloaded outside its core.
+#[derive(Debug, Default)]
+pub(super) struct Refusals(AtomicU64);
+
+impl Refusals {
+    pub(super) fn refuse(&self, respond: Respond) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        respond.send(Response::Refused(Refusal::Overloaded));
+    }
+
+    /// Those since the last call.
+    pub(super) fn take(&self) -> u64 {
+        self.0.swap(0, Ordering::Relaxed)
+    }
+}
+
 /// The responses to a batch of renewals, sent together once the last one is known.
 #[derive(Debug)]
 pub(super) struct RenewalBatch(Mutex<Answers>);
@@ -192,6 +208,7 @@ pub(super) struct Inlet {
     shards: Arc<ShardQueues>,
     pub(super) invitations: Arc<InvitationService>,
     warnings: Arc<Mutex<WarningLimiter>>,
+    refusals: Arc<Refusals>,
 }
 
 /// The receiving end of an [`Inlet`].
@@ -202,6 +219,7 @@ pub(super) struct Inbox {
     pub(super) wake: Arc<Notify>,
     pub(super) last_iteration: Arc<LastIteration>,
     pub(super) older_work: Arc<OlderWork>,
+    pub(super) refusals: Arc<Refusals>,
 }
 
 /// When the node's task last ran, in microseconds of a clock that counts suspended time.
@@ -226,7 +244,7 @@ pub(super) fn inlet(blocks: Arc<Blocks>, work: WorkQueue, memory_limit: u64) -> 
     let links = Arc::new(LinkChanges::default());
     let wake = Arc::new(Notify::new());
     let last_iteration = Arc::new(LastIteration(AtomicU64::new(Clock.now().as_micros())));
-    let older_work = Arc::default();
+    let (older_work, refusals) = (Arc::default(), Arc::default());
     let inlet = Inlet {
         inputs: sender,
         links: Arc::clone(&links),
@@ -243,8 +261,9 @@ pub(super) fn inlet(blocks: Arc<Blocks>, work: WorkQueue, memory_limit: u64) -> 
         shards: Arc::default(),
         invitations: Arc::default(),
         warnings: Arc::default(),
+        refusals: Arc::clone(&refusals),
     };
-    (inlet, Inbox { inputs: receiver, links, wake, last_iteration, older_work })
+    (inlet, Inbox { inputs: receiver, links, wake, last_iteration, older_work, refusals })
 }
 
 impl Inlet {
@@ -274,14 +293,14 @@ impl Inlet {
         from: NodeId,
         rights: &Rights,
         body: &Bytes,
-        respond: Respond,
+        mut respond: Respond,
         unhandled: Option<Unhandled>,
     ) {
         let arrived = Clock.now();
         let Some(mut bytes) =
             take_share(&self.request_bytes, body.len()).filter(|_| !self.last_iteration.is_long_ago(arrived))
         else {
-            return respond.send(Response::Refused(Refusal::Overloaded));
+            return self.refusals.refuse(respond);
         };
         let request: Request = match decode(body) {
             Ok(request) => request,
@@ -327,10 +346,15 @@ impl Inlet {
             }
             request => request,
         };
+        if let (Request::Wait { .. }, Respond::There(peer)) = (&request, &mut respond)
+            && !peer.begin_wait()
+        {
+            return self.refusals.refuse(respond);
+        }
         let more = request.held_bytes().saturating_sub(body.len());
         if more > 0 {
             let Some(more) = take_share(&self.request_bytes, more) else {
-                return respond.send(Response::Refused(Refusal::Overloaded));
+                return self.refusals.refuse(respond);
             };
             bytes.merge(more);
         }
@@ -351,7 +375,7 @@ impl Inlet {
         if let Err(full) = self.inputs.try_send(input)
             && let Input::Request { respond, .. } | Input::Relay { respond, .. } = full.into_inner()
         {
-            respond.send(Response::Refused(Refusal::Overloaded));
+            self.refusals.refuse(respond);
         }
     }
 

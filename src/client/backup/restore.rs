@@ -158,7 +158,7 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
     if view.is_growing() {
         return Err(Error::Split.into());
     }
-    let target = RestoreTarget { client: client.clone(), backup: verified.backup };
+    let target = RestoreTarget { client: client.for_bulk(), backup: verified.backup };
 
     let (partitions, above) = (&*view, verified.above);
     let contents = target.all(partitions, RestoreTarget::contents).await?;

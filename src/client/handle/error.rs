@@ -42,8 +42,8 @@ pub enum Error {
     /// The client cannot reach a majority of the key's replicas. Not applied.
     #[error("no quorum: no majority of the key's replicas can be reached")]
     NoQuorum,
-    /// The nodes, this client's window of unfinished writes, or the partition's table of recent writers were full until
-    /// the deadline. Not applied.
+    /// The swarm had no room for the request until the deadline: it gets more work than it can do, or the partition's table
+    /// of recent writers is full. Not applied.
     #[error(
         "overloaded: too many requests at once, or {MAX_SESSIONS} clients wrote to the partition within 3 minutes"
     )]

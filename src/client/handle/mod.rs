@@ -45,6 +45,7 @@ use roundtable_core::state_machine::{Answer, MAX_DEADLINE, Operation, Query, Rep
 
 use crate::routing::call::{Action, Call, ask, unexpected};
 use crate::routing::router::Router;
+use crate::routing::send_windows::SendWindows;
 use crate::routing::session::Session;
 use background::Background;
 use roundtable_core::sync::lock;
@@ -78,6 +79,11 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 /// Cancelling a read or a wait, as `select!` and `timeout` do, has no effect. A cancelled write, transaction or request to a
 /// shard may still be applied, once and as a whole. Calls that differ from this say so.
 ///
+/// # Overload
+///
+/// Start as many writes at once as you like. The client sends them as fast as the swarm answers, and renewals and releases
+/// first. A write whose turn doesn't come within its deadline fails with [`Error::Overloaded`], and is not applied.
+///
 /// # Blocking
 ///
 /// Renewals run on the Tokio runtime that started the node or the connection, and need one free worker. If tasks block all
@@ -105,6 +111,7 @@ type SubscribersSlot = Mutex<Option<Arc<dyn Any + Send + Sync>>>;
 pub(crate) struct ClientState {
     pub(crate) router: Router,
     pub(crate) session: Arc<Session>,
+    pub(crate) windows: SendWindows,
     pub(crate) clock: Clock,
     pub(crate) background: Background,
     pub(crate) ending: ending::Ending,
@@ -121,6 +128,8 @@ impl ClientState {
         let keeper = Arc::default();
         Arc::new(Self {
             session: Arc::new(Session::new(SessionId(rng.random()))),
+            // Each write that waits is in the memory of its caller.
+            windows: SendWindows::new(Arc::clone(&clock), usize::MAX),
             background: Background::new(&rpc),
             ending: ending::Ending::default(),
             router: Router::new(rpc, Arc::clone(&clock), rng, Arc::clone(&keeper)),
@@ -152,6 +161,12 @@ pub(crate) struct CallOptions {
     pub(crate) consistency: Consistency,
     /// The client's number as the holder of key leases; 0: it doesn't recompute a refused write.
     pub(crate) turn: u32,
+    /// The holder has key leases, so others wait for its write.
+    pub(crate) holds_keys: bool,
+    /// The connection of the Redis or HTTP client that this client works for: each has its own turns in a send window.
+    pub(crate) caller: u64,
+    /// The writes are part of a long transfer, which should slow down rather than fail: see [`Client::for_bulk`].
+    pub(crate) is_bulk: bool,
     /// The rights of the Redis or HTTP client that this client works for.
     pub(crate) rights: Rights,
     /// The caller can handle entries that are envelopes of collections.
@@ -171,6 +186,9 @@ impl CallOptions {
         timeout: DEFAULT_TIMEOUT,
         consistency: Consistency::Linearizable,
         turn: 0,
+        holds_keys: false,
+        caller: 0,
+        is_bulk: false,
         rights: Rights::Member,
         takes_envelopes: false,
         tells_unfinished: false,
@@ -227,6 +245,21 @@ impl<R: Rpc> Client<R> {
     #[must_use]
     pub fn with_quorum_wait(&self, wait: Duration) -> Self {
         self.with(|options| options.timeout = wait)
+    }
+
+    /// A clone for a long transfer. The time for which overload holds a write back doesn't count towards its deadline, up to
+    /// [`MAX_DEADLINE`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_bulk(&self) -> Self {
+        self.with(|options| options.is_bulk = true)
+    }
+
+    /// A clone for one connection of a port, which takes turns with the others.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_new_caller(&self) -> Self {
+        self.with(|options| options.caller = lock(&self.shared.router.rng).random())
     }
 
     /// A clone that waits for a quorum until its deadline.

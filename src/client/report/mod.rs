@@ -5,6 +5,7 @@ pub mod health;
 pub mod inbound;
 pub mod json;
 pub mod layout;
+pub mod load;
 pub mod location;
 pub mod may_stop;
 pub mod members;

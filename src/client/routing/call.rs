@@ -5,6 +5,9 @@
 //! without quorum for longer than a failover takes. The error then says whether the write may have been applied: once
 //! the answer to one attempt is lost, no later refusal can rule that out.
 //!
+//! A write first waits for room in the send window of its node. It gives up while an answer could still have come in time,
+//! so overload ends in a definite refusal.
+//!
 //! Every attempt names its swarm, and nodes of other swarms refuse it. If the swarm has dissolved, a write that may
 //! have been applied there ends as unknown; any other goes to the next swarm.
 //!
@@ -19,16 +22,17 @@ use rand::RngExt;
 use super::map::{Map, PartitionRef};
 use super::renewal_outbox::RenewalOutbox;
 use super::router::{Asked, NextNode};
+use super::send_windows::SendPermit;
 use super::session::InFlight;
 use crate::handle::error::Error;
 use crate::handle::{CallOptions, Client, ClientState};
 use roundtable_core::future::{Boxed, boxed};
-use roundtable_core::id::{NodeId, PartitionId, SessionId, SwarmId};
+use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::overload::Demand;
+use roundtable_core::pace::allowance;
 use roundtable_core::state_machine::Entry;
-use roundtable_core::state_machine::{
-    Answer, MAX_DEADLINE, Operation, Origin, Query, Reply, Transacted, Watch,
-};
+use roundtable_core::state_machine::{Answer, MAX_DEADLINE, Operation, Query, Reply, Transacted, Watch};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Listed, MAX_WAIT_MS, Refusal, Request, Response, Rpc, RpcError};
@@ -48,9 +52,6 @@ const MAX_PAUSE: Duration = Duration::from_millis(200);
 const MAX_HOPS: u32 = 4;
 
 const _: () = assert!(WAIT_SLICE.as_millis() <= MAX_WAIT_MS as u128);
-
-/// The origin of changes that need no session, because they can safely be repeated.
-const NO_SESSION: Origin = Origin { session: SessionId(0), sequence: 0, settled_below: 0 };
 
 /// The operation to run.
 pub(crate) enum Action {
@@ -97,8 +98,17 @@ pub(crate) enum Action {
 }
 
 impl Action {
+    fn operation(&self) -> Option<&Operation> {
+        match self {
+            Self::Write(operation)
+            | Self::WritePartition { operation, .. }
+            | Self::Commit { operation, .. } => Some(operation),
+            _ => None,
+        }
+    }
+
     fn is_write(&self) -> bool {
-        matches!(self, Self::Write(_) | Self::WritePartition { .. } | Self::Commit { .. })
+        self.operation().is_some()
     }
 }
 
@@ -165,7 +175,7 @@ impl UnansweredWrite {
     pub(crate) async fn finish(self, client: &Client) -> Result<Reply, Error> {
         let mut call = Call::new(client, Action::Write(self.operation));
         (call.in_flight, call.maybe_applied) = (Some(self.in_flight), true);
-        call.deadline = self.began + MAX_DEADLINE;
+        (call.began, call.deadline) = (self.began, self.began + MAX_DEADLINE);
         call.run().await?.reply()
     }
 }
@@ -176,6 +186,7 @@ pub(crate) struct Call<'a> {
     client: &'a ClientState,
     options: &'a CallOptions,
     action: Action,
+    began: Timestamp,
     deadline: Timestamp,
     /// The partition that a write of several keys or claims is bound to. If it is split, the write fails.
     whole: Option<PartitionRef>,
@@ -197,6 +208,8 @@ pub(crate) struct Call<'a> {
     in_flight: Option<InFlight>,
     /// A write was sent and not answered.
     maybe_applied: bool,
+    /// Only overload has held the call up since its deadline was set.
+    has_met_load: bool,
     /// An attempt is waiting for its answer.
     is_sending: bool,
     /// A leader answered that nothing changed yet.
@@ -215,6 +228,7 @@ impl<'a> Call<'a> {
             client,
             options,
             action,
+            began: now,
             deadline: now + options.deadline,
             whole: None,
             swarm: None,
@@ -228,6 +242,7 @@ impl<'a> Call<'a> {
             last: Error::Unreachable,
             in_flight: None,
             maybe_applied: false,
+            has_met_load: true,
             is_sending: false,
             was_answered: false,
             only_slice: None,
@@ -254,8 +269,7 @@ impl<'a> Call<'a> {
     pub(crate) fn take_unanswered(&mut self) -> Option<UnansweredWrite> {
         let Action::Write(operation) = &self.action else { return None };
         let in_flight = self.in_flight.take().filter(|_| self.maybe_applied || self.is_sending)?;
-        let began = self.deadline - self.options.deadline;
-        Some(UnansweredWrite { operation: operation.clone(), in_flight, began })
+        Some(UnansweredWrite { operation: operation.clone(), in_flight, began: self.began })
     }
 
     /// By reference, because the future would otherwise hold the call twice.
@@ -390,9 +404,6 @@ impl<'a> Call<'a> {
             self.asked = Asked::default();
             self.reset_no_quorum();
         }
-        if let Err(next) = self.number(place).await {
-            return next;
-        }
         let node = match router.target(&view, place.span.id(), &self.asked) {
             NextNode::Node(node) => node,
             NextNode::AllTried => return NextStep::Pause,
@@ -401,6 +412,14 @@ impl<'a> Call<'a> {
                 return NextStep::Pause;
             }
         };
+        // A write takes its number only now: a partition remembers few, and a renewal may need one.
+        let permit = match self.take_turn(node, place).await {
+            Ok(permit) => permit,
+            Err(error) => return NextStep::Fail(error),
+        };
+        if let Err(next) = self.number(place).await {
+            return next;
+        }
         let remaining = self.remaining();
         if remaining.is_zero() {
             return NextStep::Pause;
@@ -412,6 +431,9 @@ impl<'a> Call<'a> {
         self.is_sending = true;
         let answer = answer.await;
         self.is_sending = false;
+        if let Some(permit) = permit {
+            permit.finish(&answer);
+        }
         if !matches!(self.action, Action::Wait(_) | Action::WaitAt { .. }) {
             router.note_answer(remaining.saturating_sub(self.remaining()));
         }
@@ -513,6 +535,28 @@ impl<'a> Call<'a> {
         })
     }
 
+    /// Waits until a write may be sent to a node. `None`: it is a shared renewal, or no write, and needs no turn.
+    async fn take_turn(
+        &mut self,
+        node: NodeId,
+        place: PartitionRef,
+    ) -> Result<Option<SendPermit<'a>>, Error> {
+        let Some(operation) = self.action.operation().filter(|_| self.outbox.is_none()) else {
+            return Ok(None);
+        };
+        let mut demand = Demand::new(self.options.caller.into(), place.span.id(), operation);
+        // Later writes to its partition may be waiting for the number of a retry.
+        demand.keeps_promise |= self.options.holds_keys || self.in_flight.is_some();
+        let (asked_at, latest) = (self.client.now(), self.began + MAX_DEADLINE);
+        let left = if self.options.is_bulk { latest } else { self.deadline }.since(asked_at);
+        let limit = left.saturating_sub((left / 2).min(ATTEMPT_TIMEOUT));
+        let permit = self.client.windows.enter(node, demand, limit).await.ok_or(Error::Overloaded)?;
+        if self.options.is_bulk && std::mem::take(&mut self.has_met_load) {
+            self.deadline = latest.min(self.client.now() + self.options.deadline + allowance(demand.cost()));
+        }
+        Ok(Some(permit))
+    }
+
     /// Gives a write its sequence number for a partition.
     async fn number(&mut self, place: PartitionRef) -> Result<(), NextStep> {
         if !matches!(self.action, Action::Write(_)) {
@@ -561,7 +605,8 @@ impl<'a> Call<'a> {
             (Action::Write(_), None) => unreachable!("a write has a number before it is sent"),
             (Action::AskNode { request, .. }, _) => (Request::clone(request), timeout),
             (Action::WritePartition { operation, .. } | Action::Commit { operation, .. }, _) => {
-                let (origin, operation) = (NO_SESSION, operation.clone());
+                debug_assert!(operation.is_idempotent());
+                let (origin, operation) = (self.client.session.unnumbered(), operation.clone());
                 (Request::Write { swarm, partition, origin, turn, operation, forwarded }, timeout)
             }
             (Action::Ask { query } | Action::Scan { query, .. }, _) => (read(query.clone()), timeout),
@@ -693,7 +738,11 @@ impl<'a> Call<'a> {
                 NextStep::Hop
             }
             Refusal::Overloaded => {
-                self.last = Error::Overloaded;
+                if matches!(self.action, Action::Wait(_) | Action::WaitAt { .. }) {
+                    // Thousands of waits may have been refused, and none of them is urgent.
+                    self.pause = ATTEMPT_TIMEOUT;
+                }
+                (self.last, self.has_met_load) = (Error::Overloaded, true);
                 self.reset_no_quorum();
                 NextStep::Pause
             }

@@ -1,7 +1,7 @@
 //! Sends each request to the owner of its key, and repeats it until it has an answer.
 //!
 //! The `map` says which node leads each partition, the `router` keeps it current, a `call` follows redirects, and the
-//! `session` numbers writes, so that a partition applies each once.
+//! `session` numbers writes, so that a partition applies each once. `send_windows` holds writes back from a busy node.
 
 pub(super) mod any_rpc;
 pub(super) mod call;
@@ -10,5 +10,6 @@ pub(super) mod map;
 pub(super) mod own_swarm;
 pub(super) mod renewal_outbox;
 pub(super) mod router;
+pub(super) mod send_windows;
 pub(super) mod session;
 mod upkeep;

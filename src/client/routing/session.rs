@@ -58,6 +58,11 @@ impl Session {
         Self { id, windows: Mutex::default(), settled: Notify::new() }
     }
 
+    /// The origin of a write that needs no number, because it can safely be repeated. It only names the client.
+    pub(crate) fn unnumbered(&self) -> Origin {
+        Origin { session: self.id, sequence: 0, settled_below: 0 }
+    }
+
     pub(crate) fn of_claims(&self) -> SessionId {
         self.id.of_claims()
     }

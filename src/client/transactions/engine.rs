@@ -198,7 +198,9 @@ impl Engine {
     }
 
     fn client(&self) -> Client {
-        self.client.with_deadline(self.left()).with(|options| options.turn = self.key_leases.turn())
+        self.client.with_deadline(self.left()).with(|options| {
+            (options.turn, options.holds_keys) = (self.key_leases.turn(), !self.key_leases.is_empty());
+        })
     }
 
     /// Waits until the next attempt may begin.

@@ -85,6 +85,7 @@ impl Rights {
                 | NodeRequest::GetPolicy(_)
                 | NodeRequest::GetStartPhase(_)
                 | NodeRequest::GetVerification(_)
+                | NodeRequest::GetLoad(_)
                 | NodeRequest::Status(_)
                 | NodeRequest::Metrics(_)
                 | NodeRequest::ListPeers(_)

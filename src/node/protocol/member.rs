@@ -9,9 +9,9 @@ use roundtable_core::level::Level;
 use roundtable_core::ring::{Growth, PlacementPolicy, PolicyChange};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{
-    Description, Diagnosis, ExportCopy, MAX_SHOWN_MEMBERS, Member, MemberList, MemoryStatus, NodeMetrics,
-    NodeName, NodeStatus, PeerView, Refusal, ReplicaCopies, StartPhase, StorageStatus, SwarmState, SwarmView,
-    Verification,
+    Description, Diagnosis, ExportCopy, MAX_SHOWN_MEMBERS, Member, MemberList, MemoryStatus, NodeLoad,
+    NodeMetrics, NodeName, NodeStatus, PeerView, Refusal, ReplicaCopies, StartPhase, StorageStatus,
+    SwarmState, SwarmView, Verification,
 };
 
 impl Member for Core {
@@ -184,6 +184,13 @@ impl Member for Core {
         match &self.stage {
             Stage::Serving(swarm) => swarm.verification(),
             Stage::Searching(_) | Stage::Left => Verification::default(),
+        }
+    }
+
+    fn load(&self, now: Timestamp) -> NodeLoad {
+        match &self.stage {
+            Stage::Serving(swarm) => swarm.admission().load(now),
+            Stage::Searching(_) | Stage::Left => NodeLoad::default(),
         }
     }
 

@@ -16,6 +16,7 @@ mod access;
 mod audit;
 pub(super) mod background;
 pub(super) mod dial_back;
+mod forwards;
 mod renewals;
 
 use std::pin::Pin;
@@ -37,6 +38,7 @@ use super::pace::DiskPace;
 use super::rpc::NodeRpc;
 use crate::protocol::{Core, NodeEvent, Output, SealPurpose};
 use access::AccessTasks;
+use forwards::Forwarder;
 use roundtable_client::backup::LocalCopy;
 use roundtable_client::net::{Batching, Net, NetEvent, Ticket, stand_back};
 use roundtable_core::future::boxed;
@@ -49,8 +51,8 @@ use roundtable_core::state_machine::Operation;
 use roundtable_core::storage;
 use roundtable_core::time::{Clock, Timestamp};
 use roundtable_core::wire::{
-    DialBack, Listed, MAX_RENEWALS, MAX_WAIT_MS, Member as _, NodeRequest, NodeResponse, Refusal, Request,
-    Response, Rpc as _, RpcError, Status,
+    DialBack, Listed, MAX_RENEWALS, Member as _, NodeRequest, NodeResponse, Refusal, Request, Response,
+    Rpc as _, Status,
 };
 
 /// The longest pause between two iterations of the task. If far more time has passed, the machine was suspended.
@@ -59,14 +61,12 @@ const MAX_PAUSE: Duration = Duration::from_secs(5);
 const TIMER_STEP: Duration = Duration::from_millis(1);
 /// The most inputs handled before the core's outputs are carried out.
 const MAX_INPUTS_AT_ONCE: usize = 1024;
-/// The most requests that are being forwarded, per node.
-const MAX_FORWARDS: usize = 4096;
+/// The most renewals of clients of level 1 that are under way, per node.
+const MAX_OLDER_RENEWALS: usize = 4096;
 /// The most members that are dialled back at the same time, per node.
 const MAX_DIAL_BACKS: usize = 4;
-/// How long a forwarded request may take, beyond the time that it asks to wait by itself.
-const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
-/// How much longer it may take while it or its response is on the way through a slow link.
-const FORWARD_BULK_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a member may take to say whether it has a disk.
+const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What the task of a node shares with its handle.
 #[derive(Debug)]
@@ -148,7 +148,9 @@ pub(super) struct Runtime {
     next_request_id: u64,
     /// The last message: the next one needs no allocation.
     encoded: Vec<u8>,
-    forwards: JoinSet<()>,
+    forwarder: Forwarder,
+    /// Other requests of this node, and the drain of its pools.
+    errands: JoinSet<()>,
     relays: JoinSet<()>,
     dial_backs: JoinSet<(NodeId, bool)>,
     attempts: JoinSet<()>,
@@ -175,6 +177,7 @@ impl Runtime {
             last_act: None,
             data: None,
             disk: DiskPace::default(),
+            forwarder: Forwarder::new(Arc::clone(&inbox.refusals)),
             inbox,
             batching: Batching::default(),
             net: rpc.net.clone(),
@@ -187,7 +190,7 @@ impl Runtime {
             drains_pools: false,
             next_request_id: 0,
             encoded: Vec::new(),
-            forwards: JoinSet::new(),
+            errands: JoinSet::new(),
             relays: JoinSet::new(),
             dial_backs: JoinSet::new(),
             attempts: JoinSet::new(),
@@ -259,7 +262,7 @@ impl Runtime {
                     }
                 }
                 Some(event) = self.net_events.recv() => self.net_event(event),
-                Some(_) = self.forwards.join_next(), if !self.forwards.is_empty() => {}
+                Some(_) = self.errands.join_next(), if !self.errands.is_empty() => {}
                 Some(_) = self.attempts.join_next(), if !self.attempts.is_empty() => {}
                 () = timer.rings() => {}
             }
@@ -268,7 +271,8 @@ impl Runtime {
             }
             // Handle whatever else is ready, even if inputs never cease.
             self.note_dial_backs();
-            while !self.forwards.is_empty() && self.forwards.try_join_next().is_some() {}
+            while !self.errands.is_empty() && self.errands.try_join_next().is_some() {}
+            self.forwarder.reap();
             while let Ok(event) = self.net_events.try_recv() {
                 self.net_event(event);
             }
@@ -333,6 +337,9 @@ impl Runtime {
         }
         // All inputs have arrived by now, so a leader lease that holds now has held during each of their reads.
         let now = self.clock.now();
+        if let (count @ 1.., Some(swarm)) = (self.inbox.refusals.take(), self.core.serving()) {
+            swarm.admission_mut().note_refusals(count, now);
+        }
         for input in inputs.drain(..) {
             self.handle(input, now);
         }
@@ -385,7 +392,7 @@ impl Runtime {
                 drop(held);
             }
             Input::Request { respond, arrived, .. } if now.since(arrived) > MAX_HELD => {
-                respond.send(Response::Refused(Refusal::Overloaded));
+                self.inbox.refusals.refuse(respond);
             }
             Input::Request { request, respond, arrived, held } => {
                 self.request(request, respond, arrived, now);
@@ -587,7 +594,7 @@ impl Runtime {
         leaving.has_pools = self.rpc.shards.needs_drain();
         if leaving.awaits_pools && !std::mem::replace(&mut self.drains_pools, true) {
             let shards = Arc::clone(&self.rpc.shards);
-            self.forwards.spawn(boxed(async move { shards.drain().await }));
+            self.errands.spawn(boxed(async move { shards.drain().await }));
         }
     }
 
@@ -603,28 +610,7 @@ impl Runtime {
         if let Some(counted) = counted {
             self.counters.forwarded(counted);
         }
-        if self.forwards.len() >= MAX_FORWARDS {
-            respond.send(Response::Refused(Refusal::Overloaded));
-            return;
-        }
-        let (writes, asked) = match &*request {
-            Request::Write { .. } => (true, 0),
-            Request::Wait { timeout_ms, .. } => (false, (*timeout_ms).min(MAX_WAIT_MS)),
-            _ => (false, 0),
-        };
-        let timeout = FORWARD_TIMEOUT + Duration::from_millis(u64::from(asked));
-        let net = self.net.clone();
-        self.forwards.spawn(boxed(async move {
-            let first = if let Respond::There(responder) = &respond { Some(responder) } else { None };
-            let answer = net.ask(to, &request, (timeout, timeout + FORWARD_BULK_TIMEOUT), first);
-            drop(request);
-            let response = match answer.await {
-                Ok(response) => response,
-                Err(RpcError::Lost(_)) if writes => Response::Unknown,
-                Err(_) => Response::Refused(Refusal::NotLeader { leader: None }),
-            };
-            respond.send(response);
-        }));
+        self.forwarder.forward(&self.net, to, request, respond);
     }
 
     fn dial_back(&mut self, node: NodeId, respond: Respond, now: Timestamp) {
@@ -654,8 +640,8 @@ impl Runtime {
 
     fn ask_for_disk(&mut self, node: NodeId) {
         let (net, inputs) = (self.net.clone(), self.rpc.inputs.clone());
-        self.forwards.spawn(boxed(async move {
-            let answer = net.ask(node, &Status.into(), (FORWARD_TIMEOUT, FORWARD_TIMEOUT), None).await;
+        self.errands.spawn(boxed(async move {
+            let answer = net.ask(node, &Status.into(), (ASK_TIMEOUT, ASK_TIMEOUT), None).await;
             if let Some(status) = answer.ok().and_then(Status::answer_in) {
                 // The node may have ended.
                 drop(inputs.send(Input::HasDisk { node, is_durable: status.storage.is_some() }).await);
@@ -665,11 +651,11 @@ impl Runtime {
 
     fn renew(&mut self, request_id: u64, span: Span, request: Request) {
         let Some(PendingRequest { respond, .. }) = self.pending.remove(&request_id) else { return };
-        let Some(swarm) = self.core.swarm_id().filter(|_| self.forwards.len() < MAX_FORWARDS) else {
+        let Some(swarm) = self.core.swarm_id().filter(|_| self.errands.len() < MAX_OLDER_RENEWALS) else {
             return respond.send(Response::Refused(Refusal::Overloaded));
         };
         let renewed = renewals::renew(self.rpc.clone(), swarm, span, request);
-        self.forwards.spawn(boxed(async move { respond.send(renewed.await) }));
+        self.errands.spawn(boxed(async move { respond.send(renewed.await) }));
     }
 
     fn seal(&mut self, from: SwarmId, partitions: u32, into: SwarmId, attempt: u128, purpose: SealPurpose) {

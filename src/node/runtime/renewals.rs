@@ -3,7 +3,7 @@
 //! Such a client renews all its claims of a partition at once, and takes those for lost that the answer lacks. But some
 //! may have moved with a split, and it may have grouped them before an earlier one.
 
-use super::FORWARD_TIMEOUT;
+use super::forwards::FORWARD_TIMEOUT;
 use roundtable_core::id::SwarmId;
 use roundtable_core::ring::Span;
 use roundtable_core::state_machine::{Operation, Reply};

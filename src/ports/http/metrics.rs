@@ -9,8 +9,8 @@ use roundtable_client::net::ClientPort;
 use roundtable_client::report::health::Health;
 use roundtable_client::report::members::MemberDetails;
 use roundtable_core::wire::{
-    Handicap, LATENCY_BOUNDS_US, Labels, MemberView, NodeMetrics, PartitionStatus, PeerView, RequestMetrics,
-    RequestOutcome,
+    Handicap, LATENCY_BOUNDS_US, Labels, Latency, MemberView, NodeLoad, NodeMetrics, PartitionStatus,
+    PeerView, RequestMetrics, RequestOutcome,
 };
 
 /// The type of the body.
@@ -54,16 +54,20 @@ impl MetricsText {
         let name = "roundtable_request_duration_seconds";
         self.describe(name, "histogram", "Time from the arrival of a request to its answer by this node.");
         for request in requests {
-            let (kind, mut count) = (request.kind.name(), 0);
-            let bounds = LATENCY_BOUNDS_US.iter().map(|bound| seconds(*bound)).chain(["+Inf".to_owned()]);
-            for (bound, bucket) in bounds.zip(request.latency.buckets) {
-                count += bucket;
-                self.sample(&format!("{name}_bucket"), &format!("{{kind=\"{kind}\",le=\"{bound}\"}}"), count);
-            }
-            let labels = format!("{{kind=\"{kind}\"}}");
-            self.sample(&format!("{name}_sum"), &labels, seconds(request.latency.sum_us));
-            self.sample(&format!("{name}_count"), &labels, count);
+            self.histogram(name, Some(&format!("kind=\"{}\"", request.kind.name())), &request.latency);
         }
+    }
+
+    fn histogram(&mut self, name: &str, label: Option<&str>, latency: &Latency) {
+        let (before, mut count) = (label.map(|label| format!("{label},")).unwrap_or_default(), 0);
+        let bounds = LATENCY_BOUNDS_US.iter().map(|bound| seconds(*bound)).chain(["+Inf".to_owned()]);
+        for (bound, bucket) in bounds.zip(latency.buckets) {
+            count += bucket;
+            self.sample(&format!("{name}_bucket"), &format!("{{{before}le=\"{bound}\"}}"), count);
+        }
+        let labels = label.map(|label| format!("{{{label}}}")).unwrap_or_default();
+        self.sample(&format!("{name}_sum"), &labels, seconds(latency.sum_us));
+        self.sample(&format!("{name}_count"), &labels, count);
     }
 }
 
@@ -130,6 +134,18 @@ pub(super) fn of_differences(count: usize) -> String {
         "Partitions held here whose replicas were found to differ.",
         count,
     );
+    page.0
+}
+
+/// The metrics of overload.
+pub(super) fn of_load(load: &NodeLoad) -> String {
+    let (mut page, name) = (MetricsText::default(), "roundtable_write_queue_delay_seconds");
+    let help = "1 while writes wait long for their turn, or requests are refused as overloaded.";
+    page.gauge("roundtable_overloaded", help, u8::from(load.is_overloaded));
+    page.counter("roundtable_overload_refusals_total", "Requests refused as overloaded.", load.refused);
+    page.gauge("roundtable_writes_waiting", "Writes that wait for their turn.", load.waiting);
+    page.describe(name, "histogram", "Time that a write waited until the node proposed or refused it.");
+    page.histogram(name, None, &load.delays);
     page.0
 }
 

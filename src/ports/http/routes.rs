@@ -19,7 +19,7 @@ use roundtable_client::report::health::Health;
 use roundtable_client::report::members::MemberDetails;
 use roundtable_client::report::view::is_small;
 use roundtable_core::access::Need;
-use roundtable_core::wire::{GetVerification, ListPeers, Metrics, Rpc, SwarmState, SwarmView};
+use roundtable_core::wire::{GetLoad, GetVerification, ListPeers, Metrics, Rpc, SwarmState, SwarmView};
 
 /// The description of this interface.
 const DESCRIPTION: &str = include_str!("openapi.json");
@@ -174,7 +174,7 @@ async fn routed(
         // These answers show the names of all locks.
         bearer.check(Need::READ_ALL)?;
     }
-    let client = &site.client.on_behalf_of(bearer);
+    let client = &site.client.on_behalf_of(bearer).for_new_caller();
     let parameters = Parameters::parse(head.uri.query())?;
     match resource {
         Resource::Page => Ok(live::page()),
@@ -247,6 +247,7 @@ async fn counted(site: &HttpState) -> Result<Answer, Problem> {
         SwarmState::Searching { .. } | SwarmState::Client => metrics::text(&metrics, cache, None),
     };
     let text = text + &metrics::of_differences(site.client.ask(node, GetVerification).await?.differing.len());
+    let text = text + &metrics::of_load(&*site.client.ask(node, GetLoad).await?);
     let certificate = site.certificate.as_ref().map(|it| metrics::of_certificate(it.expiry()));
     Ok(whole(StatusCode::OK, metrics::CONTENT_TYPE, text + &certificate.unwrap_or_default()))
 }

@@ -67,6 +67,7 @@ pub(super) async fn serve(
     let input = Input { reader, bytes: BytesMut::new(), memory, ended: false, most_ahead: 0, server };
     let mut socket = BufferedSocket { input, writer, output: Vec::new() };
     let (mut stopped, mut lacks_memory_since) = (pin!(stop.cancelled()), None);
+    let client = client.for_new_caller();
     session.describe();
     session.tickets = client.rpc().access();
     while !session.ends && !session.bearer.as_ref().is_some_and(Bearer::is_revoked) {

@@ -15,6 +15,7 @@ use roundtable_client::report::differences::Differences;
 use roundtable_client::report::health::Health;
 use roundtable_client::report::json::ids;
 use roundtable_client::report::layout::Layout;
+use roundtable_client::report::load::LoadReport;
 use roundtable_client::report::may_stop::{MayStop, Obstacle, statuses};
 use roundtable_client::report::missing::QuorumLoss;
 use roundtable_client::report::plural::counted;
@@ -67,7 +68,11 @@ impl Command for Status {
             output.answer(|| text(&[], false), || json(&[], false))?;
             return served;
         };
-        let (statuses, layout) = tokio::join!(statuses(client, &view), Layout::look(client, &view));
+        let (statuses, layout, load) = tokio::join!(
+            statuses(client, &view),
+            Layout::look(client, &view),
+            LoadReport::look(client, node)
+        );
         let differences = Differences::look(client, &statuses).await;
         let health = Health::judge_with(&view, &statuses, &layout, &differences);
         let loss = QuorumLoss {
@@ -82,13 +87,14 @@ impl Command for Status {
         output.answer(
             || {
                 format!(
-                    "{}{}\n{advice}{}",
+                    "{}{}{}\n{advice}{}",
                     text(&view.members, layout.disk_hangs),
+                    load.warning(),
                     differences.warning(),
                     health.text()
                 )
             },
-            || differences.beside(health.beside(json(&view.members, layout.disk_hangs))),
+            || load.beside(differences.beside(health.beside(json(&view.members, layout.disk_hangs)))),
         )?;
         served
     }

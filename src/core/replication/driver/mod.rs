@@ -435,6 +435,12 @@ impl Driver {
         self.refuse_unless(served, request);
     }
 
+    /// Whether the client with this `turn` has a key lease in a partition.
+    #[doc(hidden)]
+    pub fn has_key_lease(&self, partition: PartitionId, turn: u32) -> bool {
+        self.groups.get(partition).is_some_and(|group| group.has_key_lease(turn))
+    }
+
     /// Proposes a level for a group that this node leads; the [`state`](Driver::state) shows when it has it. Every
     /// replica must be on a member of that level.
     pub fn raise_level(&mut self, partition: PartitionId, to: Level, now: Timestamp) {

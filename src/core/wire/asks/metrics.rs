@@ -1,5 +1,7 @@
 //! What a node has counted since its start.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::{Ask, Member, NodeStatus};
@@ -129,6 +131,16 @@ pub struct Latency {
     pub buckets: [u64; LATENCY_BOUNDS_US.len() + 1],
     /// Sum of all times, in microseconds.
     pub sum_us: u64,
+}
+
+impl Latency {
+    /// Counts one time.
+    #[doc(hidden)]
+    pub fn add(&mut self, time: Duration) {
+        let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        self.buckets[LATENCY_BOUNDS_US.partition_point(|bound| *bound < micros)] += 1;
+        self.sum_us = self.sum_us.saturating_add(micros);
+    }
 }
 
 /// A member's part in a job.

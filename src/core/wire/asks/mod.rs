@@ -8,6 +8,7 @@ mod diagnose;
 mod grow;
 mod labels;
 mod leave;
+mod load;
 mod members;
 mod metrics;
 mod names;
@@ -30,6 +31,7 @@ use serde::{Deserialize, Serialize};
 pub use copies::ReplicaCopies;
 pub use diagnose::{Diagnosis, MAX_RIVALS, Rival, RivalKind};
 pub use labels::{LabelError, Labels, MAX_LABELS_BYTES};
+pub use load::NodeLoad;
 pub use members::{MAX_PROFILES, MemberInfo, MemberList, Presence, Profile};
 pub use metrics::{
     JobMetrics, LATENCY_BOUNDS_US, Latency, NodeMetrics, RequestKind, RequestMetrics, RequestOutcome,
@@ -174,6 +176,11 @@ pub trait Member {
     /// What the node knows from comparisons of replicas.
     fn verification(&self) -> Verification {
         Verification::default()
+    }
+
+    /// How long writes wait at the node, and what it refuses.
+    fn load(&self, _now: Timestamp) -> NodeLoad {
+        NodeLoad::default()
     }
 
     /// The members that have a name.
@@ -347,4 +354,6 @@ requests! {
     verify::Verify,
     /// The results of such comparisons.
     verify::GetVerification,
+    /// How long writes wait at the node, and what it refuses.
+    load::GetLoad,
 }

@@ -7,8 +7,10 @@
 //! In a large swarm, `links` chooses the few links to keep, and `news` travel over those. `growth` doubles the partitions.
 //! `policy` follows what operators decide: the number of replicas, and removals. `successors` replaces members in memory.
 //! `peers` records how well each link works, and keeps the lead away from unsteady and far members.
+//! `admission` lets clients' writes into the logs.
 //! `members`, `facts` and `hosts` know who is there, and where; `domains` keeps replicas apart; `layout` numbers partitions.
 
+mod admission;
 mod disk;
 mod domains;
 mod export;
@@ -49,6 +51,7 @@ pub(crate) use placement::{MemberNotes, RememberedMember};
 pub(crate) use weight::TakesData;
 
 use super::{CoreConfig, HeldData, NodeEvent, Output, WarningLimiter};
+use admission::WriteAdmission;
 use disk::DiskState;
 use export::Exports;
 use facts::MemberFacts;
@@ -72,7 +75,7 @@ use roundtable_core::replication::{
 };
 use roundtable_core::ring::{DomainName, Growth, Host, PartitionCount};
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{MemoryStatus, Message, Response, StartPhase};
+use roundtable_core::wire::{MemoryStatus, Message, Refusal, Response, StartPhase};
 use routing::WaitDeadlines;
 use stopping::Stops;
 use successors::Successors;
@@ -109,6 +112,7 @@ pub(crate) struct JoinedSwarm {
     news: PendingNews,
     rng: StdRng,
     leaders: KnownLeaders,
+    admission: WriteAdmission,
     waits: WaitDeadlines,
     exports: Exports,
     transactions: Transactions,
@@ -190,6 +194,7 @@ impl JoinedSwarm {
             news: PendingNews::default(),
             rng: StdRng::seed_from_u64(!seed),
             leaders,
+            admission: WriteAdmission::default(),
             waits: WaitDeadlines::default(),
             exports,
             transactions: Transactions::default(),
@@ -417,7 +422,7 @@ impl JoinedSwarm {
         }
         while let Some(request_id) = self.waits.pop_due(now) {
             self.driver.cancel(request_id);
-            self.respond(request_id, Response::Unchanged);
+            self.respond(request_id, Response::Unchanged, now);
         }
         self.exports.expire(now);
         if self.verifier.is_round_due(now) {
@@ -461,7 +466,8 @@ impl JoinedSwarm {
         let driver = self.driver.next_deadline();
         let due =
             self.waits.next_due().min(self.exports.next_due()).min(self.verifier.next_due(&self.driver));
-        let due = due.min(self.transactions.next_due()).min(self.news.next_due());
+        let due =
+            due.min(self.transactions.next_due()).min(self.news.next_due()).min(self.admission.next_due());
         let due = self.undecided.as_ref().and_then(|it| it.waits_until).map_or(due, |until| due.min(until));
         let due = due.min(self.placement.next_due(self.is_sparse()));
         self.members.gossip().next_deadline().min(driver).min(due)
@@ -495,8 +501,17 @@ impl JoinedSwarm {
         self.hosts.check_invariants()?;
         self.layout.check_invariants(self.growth())?;
         self.exports.check_invariants()?;
+        self.admission.check_invariants()?;
         self.placement.check_invariants()?;
         self.members.check_invariants()
+    }
+
+    pub(crate) fn admission(&self) -> &WriteAdmission {
+        &self.admission
+    }
+
+    pub(crate) fn admission_mut(&mut self) -> &mut WriteAdmission {
+        &mut self.admission
     }
 
     pub(crate) fn id(&self) -> SwarmId {
@@ -587,8 +602,24 @@ impl JoinedSwarm {
         }
     }
 
+    /// The driver's next output. Its answers make room for writes that wait, and those bring further outputs.
+    fn next_of_driver(&mut self, now: Timestamp) -> Option<replication::Output> {
+        if let Some(output) = self.driver.poll_output() {
+            return Some(output);
+        }
+        let mut has_admitted = false;
+        while let Some((request_id, request)) = self.admission.pop_admitted(now) {
+            self.request(request_id, request, now);
+            has_admitted = true;
+        }
+        while let Some(request_id) = self.admission.next_refused(now) {
+            self.respond(request_id, Response::Refused(Refusal::Overloaded), now);
+        }
+        has_admitted.then(|| self.driver.poll_output())?
+    }
+
     fn drain_driver(&mut self, now: Timestamp) {
-        while let Some(output) = self.driver.poll_output() {
+        while let Some(output) = self.next_of_driver(now) {
             match output {
                 replication::Output::Frame { to, mut messages } => {
                     self.peers.note_load(&messages, now);

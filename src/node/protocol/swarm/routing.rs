@@ -71,9 +71,9 @@ impl JoinedSwarm {
             } else {
                 Response::Refused(Refusal::OtherSwarm)
             };
-            self.respond(request_id, response);
+            self.respond(request_id, response, now);
         } else if let Err(response) = self.dispatch(request_id, request, now) {
-            self.respond(request_id, *response);
+            self.respond(request_id, *response, now);
         }
     }
 
@@ -142,7 +142,11 @@ impl JoinedSwarm {
         }
         let stale = matches!(recipient, Recipient::Replica(..));
         match self.route(partition, stale, may_forward) {
-            Route::Here => self.serve_at(span, request_id, request, now),
+            Route::Here => {
+                let holds_keys = |turn| self.driver.has_key_lease(partition, turn);
+                let admitted = self.admission.enter(request_id, span, request, holds_keys, now);
+                admitted.map_or(Ok(()), |request| self.serve_at(span, request_id, request, now))
+            }
             // A damaged replica's answer is better than none.
             Route::Nowhere(_) if stale && self.driver.reads_damaged(partition) => {
                 self.serve_at(span, request_id, request, now)
@@ -379,10 +383,13 @@ impl JoinedSwarm {
             }
             Outcome::Unknown => Response::Unknown,
         };
-        self.respond(request_id, response);
+        self.respond(request_id, response, now);
     }
 
-    pub(super) fn respond(&mut self, request_id: u64, response: Response) {
+    pub(super) fn respond(&mut self, request_id: u64, response: Response, now: Timestamp) {
+        for retry in self.admission.answered(request_id, &response, now) {
+            self.outputs.push_back(Output::Respond { request_id: retry, response: response.clone() });
+        }
         self.outputs.push_back(Output::Respond { request_id, response });
     }
 

@@ -124,7 +124,7 @@ impl<'a> ImportWriter<'a> {
 
     async fn write_batch(&self, place: PartitionRef, batch: &[ImportWrite]) {
         if batch.len() > 1 {
-            match self.client.write_within(place, self.operation(batch)).await {
+            match self.client.for_bulk().write_within(place, self.operation(batch)).await {
                 Ok(Reply::Transaction(Transacted::Committed { .. })) => {
                     self.bar.inc(batch.len() as u64);
                     self.tally.borrow_mut().written += batch.len() as u64;
@@ -136,7 +136,8 @@ impl<'a> ImportWriter<'a> {
             }
         }
         for writes in batch.chunks(CONCURRENT_KEYS).take_while(|_| !self.has_failed()) {
-            let each = writes.chunks(1).map(|write| self.client.write(self.operation(write)));
+            let client = self.client.for_bulk();
+            let each = writes.chunks(1).map(|write| client.write(self.operation(write)));
             for (write, reply) in writes.iter().zip(join_all(ALL_AT_ONCE, each).await) {
                 if let Err(Failure { code, message, .. }) = self.count(write, reply) {
                     self.fail(Failure::new(code, format!("{}: {message}", named(&write.key))));

@@ -96,6 +96,10 @@ impl LeaderState {
 }
 
 impl Group {
+    pub(in crate::replication) fn has_key_lease(&self, holder: u32) -> bool {
+        self.lead.as_ref().is_some_and(|lead| lead.waits.leases.has_running(holder))
+    }
+
     /// Proposes the writes that need wait no longer, and grants the key leases that are next.
     pub(super) fn serve_leases(&mut self, cx: &mut GroupContext) {
         let Some(lead) = self.lead.as_mut().filter(|lead| !lead.waits.leases.is_empty()) else { return };

@@ -305,6 +305,11 @@ impl LeaseTable {
         asked.chain(held.into_iter().map(|held| held.write.request))
     }
 
+    /// Whether this holder has a key lease that runs.
+    pub(crate) fn has_running(&self, holder: u32) -> bool {
+        self.running().any(|lease| lease.holder == holder)
+    }
+
     /// Holds a write back if it must wait, or else returns it. An urgent one waits only for a backup.
     pub fn hold(&mut self, write: ClientWrite, is_urgent: bool, now: Timestamp) -> Option<ClientWrite> {
         if self.leases.is_empty() || self.held.len() >= MAX_HELD.0 {

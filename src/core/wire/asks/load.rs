@@ -1,0 +1,36 @@
+//! How long writes wait at a node, and how many requests it refuses.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Ask, Latency, Member};
+use crate::level::Level;
+use crate::time::Timestamp;
+use crate::wire::Refusal;
+
+/// Ask for a node's [`NodeLoad`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetLoad;
+
+impl Ask for GetLoad {
+    type Answer = Box<NodeLoad>;
+    const LEVEL: Level = Level::SIX;
+
+    fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<Box<NodeLoad>, Refusal> {
+        Ok(Box::new(member.load(now)))
+    }
+}
+
+/// The load of a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeLoad {
+    /// Whether, in the last seconds, the node has refused a request as overloaded, or writes have waited for long.
+    pub is_overloaded: bool,
+    /// The longest wait of a write in those seconds, in microseconds.
+    pub recent_delay_us: u64,
+    /// Writes that wait now.
+    pub waiting: u64,
+    /// Requests that were refused as overloaded since the start.
+    pub refused: u64,
+    /// How long each write since the start has waited, until it was proposed or refused.
+    pub delays: Latency,
+}

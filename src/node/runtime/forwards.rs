@@ -1,0 +1,92 @@
+//! Passes requests on to the node that can answer them, and their responses back.
+//!
+//! A forwarded write uses the same link as this node's logs. So writes go only as fast as they are answered, like those of a
+//! client.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+
+use crate::inbox::{Refusals, Respond};
+use roundtable_client::client::SendWindows;
+use roundtable_client::net::Net;
+use roundtable_core::future::boxed;
+use roundtable_core::id::NodeId;
+use roundtable_core::overload::{Demand, MAX_WAITING_BYTES};
+use roundtable_core::time::Clock;
+use roundtable_core::wire::{MAX_WAIT_MS, Refusal, Request, Response, RpcError};
+
+/// The most requests that are being forwarded, per node. Waits count apart, so that they leave this room to work.
+const MAX_FORWARDS: usize = 4096;
+/// The most waits that are being forwarded, per node.
+const MAX_FORWARDED_WAITS: usize = 16 * 1024;
+/// How long a forwarded request may take, beyond the time that it asks to wait by itself.
+pub(super) const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
+/// How much longer it may take while it or its response is on the way through a slow link.
+const BULK_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The requests that a node is forwarding.
+pub(super) struct Forwarder {
+    work: JoinSet<()>,
+    waits: JoinSet<()>,
+    /// One window for all leaders, so that one limit bounds the writes that wait.
+    window: Arc<SendWindows>,
+    refusals: Arc<Refusals>,
+}
+
+impl Forwarder {
+    pub(super) fn new(refusals: Arc<Refusals>) -> Self {
+        let window = Arc::new(SendWindows::new(Arc::new(|| Clock.now()), MAX_WAITING_BYTES));
+        Self { work: JoinSet::new(), waits: JoinSet::new(), window, refusals }
+    }
+
+    /// Frees the tasks that have ended.
+    pub(super) fn reap(&mut self) {
+        for tasks in [&mut self.work, &mut self.waits] {
+            while !tasks.is_empty() && tasks.try_join_next().is_some() {}
+        }
+    }
+
+    pub(super) fn forward(&mut self, net: &Net, to: NodeId, request: Box<Request>, respond: Respond) {
+        let demand = match &*request {
+            Request::Write { origin, partition, operation, .. } => {
+                Some(Demand::new(origin.session.0, *partition, operation))
+            }
+            _ => None,
+        };
+        let (tasks, limit, asked) = match *request {
+            Request::Wait { timeout_ms, .. } => {
+                (&mut self.waits, MAX_FORWARDED_WAITS, timeout_ms.min(MAX_WAIT_MS))
+            }
+            _ if demand.is_some_and(|it| it.keeps_promise) => (&mut self.work, 2 * MAX_FORWARDS, 0),
+            _ => (&mut self.work, MAX_FORWARDS, 0),
+        };
+        if tasks.len() >= limit {
+            return self.refusals.refuse(respond);
+        }
+        let timeout = FORWARD_TIMEOUT + Duration::from_millis(u64::from(asked));
+        let (net, window, refusals) = (net.clone(), Arc::clone(&self.window), Arc::clone(&self.refusals));
+        tasks.spawn(boxed(async move {
+            let mut permit = None;
+            if let Some(demand) = demand {
+                permit = window.enter(net.node_id(), demand, demand.patience()).await;
+                if permit.is_none() {
+                    return refusals.refuse(respond);
+                }
+            }
+            let first = if let Respond::There(responder) = &respond { Some(responder) } else { None };
+            let answer = net.ask(to, &request, (timeout, timeout + BULK_TIMEOUT), first);
+            drop(request);
+            let answer = answer.await;
+            if let Some(permit) = permit {
+                permit.finish(&answer);
+            }
+            respond.send(match answer {
+                Ok(response) => response,
+                Err(RpcError::Lost(_)) if demand.is_some() => Response::Unknown,
+                Err(_) => Response::Refused(Refusal::NotLeader { leader: None }),
+            });
+        }));
+    }
+}
