@@ -1,6 +1,7 @@
 //! Collections on real nodes: a worker that waits through a failover, restarts, backups, and the command line.
 
 use std::io::Cursor;
+use std::time::Duration;
 
 use super::durable::durable;
 use super::redis::{Redis, serve};
@@ -33,6 +34,36 @@ async fn workers_wait_through_a_crash_and_each_gets_one_job() {
         assert!(queue == format!("jobs{}", number / 2) && jobs.insert(job));
     }
     assert_eq!(producer.ask(&["dbsize"]).await.unwrap(), ":0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn more_waits_than_a_link_takes_requests_block_no_write() {
+    let swarm = private_swarm(3).await;
+    let server = serve(swarm.node(0)).await;
+    let (address, client) = (server.address().to_string(), client_of(swarm.node(0)));
+    let leader = swarm.node(1).id();
+    let mut names = (0..).map(|number| format!("{{{number}}}"));
+    let tag = loop {
+        let tag = names.next().unwrap();
+        if client.locate(tag.as_str()).await.unwrap().leader == Some(leader) {
+            break tag;
+        }
+    };
+    let queues: Vec<_> = (0..30).map(|number| format!("{tag}{number}")).collect();
+    let mut workers = Vec::new();
+    for _ in 0..150 {
+        let mut worker = Redis::connect(&address).await;
+        worker.send(&format!("brpop {} 0\r\n", queues.join(" "))).await;
+        workers.push(worker);
+    }
+    let all_wait = async {
+        while client.ask(leader, roundtable::wire::Metrics).await.unwrap().watches < 4500 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), all_wait).await.expect("the leader has all waits");
+    assert_eq!(Redis::connect(&address).await.ask(&["set", &tag, "1"]).await.unwrap(), "+OK");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -74,7 +74,7 @@ impl Simulation {
         let change = Change::ALL[self.world.rng.random_range(0..Change::ALL.len())];
         let older = self.scenario.upgrades_from();
         let change = if older.is_some_and(|level| level < change.level()) { Change::Upgrade } else { change };
-        let older = older.or((change == Change::Upgrade).then_some(Level::FOUR));
+        let older = older.or((change == Change::Upgrade).then_some(Level::FIVE));
         let nodes = self.create_for(change, older)?;
         let has_five_voters = self.world.policy().replicas() == ReplicaCount::Five && nodes.len() >= 5;
         let client = self.library.client(&mut self.world);

@@ -14,6 +14,7 @@ use rand::rngs::StdRng;
 use super::invariants::{disk_stops_nothing, within_level};
 use super::world::{Event, World};
 use crate::protocol::{MemberNotes, Output, RememberedMember, Resume};
+use roundtable_core::codec::encoded_bytes;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
 use roundtable_core::replication::{HardState, LargeSnapshot, Stored, StoredSnapshot, Write};
@@ -66,6 +67,8 @@ pub(super) struct Disk {
     pub(super) stuck_until: Timestamp,
     /// Microseconds that a batch takes, least and most.
     pub(super) latency_us: (u64, u64),
+    /// `None`: the size of a batch doesn't matter.
+    pub(super) bytes_per_second: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -119,9 +122,10 @@ impl Disk {
     ) -> Timestamp {
         let (low, high) = self.latency_us;
         let latency = Duration::from_micros(rng.random_range(low..=high));
+        let takes = self.bytes_per_second.map_or(0, |rate| encoded_bytes(&writes) as u64 * 1_000_000 / rate);
         let writes = writes.into_iter().map(|write| write.resolve(&mut self.saved)).collect();
         self.under_way.push_back((batch, writes));
-        self.done_at = self.done_at.max(self.stuck_until).max(now + latency);
+        self.done_at = self.done_at.max(self.stuck_until).max(now + latency) + Duration::from_micros(takes);
         self.done_at
     }
 

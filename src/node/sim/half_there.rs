@@ -107,7 +107,7 @@ impl Simulation {
         Ok(replicas[0])
     }
 
-    fn await_owners(&mut self, limit: Duration) -> Result<(), Failure> {
+    pub(super) fn await_owners(&mut self, limit: Duration) -> Result<(), Failure> {
         self.settle(CONVERGED)?;
         let until = self.world.now + limit;
         while !no_removed_voter::owners_lead(&mut self.world) {
@@ -142,7 +142,7 @@ impl Simulation {
         Ok(slowest)
     }
 
-    fn elections(&mut self) -> u64 {
+    pub(super) fn elections(&mut self) -> u64 {
         let cores = self.world.machines.values_mut().filter_map(|machine| machine.core.as_mut());
         cores.filter_map(|core| Some(core.serving()?.elections())).sum()
     }

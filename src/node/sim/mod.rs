@@ -22,6 +22,7 @@
 //! - `outages`: whole machines and zones stop, whenever the health report allows it; `unequal`: small machines beside large
 //!   ones; `visitors`: members without data come and go; `recoveries`: nodes return after a forced recovery;
 //! - `half_there`: members lose packets, stutter or are far, and the others must serve as fast as without them;
+//! - `overload`: a greedy client writes more than network or disk can take, and the others must not suffer;
 //! - `early_clients`: programs start before the swarm grows, stay quiet, and cancel their calls;
 //! - `accidents`: nodes are destroyed in the middle of a change; `operator` runs the real `recover`;
 //! - `library` runs the real client, over the links of `rpc`. Its programs are `clients` (keys), `contenders` and
@@ -56,6 +57,7 @@ pub(super) mod machine;
 pub(super) mod network;
 pub(super) mod operator;
 mod outages;
+mod overload;
 mod policy;
 mod pool;
 #[cfg(test)]

@@ -105,7 +105,6 @@ pub(crate) struct SlowLink {
 }
 
 impl SlowLink {
-    #[cfg(test)]
     pub(crate) fn new(bytes_per_second: u64) -> Self {
         Self { bytes_per_second, ..Self::default() }
     }

@@ -254,13 +254,15 @@ impl Simulation {
             self.apart("half there", Self::half_there)?;
             self.apart("accidents", Self::accident)?;
             self.apart("early clients", Self::early_clients)?;
+            self.apart("overload", Self::overload)?;
         }
         self.apart("unequal machines", Self::unequal_machines)
     }
 
     /// Runs a part in a swarm of its own, and takes over the counts that begin with its name.
     fn apart(&mut self, name: &str, part: fn(&mut Self) -> Result<(), Failure>) -> Result<(), Failure> {
-        let mut other = Self::new(self.scenario.clone(), &self.options);
+        // The digest doesn't cover it.
+        let mut other = Self::new(self.scenario.clone(), &Options { full_digest: false, ..self.options });
         let result = part(&mut other);
         self.world.counts.extend(other.world.counts.into_iter().filter(|(what, _)| what.starts_with(name)));
         self.world.trace.lines.append(&mut other.world.trace.lines);

@@ -38,6 +38,9 @@ const MAX_WAIT: Duration = Duration::from_secs(5);
 /// leases allow for.
 pub(crate) const MAX_GAIN_PPM: i64 = 50_000;
 
+/// A line of a trace is cut off here: a large value would fill the memory.
+const MAX_LINE_CHARS: usize = 8192;
+
 /// What a wall clock shows at the start of a world, in milliseconds of Unix time: the start of 2026.
 const WALL_CLOCK_BEGINS_MS: u64 = 1_767_225_600_000;
 
@@ -149,7 +152,7 @@ impl Trace {
             let line = format!("{now:?} {what:?}");
             line.hash(&mut self.digest);
             if self.keeps_lines {
-                self.lines.push(line);
+                self.lines.push(line.chars().take(MAX_LINE_CHARS).collect());
             }
         }
     }

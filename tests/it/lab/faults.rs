@@ -10,6 +10,8 @@ use super::{LIMIT, Lab, now, say, setting, since, within};
 
 /// A packet that waits longer at a slow link is dropped.
 const SLOW_WAIT_MS: u32 = 400;
+/// The client of [`Fault::Overload`].
+const GREEDY: &str = "bench --clients 512 --value-size 100000 --keys 32 --seconds 600";
 
 /// A node that a fault ends starts again with the same flags: as a new node, if its data was in memory.
 #[derive(Debug)]
@@ -27,6 +29,8 @@ pub(super) enum Fault {
     Lose(Vec<usize>, u32),
     /// Only so many kbit/s pass to this host.
     Slow(usize, u32),
+    /// Only so many kbit/s pass to each node, and a client writes far more.
+    Overload(u32),
 }
 
 impl Fault {
@@ -36,7 +40,7 @@ impl Fault {
         let mut some: Vec<usize> = (0..lab.hosts.len()).collect();
         some.shuffle(rng);
         let others = some.split_off(rng.random_range(1..some.len()));
-        match rng.random_range(0..if lab.is_in_memory() { 7 } else { 8 }) {
+        match rng.random_range(0..if lab.is_in_memory() { 8 } else { 9 }) {
             0 => Self::Kill(node),
             1 => Self::Stop(node),
             2 => Self::Pause(node),
@@ -44,6 +48,7 @@ impl Fault {
             4 => Self::CutOneWay(some, others),
             5 => Self::Lose(some, rng.random_range(1..=20)),
             6 => Self::Slow(node, rng.random_range(200..2_000)),
+            7 => Self::Overload(rng.random_range(8_000..40_000)),
             _ => Self::KillAll,
         }
     }
@@ -72,8 +77,16 @@ impl Lab {
             Fault::CutOneWay(from, to) => self.cut_one_way(from, to),
             Fault::Lose(hosts, percent) => self.lose(hosts, *percent),
             Fault::Slow(host, kbit) => self.network().slow(*host, *kbit, SLOW_WAIT_MS),
+            Fault::Overload(kbit) => running.iter().for_each(|node| self.network().slow(*node, *kbit, 50)),
         }
+        let greedy = matches!(fault, Fault::Overload(_)).then(|| {
+            let line = format!("exec \"$0\" {GREEDY} --server {}", self.addresses().join(","));
+            self.start_script(self.client_hosts()[1], "greedy", &line)
+        });
         meanwhile(self);
+        if let Some(mut greedy) = greedy {
+            assert_eq!(greedy.try_ended(), None, "{}", greedy.output());
+        }
         let mut packets = 0;
         match *fault {
             Fault::Kill(node) | Fault::Stop(node) => self.up_again(node),
@@ -87,6 +100,7 @@ impl Lab {
                 self.heal();
             }
             Fault::Slow(host, _) => packets = self.network().fast(host),
+            Fault::Overload(_) => packets = running.iter().map(|node| self.network().fast(*node)).sum(),
         }
         say(&format!("{:.1?}: the fault is over; {packets} packets were dropped or delayed", now()));
         packets

@@ -45,6 +45,7 @@ mod names;
 mod network;
 mod offers;
 mod output;
+mod overload;
 mod page;
 mod process;
 mod programs;
