@@ -130,12 +130,16 @@ impl Error {
         )
     }
 
+    /// Whether the cause may pass by itself.
+    pub(crate) fn may_pass(&self) -> bool {
+        self.is_outage()
+            || matches!(self, Self::StorageFull | Self::MemoryFull | Self::Dissolved | Self::Split)
+    }
+
     /// Whether to repeat the same call after a pause: it was not applied, and its cause may pass. After
     /// [`Outcome::MayBeApplied`], repeat only a call that may happen twice.
     pub fn is_retryable(&self) -> bool {
-        let may_pass = self.is_outage()
-            || matches!(self, Self::StorageFull | Self::MemoryFull | Self::Dissolved | Self::Split);
-        may_pass && self.outcome() == Outcome::NotApplied
+        self.may_pass() && self.outcome() == Outcome::NotApplied
     }
 
     /// Whether the failed operation may have been applied.

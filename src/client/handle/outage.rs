@@ -1,4 +1,4 @@
-//! Makes an outage part of a wait.
+//! Makes an outage part of a wait, and ends the wait in time.
 
 use std::time::Duration;
 
@@ -11,20 +11,38 @@ use roundtable_core::time::Timestamp;
 
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
+/// The last answer may come this long after the end of a wait.
+const LATE: Duration = Duration::from_secs(1);
+/// A long deadline tells of a slow link: then it may be late by the deadline divided by this.
+const LATE_SHARE: u32 = 5;
 
 impl Client {
-    /// Repeats an idempotent step while it fails with an outage, and begins no attempt after `until`. Each attempt runs to
-    /// its end, so the last failure names the cause.
+    /// The end of a wait that begins now. `None`: there is no wait, and a request has its usual deadline.
+    pub(crate) fn end_of(&self, wait: Duration) -> Option<Timestamp> {
+        (!wait.is_zero()).then(|| self.now() + wait)
+    }
+
+    /// A clone whose next request ends soon after the [end of a wait](Self::end_of).
+    pub(crate) fn ending_at(&self, end: Option<Timestamp>) -> Self {
+        let Some(end) = end else { return self.clone() };
+        let limit = end.since(self.now()).saturating_add(LATE.max(self.deadline() / LATE_SHARE));
+        // A missing leader gets twice the quorum wait. The call must give up before its deadline, which could cut off an
+        // answer, and so turn a refusal into an unknown outcome.
+        self.with_deadline(limit.min(self.deadline())).with_quorum_wait(self.options.timeout.min(limit / 3))
+    }
+
+    /// Repeats an idempotent step while it fails with an outage, until the [end of a wait](Self::end_of). The step gets a
+    /// client that keeps to that end, and is never cancelled, so the last failure names the cause.
     pub(crate) async fn through_outages<'a, T, E: std::fmt::Display>(
         &self,
-        until: Timestamp,
+        end: Option<Timestamp>,
         is_outage: fn(&E) -> bool,
-        step: impl Fn() -> Boxed<'a, Result<T, E>>,
+        step: impl Fn(Self) -> Boxed<'a, Result<T, E>>,
     ) -> Result<T, E> {
         let mut has_warned = false;
         loop {
-            match step().await {
-                Err(cause) if is_outage(&cause) && self.now() + PAUSE < until => {
+            match step(self.ending_at(end)).await {
+                Err(cause) if is_outage(&cause) && end.is_some_and(|end| self.now() + PAUSE < end) => {
                     if !std::mem::replace(&mut has_warned, true) {
                         warn!(%cause, "waiting until the swarm serves again");
                     }

@@ -106,7 +106,8 @@ impl<R: Rpc> Lock<R> {
         self
     }
 
-    /// Sets how long to wait for the lock, also through an outage; by default without limit.
+    /// Sets how long to wait for the lock, also through an outage; by default without limit. The last answer may take 1 s
+    /// more, or a fifth of a long deadline.
     #[must_use]
     pub fn wait(mut self, wait: Duration) -> Self {
         self.terms.wait = Some(wait);
@@ -199,7 +200,8 @@ async fn take(
     wait: bool,
     begin: &(dyn Fn() -> Result<Begun, LockError> + Sync),
 ) -> Result<Arc<LockSession>, LockError> {
-    let until = client.now() + if wait { terms.wait.unwrap_or(Duration::MAX) } else { Duration::ZERO };
+    let end = client.end_of(if wait { terms.wait.unwrap_or(Duration::MAX) } else { Duration::ZERO });
+    let until = end.unwrap_or_else(|| client.now());
     // A holder in a swarm that was lost and restored may trust its lease this much longer. It likely has the same terms.
     let lost_lease = || {
         client.shared.router.own.lost_at().map_or(Duration::ZERO, |at| (at + terms.lease).since(client.now()))
@@ -222,12 +224,12 @@ async fn take(
         // Each attempt names the same claim, so one whose answer was lost doesn't block the next.
         let is_outage = |error: &_| matches!(error, LockError::Store(cause) if cause.is_outage());
         if let Some(ahead) =
-            client.through_outages(until, is_outage, || boxed(session.ask(terms, wait))).await?
+            client.through_outages(end, is_outage, |client| boxed(session.ask(client, terms, wait))).await?
             && wait
             && let ClaimState::Waiting { .. } = session.wait(until).await
         {
             // Leave the queue, so that later waiters move up. If this fails, the lease still ends.
-            return Err(match session.release().await {
+            return Err(match session.release(&client.ending_at(end)).await {
                 Err(LockError::Store(Error::Unknown)) => Error::TimedOut.into(),
                 Err(outage) if is_outage(&outage) => outage,
                 _ => LockError::NotAcquired { ahead },
@@ -332,7 +334,7 @@ impl LockSession {
     }
 
     /// Requests the lock. `None`: granted; otherwise the number of holders and waiters ahead.
-    async fn ask(&self, terms: &LockTerms, wait: bool) -> Result<Option<u32>, LockError> {
+    async fn ask(&self, client: Client, terms: &LockTerms, wait: bool) -> Result<Option<u32>, LockError> {
         let operation = Operation::Acquire {
             name: self.name.clone(),
             claim: self.claim,
@@ -344,11 +346,11 @@ impl LockSession {
         operation.check().map_err(Error::from)?;
         let sent = self.client.now();
         let write = std::pin::pin!(async {
-            if let Some(reply) = self.ask_with_place(terms, wait).await {
+            if let Some(reply) = self.ask_with_place(&client, terms, wait).await {
                 return reply;
             }
             let limit = (self.lease / ASK_SHARE).max(MIN_ASK);
-            let mut call = Call::new(&self.client, Action::Write(operation)).retrying_after(limit);
+            let mut call = Call::new(&client, Action::Write(operation)).retrying_after(limit);
             call.run().await.and_then(CallOutcome::reply)
         });
         let reply = self.claiming(write).await;
@@ -376,14 +378,19 @@ impl LockSession {
     }
 
     /// Requests the lock with a place of a shorter lease. `None`: it needs none, or the swarm knows no places.
-    async fn ask_with_place(&self, terms: &LockTerms, wait: bool) -> Option<Result<Reply, Error>> {
+    async fn ask_with_place(
+        &self,
+        client: &Client,
+        terms: &LockTerms,
+        wait: bool,
+    ) -> Option<Result<Reply, Error>> {
         if !wait || self.lease <= MAX_PLACE {
             return None;
         }
         let LockTerms { name, mode, note, .. } = terms.clone();
         let (claim, lease_ms, place_ms) = (self.claim, ttl_ms(self.lease), short_ms(MAX_PLACE));
         let contend = Operation::Contend { name, claim, mode, lease_ms, place_ms, wait_ms: None, note };
-        Box::pin(self.client.write_if_known(contend)).await
+        Box::pin(client.write_if_known(contend)).await
     }
 
     /// Waits until the claim holds the lock or has lost its position, at most until `until`.
@@ -402,6 +409,8 @@ impl LockSession {
                 told = async { Call::new(&client, Action::Wait(watch)).run().await } => told,
                 // The renewals report the grant and the loss as well.
                 state = changed(&mut trust) => return state,
+                // The call gives a silent leader more time.
+                () = tokio::time::sleep(remaining) => continue,
             };
             match told {
                 Ok(CallOutcome::Answer(Answer::Claim(state @ ClaimState::Held { token }))) => {
@@ -443,14 +452,14 @@ impl LockSession {
             .inspect_err(|error| *lock(&self.over) = was_over && error.outcome() == Outcome::NotApplied)
     }
 
-    async fn release(&self) -> Result<(), LockError> {
+    async fn release(&self, client: &Client) -> Result<(), LockError> {
         if !self.is_alive() {
             // `drop` tells the partition in the background: a caller that lost its lock must not wait for an
             // unreachable partition.
             return Err(LockError::Lost);
         }
         self.client.shared.keeper.forget(self.claim.number);
-        let reply = self.client.write(self.ending()).await?;
+        let reply = client.write(self.ending()).await?;
         *lock(&self.over) = true;
         match reply {
             Reply::Released { held: true } => Ok(()),
@@ -528,7 +537,7 @@ impl<R: Rpc> LockGuard<R> {
     /// [`LockError::Lost`], at once, if the lock was already lost: another holder may have acted at the same time.
     pub async fn release(self) -> Result<(), LockError> {
         match Arc::try_unwrap(self.session) {
-            Ok(session) => session.release().await,
+            Ok(session) => session.release(&session.client).await,
             Err(_) => Ok(()),
         }
     }

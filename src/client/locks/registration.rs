@@ -97,9 +97,9 @@ impl IntoFuture for RegistrationBuilder {
                 version: AtomicU64::new(0),
                 heals: AtomicBool::new(self.heals),
             });
-            let (value, until) = (self.value?, self.client.now() + self.wait);
-            let write = || boxed(key.write(Some(value.clone()), RegisterIf::Always));
-            if let Err(error) = self.client.through_outages(until, Error::is_outage, write).await {
+            let (value, end) = (self.value?, self.client.end_of(self.wait));
+            let write = |client| boxed(key.write_by(client, Some(value.clone()), RegisterIf::Always));
+            if let Err(error) = key.session.client.through_outages(end, Error::is_outage, write).await {
                 let may_be_written = error.is_outage() && !*lock(&key.session.over);
                 return Err(key.failed(if may_be_written { Error::Unknown } else { error }));
             }
@@ -187,7 +187,7 @@ impl Registration {
                 Err(error) => Err(error),
             };
             match waited {
-                Err(error) if !may_pass(&error) => return Err(self.key.failed(error)),
+                Err(error) if !error.may_pass() => return Err(self.key.failed(error)),
                 _ => tokio::time::sleep(RESTORE_PAUSE).await,
             }
         }
@@ -220,9 +220,13 @@ impl Drop for Registration {
 impl RegisteredKey {
     /// Registers the key with a new value, or else with its last.
     async fn write(&self, value: Option<Vec<u8>>, when: RegisterIf) -> Result<(), Error> {
+        self.write_by(self.session.client.clone(), value, when).await
+    }
+
+    async fn write_by(&self, client: Client, value: Option<Vec<u8>>, when: RegisterIf) -> Result<(), Error> {
         let mut last = self.value.lock().await;
         let value = value.unwrap_or_else(|| last.clone());
-        let session @ LockSession { client, claim, .. } = &self.session;
+        let session @ LockSession { claim, .. } = &self.session;
         let (key, lease_ms) = (session.name.clone(), ttl_ms(session.lease));
         let operation = Operation::Register { key, value: value.clone(), claim: *claim, lease_ms, when };
         operation.check()?;
@@ -268,7 +272,7 @@ impl RegisteredKey {
             }
             match self.write(None, RegisterIf::OwnOrAbsent).await {
                 Err(Error::Closed) => return,
-                Err(error) if !may_pass(&error) => break error.to_string(),
+                Err(error) if !error.may_pass() => break error.to_string(),
                 _ => tokio::time::sleep(RESTORE_PAUSE).await,
             }
         };
@@ -279,11 +283,6 @@ impl RegisteredKey {
     fn failed(&self, kind: impl Into<KeyErrorKind>) -> KeyError {
         KeyError::new(&self.session.name, kind)
     }
-}
-
-/// Whether a later attempt may succeed.
-fn may_pass(error: &Error) -> bool {
-    error.is_outage() || matches!(error, Error::MemoryFull | Error::StorageFull)
 }
 
 impl fmt::Debug for Registration {

@@ -180,13 +180,17 @@ impl Serve {
 
     async fn serve(self) -> Result<(), ShardError> {
         let Self { pool, terms, count: named, name, wait, until } = self;
-        let mut joining = Joining { client: pool.client.clone(), limit: pool.client.now() + wait, until };
+        let mut joining = Joining { client: pool.client.clone(), end: pool.client.end_of(wait), until };
         let (wanted, takes_requests) = (checked(named.unwrap_or(DEFAULT_SHARDS))?, terms.takes_requests);
         let secret = pool.random();
         let number = member_of(secret);
         let name = name.unwrap_or_else(|| format!("{:08x}", number >> 96));
         check(&name, terms.lease)?;
-        let Some(count) = joining.run(|| boxed(pool.create(wanted))).await? else { return Ok(()) };
+        let create = |client| {
+            let pool = pool.through(client);
+            boxed(async move { pool.create(wanted).await })
+        };
+        let Some(count) = joining.run(create).await? else { return Ok(()) };
         if let Some(named) = named.filter(|named| *named != count.get()) {
             return Err(ShardError::OtherCount { pool: count.get(), named });
         }
@@ -232,7 +236,7 @@ impl Serve {
 /// What ends a member's wait to join.
 struct Joining {
     client: Client,
-    limit: Timestamp,
+    end: Option<Timestamp>,
     /// The signal of [`Serve::until`].
     until: Boxed<'static, ()>,
 }
@@ -241,13 +245,13 @@ impl Joining {
     /// Runs a step through outages. `None`: the signal came first.
     async fn run<'a, T>(
         &mut self,
-        step: impl Fn() -> Boxed<'a, Result<T, ShardError>>,
+        step: impl Fn(Client) -> Boxed<'a, Result<T, ShardError>>,
     ) -> Result<Option<T>, ShardError> {
         let is_outage = |error: &_| matches!(error, ShardError::Store(cause) if cause.is_outage());
         tokio::select! {
             biased;
-            done = self.client.through_outages(self.limit, is_outage, step) => done.map(Some),
-            () = &mut self.until, if self.client.now() < self.limit => Ok(None),
+            done = self.client.through_outages(self.end, is_outage, step) => done.map(Some),
+            () = &mut self.until, if self.end.is_some_and(|end| self.client.now() < end) => Ok(None),
         }
     }
 }
@@ -315,7 +319,7 @@ pub(super) enum Phase {
 
 impl Member {
     async fn serve(self: Arc<Self>, mut joining: Joining) -> Result<(), ShardError> {
-        let Some(seat) = joining.run(|| boxed(self.join())).await? else { return Ok(()) };
+        let Some(seat) = joining.run(|client| boxed(self.join(client))).await? else { return Ok(()) };
         let mut shards = JoinSet::new();
         for shard in 0..self.note.count.get() {
             shards.spawn(boxed(tend(Arc::clone(&self), shard)));
@@ -338,9 +342,9 @@ impl Member {
     }
 
     /// Takes a seat. The number of shards can't change while any member has one.
-    async fn join(&self) -> Result<LockGuard, ShardError> {
-        let seat = self.share(self.pool.members_lock(), self.seat()).await?;
-        match self.pool.count().await? {
+    async fn join(&self, client: Client) -> Result<LockGuard, ShardError> {
+        let seat = self.share(self.pool.members_lock(), self.seat(), client.deadline()).await?;
+        match self.pool.through(client).count().await? {
             Some(count) if count != self.note.count => {
                 // If the release fails, the lease ends.
                 drop(seat.release().await);
@@ -351,9 +355,14 @@ impl Member {
     }
 
     /// Holds one of the pool's shared locks.
-    pub(super) async fn share(&self, name: Vec<u8>, note: String) -> Result<LockGuard, Error> {
+    pub(super) async fn share(
+        &self,
+        name: Vec<u8>,
+        note: String,
+        wait: Duration,
+    ) -> Result<LockGuard, Error> {
         let lock = self.pool.client.patient().rw_lock(name);
-        let lock = lock.lease(self.terms.lease).note(note).wait(self.pool.client.deadline());
+        let lock = lock.lease(self.terms.lease).note(note).wait(wait);
         lock.read().await.map_err(|error| match error {
             LockError::Store(error) => error,
             LockError::Lost => Error::TimedOut,
@@ -396,7 +405,7 @@ impl Member {
                     never = self.keep_seat(&seat, told.take()) => match never {},
                 }
                 // The lost claim is released only after that, so others may see no gap.
-                match boxed(self.join()).await {
+                match boxed(self.join(self.pool.client.clone())).await {
                     Ok(again) => {
                         seat = again;
                         self.state.change(|state| state.has_seat = true);

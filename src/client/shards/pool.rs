@@ -31,6 +31,11 @@ impl Pool {
         Self { client, prefix: [name, b"/.shards/"].concat().into() }
     }
 
+    /// The same pool, through a clone of its client.
+    pub(super) fn through(&self, client: Client) -> Self {
+        Self { client, prefix: self.prefix.clone() }
+    }
+
     fn name(&self, last: impl fmt::Display) -> Vec<u8> {
         [&self.prefix[..], last.to_string().as_bytes()].concat()
     }

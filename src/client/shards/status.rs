@@ -97,7 +97,8 @@ impl Member {
                     told = boxed(claim.set_note(report.clone().into())).await.ok().map(|()| report);
                 }
                 None => {
-                    *claim = boxed(self.share(self.pool.reports_lock(), report.clone())).await.ok();
+                    let (name, wait) = (self.pool.reports_lock(), self.pool.client.deadline());
+                    *claim = boxed(self.share(name, report.clone(), wait)).await.ok();
                     told = Some(report);
                 }
             }
