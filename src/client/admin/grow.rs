@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::handle::{Client, Error};
+use crate::handle::{Client, Error, Outcome};
 use roundtable_core::future::try_join_all;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
@@ -43,6 +43,22 @@ pub enum GrowError {
     /// Nothing was changed.
     #[error(transparent)]
     Client(#[from] Error),
+}
+
+impl GrowError {
+    /// Whether the growth may have begun.
+    pub fn outcome(&self) -> Outcome {
+        if let Self::Interrupted(_) = self { Outcome::MayBeApplied } else { Outcome::NotApplied }
+    }
+
+    /// As [`Error::is_retryable`]. After an interruption, another call could double the partitions twice.
+    pub fn is_retryable(&self) -> bool {
+        match self {
+            Self::Client(error) => error.is_retryable(),
+            Self::NotReady(_) | Self::NoRoom(_) | Self::OlderClients(_) => true,
+            Self::TooMany | Self::Unfinished | Self::Interrupted(_) => false,
+        }
+    }
 }
 
 impl<R: Rpc> Client<R> {

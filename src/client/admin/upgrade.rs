@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::handle::{Client, Error};
+use crate::handle::{Client, Error, Outcome};
 use roundtable_core::future::join_all;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
@@ -62,6 +62,21 @@ pub enum UpgradeError {
     /// Nothing was changed.
     #[error(transparent)]
     Client(#[from] Error),
+}
+
+impl UpgradeError {
+    /// Whether the finish may have begun.
+    pub fn outcome(&self) -> Outcome {
+        if let Self::Interrupted(_) = self { Outcome::MayBeApplied } else { Outcome::NotApplied }
+    }
+
+    /// Whether to finish again after a pause: the cause may pass. That is safe after any outcome.
+    pub fn is_retryable(&self) -> bool {
+        match self {
+            Self::NotReady(status) => status.older().next().is_none(),
+            Self::Interrupted(error) | Self::Client(error) => error.may_pass(),
+        }
+    }
 }
 
 impl UpgradeStatus {

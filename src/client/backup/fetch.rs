@@ -23,7 +23,7 @@ use super::file::{
     BackupContents, BackupMethod, FORMAT, FORMAT_WITHOUT_CONTENTS, FORMAT_WITHOUT_SECTIONS, Header, Section,
     Writer,
 };
-use crate::handle::{Client, Error};
+use crate::handle::{Client, Error, Outcome};
 use crate::routing::call::{Action, Call, CallOutcome, unexpected};
 use crate::routing::map::PartitionRef;
 use roundtable_core::future::{join_all, try_join_all};
@@ -154,6 +154,22 @@ pub enum BackupError {
         /// The cause.
         reason: String,
     },
+}
+
+impl BackupError {
+    /// Always [`Outcome::NotApplied`]: a backup changes no data, and what it has written is no backup.
+    pub fn outcome(&self) -> Outcome {
+        Outcome::NotApplied
+    }
+
+    /// Whether to try again after a pause, with an empty file: the cause may pass.
+    pub fn is_retryable(&self) -> bool {
+        match self {
+            Self::Partition { error, .. } | Self::Store(error) => error.may_pass(),
+            Self::Dataset { .. } => true,
+            Self::Io(_) => false,
+        }
+    }
 }
 
 /// Writes the header and all partitions of a backup. The summary doesn't count the sections that follow them.

@@ -20,7 +20,7 @@ use tokio::io::{AsyncRead, AsyncSeek};
 
 use super::file::{BackupMethod, FileError};
 use super::reader::BackupReader;
-use crate::handle::{Client, Error};
+use crate::handle::{Client, Error, Outcome};
 use crate::routing::call::{Action, Call, unexpected};
 use crate::routing::map::{Map, PartitionRef};
 use roundtable_core::future::try_join_all;
@@ -116,6 +116,26 @@ pub enum RestoreError {
         /// The cause.
         reason: String,
     },
+}
+
+impl RestoreError {
+    /// Whether the swarm may hold a part of the backup.
+    pub fn outcome(&self) -> Outcome {
+        match self {
+            Self::Interrupted { .. } | Self::Dataset { .. } => Outcome::MayBeApplied,
+            Self::File(_) | Self::NotEmpty | Self::Exhausted | Self::Store(_) => Outcome::NotApplied,
+        }
+    }
+
+    /// Whether to rewind the file and restore it again after a pause: the cause may pass. That is safe after any outcome.
+    pub fn is_retryable(&self) -> bool {
+        match self {
+            Self::Store(error) => error.may_pass(),
+            Self::Interrupted { error, .. } => error.is_retryable(),
+            Self::Dataset { .. } => true,
+            Self::File(_) | Self::NotEmpty | Self::Exhausted => false,
+        }
+    }
 }
 
 /// What the verified file contains.

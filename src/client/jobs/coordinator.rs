@@ -315,3 +315,18 @@ pub(super) async fn ask(
         Err(error @ (RpcError::NotSent(_) | RpcError::Lost(_))) => Err(WorkError::Refused(error.to_string())),
     }
 }
+
+/// Whether a task that has failed with this error may succeed in a later job.
+pub(super) fn may_pass(error: &WorkError) -> bool {
+    matches!(
+        error,
+        WorkError::NoRun
+            | WorkError::RunLost { .. }
+            | WorkError::BlockMissing { .. }
+            | WorkError::DiskFull
+            | WorkError::NotWritten(_)
+            | WorkError::Refused(_)
+            | WorkError::Ended
+            | WorkError::NotRead { .. }
+    )
+}

@@ -24,7 +24,7 @@ use super::plan::{GivenUp, Plan};
 use super::slices::records_per_task;
 use super::worker::MAX_COMMAND_TIME_MS;
 use crate::blocks::{BlockTransfer, DatasetError, give_up, seal};
-use crate::client::{AnyRpc, Client, Error};
+use crate::client::{AnyRpc, Client, Error, Outcome};
 use crate::handle::Via;
 use roundtable_core::compute::{
     Limits, MAX_ARGUMENT_BYTES, MAX_ARGUMENTS, MAX_MEMORY_BYTES, MAX_TIME_MS, ProgramError, ProgramName,
@@ -243,6 +243,25 @@ pub enum JobError {
 }
 
 impl JobError {
+    /// Whether the output may exist, or a command has failed halfway. Other errors can also end a job whose command has
+    /// run for some records.
+    pub fn outcome(&self) -> Outcome {
+        match self {
+            Self::Dataset(error) => error.outcome(),
+            Self::Record(_) | Self::Spool(_) => Outcome::MayBeApplied,
+            _ => Outcome::NotApplied,
+        }
+    }
+
+    /// As [`Error::is_retryable`]. Make a new [`Job`] for the next attempt. A command then runs again for all records.
+    pub fn is_retryable(&self) -> bool {
+        match self {
+            Self::Dataset(error) => error.is_retryable(),
+            Self::Task { error, .. } => coordinator::may_pass(error),
+            other => matches!(other, Self::NoNode),
+        }
+    }
+
     pub(super) fn spool(error: impl fmt::Display) -> Self {
         Self::Spool(error.to_string())
     }

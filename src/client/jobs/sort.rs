@@ -25,7 +25,7 @@ use super::plan::{Attempt, GivenUp, Made, Next, Parts, Plan, Sizes, cut_blocks};
 use super::scratch::lost_member;
 use super::worker::MadeRuns;
 use crate::blocks::{BlockTransfer, DatasetError, Placement, give_up, seal};
-use crate::client::{AnyRpc, Client, Error};
+use crate::client::{AnyRpc, Client, Error, Outcome};
 use crate::handle::Via;
 use roundtable_core::dataset::{Block, BlockId, BlockInfo, DatasetSummary, Manifest};
 use roundtable_core::future::{Boxed, boxed, try_join_all};
@@ -136,6 +136,23 @@ pub enum SortError {
     TemporaryFile(String),
 }
 
+impl SortError {
+    /// Whether the output may exist.
+    pub fn outcome(&self) -> Outcome {
+        if let Self::Dataset(error) = self { error.outcome() } else { Outcome::NotApplied }
+    }
+
+    /// As [`Error::is_retryable`]. Make a new [`Sort`] for the next attempt.
+    pub fn is_retryable(&self) -> bool {
+        match self {
+            Self::Dataset(error) => error.is_retryable(),
+            Self::Task { error, .. } => coordinator::may_pass(error),
+            Self::NoNode | Self::Lost(_) => true,
+            Self::Wrong(_) | Self::TemporaryFile(_) => false,
+        }
+    }
+}
+
 impl From<Error> for SortError {
     fn from(error: Error) -> Self {
         Self::Dataset(error.into())
@@ -231,8 +248,7 @@ impl SortSpec {
     ) -> Boxed<'a, Result<SortSummary, SortError>> {
         boxed(async move {
             let result = self.try_run(progress).await;
-            let is_unknown = matches!(result, Err(SortError::Dataset(DatasetError::Store(Error::Unknown))));
-            if result.is_err() && !is_unknown {
+            if result.as_ref().is_err_and(|error| error.outcome() == Outcome::NotApplied) {
                 self.cancel().await;
             } else {
                 self.end().await;

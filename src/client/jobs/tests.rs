@@ -154,6 +154,7 @@ async fn a_stream_ends_with_an_error_if_a_run_is_lost_or_damaged() {
     let with = |parts| Workers { parts, ..workers.clone() }.client();
     let lost = streamed(&with(|_| WorkResponse::Failed(WorkError::NoRun))).await.unwrap_err();
     assert!(matches!(lost, SortError::Task { error: WorkError::RunLost { .. }, .. }), "{lost}");
+    assert!(lost.is_retryable());
     // The order stays: only the checksum shows that these are other records.
     let changed = |part: Bytes| {
         let replace = |byte: &u8| if *byte == b'9' { b':' } else { *byte };
@@ -161,6 +162,7 @@ async fn a_stream_ends_with_an_error_if_a_run_is_lost_or_damaged() {
     };
     let damaged = streamed(&with(changed)).await.unwrap_err();
     assert_eq!(damaged, SortError::Wrong("its records are not those of the input"));
+    assert!(!damaged.is_retryable());
 }
 
 #[tokio::test(start_paused = true)]

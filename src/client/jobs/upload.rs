@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 
 use crate::blocks::DatasetError;
 use crate::client::Client;
+use crate::client::Outcome;
 use roundtable_core::compute::{MAX_COMPONENT_BYTES, ProgramError};
 use roundtable_core::dataset::Format;
 use roundtable_core::wire::{ProgramRef, Rpc};
@@ -27,6 +28,18 @@ pub enum UploadError {
     /// Reading or writing the program's dataset failed.
     #[error(transparent)]
     Dataset(#[from] DatasetError),
+}
+
+impl UploadError {
+    /// Whether the program may have been uploaded.
+    pub fn outcome(&self) -> Outcome {
+        if let Self::Dataset(error) = self { error.outcome() } else { Outcome::NotApplied }
+    }
+
+    /// As [`Error::is_retryable`](crate::Error::is_retryable).
+    pub fn is_retryable(&self) -> bool {
+        matches!(self, Self::Dataset(error) if error.is_retryable())
+    }
 }
 
 impl<R: Rpc> Client<R> {

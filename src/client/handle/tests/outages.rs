@@ -1,7 +1,14 @@
 //! Waits that meet an outage.
 
+use std::io::Cursor;
+
+use futures::FutureExt as _;
+use futures::future::LocalBoxFuture;
+
 use super::*;
-use crate::client::{LockError, Shard};
+use crate::client::{GrowError, LockError, RestoreError, Shard, UpgradeError};
+use crate::jobs::{JobError, SortError, UploadError};
+use roundtable_core::sort::Order;
 
 const OUTAGE: Duration = Duration::from_secs(20);
 
@@ -52,6 +59,44 @@ async fn a_wait_that_ends_in_it_names_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_wait_ends_in_time() {
+    let refusals = [Refusal::NoQuorum, Refusal::NotLeader { leader: None }, Refusal::Overloaded];
+    for behaviour in refusals.map(NodeBehaviour::Refusing).into_iter().chain([NodeBehaviour::Silent]) {
+        for wait in [200, 2_000, 5_300, 8_000].map(|ms| ms * MS) {
+            let net = Net::new().upgraded();
+            let client = net.client();
+            let _holder = client.lock("a").acquire().await.unwrap();
+            let lock = async || client.lock("a").wait(wait).acquire().await.is_err();
+            let timed = async |waiting: LocalBoxFuture<'_, bool>| {
+                let began = Instant::now();
+                assert!(waiting.await);
+                began.elapsed()
+            };
+            let (queued, (later, key, pool)) = tokio::join!(timed(lock().boxed_local()), async {
+                sleep(100 * MS).await;
+                (1..=3).for_each(|node| net.behaviour(node, behaviour.clone()));
+                let pool = client.shards("pool").serve(async |_| Ok(())).wait(wait);
+                tokio::join!(
+                    timed(lock().boxed_local()),
+                    timed(
+                        client
+                            .register("k", "v")
+                            .wait(wait)
+                            .into_future()
+                            .map(|it| it.is_err())
+                            .boxed_local()
+                    ),
+                    timed(pool.into_future().map(|it| it.is_err()).boxed_local()),
+                )
+            });
+            let (took, in_time) =
+                ([queued, later, key, pool], wait.saturating_sub(100 * MS)..wait + 1_050 * MS);
+            assert!(took.iter().all(|it| in_time.contains(it)), "{behaviour:?}, {wait:?}: {took:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_grant_whose_answer_was_lost_in_it_does_not_block_its_own_waiter() {
     let net = Net::new().upgraded();
     net.script([Fault::LoseAnswer].into_iter().chain(vec![Fault::Silence; 12]));
@@ -78,4 +123,48 @@ async fn each_error_says_whether_it_happened_and_whether_to_retry() {
         ];
         assert_eq!(said, [Some(expected); 4], "{behaviour:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn so_do_the_errors_of_jobs_backups_and_admin_calls() {
+    let net = Net::new().upgraded();
+    let (client, mut file) = (net.client(), Vec::new());
+    client.backup(&mut file, |_| {}).await.unwrap();
+    let errors = async || {
+        let (sort, job) =
+            (client.sort("in", "out", Order::default()), client.job("distinct").input("in").output("out"));
+        [
+            sort.run(|_| {}).await.err().map(|it| (it.outcome(), it.is_retryable())),
+            job.run(|_| {}).await.err().map(|it| (it.outcome(), it.is_retryable())),
+            client.backup(&mut Vec::new(), |_| {}).await.err().map(|it| (it.outcome(), it.is_retryable())),
+            client
+                .restore(&mut Cursor::new(&file), |_| {})
+                .await
+                .err()
+                .map(|it| (it.outcome(), it.is_retryable())),
+            client.grow().await.err().map(|it| (it.outcome(), it.is_retryable())),
+            client.finish_upgrade().await.err().map(|it| (it.outcome(), it.is_retryable())),
+        ]
+    };
+    net.cut(true);
+    assert_eq!(errors().await, [Some((Outcome::NotApplied, true)); 6]);
+    client.end_at_once();
+    assert_eq!(errors().await, [Some((Outcome::NotApplied, false)); 6]);
+
+    // Of the calls that may have been applied, only those that resume are safe to repeat.
+    let (sort, job) = (SortError::from(Error::Unknown), JobError::from(Error::Unknown));
+    let upload = UploadError::Dataset(Error::Unknown.into());
+    let restore = RestoreError::Interrupted { keys: 1, of: 2, error: Box::new(Error::TimedOut.into()) };
+    let (grow, finish) = (GrowError::Interrupted(Error::TimedOut), UpgradeError::Interrupted(Error::Unknown));
+    let outcomes = [
+        sort.outcome(),
+        job.outcome(),
+        upload.outcome(),
+        grow.outcome(),
+        restore.outcome(),
+        finish.outcome(),
+    ];
+    assert_eq!(outcomes, [Outcome::MayBeApplied; 6]);
+    assert!(!(sort.is_retryable() || job.is_retryable() || upload.is_retryable() || grow.is_retryable()));
+    assert!(restore.is_retryable() && finish.is_retryable());
 }
