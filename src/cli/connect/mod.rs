@@ -278,6 +278,10 @@ impl From<StartError> for Failure {
 impl From<LockError> for Failure {
     fn from(error: LockError) -> Self {
         match error {
+            LockError::Store(Error::Unknown) => Self::new(
+                Code::Unknown,
+                "unknown: no answer came in time: you don't hold the lock, but it may stay taken for one lease",
+            ),
             LockError::Store(error) => error.into(),
             LockError::Lost => Self::new(Code::LockLost, error.to_string()),
             error => Self::new(Code::NotAcquired, format!("{error}; `roundtable locks` shows the holders")),
@@ -299,10 +303,9 @@ impl From<Error> for Failure {
             Error::Locked => {
                 (Code::Conflict, "try again; `roundtable status` shows partitions without a quorum")
             }
-            Error::NoQuorum => (
-                Code::NoQuorum,
-                "nothing was changed; `roundtable members` shows which nodes are missing, `get --stale` reads without a quorum",
-            ),
+            Error::NoQuorum => {
+                (Code::NoQuorum, "nothing was changed; `roundtable members` shows which nodes are missing")
+            }
             Error::Overloaded => {
                 (Code::Failed, "nothing was changed; try again later or with a longer --timeout")
             }

@@ -6,7 +6,7 @@ use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::options::input::Key;
 use crate::output::entry::{entry_json, not_found, readable};
-use crate::output::exit::Failure;
+use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable, write_line};
 use roundtable_core::state_machine::logged::Kind;
 
@@ -29,9 +29,14 @@ impl Command for Get {
         let session = connect(target).await?;
         let client = if self.stale { session.client.stale() } else { session.client.clone() };
         let key = self.key.0;
-        let Some(entry) = client.get_any(&key).await? else {
-            return Err(not_found(&key));
-        };
+        let entry = client.get_any(&key).await.map_err(|error| match Failure::from(error) {
+            failure if failure.code == Code::NoQuorum && !self.stale => Failure::new(
+                failure.code,
+                format!("{}, `get --stale` reads without a quorum", failure.message),
+            ),
+            failure => failure,
+        })?;
+        let entry = entry.ok_or_else(|| not_found(&key))?;
         if output.json() {
             write_line(&entry_json(&key, &entry).to_string())?;
         } else {
