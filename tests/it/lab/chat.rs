@@ -155,3 +155,23 @@ fn a_person_watches_keys_changes_rooms_and_sends_no_command_by_mistake() {
     assert!(ann.ended(LIMIT).success());
     assert!(lab.cli(0, &["scan", "conf/*"]).err.contains("`roundtable scan 'conf/'`"));
 }
+
+#[test]
+fn without_a_quorum_the_chat_and_other_commands_say_what_did_not_happen() {
+    let mut lab = Lab::this_machine();
+    lab.up_all(0..2, &["--partitions", "1"]);
+    lab.settled();
+    let mut chat = lab.begin("chat", &["chat", "ann"]);
+    chat.says("you are ann", LIMIT);
+    lab.kill(1);
+    chat.says("the room waits for a quorum", LIMIT);
+    chat.types("anyone?\n");
+    chat.close_input();
+
+    let (lock, get) = (lab.cli(0, &["lock", "it", "--wait", "1s", "--", "true"]), lab.cli(0, &["get", "k"]));
+    assert!(lock.code == Some(5) && !lock.err.contains("--stale"), "{lock:?}");
+    assert!(get.code == Some(5) && get.err.contains("`get --stale`"), "{get:?}");
+    chat.says("not sent: no quorum", LIMIT);
+    chat.says("your name and your locks go when their leases end", LIMIT);
+    assert_eq!(chat.ended(LIMIT).code(), Some(5));
+}

@@ -53,8 +53,11 @@ impl Process {
             }
             if let Some(status) = self.child.try_wait().expect("a child of ours") {
                 // Its last output may have arrived between the two checks.
-                let found = self.output().lines().find(|line| line.contains(text)).map(str::to_owned);
-                return Some(found.unwrap_or_else(|| panic!("ended ({status}) before it said {text:?}")));
+                let all = self.output();
+                let found = all.lines().find(|line| line.contains(text)).map(str::to_owned);
+                return Some(
+                    found.unwrap_or_else(|| panic!("ended ({status}) before it said {text:?}: {all}")),
+                );
             }
             None
         })

@@ -1,13 +1,13 @@
 //! Programs with a node of their own come and go: beside `roundtable up`, and as users of `examples/chat.rs`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use futures::future::try_join_all;
 use roundtable::{Connection, Node};
 use rustix::process::Signal;
 
 use super::process::Process;
-use super::{LIMIT, Lab, say, setting};
+use super::{LIMIT, Lab, say, setting, within};
 use crate::skip::skip;
 use crate::swarm::client_of;
 
@@ -15,6 +15,8 @@ use crate::swarm::client_of;
 const END: &str = "ROUNDTABLE_TEST_END";
 /// Enough keys for all partitions.
 const KEYS: usize = 48;
+/// The partitions of a new swarm.
+const PARTITIONS: usize = 32;
 
 /// Not a test by itself: a program that starts a node as README does, writes, and ends with its input.
 #[tokio::test(flavor = "multi_thread")]
@@ -81,20 +83,55 @@ async fn three_nodes_serve_after_four_programs_have_ended_beside_them() {
     keys_outlive_programs(3, &["kill", "exit", "drop", "kill"]).await;
 }
 
-#[test]
-fn the_chat_example_goes_on_after_the_other_user_presses_ctrl_c() {
-    let example = Path::new(crate::program::PROGRAM).with_file_name("examples/chat");
-    if !example.exists() {
-        return skip("the example is not built; `cargo build --example chat` does that");
+fn example() -> PathBuf {
+    Path::new(crate::program::PROGRAM).with_file_name("examples/chat")
+}
+
+/// Ada and Bob in the example's chat.
+fn two_users() -> Option<(Lab, [Process; 2])> {
+    if !example().exists() {
+        skip("the example is not built; `cargo build --example chat` does that");
+        return None;
     }
-    let Some(lab) = Lab::machine_without_network() else { return };
-    let [mut ada, mut bob] = ["ada", "bob"].map(|nick| {
-        let mut command = lab.command(0, &example);
+    let lab = Lab::machine_without_network()?;
+    let users = ["ada", "bob"].map(|nick| {
+        let mut command = lab.command(0, &example());
         command.arg(nick).env("XDG_RUNTIME_DIR", lab.file("run"));
         let mut chat = Process::spawn(command, &lab.file(nick));
         chat.says(&format!("you are {nick}"), LIMIT);
         chat
     });
+    Some((lab, users))
+}
+
+#[test]
+fn without_a_quorum_the_chat_example_says_what_was_not_sent_and_ends() {
+    let Some((lab, [mut ada, mut bob])) = two_users() else { return };
+    ada.says("* bob is here", LIMIT);
+    let run = lab.file("run/roundtable");
+    within(LIMIT, "both users vote in all partitions", || {
+        let status = lab.json(0, &["status", "--swarm", "chat-example", "--runtime-dir", run.to_str()?])?;
+        let replicas = status["replicas"].as_array().filter(|all| all.len() == PARTITIONS)?;
+        replicas
+            .iter()
+            .all(|it| it["voters"].as_array().is_some_and(|voters| voters.len() == 2))
+            .then_some(())
+    });
+    bob.kill();
+    ada.says("* waiting for a quorum", LIMIT);
+    ada.types("anyone?\n");
+    ada.says("not sent: no quorum", LIMIT);
+    ada.close_input();
+    assert!(
+        !ada.ended(LIMIT).success() && ada.output().contains("ended without a quorum"),
+        "{}",
+        ada.output()
+    );
+}
+
+#[test]
+fn the_chat_example_goes_on_after_the_other_user_presses_ctrl_c() {
+    let Some((lab, [mut ada, mut bob])) = two_users() else { return };
     bob.types("/put menu pea soup\n/lock door\nhello\x1b[2J\n");
     ada.says("bob: hello\\u{1b}[2J", LIMIT);
     ada.types("/who\n/lock door\n");
@@ -106,7 +143,7 @@ fn the_chat_example_goes_on_after_the_other_user_presses_ctrl_c() {
 
     // Neither an option, a ticket nor an address becomes a nick.
     let start = |name: &str, argument: &str| {
-        let mut command = lab.command(0, &example);
+        let mut command = lab.command(0, &example());
         command.arg(argument).env("XDG_RUNTIME_DIR", lab.file(&format!("run-{name}")));
         Process::spawn(command, &lab.file(name))
     };
@@ -134,7 +171,9 @@ fn the_chat_example_goes_on_after_the_other_user_presses_ctrl_c() {
     let said = ada.output();
     let last: Vec<&str> = said.lines().skip_while(|line| *line != "pea soup").collect();
     assert!(
-        matches!(last[..], [_, held, "here: ada", "ada: anyone?"] if held.starts_with("you hold door")),
+        matches!(last[..], [_, held, "here: ada", "ada: anyone?", end]
+            if held.starts_with("you hold door") && end.starts_with("* leaving")),
         "{said}"
     );
+    assert!(!said.contains("* ada"), "{said}");
 }

@@ -37,7 +37,7 @@ use held::Held;
 use line::{COMMANDS, ChatInput, WriteCondition, check_name};
 use people::People;
 use room::{Listener, PRESENCE_EVERY, Room};
-use roundtable_client::client::Error;
+use roundtable_client::client::{Error, Outcome};
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::may_stop::statuses;
 use roundtable_client::report::members::MemberDetails;
@@ -56,6 +56,10 @@ use watches::Watches;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before a listener retries after an error.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// How long a room waits for a quorum: longer than a failover after a power loss.
+const QUORUM_WAIT: Duration = Duration::from_secs(4);
+/// The end of a chat waits for the swarm for `--timeout` divided by this: by default longer than a failover.
+const END_SHARE: u32 = 2;
 /// Maximum number of keys or locks in one answer.
 const MAX_SHOWN: usize = 100;
 
@@ -131,7 +135,7 @@ struct Visit {
 impl Visit {
     /// Enters the room: shows the last messages, then new ones and changes of the members.
     async fn begin(setting: &Setting, session: &Session) -> Result<Self, Failure> {
-        let room = Room::new(session.client.clone(), &setting.room);
+        let room = Room::new(session.client.with_quorum_wait(QUORUM_WAIT), &setting.room);
         let view = named_view(&session.client).await?;
         let mut listener = room.listen().await?;
         room.be_present(&setting.nick, setting.from).await?;
@@ -168,10 +172,9 @@ impl Visit {
         }
     }
 
-    async fn end(mut self, setting: &Setting) {
+    async fn end(mut self, setting: &Setting) -> Result<(), Error> {
         self.tasks.shutdown().await;
-        // If no node answers, the presence expires by itself.
-        let _ = self.room.be_gone(setting.from).await;
+        self.room.be_gone(setting.from).await
     }
 }
 
@@ -239,8 +242,8 @@ impl Talk {
             ChatInput::Empty | ChatInput::Quit => return Ok(None),
             ChatInput::Say(text) => {
                 let (nick, from) = (self.setting.nick.clone(), self.setting.from);
-                self.visit.said =
-                    self.visit.room.say(&room::ChatMessage { nick, text, from, age_ms: None }).await?;
+                let message = room::ChatMessage { nick, text, from, age_ms: None };
+                self.visit.said = self.visit.room.say(&message).await.map_err(not_sent)?;
                 return Ok(None);
             }
             ChatInput::Help => help(),
@@ -326,7 +329,8 @@ impl Talk {
         let setting = Setting { room, ..self.setting.clone() };
         self.visit.catch_up(&self.setting).await;
         let visit = Visit::begin(&setting, &self.session).await?;
-        std::mem::replace(&mut self.visit, visit).end(&self.setting).await;
+        // If no node answers, the presence expires by itself.
+        drop(std::mem::replace(&mut self.visit, visit).end(&self.setting).await);
         self.setting = setting;
         Ok(None)
     }
@@ -349,8 +353,24 @@ impl Talk {
 
     async fn end(mut self) {
         self.visit.catch_up(&self.setting).await;
-        self.held.unlock_all().await;
-        self.visit.end(&self.setting).await;
+        let ending = futures::future::join(self.held.unlock_all(), self.visit.end(&self.setting));
+        let ended = tokio::time::timeout(self.setting.target.timeout / END_SHARE, ending).await;
+        if !matches!(ended, Ok((_, Ok(())))) {
+            note("roundtable: the swarm does not answer: your name and your locks go when their leases end");
+        }
+    }
+}
+
+/// Says whether a message that has failed may still appear.
+fn not_sent(error: Error) -> Failure {
+    match error.outcome() {
+        Outcome::NotApplied => {
+            let failure = Failure::from(error);
+            Failure::new(failure.code, format!("not sent: {}", failure.message))
+        }
+        Outcome::MayBeApplied => {
+            Failure::new(Code::Unknown, "no answer came in time: the message may still appear")
+        }
     }
 }
 

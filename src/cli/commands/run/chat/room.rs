@@ -207,9 +207,14 @@ impl Listener {
             if let Some(line) = self.waiting.pop() {
                 return Ok(line);
             }
-            let head = self.room.client.wait_for_change(self.room.key("head"), self.version).await?;
+            let (client, key) = (&self.room.client, self.room.key("head"));
+            let head = match client.wait_for_change(key.clone(), self.version).await {
+                Ok(head) => head,
+                // A failover can end a wait near its deadline. A read has a whole one.
+                Err(_) => client.get(key).await?,
+            };
             // Nothing new within the deadline: wait again.
-            let Some(head) = head else { continue };
+            let Some(head) = head.filter(|head| Some(head.version) != self.version) else { continue };
             self.read_to(number_in(&head.value)?, Gap::Wait).await?;
             self.version = Some(head.version);
         }
