@@ -111,8 +111,11 @@ impl Attended<'_> {
 
     /// Signals the command, but not its children.
     pub(crate) fn signal_leader(&self, signal: Signal) {
-        // An error means that it has just exited.
-        let _ = kill_process(self.command.group, signal);
+        // Once the child is reaped, its id may belong to another process.
+        if self.command.child.id().is_some() {
+            // An error means that it has just exited.
+            let _ = kill_process(self.command.group, signal);
+        }
     }
 
     /// The signal that the terminal has sent to the command instead of this process.

@@ -1,11 +1,13 @@
 //! A command and all its children.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
+use std::sync::{Arc, Mutex};
 
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getppid, kill_process_group, test_kill_process_group};
 
 use super::parse_pid;
+use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
 
 /// The length of a command's mark.
@@ -27,6 +29,8 @@ pub(super) struct Family {
     known: Vec<Process>,
     /// The groups that have had SIGTERM. Many servers take a second one as an order to drop their work.
     terminated: Vec<Pid>,
+    /// The groups that have ended, whose ids may belong to others by now. Clones share it, since only one of them searches.
+    ended: Arc<Mutex<HashSet<Pid>>>,
 }
 
 /// A process, as `/proc` describes it.
@@ -71,6 +75,7 @@ impl Family {
 
     /// Signals the command's own group, as a terminal would.
     pub(super) fn pass_on(&mut self, signal: Signal) {
+        self.groups.retain(|group| !lock(&self.ended).contains(group));
         send(signal, &self.groups);
         if signal == Signal::TERM {
             self.terminated.clone_from(&self.groups);
@@ -95,7 +100,7 @@ impl Family {
     /// Whether all have ended after [`terminate`](Self::terminate). Kills them from `kill_at` on.
     pub(super) fn is_gone_or_kill(&mut self, kill_at: Timestamp) -> bool {
         if !self.groups.is_empty() {
-            self.groups.retain(|group| exists(*group));
+            self.keep_groups(exists);
             let runs = |known: &Process| {
                 read(known.id).is_some_and(|it| !it.is_zombie && self.groups.contains(&it.group))
             };
@@ -119,12 +124,17 @@ impl Family {
             .map(|process| Process { is_marked: process.started >= since && self.has(process), ..process })
             .collect();
         self.find_groups(&all);
-        self.groups.retain(|group| {
-            let are_zombies = all.iter().filter(|it| it.group == *group).map(|it| it.is_zombie).min();
-            are_zombies != Some(true) && exists(*group)
+        self.keep_groups(|group| {
+            let are_zombies = all.iter().filter(|it| it.group == group).map(|it| it.is_zombie).min();
+            are_zombies != Some(true) && exists(group)
         });
         all.retain(|process| self.groups.contains(&process.group));
         self.known = all;
+    }
+
+    fn keep_groups(&mut self, runs: impl Fn(Pid) -> bool) {
+        let ended: Vec<_> = self.groups.extract_if(.., |group| !runs(*group)).collect();
+        lock(&self.ended).extend(ended);
     }
 
     /// Whether a process has a mark of the family.
