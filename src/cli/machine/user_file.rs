@@ -24,7 +24,7 @@ pub(crate) const STDOUT: &str = "/dev/stdout";
 /// have this name.
 const PARTIAL: &str = ".roundtable.partial";
 /// Longest name of a file, in bytes.
-const MAX_NAME_BYTES: usize = 255;
+pub(crate) const MAX_NAME_BYTES: usize = 255;
 /// Most links in a row, and longest extended attribute, as in Linux.
 const MAX_LINKS: usize = 40;
 const MAX_ATTRIBUTE_BYTES: usize = 64 * 1024;

@@ -192,6 +192,33 @@ fn the_lease_is_renewed_for_a_slow_server_and_a_deaf_one_is_killed() {
 }
 
 #[test]
+fn no_signal_reaches_a_stranger_with_the_id_of_a_command_that_has_exited() {
+    let own_ids = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "bash", "-exc"];
+    let lab = lab();
+    let cell = Cell::new(&lab, "a daemon outlives its command");
+    if Lab::said(cell.command(&[&own_ids[..], &["echo 9 >/proc/sys/kernel/ns_last_pid"]].concat())).code
+        != Some(0)
+    {
+        return skip("only root can choose the next process id");
+    }
+    // The daemon ignores SIGTERM, so `register` waits for it. A process keeps the first signal that is fatal.
+    let script = r#"mkfifo never; exec 3<>never
+        echo 'trap ": >asked" TERM; echo $$ >daemon; while :; do read <&3; done' >daemon.sh
+        $RT register $NAME here --lease 1h -- sh -c 'echo $$ >leader; setsid bash daemon.sh & wait' & register=$!
+        until [ -s daemon ]; do sleep 0.1; done; read leader <leader; kill $leader
+        until [ -e asked ]; do sleep 0.1; done
+        until [ "${stranger-}" = $leader ]; do
+            echo $((leader - 1)) >/proc/sys/kernel/ns_last_pid; setsid sleep 600 & stranger=$!
+        done
+        until kill -0 -- -$stranger; do sleep 0.1; done
+        kill -HUP $register; kill -TERM $register; while $RT get $NAME; do sleep 0.1; done
+        kill -KILL $(<daemon); wait $register || :
+        kill -KILL $stranger; wait $stranger || [ $? = 137 ]"#;
+    let said = Lab::said(cell.command(&[&own_ids[..], &[script]].concat()));
+    assert_eq!(said.code, Some(0), "{said:?}");
+}
+
+#[test]
 fn half_an_input_becomes_no_result() {
     let lab = lab();
     for command in [
@@ -331,6 +358,11 @@ fn a_job_with_failed_records_keeps_its_input() {
             seq 3 | cmp - in; seq 1 2 3 | cmp - {output}; [ $(cat failed-*) = 2 ]; grep 'another output and --input' why"
         ));
     });
+    Cell::new(&lab, "the longest name").holds(
+        "in=a.$(printf %0249d 0).end; seq 3 >$in; $RT job run odd --keep-going -i $in -o $in || [ $? = 10 ]
+        seq 3 | cmp - $in; seq 1 2 3 | cmp - incomplete-*.end; mv $in ${in%.end}; rm failed-*
+        $RT job run odd --keep-going -i a.* -o out || [ $? = 10 ]; [ $(cat failed-*) = 2 ]",
+    );
     Cell::new(&lab, "a whole output")
         .holds("printf a >in; $RT job run copy --keep-going -i in -o in; echo a | cmp - in");
 }

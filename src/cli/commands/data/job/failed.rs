@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 use crate::commands::data::location::{Input, Location};
-use crate::machine::user_file::{Readers, UserFile};
+use crate::machine::user_file::{MAX_NAME_BYTES, Readers, UserFile};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{note, visible};
 use roundtable_client::jobs::{FailedRecord, JobSummary};
@@ -37,8 +37,7 @@ pub(super) async fn output(
     is_incomplete: bool,
 ) -> Result<Location, Failure> {
     let Some(file) = to.replaced(inputs).filter(|_| is_incomplete) else { return Ok(to.clone()) };
-    let name = file.file_name().unwrap_or_default().display();
-    let spare = file.with_file_name(format!("incomplete-{:08x}-{name}", rand::random::<u32>()));
+    let spare = file.with_file_name(new_name("incomplete", '-', file.file_name().unwrap_or_default()));
     // The input may be private.
     UserFile::save(&spare, Readers::Owner, b"").await?;
     note(&format!(
@@ -46,6 +45,13 @@ pub(super) async fn output(
         spare.display()
     ));
     Ok(Location::File(spare))
+}
+
+/// A random name for a file. It has as much of the end of `rest` as fits, since the ending tells the format.
+fn new_name(kind: &str, separator: char, rest: &OsStr) -> String {
+    let (start, rest) = (format!("{kind}-{:08x}{separator}", rand::random::<u32>()), rest.to_string_lossy());
+    let excess = (start.len() + rest.len()).saturating_sub(MAX_NAME_BYTES);
+    start + &rest[rest.ceil_char_boundary(excess)..]
 }
 
 /// Saves the failed records; by default in a new file, if there are any.
@@ -57,8 +63,7 @@ pub(super) async fn save(
     file: Option<&Path>,
     form: InputForm<'_>,
 ) -> Result<(), Failure> {
-    let unnamed =
-        || PathBuf::from(format!("failed-{:08x}", rand::random::<u32>())).with_extension(form.ending());
+    let unnamed = || PathBuf::from(new_name("failed", '.', form.ending()));
     let Some(file) = file.map(PathBuf::from).or_else(|| (!summary.failed.is_empty()).then(unnamed)) else {
         return Ok(());
     };
