@@ -158,3 +158,16 @@ async fn a_job_of_a_command_names_its_limits() {
     put(&client, "many", &b"\n".repeat(10_000_001)).await;
     names(job("many").collect(|_| {}).await, "at most 10,000,000 records");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bench_in_which_every_operation_fails_fails() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1).memory_limit(0)).await;
+    let (client, mut number) = (client_of(&node), 0);
+    while client.put(format!("filler{number}"), vec![0; 1_000_000]).await.is_ok() {
+        number += 1;
+    }
+    let line = "bench --clients 1 --keys 1 --value-size 1000000 --seconds 1";
+    let (report, _) = machine.says(line, 1, "nothing was measured");
+    assert!(report.contains(" 0 operations ") && report.contains("memory full"), "{report}");
+}

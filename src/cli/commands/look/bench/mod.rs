@@ -84,6 +84,11 @@ impl Command for Bench {
             self.clear(first).await?;
         }
         output.answer(|| report.text(), || report.json())?;
+        if report.latencies.is_empty() {
+            return Err(Failure::other(
+                "nothing was measured: every operation failed; the report counts the errors",
+            ));
+        }
         Ok(())
     }
 }
@@ -139,16 +144,14 @@ impl Bench {
     async fn measure(&self, sessions: &[Session], receivers: Option<&Receivers>) -> Result<Report, Failure> {
         let mut guards = self.take_locks(&sessions[0].client).await?.into_iter();
         let done = Arc::new(AtomicU64::new(0));
-        let start = Instant::now();
-        let end = start + self.plan.duration;
-        let mut workers = JoinSet::new();
+        let mut workers = Vec::with_capacity(self.plan.lanes());
         let cache_bytes = if self.plan.cached { 64 << 20 } else { 0 };
         let clients: Vec<_> = sessions.iter().map(|session| session.client.cached(cache_bytes)).collect();
         for (number, client) in (0..self.plan.clients).zip(clients.iter().cycle()) {
             for lane in 0..self.plan.pipeline {
                 let client = if self.plan.stale { client.stale() } else { client.clone() };
                 let lane = number * self.plan.pipeline + lane;
-                let worker = Worker {
+                workers.push(Worker {
                     guard: guards.next(),
                     client,
                     locks: OwnLocks::of(lane, self.plan.lanes(), self.plan.keys),
@@ -158,10 +161,13 @@ impl Bench {
                     rng: StdRng::seed_from_u64(lane as u64),
                     done: Arc::clone(&done),
                     tally: Tally::new()?,
-                };
-                workers.spawn(worker.run(end));
+                });
             }
         }
+        // Thousands of workers take seconds to make, so the clock starts only now.
+        let start = Instant::now();
+        let mut workers: JoinSet<_> =
+            workers.into_iter().map(|it| it.run(start + self.plan.duration)).collect();
 
         let mut per_second = Vec::new();
         let mut tally = Tally::new()?;
@@ -274,9 +280,10 @@ struct Worker {
 }
 
 impl Worker {
+    /// Sends at least one operation, however late it starts.
     async fn run(mut self, end: Instant) -> Tally {
         let held = self.guard.as_ref().map(|guard| self.client.holding(guard.name(), guard.token()));
-        while Instant::now() < end {
+        loop {
             let number = match self.plan.mix {
                 Mix::Day => day::key(&mut self.rng, self.plan.keys),
                 Mix::Held1 => self.locks.next(),
@@ -321,8 +328,10 @@ impl Worker {
                 }
                 Err(error) => *self.tally.errors.entry(kind(&error)).or_insert(0) += 1,
             }
+            if Instant::now() >= end {
+                return self.tally;
+            }
         }
-        self.tally
     }
 
     /// The second key of a transaction.
