@@ -13,6 +13,8 @@ NAMES = {
     "test_watch_exec_no_unwatch",
     "test_watch_reset_unwatch",
     "test_connection_error_raised_when_connection_dies",
+    # It dials a fixed port instead of the server.
+    "test_channel_subscribe",
 }
 
 
@@ -20,6 +22,7 @@ def pytest_collection_modifyitems(items):
     items[:] = [item for item in items if item.name not in NAMES]
 END
 cd "$SOURCE"
-PYTHONPATH=$WORK "$PYTHON" -m pytest --quiet -p skipped -p no:cacheprovider --redis-url="redis://127.0.0.1:$PORT/0" \
+url=redis://127.0.0.1:$PORT/0
+PYTHONPATH=$WORK "$PYTHON" -m pytest --quiet -p skipped -p no:cacheprovider --redis-url="$url" --redis-mod-url="$url" \
     -m "not onlycluster and not redismod" tests/test_pipeline.py tests/test_pubsub.py \
     tests/test_scripting.py tests/test_lock.py "$@"
