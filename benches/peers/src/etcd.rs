@@ -3,15 +3,18 @@
 
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use etcd_client::{Channel, KvClient, LockClient, LockOptions, Txn, TxnOp};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 use tonic::transport::Endpoint;
 
 use crate::failover::{self, Connect, Outage};
 use crate::links::address;
-use crate::load::{Client, FILLERS, Missing, Op, Sample, Step, Task, fill, measure};
+use crate::load::{Client, FILLERS, Missing, Op, Sample, Step, Task, fill, key_name, measure};
+use crate::overload::{self, DEADLINE, LEASE, Writes, Written};
 use crate::servers::{Servers, ports_of};
 use crate::setup::Setup;
 
@@ -103,6 +106,53 @@ impl Etcd {
         };
         let clients = self.clients(task.clients, lease).await?;
         measure(&mut self.servers, clients, task).await
+    }
+
+    /// Takes a lock, and returns a future that renews it as the `concurrency` package does, until it is lost.
+    pub(crate) async fn hold(&self, name: String) -> Result<impl Future<Output = ()> + use<>> {
+        let mut client = connect(&self.urls[self.leader]).await?;
+        let lease = client.lease_grant(i64::try_from(LEASE.as_secs())?, None).await?.id();
+        client.lock(name, Some(LockOptions::new().with_lease(lease))).await?;
+        let (mut keeper, mut answers) = client.lease_keep_alive(lease).await?;
+        Ok(async move {
+            loop {
+                let renewal = async {
+                    sleep(LEASE / 3).await;
+                    keeper.keep_alive().await?;
+                    answers.message().await
+                };
+                if !matches!(timeout(LEASE, renewal).await, Ok(Ok(Some(answer))) if answer.ttl() > 0) {
+                    return;
+                }
+            }
+        })
+    }
+
+    pub(crate) async fn write(&self, writes: Writes) -> Result<Written> {
+        let (clients, began, mut loops) =
+            (self.clients(writes.clients, None).await?, Instant::now(), JoinSet::new());
+        for mut client in clients {
+            loops.spawn(async move {
+                let (mut times, mut failed, mut value) = (Vec::new(), 0, vec![0; writes.value_bytes]);
+                rand::fill(&mut value[..]);
+                while began.elapsed().as_secs() < writes.seconds {
+                    let (key, sent) = (key_name(rand::random_range(0..overload::KEYS)), Instant::now());
+                    match timeout(DEADLINE, client.step(Step::Put { key: &key, value: &value })).await {
+                        Ok(Ok(())) => times.push(sent.elapsed()),
+                        _ => failed += 1,
+                    }
+                }
+                (times, failed)
+            });
+        }
+        let (times, failed): (Vec<_>, Vec<u32>) = loops.join_all().await.into_iter().unzip();
+        let mut times = times.concat();
+        times.sort_unstable();
+        Ok(Written {
+            per_second: f64::from(u32::try_from(times.len())?) / began.elapsed().as_secs_f64(),
+            p99_ms: times.get(times.len() * 99 / 100).unwrap_or(&DEADLINE).as_secs_f64() * 1000.0,
+            failed: failed.iter().sum(),
+        })
     }
 
     async fn clients(&self, count: usize, lease: Option<Duration>) -> Result<Vec<EtcdClient>> {

@@ -8,6 +8,7 @@ mod links;
 mod load;
 mod messages;
 mod nats;
+mod overload;
 mod peer;
 mod picture;
 mod redis_cluster;
@@ -66,6 +67,10 @@ async fn run(setup: &Setup) -> Result<()> {
     let mut report = setup.describe()?;
     if setup.links {
         println!("{report} {}", links::measure(setup, setup.rounds(Mode::Kv)).await?.trim_end());
+        return Ok(());
+    }
+    if setup.overload {
+        println!("{report}{}", overload::measure(setup, setup.rounds(Mode::Kv)).await?);
         return Ok(());
     }
     report.push_str(" CPU in seconds per 100,000 operations.\n");

@@ -7,10 +7,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use tokio::io::AsyncReadExt as _;
 
 use crate::failover::{self, Connect, Outage};
 use crate::links::APART;
 use crate::load::{Client, Missing, Op, Sample, Step, Task, VALUE_BYTES, measure};
+use crate::overload::{self, LEASE, Writes, Written};
 use crate::redis_cluster::OwnClient;
 use crate::scaling::Shape;
 use crate::servers::{Servers, free_ports, stat};
@@ -193,6 +195,46 @@ impl Roundtable {
         let answer = tokio::process::Command::from(bench).kill_on_drop(true).output().await?;
         ensure!(answer.status.success(), "roundtable bench: {}", String::from_utf8_lossy(&answer.stdout));
         Ok(keys)
+    }
+
+    /// Takes a lock, and returns a future that holds it until it is lost.
+    pub(crate) async fn hold(&self, name: &str) -> Result<impl Future<Output = ()> + use<>> {
+        let mut lock = tokio::process::Command::from(self.command());
+        lock.args([
+            "lock",
+            name,
+            "--lease",
+            &format!("{}s", LEASE.as_secs()),
+            "--",
+            "sh",
+            "-c",
+            "echo; exec cat",
+        ]);
+        let mut lock = lock.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
+        lock.stdout.as_mut().context("a pipe")?.read_u8().await.context("roundtable lock has failed")?;
+        // The command ends with its input.
+        let input = lock.stdin.take();
+        Ok(async move { drop((lock.wait().await, input)) })
+    }
+
+    pub(crate) async fn write(&self, Writes { clients, value_bytes, seconds }: Writes) -> Result<Written> {
+        let keys = overload::KEYS;
+        let line = format!(
+            "bench --keep --clients {clients} --value-size {value_bytes} --seconds {seconds} --keys {keys}"
+        );
+        let answer = tokio::process::Command::from(self.command())
+            .args(line.split(' '))
+            .kill_on_drop(true)
+            .output()
+            .await?;
+        ensure!(answer.status.success(), "roundtable {line}: {}", String::from_utf8_lossy(&answer.stdout));
+        let report: Report =
+            serde_json::from_slice(&answer.stdout).context("the output of roundtable bench")?;
+        Ok(Written {
+            per_second: f64::from(u32::try_from(report.operations)?) / report.seconds,
+            p99_ms: f64::from(u32::try_from(report.latency_us.p99)?) / 1000.0,
+            failed: u32::try_from(report.failed)?,
+        })
     }
 
     pub(crate) async fn measure(&mut self, task: Task) -> Result<Sample> {

@@ -13,6 +13,7 @@ use crate::{roundtable, zookeeper};
 
 /// Benchmarks Roundtable against comparable stores, in one run, and prints tables.
 #[derive(Debug, Clone, Parser)]
+#[expect(clippy::struct_excessive_bools, reason = "flags")]
 #[command(name = "benches/peers/run", version)]
 pub(crate) struct Setup {
     /// Only this (repeatable, or with commas)
@@ -61,6 +62,9 @@ pub(crate) struct Setup {
     /// Instead, measure Roundtable, etcd and Redis Cluster over links of 1 ms, with 3 and 9 nodes; needs root
     #[arg(long, conflicts_with_all = ["only", "scaling", "raw"])]
     pub(crate) links: bool,
+    /// Instead, measure Roundtable and etcd beside a greedy writer, for 25 s on links of 40 Mbit/s; needs root
+    #[arg(long, conflicts_with_all = ["only", "scaling", "raw", "links", "seconds"])]
+    pub(crate) overload: bool,
     /// Members of etcd and Roundtable, masters of Redis Cluster
     #[arg(skip = 3_usize)]
     pub(crate) nodes: usize,
@@ -210,11 +214,11 @@ impl Setup {
         }
         Ok(format!(
             "{cores} cores shared by all servers and the load generator, Linux {}, load before {load}; {}. \
-             Medians of {} rounds of {} s; each round starts every peer afresh, one after the other.",
+             Medians of {} rounds{}; each round starts every peer afresh, one after the other.",
             kernel.trim(),
             versions.join(", "),
             self.rounds(Mode::Kv),
-            self.duration().as_secs(),
+            if self.overload { String::new() } else { format!(" of {} s", self.duration().as_secs()) },
         ))
     }
 }
