@@ -137,7 +137,7 @@ impl Lab {
     }
 
     /// How often the nodes, running or ended, have written this text.
-    fn heard(&self, text: &str) -> usize {
+    pub(super) fn heard(&self, text: &str) -> usize {
         let said = |output: String| output.matches(text).count();
         self.ended.iter().chain(self.nodes.values()).map(|process| said(process.output())).sum()
     }
