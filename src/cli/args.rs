@@ -23,7 +23,9 @@ const COMMANDS: &[(&str, &[Entry])] = &[
             command::<run::up::Up>("up"),
             command::<run::stop::Stop>("stop"),
             command::<run::leave::Leave>("leave"),
+            command::<run::service::Service>("service"),
             command::<access::invite::Invite>("invite"),
+            command::<access::login::Login>("login"),
             guide::<run::chat::Chat>("chat"),
         ],
     ),
@@ -62,8 +64,6 @@ const COMMANDS: &[(&str, &[Entry])] = &[
             command::<look::dashboard::Dashboard>("dashboard"),
             command::<look::status::Status>("status"),
             command::<look::members::Members>("members"),
-            command::<look::ring::Ring>("ring"),
-            command::<look::r#where::Where>("where"),
         ],
     ),
     (
@@ -79,17 +79,17 @@ const COMMANDS: &[(&str, &[Entry])] = &[
 
 /// Commands for which the overview has no line left. It only names them.
 const UNLISTED: &[Entry] = &[
-    command::<run::service::Service>("service"),
     command::<locks::register::Register>("register"),
     command::<locks::shards::Shards>("shards"),
     command::<keys::ttl::Ttl>("ttl"),
     command::<operate::transfer::Export>("export"),
     command::<operate::transfer::Import>("import"),
-    command::<access::login::Login>("login"),
     command::<access::Ticket>("ticket"),
     command::<access::Revoke>("revoke"),
     command::<access::Expel>("expel"),
     command::<access::Secret>("secret"),
+    command::<look::ring::Ring>("ring"),
+    command::<look::r#where::Where>("where"),
     command::<look::bench::Bench>("bench"),
     command::<keys::publish::Publish>("publish"),
     command::<keys::subscribe::Subscribe>("subscribe"),
@@ -118,6 +118,7 @@ const MEANT: &[(&[&str], &str)] = &[
     (&["user", "acl", "auth", "token", "grant", "tickets"], "`ticket --rights` or `ticket --list`"),
     (&["split", "reshard", "repartition", "scale"], "`grow`"),
     (&["logout"], "`login --forget`"),
+    (&["swarms", "context", "switch", "use"], "`login` (list the swarms) or `login --use` (switch)"),
     (&["set", "write", "store", "add"], "`put`"),
     (&["cas", "swap"], "`put --if-version`"),
     (&["read", "cat", "show"], "`get`"),
@@ -136,6 +137,12 @@ const MEANT: &[(&[&str], &str)] = &[
     (&["load"], "`restore` or `import`"),
 ];
 
+/// Commands whose answers may advise other commands. The answers of all others may have data of the user.
+const ADVISING: &[&str] = &[
+    "up", "stop", "leave", "service", "invite", "login", "status", "members", "doctor", "recover", "ticket",
+    "revoke", "expel", "secret", "upgrade", "grow", "remove", "replicas", "verify",
+];
+
 const ABOUT: &str = "A peer-to-peer key-value store and lock service";
 
 const EXIT_CODES: &str = "\
@@ -146,6 +153,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 conflict, 5 no quorum,
 const WIDTH: usize = 80;
 
 /// A parsed command line.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Invocation {
     pub(super) target: Target,
     pub(super) format: Format,
@@ -156,6 +164,7 @@ pub(super) struct Invocation {
     pub(super) is_server: bool,
     /// It catches signals, and may commit what it has read from a pipe.
     pub(super) commits_input: bool,
+    pub(super) advises: bool,
     pub(super) command: Ready,
 }
 
@@ -170,10 +179,14 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
     let mut definition = variables::applied(with_commands(named));
     let matches = definition.try_get_matches_from_mut(&args).or_else(|_| {
         definition = variables::applied(self::definition());
+        if args.iter().find(|arg| *arg == "-h" || *arg == "--help").is_some_and(|arg| arg == "-h") {
+            definition = run::up::help::shortened(std::mem::take(&mut definition));
+        }
         matched_or_explained(&args, &mut definition)
     })?;
     variables::check(&definition, &matches)?;
-    let Global { target, format, log_format, threads } = Global::from_arg_matches(&matches)?;
+    let Global { format, log_format, threads, .. } = Global::from_arg_matches(&matches)?;
+    let target = Target::of(&matches)?;
     let given = matches.subcommand().and_then(|(name, matches)| Some((entry(name)?, matches)));
     let Some((entry, matches)) = given else {
         return Err(definition.error(ErrorKind::MissingSubcommand, "give a command"));
@@ -193,6 +206,7 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
         reads_join_variable,
         is_server: ["up", "serve"].contains(&entry.name),
         commits_input: ["dataset", "import", "job", "sort"].contains(&entry.name),
+        advises: ADVISING.contains(&entry.name),
         command,
     })
 }
@@ -332,6 +346,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::output::advice::Aim;
     use roundtable_core::hidden::Hidden;
 
     /// The help of all commands. Its diff shows each change of the interface.
@@ -451,6 +466,96 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn the_overview_has_a_line_for_each_command_of_readme() {
+        let readme = include_str!("../../README.md");
+        for Entry { name, .. } in UNLISTED {
+            assert!(!readme.contains(&format!("roundtable {name} ")), "{name}");
+        }
+    }
+
+    #[test]
+    fn the_short_help_of_a_node_fits_a_small_screen() {
+        for command in ["up", "service install"] {
+            let (short, long) = (rejected(&format!("{command} -h")), rejected(&format!("{command} --help")));
+            assert!(short.lines().count() < 24 && short.lines().all(|line| line.len() <= WIDTH), "{short}");
+            assert!(short.contains("--join") && long.contains("Replicas:\n      --partitions"), "{long}");
+        }
+    }
+
+    /// The commands that the messages below a folder advise, with values in place of what they fill in.
+    fn advised(folder: &std::path::Path, found: &mut Vec<String>) {
+        for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+            if path.is_dir() {
+                advised(&path, found);
+            } else if path.extension().is_some_and(|end| end == "rs")
+                && !path.to_string_lossy().ends_with("tests.rs")
+            {
+                let text = std::fs::read_to_string(&path).unwrap();
+                let code = text
+                    .split("\n#[cfg(test)]\n#[test]")
+                    .next()
+                    .unwrap()
+                    .split("\nmod tests {")
+                    .next()
+                    .unwrap();
+                let lines = code.lines().map(str::trim).filter(|line| !line.starts_with("//"));
+                let code = lines.collect::<Vec<_>>().join("\n").replace("\\\n", "");
+                let commands =
+                    code.split("`roundtable ").skip(1).filter_map(|rest| Some(rest.split_once('`')?.0));
+                found.extend(commands.filter(|command| !command.starts_with('"')).map(filled));
+            }
+        }
+    }
+
+    fn filled(command: &str) -> String {
+        let words = [
+            ("{command}", "up"),
+            ("{words}", "up"),
+            ("{name}", "lock"),
+            ("{end}", "stop"),
+            ("help COMMAND", "help up"),
+        ];
+        let command =
+            words.iter().fold(command.to_owned(), |command, (word, value)| command.replace(word, value));
+        let mut parts = command.split(['{', '}']);
+        let mut filled = parts.next().unwrap().to_owned();
+        while let (Some(_), Some(text)) = (parts.next(), parts.next()) {
+            filled += if filled.ends_with(' ') { "3" } else { "" };
+            filled += text;
+        }
+        filled.replace(" N ", " 3 ").replace("partition N", "partition 3").replace("NAME=./SCRIPT", "a=./b")
+    }
+
+    #[test]
+    fn each_advised_command_is_valid_and_leads_to_the_chosen_swarm() {
+        let mut commands = Vec::new();
+        advised(std::path::Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/..")), &mut commands);
+        assert!(commands.len() > 100, "{commands:?}");
+        commands.sort();
+        commands.dedup();
+        let aim = Aim { swarm: Some("shop".into()), servers: vec!["db:7400".into()], ..Aim::default() };
+        let mut faults = Vec::new();
+        for command in commands {
+            let aimed = aim.applied(&format!("`roundtable {command}`"));
+            for line in aimed.trim_matches('`').split(" | ").filter_map(|it| it.strip_prefix("roundtable ")) {
+                let words = crate::options::words::split(line.split(" > ").next().unwrap()).unwrap();
+                let names_swarm = command.contains("--swarm")
+                    || ["login", "up --join"].iter().any(|it| line.starts_with(it));
+                // Advice may name a command whose arguments only the user knows.
+                let is_name = entry(&command).is_some() || command == "dataset del";
+                match parse(["roundtable".into()].into_iter().chain(words.into_iter().map(OsString::from))) {
+                    Ok(invocation) if names_swarm || invocation.target.swarm == "shop" => {}
+                    Ok(_) => faults.push(format!("{line}: another swarm")),
+                    Err(error) if error.kind() == ErrorKind::DisplayHelp => {}
+                    Err(error) if is_name && error.kind() == ErrorKind::MissingRequiredArgument => {}
+                    Err(error) => faults.push(format!("{line}: {error}")),
+                }
+            }
+        }
+        assert!(faults.is_empty(), "{}", faults.join("\n"));
     }
 
     /// `ROUNDTABLE_TRANSCRIPTS=update cargo test -p roundtable-cli args` writes the file.

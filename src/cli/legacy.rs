@@ -7,10 +7,9 @@ use std::ffi::OsString;
 use clap::ArgMatches;
 
 use super::connect::Target;
+use crate::connect::choice::Source;
 use crate::connect::code::has_code;
-use crate::connect::logins;
 use crate::output::render::note;
-use roundtable_client::connection::rendezvous::running_here;
 use roundtable_core::hidden::Hidden;
 
 /// The variable of `up --join`. In release 898ac0d, clients read it too.
@@ -121,13 +120,22 @@ pub(super) fn apply_join_variable(target: &mut Target) {
     }
     let instead = if target.server.iter().any(|Hidden(server)| !server.is_empty()) {
         "--server or ROUNDTABLE_SERVER"
-    } else if !running_here(target.runtime_dir.as_deref(), &target.swarm).is_empty() {
-        "the node on this machine; set ROUNDTABLE_SERVER for another"
-    } else if !matches!(logins::fallback(target), Ok(None)) {
-        "the swarm of `roundtable login`; set ROUNDTABLE_SERVER for another"
     } else {
-        target.server = addresses;
-        return;
+        let chosen = target.choose().ok();
+        let is_fixed = chosen.as_ref().is_some_and(|(_, known)| known.is_fixed());
+        match chosen.map(|(choice, _)| (choice.source, choice.swarm)) {
+            Some((Source::Parent, _)) => return,
+            Some((_, Some(swarm))) if swarm.name == target.swarm && swarm.has_lasting_node() => {
+                "the node on this machine; set ROUNDTABLE_SERVER for another"
+            }
+            Some((_, Some(swarm))) if is_fixed || swarm.login.is_some() => {
+                "the swarm of `roundtable login`; set ROUNDTABLE_SERVER for another"
+            }
+            _ => {
+                (target.server, target.sources.server) = (addresses, Source::Variable);
+                return;
+            }
+        }
     };
     if target.server != addresses {
         note(&format!("{JOIN_VARIABLE} is ignored: using {instead}"));

@@ -49,6 +49,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         reads_join_variable,
         is_server,
         commits_input,
+        advises,
         command,
     } = match args::parse(args) {
         Ok(invocation) => invocation,
@@ -68,13 +69,13 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     if is_server {
         options::variables::warn_of_ignored(&args::definition());
     }
-    if reads_join_variable {
-        legacy::apply_join_variable(&mut target);
-    }
-    let outcome = match options::given::read_ahead(&target.server) {
-        Ok(()) => runtime.block_on(command(target, Output::stdout(format))),
-        Err(failure) => Err(failure),
-    };
+    target.aim();
+    let outcome = options::given::read_ahead(&target.server).and_then(|()| {
+        if reads_join_variable {
+            legacy::apply_join_variable(&mut target);
+        }
+        runtime.block_on(command(target, Output::stdout(format, advises)))
+    });
     runtime.shutdown_timeout(SHUTDOWN);
     let code = outcome.map_or_else(|failure| failure.report(format), |()| ExitCode::SUCCESS);
     output::outlet::finish();

@@ -1,5 +1,6 @@
 //! Configures and starts a node.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -25,8 +26,8 @@ use roundtable_client::connection::rendezvous::{
 use roundtable_client::connection::{addresses_in, split};
 use roundtable_client::jobs::{MIN_JOB_MEMORY, Offers, Programs, WorkQueue};
 use roundtable_client::net::{
-    Guests, Identity, Interfaces, LinkBudget, Net, NetConfig, NetError, NetEvent, PortPolicy, Secret, Ticket,
-    canonical,
+    DEFAULT_PORT, Guests, Identity, Interfaces, LinkBudget, Net, NetConfig, NetError, NetEvent, PortPolicy,
+    Secret, Ticket, canonical,
 };
 use roundtable_core::access::{AccessList, Rights};
 use roundtable_core::compute::Program;
@@ -48,6 +49,8 @@ pub const DEFAULT_PARTITIONS: u32 = 32;
 pub const REPLICAS: usize = 3;
 /// Events queued for a slow listener; it misses older ones.
 const EVENT_QUEUE: usize = 1024;
+/// Ports that a node tries in a row.
+const PORTS_TO_TRY: u16 = 1000;
 /// How long to wait for the lock of the runtime directory. Other nodes hold it only for a moment.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -74,6 +77,8 @@ pub struct NodeBuilder {
     labels: Vec<(String, String)>,
     reach: Option<Reach>,
     port: Option<u16>,
+    usual_port: Option<u16>,
+    ports_of_others: BTreeSet<u16>,
     open: bool,
     secret: Option<Secret>,
     join: Vec<Hidden<String>>,
@@ -125,6 +130,8 @@ impl Default for NodeBuilder {
             labels: Vec::new(),
             reach: None,
             port: None,
+            usual_port: None,
+            ports_of_others: BTreeSet::new(),
             open: false,
             secret: None,
             join: Vec::new(),
@@ -186,6 +193,13 @@ impl NodeBuilder {
     /// nodes start on one machine. Ignored with [`Reach::Exact`].
     pub fn port(mut self, port: u16) -> Self {
         self.port = Some(port);
+        self
+    }
+
+    /// Without a [`port`](Self::port), the node prefers its `usual` one, and leaves free those that others keep.
+    #[doc(hidden)]
+    pub fn kept_ports(mut self, usual: Option<u16>, of_others: BTreeSet<u16>) -> Self {
+        (self.usual_port, self.ports_of_others) = (usual, of_others);
         self
     }
 
@@ -587,7 +601,8 @@ impl NodeBuilder {
         }
     }
 
-    /// Listens on the configured port, else on that of the last start if it is free.
+    /// Listens on the configured port, else on that of the last start if it is free, else on the first one that no other
+    /// node keeps.
     async fn start_net(
         &self,
         mut config: NetConfig,
@@ -595,13 +610,25 @@ impl NodeBuilder {
         inlet: &Inlet,
     ) -> Result<(Net, mpsc::Receiver<NetEvent>), NetError> {
         let start = |config| Net::start(config, Arc::new(inlet.clone()));
-        if let Some(port) = self.port.or(last_port) {
+        if let Some(port) = self.port.or(last_port).or(self.usual_port) {
             config.port = PortPolicy::Exact(port);
             match start(config.clone()).await {
-                Err(NetError::PortInUse { .. }) if self.port.is_none() => config.port = PortPolicy::default(),
+                Err(NetError::PortInUse { .. }) if self.port.is_none() => {}
                 started => return started,
             }
         }
+        let mut base = DEFAULT_PORT;
+        for &kept in self.ports_of_others.range(DEFAULT_PORT..DEFAULT_PORT + PORTS_TO_TRY) {
+            if kept > base {
+                config.port = PortPolicy::CountUp { base, tries: kept - base };
+                match start(config.clone()).await {
+                    Err(NetError::PortInUse { .. } | NetError::AllPortsInUse { .. }) => {}
+                    started => return started,
+                }
+            }
+            base = kept + 1;
+        }
+        config.port = PortPolicy::CountUp { base, tries: PORTS_TO_TRY };
         start(config).await
     }
 

@@ -11,6 +11,10 @@ use roundtable_core::hidden::Hidden;
 
 /// How long to look for the machine that shows the code.
 const LIMIT: Duration = Duration::from_secs(30);
+/// How long to look before the user gets this advice.
+const SILENT_SEARCH: Duration = Duration::from_secs(4);
+const BY_ADDRESS: &str = "still looking; if multicast doesn't reach that machine, press Ctrl-C, and add the address that it \
+    shows with the code: --join ADDRESS (`login`: --server ADDRESS)";
 
 /// Whether there is a code among these.
 pub(crate) fn has_code(given: &[Hidden<String>]) -> bool {
@@ -39,7 +43,16 @@ pub(crate) async fn redeemed(mut given: Vec<Hidden<String>>) -> Result<Vec<Hidde
     let addresses = given.iter().filter(|Hidden(text)| !Ticket::looks_like(text));
     let addresses: Vec<String> = addresses.map(|Hidden(text)| text.clone()).collect();
     note("looking for the machine that shows this code");
-    let Admission { ticket, host, words } = redeem(code, &addresses, LIMIT).await?;
+    let mut search = std::pin::pin!(redeem(code, &addresses, LIMIT));
+    let found = match tokio::time::timeout(SILENT_SEARCH, &mut search).await {
+        Ok(found) => found,
+        Err(_) if addresses.is_empty() => {
+            note(BY_ADDRESS);
+            search.await
+        }
+        Err(_) => search.await,
+    };
+    let Admission { ticket, host, words } = found?;
     note(&format!("{host} lets this machine in: both show `{words}`"));
     given.insert(0, ticket);
     Ok(given)

@@ -1,8 +1,4 @@
-//! The logins of a user, and which of them a command uses.
-//!
-//! **Rule.** Commands that mean the swarm of a node on this machine never go to another swarm just because that node has
-//! stopped. They fall back to a login only if it has the id of the node's swarm, was made while no node ran, or was
-//! chosen.
+//! The logins of a user.
 //!
 //! The file `login` has the current ticket, as released programs expect it. The others are in `logins`, by their ids.
 
@@ -13,19 +9,15 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Client, Target};
-use crate::machine::directories::kept_swarm;
-use crate::machine::service::Record;
+use super::Client;
 use crate::machine::state::{self, write_private};
-use crate::output::exit::{Code, Failure};
-use crate::output::render::note;
+use crate::output::exit::Failure;
 use roundtable_client::net::Ticket;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
 use roundtable_core::private;
 use roundtable_core::wire::SwarmView;
-use roundtable_node::DEFAULT_SWARM;
 
 const CURRENT: &str = "login";
 const OTHERS: &str = "logins";
@@ -38,14 +30,16 @@ const REFRESH_LIMIT: Duration = Duration::from_millis(500);
 /// The logins in a state directory.
 #[derive(Debug, Default)]
 pub(crate) struct Logins {
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
     /// The one that was made or chosen last.
     pub(crate) current: Option<Ticket>,
-    others: Vec<Ticket>,
-    choice: Choice,
+    pub(super) others: Vec<Ticket>,
+    pub(super) choice: Choice,
+    /// Why the current one could not be read.
+    pub(crate) damage: Option<Failure>,
 }
 
-/// How the current login came to be that.
+/// How the current login came to be that. Released programs choose a swarm by it.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Choice {
     /// The id of its swarm: a released program may have replaced the login since.
@@ -68,20 +62,21 @@ pub(crate) fn described(ticket: &Ticket) -> String {
 
 impl Logins {
     /// The logins for a command. Under `sudo -E`, those of its user count if root has none.
-    pub(crate) fn read() -> Result<Self, Failure> {
+    pub(crate) fn read() -> Self {
         let mut directories = state::directory().into_iter().chain(state::of_environment());
-        let found = directories.find(|it| it.join(CURRENT).exists() || it.join(OTHERS).exists());
-        let Some(directory) = found else { return Ok(Self::default()) };
-        let path = directory.join(CURRENT);
-        ticket_in(&path).map_err(|why| {
-            Failure::other(format!("{}: {why}; `roundtable login` writes it again", path.display()))
-        })?;
-        Ok(Self::sound(directory))
+        directories
+            .find(|it| it.join(CURRENT).exists() || it.join(OTHERS).exists())
+            .map(Self::sound)
+            .unwrap_or_default()
     }
 
     /// The logins in a directory, without damaged ones.
     pub(crate) fn sound(directory: PathBuf) -> Self {
-        let current = ticket_in(&directory.join(CURRENT)).unwrap_or_default();
+        let path = directory.join(CURRENT);
+        let damaged =
+            |why| Failure::other(format!("{}: {why}; `roundtable login` writes it again", path.display()));
+        let (current, damage) =
+            ticket_in(&path).map_or_else(|why| (None, Some(damaged(why))), |it| (it, None));
         let files = fs::read_dir(directory.join(OTHERS)).into_iter().flatten().flatten();
         let files = files.filter(|file| file.file_name().to_string_lossy().parse::<SwarmId>().is_ok());
         let mut others: Vec<Ticket> = files.filter_map(|file| ticket_in(&file.path()).ok()?).collect();
@@ -91,77 +86,12 @@ impl Logins {
             fs::read(directory.join(CHOICE)).ok().and_then(|json| serde_json::from_slice(&json).ok());
         let choice =
             choice.filter(|choice: &Choice| current.as_ref().is_some_and(|it| id(it) == choice.login));
-        Self { directory, current, others, choice: choice.unwrap_or_default() }
+        Self { directory, current, others, choice: choice.unwrap_or_default(), damage }
     }
 
     /// The current login, then the others.
     pub(crate) fn all(&self) -> impl Iterator<Item = &Ticket> {
         self.current.iter().chain(&self.others)
-    }
-
-    /// The logins that a command with this `--swarm` may mean.
-    fn meant<'a>(&'a self, swarm: &'a str) -> impl Iterator<Item = &'a Ticket> {
-        self.all().filter(move |login| swarm == DEFAULT_SWARM || swarm == login.name)
-    }
-
-    /// The login to try at these multiaddresses: one that has them, else the most recent.
-    pub(crate) fn for_servers(&self, swarm: &str, servers: &[String]) -> Option<Ticket> {
-        let has_server = |login: &&Ticket| login.addresses.iter().any(|address| servers.contains(address));
-        self.meant(swarm).find(has_server).or_else(|| self.meant(swarm).next()).cloned()
-    }
-
-    /// The login that a command uses while no node runs here. `stopped` gives the swarm that `up` would continue.
-    pub(crate) fn fallback(
-        &self,
-        swarm: &str,
-        stopped: impl FnOnce() -> Option<SwarmId>,
-    ) -> Result<Option<Ticket>, Failure> {
-        let Some(first) = self.meant(swarm).next() else { return Ok(None) };
-        let is_current = self.current.as_ref() == Some(first);
-        if is_current && self.choice.is_chosen {
-            return Ok(Some(first.clone()));
-        }
-        // These differ if the machine has had nodes of two swarms. Commands may have meant either.
-        let beside = self.choice.beside.get(swarm).and_then(|id| id.parse().ok());
-        let nodes: Vec<SwarmId> = beside.into_iter().chain(stopped()).collect();
-        let other_than = |login: &Ticket| nodes.iter().find(|node| login.swarm != Some(**node));
-        if let Some(same) = self.meant(swarm).find(|login| !nodes.is_empty() && other_than(login).is_none()) {
-            return Ok(Some(same.clone()));
-        }
-        let all: Vec<String> = self.meant(swarm).map(described).collect();
-        let doubt = match other_than(first) {
-            Some(node) => format!(
-                "the node of this machine, in the swarm {node}, doesn't run, and the login is for another swarm, {}: no \
-                 request was sent; `roundtable up` starts the node, and `roundtable login --use {}` chooses the login",
-                described(first),
-                id(first)
-            ),
-            None if is_current || (swarm != DEFAULT_SWARM && all.len() == 1) => {
-                return Ok(Some(first.clone()));
-            }
-            None => format!(
-                "no login is chosen: no request was sent; give `roundtable login --use` one of {}",
-                all.join(", ")
-            ),
-        };
-        Err(Failure::new(Code::Unreachable, doubt))
-    }
-
-    /// The login with this name, or whose id begins so.
-    pub(crate) fn named(&self, text: &str) -> Result<Ticket, Failure> {
-        let mut found: Vec<&Ticket> = self.all().filter(|login| login.name == text).collect();
-        if found.is_empty() && !text.is_empty() {
-            found.extend(self.all().filter(|login| id(login).starts_with(text)));
-        }
-        let why = match found[..] {
-            [one] => return Ok(one.clone()),
-            [] => format!("no login has the name or id `{text}`; `roundtable login` lists them"),
-            _ => {
-                let all: Vec<String> = found.into_iter().map(described).collect();
-                format!("`{text}` fits several logins; give the id of one: {}", all.join(", "))
-            }
-        };
-        Err(Failure::new(Code::Usage, format!("nothing was changed: {why}")))
     }
 
     /// Makes a login the current one, and keeps the previous one.
@@ -213,24 +143,6 @@ fn remove(path: &Path) -> io::Result<()> {
         .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
-/// The login that a command for this swarm uses while no node runs on this machine.
-pub(crate) fn fallback(target: &Target) -> Result<Option<Ticket>, Failure> {
-    let of_service =
-        target.service()?.filter(|service| service.end.is_none()).and_then(|service| service.swarm);
-    Logins::read()?.fallback(&target.swarm, || of_service.or_else(|| kept_swarm(&target.swarm)))
-}
-
-/// Lets commands mean the swarm of a new service, also while its node is down. Says so if they used a login.
-pub(crate) fn give_way(service: &Record) -> io::Result<()> {
-    let logins = state::directory().map(Logins::sound).unwrap_or_default();
-    let Some(login) = logins.meant(&service.name).next().filter(|it| logins.current.as_ref() == Some(it))
-    else {
-        return Ok(());
-    };
-    note(&format!("commands now use the service's node instead of your login to {}", described(login)));
-    logins.make_current(login, &Choice { login: id(login), ..Choice::default() })
-}
-
 /// Adds the addresses of new members to the saved login, because all nodes that it knew at first may go. A failure is
 /// ignored.
 pub(crate) async fn refresh(ticket: &Ticket, client: &Client) {
@@ -270,75 +182,6 @@ pub(crate) fn with_members(mut ticket: Ticket, view: &SwarmView) -> Ticket {
 mod tests {
     use super::*;
     use roundtable_client::report::testing::view;
-
-    fn ticket(name: &str, swarm: u128) -> Ticket {
-        Ticket::of_node(name, Some(SwarmId(swarm << 120)), None, &[format!("/ip4/10.0.0.{swarm}/tcp/7400")])
-    }
-
-    fn log_in(home: &Path, ticket: &Ticket, is_chosen: bool) -> Logins {
-        let choice = Choice { login: id(ticket), is_chosen, ..Choice::default() };
-        Logins::sound(home.to_owned()).make_current(ticket, &choice).unwrap();
-        Logins::sound(home.to_owned())
-    }
-
-    #[test]
-    fn a_stopped_node_gives_way_only_to_a_login_of_its_swarm_or_a_chosen_one() {
-        let home = tempfile::tempdir().unwrap();
-        let (red, blue) = (ticket("default", 1), ticket("default", 2));
-        let logins = log_in(home.path(), &blue, false);
-        let refusal = logins.fallback("default", || red.swarm).unwrap_err().message;
-        assert!(refusal.contains(&id(&red)) && refusal.contains(&id(&blue)), "{refusal}");
-        assert_eq!(logins.fallback("default", || None), Ok(Some(blue.clone())));
-        assert_eq!(logins.fallback("other", || red.swarm), Ok(None));
-
-        log_in(home.path(), &red, false);
-        assert_eq!(
-            log_in(home.path(), &blue, false).fallback("default", || red.swarm),
-            Ok(Some(red.clone()))
-        );
-        assert_eq!(log_in(home.path(), &blue, true).fallback("default", || red.swarm), Ok(Some(blue)));
-
-        // A released program logs in elsewhere.
-        fs::write(home.path().join(CURRENT), ticket("default", 3).to_string()).unwrap();
-        assert!(Logins::sound(home.path().to_owned()).fallback("default", || Some(SwarmId(9))).is_err());
-    }
-
-    #[test]
-    fn a_node_that_has_changed_its_swarm_gives_no_way_to_the_login_of_its_old_one() {
-        let home = tempfile::tempdir().unwrap();
-        let (red, blue) = (ticket("default", 1), ticket("default", 2));
-        let beside = [("default".to_owned(), id(&red))].into();
-        let choice = Choice { login: id(&red), is_chosen: false, beside };
-        Logins::sound(home.path().to_owned()).make_current(&red, &choice).unwrap();
-        let logins = Logins::sound(home.path().to_owned());
-        assert_eq!(logins.fallback("default", || red.swarm), Ok(Some(red.clone())));
-        let refusal = logins.fallback("default", || blue.swarm).unwrap_err().message;
-        assert!(refusal.contains(&id(&red)) && refusal.contains(&id(&blue)), "{refusal}");
-    }
-
-    #[test]
-    fn logins_are_told_apart_by_name_id_and_address() {
-        let home = tempfile::tempdir().unwrap();
-        let tickets = [ticket("default", 1), ticket("prod", 2), ticket("default", 3)];
-        let logins =
-            tickets.iter().map(|ticket| log_in(home.path(), ticket, true)).fold(None, |_, it| Some(it));
-        let logins = logins.unwrap();
-        assert_eq!(logins.all().count(), 3);
-        assert_eq!(
-            (logins.named("prod"), logins.named("01")),
-            (Ok(tickets[1].clone()), Ok(tickets[0].clone()))
-        );
-        for unclear in ["default", "0", "", "test"] {
-            assert!(logins.named(unclear).is_err(), "{unclear}");
-        }
-        assert_eq!(logins.fallback("prod", || None), Ok(Some(tickets[1].clone())));
-        assert_eq!(logins.for_servers("default", &tickets[0].addresses).as_ref(), Some(&tickets[0]));
-
-        logins.forget(None).unwrap();
-        let left = Logins::sound(home.path().to_owned());
-        assert_eq!(left.all().count(), 2);
-        assert!(left.fallback("default", || None).is_err(), "no other login takes its place unasked");
-    }
 
     #[test]
     fn a_login_survives_the_end_of_one_node() {

@@ -1,46 +1,59 @@
 //! Connects to a swarm as a client, and turns the library's errors into exit codes.
 
+pub(super) mod arrival;
+pub(super) mod choice;
 pub(super) mod code;
+pub(super) mod known;
 pub(super) mod logins;
+pub(super) mod saved;
 pub(super) mod select;
+mod target;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Args;
+use tokio::time::{Instant, sleep};
 
-use crate::machine::service::Record;
+use crate::machine::place::how_to_start;
 use crate::machine::state;
-use crate::options::given::given;
 use crate::options::variables::bare;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Format, note};
-use code::has_code;
-use logins::Logins;
+use choice::{Choice, Source};
+use known::{Known, Swarm};
 pub(super) use roundtable_client::client::Client;
 use roundtable_client::client::{Error, LockError};
-use roundtable_client::connection::rendezvous::{running_here, swarms_here};
-use roundtable_client::net::{Secret, SecretError, Ticket, canonical};
-use roundtable_client::report::units::parse_positive_duration;
+use roundtable_client::net::{Secret, SecretError, Ticket};
+use roundtable_client::report::units::first_few;
 use roundtable_core::access::Rights;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
 use roundtable_node::{ConnectError, Connection, ConnectionBuilder, StartError};
+pub(super) use target::Target;
 
 /// The environment variable that holds a secret itself.
 pub(super) const SECRET_VARIABLE: &str = "ROUNDTABLE_SECRET";
 /// The longest file with a ticket, also in UTF-16.
 const MAX_TICKET_BYTES: usize = 16 << 10;
+/// Pause between two looks for the node of a service.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Whether this process has reached a swarm.
+static CONNECTED: AtomicBool = AtomicBool::new(false);
 
 // No doc comment: clap would show it as the program's description.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Options for every command")]
 pub(crate) struct Global {
     #[command(flatten)]
-    pub(crate) target: Target,
+    _target: Target,
 
     /// Print answers as text or as JSON
     #[arg(
@@ -71,53 +84,6 @@ pub(crate) struct Global {
     pub(crate) threads: Option<u16>,
 }
 
-// Which swarm to use, and how to reach it. No doc comment: clap would show it as the program's description.
-#[derive(Debug, Clone, Args)]
-pub(super) struct Target {
-    /// Connect to a node elsewhere, by its address (192.168.1.7:7400) or ticket (rt1...); repeatable. @FILE reads the
-    /// ticket from a file, and - from standard input
-    #[arg(
-        long,
-        global = true,
-        value_name = "ADDRESS",
-        env = "ROUNDTABLE_SERVER",
-        hide_env_values = true,
-        value_delimiter = ','
-    )]
-    pub(super) server: Vec<Hidden<String>>,
-
-    /// The swarm's name
-    #[arg(
-        long,
-        global = true,
-        value_name = "NAME",
-        env = "ROUNDTABLE_SWARM",
-        hide_env_values = true,
-        default_value = "default",
-        hide_default_value = true
-    )]
-    pub(super) swarm: String,
-
-    /// File with the swarm's secret; `ROUNDTABLE_SECRET` may hold the secret itself
-    #[arg(long, global = true, value_name = "FILE", env = "ROUNDTABLE_SECRET_FILE", hide_env_values = true)]
-    pub(super) secret_file: Option<PathBuf>,
-
-    /// Time limit of an operation, for example 500ms or 5s
-    #[arg(long, global = true, value_name = "TIME", env = "ROUNDTABLE_TIMEOUT", hide_env_values = true, value_parser = parse_positive_duration, default_value = "5s")]
-    pub(super) timeout: Duration,
-
-    /// Directory where the nodes of this machine write their addresses; by default the user's runtime directory
-    #[arg(long, global = true, value_name = "DIR", env = "ROUNDTABLE_RUNTIME_DIR", hide_env_values = true)]
-    pub(super) runtime_dir: Option<PathBuf>,
-}
-
-impl Target {
-    /// The record of this machine's service for the swarm, if it has one.
-    pub(super) fn service(&self) -> Result<Option<Record>, Failure> {
-        Record::find(&self.swarm, self.runtime_dir.as_deref())
-    }
-}
-
 /// A connection to a swarm; closed on drop.
 #[derive(Debug)]
 pub(super) struct Session {
@@ -138,71 +104,104 @@ impl Session {
     }
 }
 
-/// Connects to the given servers, otherwise to the nodes of this machine, otherwise to the swarm of `login`.
+/// Connects to the swarm that the options mean. Advice and the commands that this process starts then mean it too.
 pub(super) async fn connect(target: &Target) -> Result<Session, Failure> {
-    if target.server.iter().all(|Hidden(server)| bare(server).is_empty())
-        && let Ok(Some(service)) = target.service()
-        && !matches!(logins::fallback(target), Ok(Some(_)))
-    {
-        service.wait_for_node(target.timeout).await?;
-    }
-    let (connection, login) = choose(target)?;
+    let began = Instant::now();
+    let (choice, known) = loop {
+        let (choice, known) = target.choose()?;
+        // systemd may be starting the service, or be about to.
+        let is_starting = choice.swarm.as_ref().is_some_and(|swarm| {
+            swarm.live_service().is_some() && swarm.nodes.iter().all(|node| node.addresses.is_empty())
+        });
+        if !is_starting || choice.login.is_some() || began.elapsed() >= target.timeout {
+            break (choice, known);
+        }
+        sleep(POLL_INTERVAL).await;
+    };
+    let login = choice.login.as_ref().filter(|_| choice.servers.0.is_empty());
     // The user may mean the node here, and not know that it is down.
-    if let Some(ticket) = login.as_ref().filter(|_| state::has_node()) {
+    if let Some(ticket) = login
+        && choice.source == Source::Unset
+        && !known.is_fixed()
+        && known.swarms.iter().all(|swarm| swarm.nodes.is_empty())
+        && state::has_node()
+    {
         note(&format!(
             "no node runs on this machine: using the swarm {} of `roundtable login`",
             logins::described(ticket)
         ));
     }
-    let connection = connection.connect().await?;
+    // The chat stays in its swarm if it fails to reach another.
+    let is_first = !CONNECTED.load(Ordering::Relaxed);
+    if is_first {
+        target.adopt(&choice, &known);
+    }
+    let connection = builder(target, &choice).connect().await.map_err(|error| match error {
+        ConnectError::NoNode { .. } => {
+            Failure::new(Code::Unreachable, format!("{error}: {}", how_to_reach(&choice, &known)))
+        }
+        error => error.into(),
+    })?;
     let client = connection.client().erased().with_deadline(target.timeout);
     if let Some(ticket) = login {
-        logins::refresh(&ticket, &client).await;
+        logins::refresh(ticket, &client).await;
+    }
+    // Admission checks the name and the secret, but no id.
+    if choice.id.is_some()
+        && !choice.servers.0.is_empty()
+        && known::is_id(&target.swarm, choice.id)
+        && Some(client.view().await?.swarm) != choice.id
+    {
+        let message =
+            format!("nothing was changed: the server is not in the swarm {}; leave it out", target.swarm);
+        return Err(Failure::new(Code::Usage, message));
+    }
+    if CONNECTED.swap(true, Ordering::Relaxed) {
+        target.adopt(&choice, &known);
     }
     Ok(Session { client, connection })
 }
 
 /// Describes the connection that [`connect`] makes.
 pub(super) fn connection(target: &Target) -> Result<ConnectionBuilder, Failure> {
-    Ok(choose(target)?.0)
+    Ok(builder(target, &target.choose()?.0))
 }
 
-/// A connection, and the ticket of `login` if it goes by the addresses of that.
-fn choose(target: &Target) -> Result<(ConnectionBuilder, Option<Ticket>), Failure> {
-    let servers = given(&target.server)?;
-    if has_code(&servers) {
-        let message = "a code is good for one use: `roundtable login CODE` remembers the swarm";
-        return Err(Failure::new(Code::Usage, message));
+fn builder(target: &Target, choice: &Choice) -> ConnectionBuilder {
+    let servers = choice.servers.0.iter().map(|Hidden(server)| server);
+    let mut connection = Connection::builder().swarm(&choice.name).join(servers).timeout(target.timeout);
+    if choice.servers.0.is_empty() {
+        connection = connection.among(choice.swarm.as_ref().map(Swarm::node_ids).unwrap_or_default());
     }
-    let (directory, secret) = (target.runtime_dir.as_deref(), secret(target)?);
-    let login = if servers.is_empty() {
-        if running_here(directory, &target.swarm).is_empty() { logins::fallback(target)? } else { None }
-    } else if secret.is_none() && !servers.iter().any(|Hidden(server)| Ticket::looks_like(server)) {
-        // A node of that swarm on this machine gives more rights. The server may need no login, even a damaged one.
-        let runs_here = |login: &Ticket| {
-            login.swarm.is_some_and(|id| swarms_here(directory, &target.swarm).contains(&id))
-        };
-        let addresses: Vec<String> =
-            servers.iter().filter_map(|Hidden(server)| canonical(server).ok()).collect();
-        Logins::read()
-            .unwrap_or_default()
-            .for_servers(&target.swarm, &addresses)
-            .filter(|login| !runs_here(login))
-    } else {
-        None
-    };
-    let addresses = servers.iter().map(|Hidden(server)| server);
-    let mut connection = Connection::builder().swarm(&target.swarm).join(addresses).timeout(target.timeout);
-    if let Some(ticket) = &login {
+    if let Some(ticket) = &choice.login {
         connection = connection.login(ticket.clone());
     }
-    if let Some(secret) = secret {
-        connection = connection.secret(secret);
+    if let Some(secret) = &choice.secret {
+        connection = connection.secret(secret.clone());
     }
-    if let Some(directory) = directory {
+    if let Some(directory) = &target.runtime_dir {
         connection = connection.runtime_directory(directory);
     }
-    Ok((connection, login.filter(|_| servers.is_empty())))
+    connection
+}
+
+/// What to do if no node of the chosen swarm runs here.
+fn how_to_reach(choice: &Choice, known: &Known) -> String {
+    let start = match &choice.swarm {
+        Some(Swarm { service: Some(service), .. }) => service.advice(),
+        Some(Swarm { directories, .. }) if !directories.is_empty() => {
+            format!("{} starts one", how_to_start(&directories[0]))
+        }
+        _ => "`roundtable up` starts one, `roundtable login` uses a swarm elsewhere".to_owned(),
+    };
+    let others: Vec<&Swarm> =
+        known.swarms.iter().filter(|swarm| Some(*swarm) != choice.swarm.as_ref()).collect();
+    if others.is_empty() {
+        return start;
+    }
+    let meant = choice.swarm.as_ref().map(|swarm| format!("this command means {}; ", swarm.described()));
+    let others = others.iter().map(|it| format!("{} switches to {}", known.how_to_use(it), it.described()));
+    format!("{start}\n{}{}", meant.unwrap_or_default(), first_few(others).join(", "))
 }
 
 /// The secret from the file, otherwise from the environment.
@@ -252,14 +251,6 @@ impl From<ConnectError> for Failure {
     fn from(error: ConnectError) -> Self {
         match error {
             ConnectError::Start(error) => error.into(),
-            error @ ConnectError::NoNode { .. } => Self::new(
-                Code::Unreachable,
-                format!("{error}: `roundtable up` starts one, `roundtable login` uses a swarm elsewhere"),
-            ),
-            error @ ConnectError::SeveralSwarms { .. } => Self::new(
-                Code::Usage,
-                format!("{error}: no request was sent; choose one with --server ADDRESS, or stop the other"),
-            ),
             error => Self::new(Code::Unreachable, format!("{error}: no request was sent")),
         }
     }
@@ -330,7 +321,7 @@ impl From<Error> for Failure {
             Error::TimedOut => (Code::Unreachable, "nothing was changed; try a longer --timeout"),
             Error::Denied(_) | Error::Revoked => (
                 Code::Failed,
-                "nothing was changed; an admin can make another one with `roundtable ticket --rights`",
+                "nothing was changed; an admin can make another one with `roundtable ticket --rights write`",
             ),
             Error::Unknown => (Code::Unknown, "read the key to find out"),
             _ => (Code::Failed, "nothing was changed"),

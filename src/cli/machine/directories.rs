@@ -5,7 +5,7 @@
 //! start at the same time take different ones.
 
 use std::cmp::Reverse;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::ops::Range;
@@ -17,13 +17,17 @@ use crate::output::exit::Failure;
 use roundtable_client::report::units::first_few;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::private;
 use roundtable_core::storage::OpenError;
-use roundtable_node::{DEFAULT_SWARM, DataError, KeptNode, NodeBuilder, REPLICAS, StartError, machine_id};
+use roundtable_node::{DataError, KeptNode, NodeBuilder, REPLICAS, StartError, machine_id};
 
 /// Suffix of a directory that `up` no longer takes.
 const SET_ASIDE: &str = ".kept";
 /// The file in a data directory that its node locks.
 pub(crate) const LOCK_FILE: &str = "lock";
+/// The folder with a link to each `--data-dir`, and the most links that are read.
+const LINKS: &str = "elsewhere";
+const MAX_LINKS: usize = 256;
 /// New directories to try. Only a node that starts at the same time can take one first.
 const MAX_TRIES: u32 = 1000;
 /// What to do if the data can't be written.
@@ -34,6 +38,8 @@ const ELSEWHERE: &str = "; --data-dir keeps the data elsewhere, --in-memory keep
 pub(crate) struct DirectoryRequest {
     /// The name of the swarm.
     pub(crate) swarm: String,
+    /// Its id, if several swarms here have that name.
+    pub(crate) id: Option<SwarmId>,
     /// The addresses and tickets to join.
     pub(crate) join: Vec<Hidden<String>>,
     /// The swarms of these tickets.
@@ -90,10 +96,7 @@ impl DirectoryRequest {
             (false, _) => "",
         };
         let weight = if self.is_weightless { " --weight 0" } else { "" };
-        match self.swarm.as_str() {
-            DEFAULT_SWARM => format!("roundtable up{lan}{weight}"),
-            name => format!("roundtable up --swarm {name}{lan}{weight}"),
-        }
+        format!("roundtable up{lan}{weight}")
     }
 
     /// Whether the node may continue with this directory, or begin in it.
@@ -107,6 +110,9 @@ impl DirectoryRequest {
         }
         if !self.join.is_empty() {
             return self.invited_to.contains(&swarm) || node.joined.iter().any(|to| self.join.contains(to));
+        }
+        if let Some(id) = self.id {
+            return swarm == id;
         }
         let is_running = |node: &NodeId| self.running.contains(node);
         let is_named = node.name == self.swarm || node.swarm_name == self.swarm;
@@ -285,16 +291,35 @@ impl Candidates {
     }
 }
 
-/// The swarm of the node with data that a plain `up` would continue.
-pub(crate) fn kept_swarm(name: &str) -> Option<SwarmId> {
-    let request =
-        DirectoryRequest { swarm: name.to_owned(), machine: machine_id(), ..DirectoryRequest::default() };
-    let candidates = Candidates::open(&request).ok()?;
-    candidates
-        .fitting
-        .iter()
-        .filter(|directory| directory.is_weightless() != Some(true))
-        .find_map(Directory::swarm)
+/// The directories of this user's nodes on this machine that are in a swarm, including those of `--data-dir`.
+pub(crate) fn all() -> Vec<(PathBuf, KeptNode)> {
+    let Some(state) = state::directory() else { return Vec::new() };
+    let linked = links(&state).filter_map(|link| fs::read_link(link).ok());
+    let paths: BTreeSet<PathBuf> = state::nodes_in(&state).chain(linked).collect();
+    let machine = machine_id();
+    let is_here = |node: &KeptNode| node.machine.as_ref().zip(machine.as_ref()).is_none_or(|(a, b)| a == b);
+    let nodes = paths.into_iter().filter_map(|path| KeptNode::read(&path).ok().map(|node| (path, node)));
+    nodes.filter(|(_, node)| node.swarm.is_some() && is_here(node)).collect()
+}
+
+/// Lets [`all`] find a `--data-dir`, and forgets those that are gone.
+pub(crate) fn remember(directory: &Path) -> io::Result<()> {
+    let Some(state) = state::directory() else { return Ok(()) };
+    let directory = directory.canonicalize()?;
+    if directory.parent() == state.canonicalize().ok().as_deref() {
+        return Ok(());
+    }
+    links(&state).filter(|link| !link.exists()).try_for_each(fs::remove_file)?;
+    private::make_directory(&state.join(LINKS))?;
+    let name = format!("{:08x}", crc32c::crc32c(directory.as_os_str().as_encoded_bytes()));
+    match std::os::unix::fs::symlink(directory, state.join(LINKS).join(name)) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        linked => linked,
+    }
+}
+
+fn links(state: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(state.join(LINKS)).into_iter().flatten().flatten().take(MAX_LINKS).map(|link| link.path())
 }
 
 /// Why a node did not start in one of these directories, and what to do.

@@ -1,7 +1,9 @@
 //! This machine: its directories, files and signals.
 
 pub(super) mod directories;
+pub(super) mod inherited;
 pub(super) mod paced;
+pub(super) mod place;
 pub(super) mod service;
 pub(super) mod signals;
 pub(super) mod state;

@@ -42,7 +42,7 @@ pub(crate) fn has_node() -> bool {
 }
 
 /// The directories of nodes: their names are numbers.
-fn nodes_in(directory: &Path) -> impl Iterator<Item = PathBuf> {
+pub(super) fn nodes_in(directory: &Path) -> impl Iterator<Item = PathBuf> {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries
         .filter(|entry| entry.file_name().as_encoded_bytes().iter().all(u8::is_ascii_digit))

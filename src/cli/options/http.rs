@@ -1,9 +1,11 @@
 //! The options of commands that answer over HTTP.
 
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 use clap::Args;
 
+use super::port::{bind_first, host_alone};
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
@@ -42,6 +44,9 @@ pub(crate) struct Guard {
         value_delimiter = ','
     )]
     http_host: Vec<String>,
+    /// Its file may be a pipe, which can be read only once.
+    #[arg(skip)]
+    token: OnceLock<Token>,
 }
 
 impl Http {
@@ -50,10 +55,19 @@ impl Http {
         self.http.is_some()
     }
 
-    /// Opens the port, if one is wanted.
-    pub(crate) async fn listen(&self, tls: Option<Certificate>) -> Result<Option<Listener>, Failure> {
+    /// Whether the address leaves the port open.
+    pub(crate) fn chooses_port(&self) -> bool {
+        self.http.and_then(host_alone).is_some()
+    }
+
+    /// Opens the port, if one is wanted. If the address has none, these `ports` come first.
+    pub(crate) async fn listen(
+        &self,
+        tls: Option<Certificate>,
+        ports: &[u16],
+    ) -> Result<Option<Listener>, Failure> {
         let Some(address) = self.http else { return Ok(None) };
-        let listener = self.guard.listen(address).await?;
+        let listener = self.guard.listen(address, ports).await?;
         Ok(Some(tls.into_iter().fold(listener, Listener::tls)))
     }
 }
@@ -65,15 +79,18 @@ impl Guard {
     }
 
     /// Opens a port.
-    pub(crate) async fn listen(&self, address: Address) -> Result<Listener, Failure> {
-        let token = match &self.http_token_file {
-            Some(file) => Token::from_file(file).map_err(|error| {
+    pub(crate) async fn listen(&self, address: Address, ports: &[u16]) -> Result<Listener, Failure> {
+        let token = match (self.token.get(), &self.http_token_file) {
+            (Some(token), _) => token.clone(),
+            (_, Some(file)) => Token::from_file(file).map_err(|error| {
                 Failure::new(Code::Usage, format!("the token for HTTP: {}: {error}", file.display()))
             })?,
-            None => Token::random(),
+            _ => Token::random(),
         };
-        let access = Access { token, hosts: self.http_host.clone() };
-        Listener::bind(address, access).await.map_err(|error| Failure::other(error.to_string()))
+        let access =
+            Access { token: self.token.get_or_init(|| token).clone(), hosts: self.http_host.clone() };
+        let bound = bind_first(address, ports, async |at| Listener::bind(at, access.clone()).await).await;
+        bound.map_err(|error| Failure::other(error.to_string()))
     }
 }
 

@@ -4,6 +4,7 @@ pub(super) mod cache;
 pub(super) mod given;
 pub(super) mod http;
 pub(super) mod input;
+mod port;
 pub(super) mod redis;
 pub(super) mod tls;
 pub(super) mod variables;

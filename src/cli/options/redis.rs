@@ -1,10 +1,12 @@
 //! The options of commands that answer Redis clients.
 
 use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::Args;
 
+use super::port::{bind_first, host_alone};
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
@@ -32,6 +34,9 @@ pub(crate) struct Redis {
     /// Time limit of a Redis command; by default 2500ms. Keep it below the timeout of your clients
     #[arg(long, value_name = "TIME", env = "ROUNDTABLE_REDIS_TIMEOUT", hide_env_values = true, value_parser = parse_positive_duration)]
     redis_timeout: Option<Duration>,
+    /// Its file may be a pipe, which can be read only once.
+    #[arg(skip)]
+    password: OnceLock<Password>,
 }
 
 impl Redis {
@@ -40,19 +45,30 @@ impl Redis {
         self.redis.is_some()
     }
 
-    /// Opens the port, if one is wanted.
-    pub(crate) async fn listen(&self, tls: Option<Certificate>) -> Result<Option<Listener>, Failure> {
+    /// Whether the address leaves the port open.
+    pub(crate) fn chooses_port(&self) -> bool {
+        self.redis.and_then(host_alone).is_some()
+    }
+
+    /// Opens the port, if one is wanted. If the address has none, these `ports` come first.
+    pub(crate) async fn listen(
+        &self,
+        tls: Option<Certificate>,
+        ports: &[u16],
+    ) -> Result<Option<Listener>, Failure> {
         let Some(address) = self.redis else { return Ok(None) };
-        let password = match &self.redis_password_file {
-            Some(file) => Some(Password::from_file(file).map_err(|error| {
+        if let Some(file) = self.redis_password_file.as_ref().filter(|_| self.password.get().is_none()) {
+            let password = Password::from_file(file).map_err(|error| {
                 Failure::new(
                     Code::Usage,
                     format!("the password of Redis clients: {}: {error}", file.display()),
                 )
-            })?),
-            None => None,
-        };
-        match Listener::bind(address, password).await {
+            })?;
+            self.password.get_or_init(|| password);
+        }
+        match bind_first(address, ports, async |at| Listener::bind(at, self.password.get().cloned()).await)
+            .await
+        {
             Ok(listener) => {
                 let listener = listener.timeout(self.redis_timeout.unwrap_or(DEFAULT_TIMEOUT));
                 Ok(Some(tls.into_iter().fold(listener, Listener::tls)))

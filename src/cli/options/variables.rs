@@ -26,6 +26,7 @@ const OTHERS: &[&str] = &[
     "MEMBER_NAME",
     "MEMBER_HOST",
     "MEMBER_LABELS",
+    "PARENT_SWARM",
     "SERVICE_DIR",
     "STARTED_IN_BACKGROUND",
 ];

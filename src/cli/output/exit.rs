@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use serde::Serialize;
 use serde_json::json;
 
+use super::advice::aimed;
 use super::render::{Format, visible, write_error_line};
 
 /// The documented exit codes.
@@ -139,12 +140,12 @@ impl Failure {
 
     /// The message for a terminal. It may quote a node, a job's program or a file.
     pub(crate) fn text(&self) -> String {
-        let lines: Vec<String> = self.message.lines().map(|line| visible(line.as_bytes())).collect();
+        let lines: Vec<String> = aimed(&self.message).lines().map(|line| visible(line.as_bytes())).collect();
         lines.join("\n")
     }
 
     pub(crate) fn json(&self) -> serde_json::Value {
-        json!(FailureJson { error: &self.message, code: self.code.number(), applied: self.applied })
+        json!(FailureJson { error: &aimed(&self.message), code: self.code.number(), applied: self.applied })
     }
 }
 

@@ -1,5 +1,6 @@
 //! Answers, errors, progress and logs, as text or JSON.
 
+pub(super) mod advice;
 pub(super) mod entry;
 pub(super) mod event;
 pub(super) mod exit;

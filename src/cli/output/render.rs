@@ -10,7 +10,11 @@ use std::io::{self, IsTerminal as _, Write};
 use clap::ValueEnum;
 use serde_json::Value;
 
+use super::advice::{aim_within, aimed};
 use super::outlet::{self, Stream};
+
+/// The width of a terminal that doesn't tell its own.
+const USUAL_COLUMNS: usize = 80;
 
 /// How answers are written.
 // No doc comments inside: clap would show them.
@@ -25,6 +29,7 @@ pub(crate) enum Format {
 
 /// Standard output and its properties.
 #[derive(Debug, Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Output {
     /// How answers are written.
     pub(crate) format: Format,
@@ -33,20 +38,22 @@ pub(crate) struct Output {
     colour: bool,
     /// Standard output carries data, so answers go to standard error.
     is_taken: bool,
+    /// Answers have no data of the user, and may advise commands.
+    advises: bool,
 }
 
 impl Output {
     /// Standard output of this process.
-    pub(crate) fn stdout(format: Format) -> Self {
+    pub(crate) fn stdout(format: Format, advises: bool) -> Self {
         let terminal = io::stdout().is_terminal();
         let no_colour = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-        Self { format, terminal, colour: terminal && !no_colour, is_taken: false }
+        Self { format, terminal, colour: terminal && !no_colour, is_taken: false, advises }
     }
 
     /// An output that is no terminal.
     #[cfg(test)]
     pub(crate) fn plain(format: Format) -> Self {
-        Self { format, terminal: false, colour: false, is_taken: false }
+        Self { format, terminal: false, colour: false, is_taken: false, advises: false }
     }
 
     /// From now on, this process neither waits for its output nor ends because of it: see [`outlet`].
@@ -80,8 +87,16 @@ impl Output {
         text: impl FnOnce() -> String,
         json: impl FnOnce() -> Value,
     ) -> io::Result<()> {
+        let text = || if self.advises { aimed(&text()) } else { text() };
+        let json = || {
+            let mut json = json();
+            if self.advises {
+                aim_within(&mut json);
+            }
+            json
+        };
         if self.is_taken {
-            note(&if self.json() { json().to_string() } else { text() });
+            quote(&if self.json() { json().to_string() } else { text() });
             return Ok(());
         }
         match self.format {
@@ -97,6 +112,12 @@ impl Output {
         json: impl FnOnce() -> Value,
     ) -> io::Result<()> {
         if self.json() { self.answer(text, json) } else { write_line(&harmless(&text())) }
+    }
+
+    /// The width of the terminal; `None`: the output is none.
+    pub(crate) fn columns(self) -> Option<usize> {
+        let known = || rustix::termios::tcgetwinsize(io::stdout()).ok().filter(|size| size.ws_col > 0);
+        self.terminal.then(|| known().map_or(USUAL_COLUMNS, |size| size.ws_col.into()))
     }
 
     /// `text` in bold on a terminal with colours.
@@ -127,6 +148,11 @@ pub(crate) fn write_line(text: &str) -> io::Result<()> {
 
 /// Tells people something on standard error.
 pub(crate) fn note(text: &str) {
+    quote(&aimed(text));
+}
+
+/// [`note`] for a text whose advice must stay as it is.
+pub(crate) fn quote(text: &str) {
     write_error_line(&outlet::timed_text(Stream::Err, harmless(text)));
 }
 
@@ -183,6 +209,26 @@ fn escaped(bytes: &[u8], is_escaped: fn(char) -> bool) -> String {
     text
 }
 
+/// Breaks lines at spaces so that they fit a width. What stands in backticks stays whole, so that it can be pasted.
+pub(crate) fn wrapped(text: &str, width: usize) -> String {
+    let mut lines = Vec::new();
+    for line in text.split('\n') {
+        let (mut begun, mut is_quoted) = (String::new(), false);
+        let ends_word = |c| {
+            is_quoted ^= c == '`';
+            c == ' ' && !is_quoted
+        };
+        for word in line.split_inclusive(ends_word) {
+            if !begun.is_empty() && begun.chars().count() + word.trim_end().chars().count() > width {
+                lines.push(std::mem::take(&mut begun).trim_end().to_owned());
+            }
+            begun += word;
+        }
+        lines.push(begun);
+    }
+    lines.join("\n")
+}
+
 /// A table: columns as wide as their widest cell, two spaces between, no lines.
 #[derive(Debug)]
 pub(crate) struct Table {
@@ -200,14 +246,33 @@ impl Table {
         self.rows.push(cells.into_iter().collect());
     }
 
-    /// The table as text, its titles in bold where there are colours; no line end after the last row.
-    pub(crate) fn render(&self, output: Output) -> String {
+    /// Drops the columns with these titles, in this order, until the table is at most `width` wide.
+    pub(crate) fn narrow(&mut self, width: usize, titles: &[&str]) {
+        for title in titles {
+            let needed = self.widths().into_iter().filter(|it| *it > 0).map(|it| it + 2).sum::<usize>();
+            if needed > width + 2
+                && let Some(column) = self.rows[0].iter().position(|it| it == title)
+            {
+                self.rows
+                    .iter_mut()
+                    .filter(|row| row.len() > column)
+                    .for_each(|row| drop(row.remove(column)));
+            }
+        }
+    }
+
+    fn widths(&self) -> Vec<usize> {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let width = |column: usize| {
             let cells = self.rows.iter().filter_map(|row| row.get(column));
             cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
         };
-        let widths: Vec<usize> = (0..columns).map(width).collect();
+        (0..columns).map(width).collect()
+    }
+
+    /// The table as text, its titles in bold where there are colours; no line end after the last row.
+    pub(crate) fn render(&self, output: Output) -> String {
+        let widths = self.widths();
         let lines = self.rows.iter().enumerate().map(|(number, row)| {
             let cells = row.iter().zip(&widths);
             let line: Vec<String> = cells.map(|(cell, &width)| format!("{cell:width$}")).collect();
@@ -222,7 +287,8 @@ impl Table {
 mod tests {
     use super::*;
 
-    const PLAIN: Output = Output { format: Format::Text, terminal: false, colour: false, is_taken: false };
+    const PLAIN: Output =
+        Output { format: Format::Text, terminal: false, colour: false, is_taken: false, advises: false };
 
     #[test]
     fn bytes_that_could_move_a_cursor_are_escaped() {
@@ -238,6 +304,11 @@ mod tests {
         table.row(["..9fK2aQ".to_owned(), "alive".to_owned()]);
         table.row(["..b".to_owned(), "left".to_owned()]);
         assert_eq!(table.render(PLAIN), "NODE      STATE\n..9fK2aQ  alive\n..b       left");
+    }
+
+    #[test]
+    fn a_line_breaks_between_words_and_outside_of_advice() {
+        assert_eq!(wrapped("one two `a b c` d\n\nfive", 9), "one two\n`a b c` d\n\nfive");
     }
 
     #[test]

@@ -25,6 +25,7 @@ use rustix::process::{Pid, Signal};
 use tokio::process::Child;
 use tokio_util::sync::CancellationToken;
 
+use crate::machine::inherited;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::note;
 pub(crate) use attended::{Attended, Launch, cannot_start};
@@ -60,13 +61,15 @@ pub(crate) struct Supervised {
 }
 
 impl Supervised {
-    /// Starts a command that has a [mark](Watchdog::new_mark) in its environment. Blocks until it is loaded.
+    /// Starts a command that has a [mark](Watchdog::new_mark) in its environment, in the swarm of this process. Blocks
+    /// until it is loaded.
     pub(crate) fn start(
-        command: Command,
+        mut command: Command,
         mark: String,
         watchdog: Arc<Watchdog>,
         patience: Duration,
     ) -> io::Result<Self> {
+        inherited::pass_to(&mut command);
         let child = tokio::process::Command::from(command).process_group(0).spawn()?;
         let group =
             child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(io::ErrorKind::NotFound)?;

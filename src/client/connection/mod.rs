@@ -52,6 +52,7 @@ pub struct ConnectionBuilder {
     secret: Option<Secret>,
     join: Vec<Hidden<String>>,
     login: Option<Ticket>,
+    among: Option<Vec<NodeId>>,
     timeout: Duration,
     runtime_directory: Option<PathBuf>,
 }
@@ -95,6 +96,13 @@ impl ConnectionBuilder {
         self
     }
 
+    /// Ignores all nodes of this machine but these: the others may be in another swarm of the same name.
+    #[doc(hidden)]
+    pub fn among(mut self, nodes: Vec<NodeId>) -> Self {
+        self.among = Some(nodes);
+        self
+    }
+
     /// Adds the login's ticket to `join`, unless the given addresses lead to another swarm. Returns it if the
     /// connection should search the network for that swarm when it loses its links.
     async fn apply_login(&mut self) -> Option<Ticket> {
@@ -131,7 +139,10 @@ impl ConnectionBuilder {
             Err(error) if self.join.is_empty() => return Err(ConnectError::RuntimeDirectory(error)),
             opened => opened.ok(),
         };
-        let here = rendezvous.as_ref().map(|here| here.nodes(&swarm)).unwrap_or_default();
+        let mut here = rendezvous.as_ref().map(|here| here.nodes(&swarm)).unwrap_or_default();
+        if let Some(among) = &self.among {
+            here.retain(|node| node.node.parse().is_ok_and(|node| among.contains(&node)));
+        }
         let mut config = NetConfig::new(Identity::generate(), swarm.as_str());
         config.role = Role::Client;
         config.secret = self.secret.or_else(|| tickets.first()?.secret.clone());
@@ -279,6 +290,7 @@ impl Connection {
             secret: None,
             join: Vec::new(),
             login: None,
+            among: None,
             timeout: CONNECT_TIMEOUT,
             runtime_directory: None,
         }

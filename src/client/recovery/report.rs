@@ -199,7 +199,7 @@ struct SurvivorJson {
 
 /// What to know before using `--force`.
 const CONSEQUENCES: &str = "\
-First save what is left: roundtable backup --stale FILE
+First save what is left: `roundtable backup --stale FILE`
 Then try to bring the missing members back. A member returns as the same node, unless it ran --in-memory; with a
 majority of the voters each partition continues by itself, with all its data. If they are gone for good, --force
   - continues each partition with the copy that is kept;

@@ -29,6 +29,8 @@ const LOCK_POLL: Duration = Duration::from_millis(20);
 const MAX_FILE_BYTES: u64 = 64 * 1024;
 /// The most nodes of one swarm on one machine that a caller gets.
 const MAX_REGISTRATIONS: usize = 256;
+/// The same for all swarms together.
+const MAX_OF_ALL_SWARMS: usize = 4096;
 /// How often a file is opened again that its node has replaced meanwhile.
 const MAX_REPLACED: usize = 16;
 
@@ -296,6 +298,22 @@ impl Rendezvous {
     /// The live nodes of a swarm on this machine; members first, then a node that creates the swarm. Among members,
     /// those that were told to join come first and transient ones last, so that a new node takes the right secret.
     pub fn nodes(&self, swarm: &str) -> Vec<Registration> {
+        self.live(|registration| registration.swarm == swarm, MAX_REGISTRATIONS)
+    }
+
+    /// The live nodes of all swarms, in the order of [`nodes`](Self::nodes).
+    #[doc(hidden)]
+    pub fn all_nodes(&self) -> Vec<Registration> {
+        self.live(|_| true, MAX_OF_ALL_SWARMS)
+    }
+
+    /// The directory, if the user has chosen one that keeps its nodes apart from all others.
+    #[doc(hidden)]
+    pub fn apart(&self) -> Option<&Path> {
+        self.places.own.first().filter(|_| self.places.others.is_empty()).map(PathBuf::as_path)
+    }
+
+    fn live(&self, is_wanted: impl Fn(&Registration) -> bool, most: usize) -> Vec<Registration> {
         // Another user may have made a directory at one of the places.
         let directories = self.places.all().filter(|directory| check_private(directory).is_ok());
         let mut nodes: Vec<_> = directories
@@ -305,13 +323,13 @@ impl Rendezvous {
             .map(|file| file.path())
             .filter(|path| path.extension().is_some_and(|extension| extension == "node"))
             .filter_map(|path| read_live(File::open(&path).ok()?, &path))
-            .filter(|registration| registration.swarm == swarm)
+            .filter(is_wanted)
             .collect();
         // Two places may be one directory.
         let mut seen = BTreeSet::new();
         nodes.retain(|node| seen.insert((node.node.clone(), node.addresses.clone())));
         nodes.sort_by_key(|node| (node.stage.order(), !node.is_invited, node.is_transient));
-        nodes.truncate(MAX_REGISTRATIONS);
+        nodes.truncate(most);
         nodes
     }
 

@@ -64,6 +64,12 @@ impl KeptNode {
         Some(decode::<LastStart>(&DataDir::peek(path, START_FILE).ok()??).ok()?.reach)
     }
 
+    /// The port on which the node of a data directory last listened, unless it was told its addresses.
+    #[doc(hidden)]
+    pub fn last_port(path: &Path) -> Option<u16> {
+        decode::<LastStart>(&DataDir::peek(path, START_FILE).ok()??).ok()?.port
+    }
+
     /// Reads a data directory, which another process may have open.
     ///
     /// # Errors

@@ -67,7 +67,7 @@ async fn save(dir: PathBuf, header: Header, copies: Vec<LocalCopy>) -> io::Resul
     File::open(&dir).await?.sync_all().await?;
     roundtable_core::log::warn!(
         "partitions {} were recovered from other copies, so this node gives up its own, which may have newer writes; \
-         they are set aside in {}: read it with `roundtable export --from`, and delete it when you don't need it",
+         they are set aside in {}: read it with `roundtable export --from FILE`, and delete it when you don't need it",
         units::ranges(&numbers),
         path.display()
     );

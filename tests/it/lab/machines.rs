@@ -122,12 +122,19 @@ fn a_login_to_another_team_takes_no_writes_while_the_own_node_is_stopped() {
     lab.up_ready(laptop, &["--partitions", "1"]);
     lab.up_with(0, &[]);
     lab.ready(0);
-    for ticket in [lab.cli(0, &["ticket"]).out, blue] {
+    for ticket in [lab.cli(0, &["ticket", "--swarm", &swarms[0]]).out, blue] {
         assert_eq!(lab.cli(laptop, &["login", ticket.trim()]).code, Some(0));
     }
     lab.kill(laptop);
     assert_eq!(lab.cli(laptop, &["get", "team"]).code, Some(6));
-    assert_eq!(lab.json(laptop, &["login"]).unwrap().as_array().unwrap().len(), 2);
+    let listed = lab.json(laptop, &["login"]).unwrap();
+    let ways: Vec<_> =
+        listed.as_array().unwrap().iter().map(|it| (it["here"][0].clone(), it["current"].clone())).collect();
+    assert_eq!(
+        ways.iter().filter(|(way, is_current)| way == "login" && is_current == false).count(),
+        2,
+        "{listed}"
+    );
     assert_eq!(lab.cli(laptop, &["login", "--use", &swarms[0]]).code, Some(0));
     assert_eq!(lab.get(laptop, "team"), "red");
 }

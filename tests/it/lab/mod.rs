@@ -59,6 +59,7 @@ mod service;
 mod settings;
 mod shards;
 mod start;
+mod swarms;
 #[cfg(feature = "tls")]
 mod tls;
 

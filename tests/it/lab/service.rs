@@ -275,7 +275,8 @@ fn a_service_keeps_its_options_and_its_secret_until_they_are_named() {
          --name kitchen --zone a --program copy=./cat --secret-file /dev/stdin"
     );
     let Some((lab, systemd)) = machine_after(&install) else { return };
-    systemd.done(&lab, 0, "cd systemd; roundtable service install --redis --unset zone");
+    let said = systemd.done(&lab, 0, "cd systemd; roundtable service install --redis --unset zone");
+    assert!(said.ends_with("listens on 127.0.0.1:7400\nRedis clients connect to 127.0.0.1:6379\n"), "{said}");
     let unit = systemd.read(UNIT);
     let options = " --name=kitchen --partitions=1 --program=copy=./cat --redis=127.0.0.1 --secret-file=";
     assert!(unit.contains(options) && !unit.contains("--zone"), "{unit}");

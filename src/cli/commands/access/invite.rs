@@ -25,7 +25,6 @@ use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{InvitationState, JoinTicket, NodeStatus, SwarmView};
-use roundtable_node::DEFAULT_SWARM;
 
 /// Addresses that are shown beside a code.
 const MAX_SHOWN: usize = 3;
@@ -64,8 +63,8 @@ impl Command for Invite {
         let addresses = remote_addresses(&ticket);
         if addresses.is_empty() {
             let cure = match target.service() {
-                Ok(Some(service)) => service.how_to_set("--lan"),
-                _ => "`roundtable up --lan` starts one that others reach".to_owned(),
+                Some(service) => service.how_to_set("--lan"),
+                None => "`roundtable up --lan` starts one that others reach".to_owned(),
             };
             note(&format!(
                 "this node listens on this machine only: no other machine can use the code; {cure}"
@@ -130,19 +129,18 @@ fn cannot_serve(view: &SwarmView, statuses: &[NodeStatus], layout: &Layout) -> O
     if missing.iter().any(runs) {
         return None;
     }
-    let swarm = if view.name == DEFAULT_SWARM { String::new() } else { format!(" --swarm {}", view.name) };
     (!stopped.is_empty() && !missing.is_empty()).then(|| {
         let returning: Vec<_> = missing.iter().filter(|node| layout.may_return(**node)).collect();
         let cure = match &units::first_few(returning.iter().map(|node| missing_text(**node, &view.members)))[..] {
             [] => advice(&missing, layout),
             nodes => format!(
-                "start the missing nodes again, with `roundtable up{swarm} --lan` where they ran: {}",
+                "start the missing nodes again, with `roundtable up --lan` where they ran: {}",
                 nodes.join(", ")
             ),
         };
         format!(
             "WARNING: the swarm can't serve, and another machine won't help: it has no quorum in {}\n{cure}\n\
-             to begin a new swarm instead, stop the nodes here and run `roundtable up{swarm} --lan --new`",
+             to begin a new swarm instead, stop the nodes here and run `roundtable up --lan --new`",
             units::partitions(stopped.len()),
         )
     })

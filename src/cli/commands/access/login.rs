@@ -1,7 +1,5 @@
-//! `login`: remembers swarms elsewhere, so that commands need no flag. Their tickets stay in files that only the user
-//! can read.
-
-use std::io;
+//! `login`: remembers swarms elsewhere, lists all known swarms, and switches between them. Tickets stay in files that
+//! only the user can read.
 
 use clap::Args;
 use serde_json::json;
@@ -9,37 +7,37 @@ use serde_json::json;
 use crate::commands::Command;
 use crate::commands::access;
 use crate::connect::Target;
+use crate::connect::choice::Source;
 use crate::connect::code::{mistyped, redeemed};
-use crate::connect::logins::{Choice, Logins, described, id, with_members};
+use crate::connect::known::{Known, Swarm};
+use crate::connect::logins::{Choice, Logins, id, with_members};
 use crate::machine::state;
 use crate::options::given::given;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, Table, note};
-use roundtable_client::connection::rendezvous::{running_here, swarms_here};
 use roundtable_client::net::{Ticket, canonical};
 use roundtable_client::report::view::plain_address;
 use roundtable_core::access::{MAX_NOTE_BYTES, Rights};
 use roundtable_core::hidden::Hidden;
 use roundtable_node::{Connection, DEFAULT_SWARM, StartError};
 
-/// Use a swarm elsewhere from now on, without --server
+/// Use a swarm elsewhere; list the known swarms, or switch
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   roundtable login 4-violin-harbor   a code from `roundtable invite` there
   roundtable login @swarm.ticket     a ticket
-  roundtable login                   list the logins
-  roundtable login --use a2354365    choose one
+  roundtable login                   list this machine's swarms
+  roundtable login --use staging     make one of them the current one
 
-Commands then use that swarm, unless a node runs on this machine or --server names another one. If you log in while \
-your node runs in a different swarm, commands stay with that node. While it is stopped, they fail rather than change \
-swarms, until you choose the login with --use. If the inviting machine is in another network, give its address with \
-the code: --server 192.168.1.7:7400.")]
+Commands use the current swarm, which has a * in the list, unless --swarm or --server names another one. A new login \
+becomes the current swarm, unless that is the one of your running node or your service. If the inviting machine is in \
+another network, give its address with the code: --server 192.168.1.7:7400.")]
 pub(crate) struct Login {
     /// A code, or a ticket in a file (@FILE) or on standard input (-)
     code: Option<Hidden<String>>,
-    /// Choose a login, by the name of its swarm or the beginning of its id
+    /// Make a swarm the current one, by its name or the beginning of its id
     #[arg(long = "use", value_name = "SWARM", conflicts_with_all = ["code", "forget"])]
     choose: Option<String>,
     /// Forget this login; by default the current one
@@ -50,66 +48,142 @@ pub(crate) struct Login {
 
 impl Command for Login {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
-        let homeless = || Failure::other("not saved: XDG_STATE_HOME and HOME are not set");
-        let directory = state::directory().ok_or_else(homeless)?;
-        let failure =
-            |error: io::Error| Failure::other(format!("not saved: {}: {error}", directory.display()));
-        let logins = || Logins::sound(directory.clone());
-        let ticket = match (self.code, &self.choose, self.forget) {
-            (Some(code), ..) => log_in(code, target).await?,
-            (_, Some(swarm), _) => logins().named(swarm)?,
-            (.., Some(swarm)) => {
-                let ticket = swarm.map(|swarm| logins().named(&swarm)).transpose()?;
-                logins().forget(ticket.as_ref()).map_err(failure)?;
-                let stay = if logins().all().next().is_some() {
-                    "; `roundtable login` lists your other logins"
-                } else {
-                    ""
-                };
-                return Ok(output.answer(|| format!("logged out{stay}"), || EventJson::LoggedOut.json())?);
+        match (self.code, self.choose, self.forget) {
+            (Some(code), ..) => remember(&log_in(code, target).await?, target, output),
+            (_, Some(text), _) => switch(&text, target, output),
+            (.., Some(text)) => forget(text.as_deref(), target, output),
+            _ => {
+                note_variables(target);
+                list(&target.known(), output)
             }
-            _ => return list(&Logins::read()?, output),
-        };
-
-        let (here, names) = (target.runtime_dir.as_deref(), [DEFAULT_SWARM, &ticket.name]);
-        let running: Vec<&str> =
-            names.into_iter().filter(|name| !running_here(here, name).is_empty()).collect();
-        let swarm_of = |name: &&str| Some(((*name).to_owned(), swarms_here(here, name).first()?.to_string()));
-        let is_chosen = self.choose.is_some() || running.is_empty();
-        let choice =
-            Choice { login: id(&ticket), is_chosen, beside: running.iter().filter_map(swarm_of).collect() };
-        logins().make_current(&ticket, &choice).map_err(failure)?;
-        let swarm = described(&ticket);
-        let text = match choice.beside.values().find(|beside| **beside != choice.login) {
-            Some(node) if !is_chosen => format!(
-                "logged in to the swarm {swarm}, but commands stay with the swarm {node} of this machine's node\n\
-                 after `roundtable login --use {}`, they use the login whenever no node runs here",
-                choice.login
-            ),
-            _ if running.is_empty() => format!("logged in: commands use the swarm {swarm} from now on"),
-            _ => format!(
-                "logged in: commands use the swarm {swarm} from now on when no node runs on this machine"
-            ),
-        };
-        Ok(output
-            .answer(|| text, || EventJson::LoggedIn { name: &ticket.name, swarm: id(&ticket) }.json())?)
+        }
     }
 }
 
-fn list(logins: &Logins, output: Output) -> Result<(), Failure> {
-    let is_current = |login: &Ticket| logins.current.as_ref() == Some(login);
-    let mut table = Table::new(&["", "SWARM", "ID", "ADDRESS"]);
+fn logins() -> Result<Logins, Failure> {
+    let homeless = || Failure::other("not saved: XDG_STATE_HOME and HOME are not set");
+    state::directory().map(Logins::sound).ok_or_else(homeless)
+}
+
+fn not_saved(error: impl std::fmt::Display) -> Failure {
+    Failure::other(format!("not saved: {}: {error}", state::directory().unwrap_or_default().display()))
+}
+
+/// Saves a login. Its swarm becomes the current one, unless this machine's node or service has that role.
+fn remember(ticket: &Ticket, target: &Target, output: Output) -> Result<(), Failure> {
+    let before = target.known();
+    let stays = before.current().filter(|current| {
+        [DEFAULT_SWARM, &ticket.name].contains(&current.name.as_str())
+            && (current.has_lasting_node() || current.live_service().is_some())
+    });
+    let beside = stays.and_then(|swarm| Some((swarm.name.clone(), swarm.id?.to_string())));
+    let choice =
+        Choice { login: id(ticket), is_chosen: stays.is_none(), beside: beside.into_iter().collect() };
+    logins()?.make_current(ticket, &choice).map_err(not_saved)?;
+    let known = target.known();
+    let ours = ticket.swarm.and_then(|id| known.with_id(id)).ok_or_else(|| not_saved("the login is gone"))?;
+    let stays = stays.filter(|swarm| swarm.id != ours.id);
+    known.save(stays.unwrap_or(ours), before.is_fixed() && stays.is_some()).map_err(not_saved)?;
+    let text = match stays {
+        Some(current) => format!(
+            "logged in to the swarm {}, but commands stay with the swarm {} of this machine's node\n{} switches",
+            ours.described(),
+            current.described(),
+            known.how_to_use(ours)
+        ),
+        None => format!("logged in: commands use the swarm {} from now on", ours.described()),
+    };
+    Ok(output.answer(|| text, || EventJson::LoggedIn { name: &ticket.name, swarm: id(ticket) }.json())?)
+}
+
+fn switch(text: &str, target: &Target, output: Output) -> Result<(), Failure> {
+    let swarm = named(target.known().swarms, text, "swarm here")?;
+    if let Some(login) = &swarm.login {
+        let choice = Choice { login: id(login), is_chosen: true, ..Choice::default() };
+        logins()?.make_current(login, &choice).map_err(not_saved)?;
+    }
+    target.known().save(&swarm, true).map_err(not_saved)?;
+    note_variables(target);
+    let id = swarm.id.map(|id| id.to_string()).unwrap_or_default();
+    Ok(output.answer(
+        || format!("commands use the swarm {} from now on", swarm.described()),
+        || EventJson::LoggedIn { name: &swarm.name, swarm: id }.json(),
+    )?)
+}
+
+fn forget(text: Option<&str>, target: &Target, output: Output) -> Result<(), Failure> {
+    let before = target.known();
+    let with_login = before.swarms.iter().filter(|swarm| swarm.login.is_some()).cloned().collect();
+    let swarm = text.map(|text| named(with_login, text, "login")).transpose()?;
+    let login = swarm.as_ref().or(before.current()).and_then(|swarm| swarm.login.as_ref());
+    logins()?.forget(login).map_err(not_saved)?;
+    let known = target.known();
+    if known.saved.is_some() && known.current().is_some_and(Swarm::is_gone) {
+        known.unsave().map_err(not_saved)?;
+    }
+    let now = target.known().current().map(|swarm| format!("; commands use the swarm {}", swarm.described()));
+    Ok(output.answer(|| format!("logged out{}", now.unwrap_or_default()), || EventJson::LoggedOut.json())?)
+}
+
+/// The one of these swarms that has this name, or whose id begins so.
+fn named(mut swarms: Vec<Swarm>, text: &str, what: &str) -> Result<Swarm, Failure> {
+    let is_name = swarms.iter().any(|swarm| swarm.name == text);
+    let has_id =
+        |swarm: &Swarm| !text.is_empty() && swarm.id.is_some_and(|id| id.to_string().starts_with(text));
+    swarms.retain(|swarm| if is_name { swarm.name == text } else { has_id(swarm) });
+    // Released programs knew only logins here.
+    if swarms.iter().any(|swarm| swarm.login.is_some()) {
+        swarms.retain(|swarm| swarm.login.is_some());
+    }
+    let why = match &swarms[..] {
+        [one] => return Ok(one.clone()),
+        [] => format!("no {what} has the name or id `{text}`; `roundtable login` lists them"),
+        several => {
+            let all: Vec<String> = several.iter().map(Swarm::described).collect();
+            format!("`{text}` fits several swarms; give the id of one: {}", all.join(", "))
+        }
+    };
+    Err(Failure::new(Code::Usage, format!("nothing was changed: {why}")))
+}
+
+fn note_variables(target: &Target) {
+    if [target.sources.swarm, target.sources.server].contains(&Source::Variable) {
+        note("ROUNDTABLE_SWARM or ROUNDTABLE_SERVER is set, and counts more than the current swarm");
+    }
+}
+
+fn list(known: &Known, output: Output) -> Result<(), Failure> {
+    if let Some(damage) = &known.damage {
+        return Err(damage.clone());
+    }
+    let mut table = Table::new(&["", "SWARM", "ID", "ADDRESS", "HERE"]);
     let mut listed = Vec::new();
-    for login in logins.all() {
-        let (name, addresses) = (&login.name, &login.addresses);
-        let address = addresses.first().map(|address| plain_address(address)).unwrap_or_default();
-        table.row([if is_current(login) { "*" } else { "" }.to_owned(), name.clone(), id(login), address]);
+    for swarm in &known.swarms {
+        let (name, id) = (&swarm.name, swarm.id.map(|id| id.to_string()));
+        let of_node = swarm.nodes.first().map(|node| &node.addresses);
+        let addresses =
+            swarm.login.as_ref().map(|login| &login.addresses).or(of_node).cloned().unwrap_or_default();
+        let is_current = known.current() == Some(swarm);
+        let ways = [
+            (!swarm.nodes.is_empty(), "running"),
+            (swarm.nodes.is_empty() && (swarm.login.is_none() || !swarm.directories.is_empty()), "stopped"),
+            (swarm.service.is_some(), "service"),
+            (swarm.login.is_some(), "login"),
+        ];
+        let here: Vec<&str> = ways.into_iter().filter_map(|(is_so, word)| is_so.then_some(word)).collect();
+        table.row([
+            if is_current { "*" } else { "" }.to_owned(),
+            name.clone(),
+            id.clone().unwrap_or("-".to_owned()),
+            addresses.first().map_or("-".to_owned(), |address| plain_address(address)),
+            here.join(","),
+        ]);
         listed.push(
-            json!({"name": name, "swarm": id(login), "addresses": addresses, "current": is_current(login)}),
+            json!({"name": name, "swarm": id, "addresses": addresses, "current": is_current, "here": here}),
         );
     }
     if listed.is_empty() && !output.json() {
-        note("no login: give the code that `roundtable invite` shows on a machine of the swarm, or a ticket");
+        note("no swarm: give a ticket, or the code that `roundtable invite` shows on a machine of the swarm");
         return Ok(());
     }
     Ok(output.answer(|| table.render(output), || json!(listed))?)

@@ -37,7 +37,7 @@ impl Command for Serve {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let mut signals = Signals::new()?;
         let tls = self.tls.certificate(self.redis.is_wanted())?;
-        let Some(listener) = self.redis.listen(tls.clone()).await? else { return Ok(()) };
+        let Some(listener) = self.redis.listen(tls.clone(), &[]).await? else { return Ok(()) };
         let session = connect(target).await?;
         output.detach()?;
         let server = listener.serve(&self.cache.client(&session.client));

@@ -1,5 +1,6 @@
 //! `stop`: stops a node that will restart, without moving its data.
 
+use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
@@ -8,6 +9,7 @@ use tokio::time::Instant;
 use crate::commands::Command;
 use crate::connect::select::{chosen, failure_of, no_answer};
 use crate::connect::{Target, connect};
+use crate::machine::place::how_to_start;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
@@ -89,13 +91,14 @@ impl Command for Stop {
                 _ => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
+        let again = match before.storage.filter(|_| session.local_nodes().contains(&node)) {
+            Some(storage) if Path::new(&storage.path).is_absolute() => {
+                format!("{} starts it again", how_to_start(Path::new(&storage.path)))
+            }
+            _ => "where it ran, `roundtable up` starts it again, with --data-dir if it had one".to_owned(),
+        };
         output.answer(
-            || {
-                format!(
-                    "{} has stopped; `roundtable up` starts it again, with --data-dir if it had one",
-                    name(node)
-                )
-            },
+            || format!("{} has stopped; {again}", name(node)),
             || EventJson::Stopped.json_about(node),
         )?;
         if session.local_nodes().contains(&node) {

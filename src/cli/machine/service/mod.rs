@@ -7,6 +7,7 @@
 mod older;
 pub(crate) mod unit;
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -22,7 +23,7 @@ use roundtable_client::connection::rendezvous::{RegisteredStage, Rendezvous};
 use roundtable_client::net::Secret;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
-use roundtable_node::{DEFAULT_SWARM, KeptNode, Reach, machine_id};
+use roundtable_node::{KeptNode, Reach, machine_id};
 
 /// The variable by which a unit tells its node where the record is.
 pub(crate) const VARIABLE: &str = "ROUNDTABLE_SERVICE_DIR";
@@ -67,32 +68,52 @@ pub(crate) enum End {
     Expelled,
 }
 
-/// The directory with the record, the tickets and the secret of this user's service for a `--swarm`.
-pub(crate) fn directory(swarm: &str) -> Option<PathBuf> {
-    Some(state::directory()?.join(unit::name(swarm)))
+/// The directory with the record, the tickets and the secret of this user's service with this unit.
+pub(crate) fn directory(unit: &str) -> Option<PathBuf> {
+    Some(state::directory()?.join(unit))
 }
 
 impl Record {
-    /// The service that a command with this `--swarm` and `--runtime-dir` means.
+    /// The service whose node is in a swarm of this name. Fails if the record of the unit for that name is damaged.
     pub(crate) fn find(swarm: &str, runtime_dir: Option<&Path>) -> Result<Option<Self>, Failure> {
-        let runtime_dir = runtime_dir.map(std::path::absolute).transpose()?;
-        let is_meant = |record: &Self| {
-            record.name == swarm
-                && record.option("runtime-dir").map(Path::new) == runtime_dir.as_deref()
-                && record.unit.as_deref().is_none_or(Path::exists)
-                && record.machine.clone().zip(machine_id()).is_none_or(|(theirs, ours)| theirs == ours)
-        };
-        // A code may have led the default service into a swarm with another name.
-        for name in std::iter::once(swarm).chain((swarm != DEFAULT_SWARM).then_some(DEFAULT_SWARM)) {
-            let saved = directory(name).filter(|it| is_ours(it)).map_or(Ok(None), |it| Self::read(&it))?;
-            let record =
-                saved.or_else(|| Self::of_older_unit(&unit::usual_directory()?.join(unit::name(name))));
-            if let Some(record) = record.filter(is_meant) {
-                return Ok(Some(record));
+        directory(&unit::name(swarm)).filter(|it| is_ours(it)).map(|it| Self::read(&it)).transpose()?;
+        Ok(Self::of_this_machine().0.into_iter().find(|it| it.name == swarm && it.is_in(runtime_dir)))
+    }
+
+    /// Whether commands with this `--runtime-dir` find its node.
+    pub(crate) fn is_in(&self, runtime_dir: Option<&Path>) -> bool {
+        self.option("runtime-dir").map(PathBuf::from)
+            == runtime_dir.and_then(|it| std::path::absolute(it).ok())
+    }
+
+    /// The directory with the node's [place](super::place).
+    pub(crate) fn home(&self) -> Option<&Path> {
+        self.directory.as_deref().or(self.saved_in.as_deref())
+    }
+
+    /// This user's services on this machine, and why a record could not be read.
+    pub(crate) fn of_this_machine() -> (Vec<Self>, Option<Failure>) {
+        let (state, units) = (state::directory(), unit::usual_directory());
+        let entries = state.iter().chain(&units).filter_map(|it| fs::read_dir(it).ok()).flatten().flatten();
+        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        let names: BTreeSet<String> = names.filter(|name| unit::is_name(name)).collect();
+        let saved = |directory: &Path| if is_ours(directory) { Self::read(directory) } else { Ok(None) };
+        let read = names.iter().map(|name| {
+            let saved = state.as_ref().map_or(Ok(None), |state| saved(&state.join(name)))?;
+            Ok(saved.or_else(|| Self::of_older_unit(&units.as_ref()?.join(name))))
+        });
+        let (mut records, mut damage) = (Vec::new(), None);
+        for record in read.chain([saved(Path::new(OF_PACKAGE))]) {
+            match record {
+                Ok(record) => records.extend(record),
+                Err(failure) => damage = Some(failure),
             }
         }
-        let of_package = Path::new(OF_PACKAGE);
-        Ok(if is_ours(of_package) { Self::read(of_package)?.filter(is_meant) } else { None })
+        records.retain(|record| {
+            record.unit.as_deref().is_none_or(Path::exists)
+                && record.machine.clone().zip(machine_id()).is_none_or(|(theirs, ours)| theirs == ours)
+        });
+        (records, damage)
     }
 
     /// Reads the record in the directory of a service.
@@ -177,10 +198,9 @@ impl Record {
 
     /// The command that does `status` or `restart` for this service.
     pub(crate) fn command(&self, action: &str) -> String {
-        match (&self.unit, self.option("swarm")) {
-            (None, _) => format!("sudo systemctl {action} roundtable"),
-            (_, Some(swarm)) => format!("roundtable service {action} --swarm {swarm}"),
-            (_, None) => format!("roundtable service {action}"),
+        match self.unit {
+            None => format!("sudo systemctl {action} roundtable"),
+            Some(_) => format!("roundtable service {action}"),
         }
     }
 

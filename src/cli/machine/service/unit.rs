@@ -38,6 +38,11 @@ pub(crate) fn usual_directory() -> Option<PathBuf> {
     Some(std::env::home_dir()?.join(".config/systemd/user"))
 }
 
+/// Whether [`name`] may have made this name.
+pub(super) fn is_name(name: &str) -> bool {
+    name.strip_prefix("roundtable-node").is_some_and(|rest| rest.ends_with(".service"))
+}
+
 /// The name of the unit for a swarm.
 pub(crate) fn name(swarm: &str) -> String {
     let mut name = "roundtable-node".to_owned();

@@ -15,11 +15,12 @@ impl Lab {
         self.hosts[host].state_dir.join("roundtable")
     }
 
-    /// The names in it.
+    /// The names of the data directories in it.
     fn kept(&self, host: usize) -> Vec<String> {
         let entries = fs::read_dir(self.home(host)).expect("a directory");
         let mut names: Vec<String> = entries
             .map(|entry| entry.expect("an entry").file_name().into_string().expect("a name"))
+            .filter(|name| name.starts_with(|c: char| c.is_ascii_digit()))
             .collect();
         names.sort();
         names

@@ -4,13 +4,14 @@ use clap::{Arg, ArgAction, Command};
 
 use super::Others;
 
-/// What only a running swarm knows.
+/// What only this machine or a running swarm knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Live {
     Keys,
     Locks,
     Datasets,
     Members,
+    Swarms,
 }
 
 /// Options that say which swarm is meant, and where.
@@ -133,6 +134,7 @@ impl<'a> LineEnd<'a> {
             "LOCK" | "ELECTION" => Some(Live::Locks),
             "DATASET" | "INPUT" | "OUTPUT" => Some(Live::Datasets),
             "NODE" => Some(Live::Members),
+            "SWARM" => Some(Live::Swarms),
             _ => None,
         }
     }

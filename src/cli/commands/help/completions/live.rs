@@ -1,13 +1,14 @@
-//! Names that the swarm knows.
+//! Names that the swarm knows, and those of the swarms that this machine knows.
 
 use std::time::Duration;
 
-use clap::{Args as _, FromArgMatches as _};
+use clap::Args as _;
 use futures::{Stream, TryStreamExt as _};
 
 use super::MAX_CANDIDATES;
 use super::line_end::Live;
 use crate::connect::{self, Client, Target};
+use crate::options::variables;
 use roundtable_client::client::Error;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::view::{name, plain_address, standing};
@@ -32,15 +33,23 @@ async fn collect(
     names: &mut Vec<(String, String)>,
 ) -> Option<()> {
     let words = std::iter::once("complete").chain(connection.iter().map(String::as_str));
-    let target = Target::augment_args(clap::Command::new("complete")).try_get_matches_from(words).ok()?;
-    let target = Target::from_arg_matches(&target).ok()?;
-    let connection = connect::connection(&target).ok()?.connect().await.ok()?;
-    let client = &connection.client().erased().with_deadline(target.timeout);
+    let target = variables::applied(Target::augment_args(clap::Command::new("complete")));
+    let target = target.try_get_matches_from(words).ok()?;
+    let target = Target::of(&target).ok()?;
+    let client = async || {
+        let connection = connect::connection(&target).ok()?.connect().await.ok()?;
+        Some(connection.client().erased().with_deadline(target.timeout))
+    };
     match kind {
-        Live::Keys => take(typed, client.scan_any(typed.as_bytes(), &[]), names).await,
-        Live::Locks => take(typed, client.locks(), names).await,
-        Live::Datasets => take(typed, client.datasets(), names).await,
-        Live::Members => members(typed, client, names).await,
+        Live::Keys => take(typed, client().await?.scan_any(typed.as_bytes(), &[]), names).await,
+        Live::Locks => take(typed, client().await?.locks(), names).await,
+        Live::Datasets => take(typed, client().await?.datasets(), names).await,
+        Live::Members => members(typed, &client().await?, names).await,
+        Live::Swarms => {
+            let known = target.known();
+            names.extend(known.swarms.iter().map(|swarm| (known.word_for(swarm), swarm.described())));
+            Ok(())
+        }
     }
     .ok()
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Finding;
-use crate::connect::{Target, connection};
+use crate::connect::{Target, connection, secret};
 use roundtable_client::client::{Client, Error};
 use roundtable_client::net::{Cause, Interfaces, Ticket, is_loopback};
 use roundtable_client::report::health::Health;
@@ -55,25 +55,24 @@ struct SwarmReading {
 pub(super) async fn check(target: &Target) -> Vec<Finding> {
     // One half to reach the swarm, the other to reach each member.
     let target = Target { timeout: target.timeout / 2, ..target.clone() };
-    let builder = match connection(&target) {
+    let builder = match target.adopt_choice().and_then(|()| connection(&target)) {
         Ok(builder) => builder,
         Err(failure) => {
-            return vec![Finding::problem("swarm", failure.message, SECRET_FILE)];
+            let fix =
+                if secret(&target).is_err() { SECRET_FILE } else { "`roundtable login` lists the swarms" };
+            return vec![Finding::problem("swarm", failure.message, fix)];
         }
     };
     let mut cause = None;
     let connection = match builder.connect_noting(&mut cause).await {
         Ok(connection) => connection,
         Err(error @ ConnectError::NoNode { .. }) => {
-            if let Ok(Some(service)) = target.service() {
+            if let Some(service) = target.service() {
                 return vec![Finding::problem("swarm", error.to_string(), service.advice())];
             }
             let fix =
                 "`roundtable up` starts one; to check the way to a node elsewhere, give --server ADDRESS";
             return vec![Finding::note("swarm", error.to_string(), fix)];
-        }
-        Err(error @ ConnectError::SeveralSwarms { .. }) => {
-            return vec![Finding::problem("swarm", error.to_string(), "choose one with --server ADDRESS")];
         }
         Err(error) => return vec![Finding::problem("swarm", error.to_string(), fix_for(cause.as_ref()))],
     };
@@ -184,7 +183,7 @@ async fn read(connection: &Connection, client: &Client, target: &Target) -> Resu
 
 /// Connects to a member by its own addresses only. At a loopback address, another node may answer.
 async fn dial(member: &MemberView, ticket: Ticket, target: &Target) -> Result<(), NotReached> {
-    let alone = Target { server: vec![ticket.to_string().into()], ..target.clone() };
+    let alone = target.at(ticket.to_string());
     let builder =
         connection(&alone).map_err(|failure| NotReached { reason: failure.message, fix: SECRET_FILE })?;
     let mut cause = None;

@@ -12,8 +12,9 @@ use serde_json::{Value, json};
 use crate::commands::Command;
 use crate::commands::operate::upgrade::{level_text, program_json, program_text};
 use crate::connect::{Target, connect};
+use crate::output::advice::aimed;
 use crate::output::exit::Failure;
-use crate::output::render::{Output, Table};
+use crate::output::render::{Output, Table, wrapped};
 use roundtable_client::client::UpgradeStatus;
 use roundtable_client::report::differences::Differences;
 use roundtable_client::report::health::Health;
@@ -34,9 +35,14 @@ use roundtable_core::level::Level;
 use roundtable_core::ring::{DEFAULT_REPLICAS, Domain, DomainName, MAX_PARTITIONS};
 use roundtable_core::wire::{Labels, MemberView, MemoryStatus, NodeStatus, SwarmView};
 
+/// The columns that a narrow terminal goes without, the least important first.
+const SPARE_COLUMNS: [&str; 6] = ["PROGRAM", "LEADS", "PING", "MEMORY", "LABELS", "ADDRESS"];
+
 /// Show the swarm's members
 #[derive(Debug, Args)]
 #[command(after_help = "\
+A narrow terminal gets fewer columns; `roundtable members | cat` shows all.
+
 With --watch, each line has an event, a member, its state, its address and its labels, separated by tabs. The events \
 are `listed` at the start, then `joined`, `stopped`, `died`, `returned`, `left`, and `updated` for new addresses or \
 labels. A watch needs no quorum, and goes on through another node when its own is gone.
@@ -112,7 +118,7 @@ impl Command for Members {
                     + &crowded_text(&view)
                     + &rivals::lines(&diagnosis, true)
                     + &differences.warning();
-                format!("{listing}{notes}\n{}", health.text())
+                listing + &fitted(&format!("{notes}\n{}", health.text()), output)
             },
             || {
                 rivals::beside(
@@ -151,7 +157,9 @@ fn listing(
         ]
         .concat(),
     );
-    for member in shown.of(view) {
+    let mut members: Vec<&MemberView> = shown.of(view).collect();
+    members.sort_by_cached_key(|member| name(member.node));
+    for member in members {
         let memory = memory_of(member.node, statuses);
         let here = if member.node == view.node { " *" } else { "" };
         let cells = [
@@ -175,13 +183,21 @@ fn listing(
     let alive = alive(view);
     let led = view.leaders.iter().flatten().count();
     let level = details.map_or_else(String::new, |(upgrade, _)| format!("\n{}", level_text(upgrade)));
-    format!(
-        "{}\n\nswarm `{}` {}: {alive} alive, {} a leader; * answered{level}",
-        table.render(output),
+    if let Some(width) = output.columns() {
+        table.narrow(width, &SPARE_COLUMNS);
+    }
+    let summary = format!(
+        "swarm `{}` {}: {alive} alive, {} a leader; * answered{level}",
         view.name,
         view.swarm,
         some_of(led, view.partitions, "partition", ["has", "have"]),
-    )
+    );
+    format!("{}\n\n{}", table.render(output), fitted(&summary, output))
+}
+
+/// Sentences, broken into lines on a terminal.
+fn fitted(text: &str, output: Output) -> String {
+    output.columns().map_or_else(|| text.to_owned(), |width| wrapped(&aimed(text), width))
 }
 
 /// The pairs of living members that lack a link, as far as one of the two has answered.

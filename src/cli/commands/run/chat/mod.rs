@@ -338,7 +338,7 @@ impl Talk {
     /// Connects to another node; keeps the current connection if that node does not answer.
     async fn connect_to(&mut self, address: String) -> Result<(), Failure> {
         let mut setting = self.setting.clone();
-        setting.target.server = vec![address.into()];
+        setting.target = setting.target.at(address);
         let session = connect(&setting.target).await?;
         let there = Self::enter(setting, session).await?;
         let mut before = std::mem::replace(self, there);

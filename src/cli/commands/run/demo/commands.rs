@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::{GREETING, SWARM};
 use crate::connect::Target;
+use crate::output::advice::quoted;
 
 /// The name of the installed program.
 const PROGRAM: &str = "roundtable";
@@ -46,16 +47,6 @@ fn is_installed(program: &Path) -> bool {
     found
         .and_then(|found| found.canonicalize().ok())
         .is_some_and(|found| program.canonicalize().is_ok_and(|program| program == found))
-}
-
-/// Quotes a word for a shell.
-fn quoted(text: &str) -> String {
-    let plain = |c: char| c.is_alphanumeric() || "/._-+,:@%=".contains(c);
-    if !text.is_empty() && text.chars().all(plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
 }
 
 #[cfg(test)]

@@ -78,7 +78,7 @@ impl Command for Demo {
             return member::run(target).await;
         }
         let mut signals = Signals::new()?;
-        let target = Target { server: Vec::new(), swarm: SWARM.to_owned(), ..target.clone() };
+        let target = target.here(SWARM);
         let mut members = Vec::new();
         let shown = tokio::select! {
             shown = self.show(&target, output, &mut members) => shown,

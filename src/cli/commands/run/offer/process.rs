@@ -29,7 +29,7 @@ use roundtable_core::table::Cells;
 use roundtable_core::wire::{CommandCall, CommandEnd, Site, WorkError};
 
 /// The variables that a command inherits, beside those that begin with `LC_`. Any other may hold a secret.
-const INHERITED: [&str; 7] = ["PATH", "HOME", "USER", "LOGNAME", "LANG", "TZ", "TMPDIR"];
+const INHERITED: [&str; 8] = ["PATH", "HOME", "USER", "LOGNAME", "LANG", "TZ", "TMPDIR", "XDG_RUNTIME_DIR"];
 /// The variable with a mark for each run, by which its children are found.
 const MARK: &str = "ROUNDTABLE_TASK";
 /// Bytes at the end of standard error that reach the caller, for each record.

@@ -10,8 +10,11 @@ use clap::Args;
 
 use super::{NodeService, options};
 use crate::commands::run::up::Up;
+use crate::connect::arrival::{Start, arrive};
 use crate::connect::code::has_code;
-use crate::connect::{Target, logins, secret};
+use crate::connect::known::Swarm;
+use crate::connect::{Target, secret};
+use crate::machine::place::{Place, Protocol};
 use crate::machine::service::{End, Record, unit};
 use crate::machine::state::{self, write_private};
 use crate::options::given::given;
@@ -20,9 +23,10 @@ use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use roundtable_client::connection::rendezvous::swarms_here;
 use roundtable_client::net::Ticket;
+use roundtable_client::report::view::plain_address;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::private;
-use roundtable_node::{KeptNode, Reach};
+use roundtable_node::{DEFAULT_SWARM, KeptNode, Reach};
 
 // No doc comment: clap would show it as the command's description.
 #[derive(Debug, Args)]
@@ -55,9 +59,11 @@ struct Plan {
 }
 
 impl Install {
+    /// `current` is the swarm that commands have used so far.
     pub(super) async fn run(
         self,
         service: &NodeService,
+        current: Option<&Swarm>,
         target: &Target,
         output: Output,
     ) -> Result<(), Failure> {
@@ -94,9 +100,14 @@ impl Install {
             Ok(is_ready) => is_ready,
             Err(why) => return Err(undo(service, &why, old.zip(old_text).filter(|_| !begins)).await),
         };
-        if begins {
-            logins::give_way(&record)?;
+        let known = target.known();
+        let is_ours = |swarm: &&Swarm| swarm.service.as_ref().is_some_and(|it| it.unit == record.unit);
+        let ours = known.swarms.iter().find(is_ours);
+        if let Some(ours) = ours {
+            arrive(&known, current, ours, if begins { Start::Install } else { Start::Aside });
+            target.adopt_swarm(ours, &target.known());
         }
+        let serves = addresses(&record, ours, &service.directory);
         for word in old.iter().flat_map(|old| &old.options).filter(|word| !record.options.contains(word)) {
             note(&format!("the service no longer has {word}"));
         }
@@ -114,7 +125,7 @@ impl Install {
         Ok(output.answer(
             || {
                 format!(
-                    "wrote {}:\n\n{text}\n{copied}{state}, and starts at boot{whose}\nits log: {log}\n`{}` undoes this",
+                    "wrote {}:\n\n{text}\n{copied}{state}, and starts at boot{whose}\nits log: {log}\n`{}` undoes this{serves}",
                     unit.display(),
                     record.command("remove")
                 )
@@ -135,7 +146,12 @@ impl Install {
         let brings_ticket = has_code(&typed.join) || typed.join.iter().any(is_ticket);
         let brings_secret = secret(target)?.is_some();
 
-        let line = words(&typed, typed.data_dir.as_deref())?;
+        let mut line = words(&typed, typed.data_dir.as_deref())?;
+        // The user may have given an id, or nothing. A service that is in its swarm needs no new word for it.
+        line.retain(|word| options::name(word) != "swarm");
+        if target.swarm != DEFAULT_SWARM && begins {
+            line.push(format!("--swarm={}", target.swarm));
+        }
         let mut names: Vec<&str> = line.iter().map(|word| options::name(word)).collect();
         names.extend((brings_secret || brings_ticket).then_some("secret-file"));
         let unset: Vec<&str> = unset.iter().map(String::as_str).collect();
@@ -257,6 +273,21 @@ impl Plan {
         record.options.sort_by(|one, other| options::name(one).cmp(options::name(other)));
         Ok(record)
     }
+}
+
+/// A line for each kind of address that the service's node answers at. `directory` is that of the service.
+fn addresses(record: &Record, swarm: Option<&Swarm>, directory: &Path) -> String {
+    let place = Place::read(record.directory.as_deref().unwrap_or(directory));
+    let nodes = swarm.iter().flat_map(|swarm| &swarm.nodes);
+    let own = |address: &&String| place.port.is_none_or(|port| address.ends_with(&format!("/tcp/{port}")));
+    let own: Vec<String> =
+        nodes.flat_map(|node| &node.addresses).filter(own).map(|it| plain_address(it)).collect();
+    let of_nodes = (!own.is_empty()).then(|| format!("\nthe node listens on {}", own.join(", ")));
+    let of_clients = place.serves.iter().map(|(protocol, address)| match protocol {
+        Protocol::Redis => format!("\nRedis clients connect to {address}"),
+        Protocol::Http => format!("\nHTTP clients connect to {address}"),
+    });
+    of_nodes.into_iter().chain(of_clients).collect()
 }
 
 /// The failure of a node that did not start. Goes back to the `old` record and unit first.

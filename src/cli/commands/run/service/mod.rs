@@ -14,6 +14,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::commands::Command;
 use crate::connect::Target;
+use crate::connect::choice::Source;
+use crate::connect::known::{Known, Swarm};
+use crate::machine::place::{Place, Protocol};
 use crate::machine::service::{self, End, Record, unit};
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
@@ -76,19 +79,36 @@ impl Command for Service {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         Manager::check_systemd()?;
         let manager = Manager::of_this_user();
-        if matches!(self.action, Action::Install(_)) {
+        let installs = matches!(self.action, Action::Install(_));
+        let known = target.known();
+        let swarm = meant(&known, target, installs);
+        target.adopt_swarm(&swarm, &known);
+        let target = &Target { swarm: swarm.name.clone(), ..target.clone() };
+        if installs {
             prepare(manager, &target.swarm)
                 .await
                 .map_err(|why| Failure::other(format!("not installed: {why}")))?;
         }
-        let service = NodeService::of(manager, target)?;
+        let service = NodeService::of(manager, &swarm)?;
         match self.action {
-            Action::Install(install) => install.run(&service, target, output).await,
+            Action::Install(install) => install.run(&service, known.current(), target, output).await,
             Action::Status => service.status(output),
             Action::Restart => service.restart(output).await,
             Action::Remove => service.remove(output),
         }
     }
+}
+
+/// The swarm whose service a command means. Without `--swarm`, `install` begins one for `default` as `up` does, unless the
+/// user has chosen another swarm that has a service.
+fn meant(known: &Known, target: &Target, installs: bool) -> Swarm {
+    let is_meant = |swarm: &&Swarm| match (installs, swarm.service.is_some()) {
+        (true, has_service) => known.is_fixed() && has_service,
+        (false, has_service) => known.is_fixed() || has_service,
+    };
+    let current = known.current().filter(|swarm| target.sources.swarm == Source::Unset && is_meant(swarm));
+    let named = known.called(&target.swarm).into_iter().min_by_key(|swarm| swarm.service.is_none());
+    current.or(named).cloned().unwrap_or_else(|| Swarm::named(&target.swarm))
 }
 
 /// Gets the manager ready to run a service from the boot on.
@@ -123,13 +143,12 @@ struct NodeService {
 }
 
 impl NodeService {
-    fn of(manager: Manager, target: &Target) -> Result<Self, Failure> {
+    fn of(manager: Manager, swarm: &Swarm) -> Result<Self, Failure> {
         // A code may have led the default service into the swarm of this name.
-        let found = target.service().ok().flatten();
-        let swarm = found.as_ref().map_or(&*target.swarm, |it| it.option("swarm").unwrap_or(DEFAULT_SWARM));
+        let found = swarm.service.as_ref().and_then(|it| it.unit.as_ref()?.file_name()?.to_str());
+        let name = found.map_or_else(|| unit::name(&swarm.name), str::to_owned);
         let homeless = || Failure::other("nothing was changed: HOME is not set");
-        let (units, directory) = manager.units().zip(service::directory(swarm)).ok_or_else(homeless)?;
-        let name = unit::name(swarm);
+        let (units, directory) = manager.units().zip(service::directory(&name)).ok_or_else(homeless)?;
         Ok(Self { manager, unit: units.join(&name), directory, name })
     }
 
@@ -195,10 +214,9 @@ impl NodeService {
             sleep(POLL_INTERVAL).await;
             self.control("is-active")
                 .map_err(|_| self.status_line().unwrap_or("the node has ended".to_owned()))?;
-            let is_ready =
-                self.record().map_err(|failure| failure.message)?.is_some_and(|it| is_in_swarm(&it));
-            if is_ready || Instant::now() >= until {
-                return Ok(is_ready);
+            let ready = self.record().map_err(|failure| failure.message)?.filter(is_in_swarm);
+            if ready.as_ref().is_some_and(has_ports) || Instant::now() >= until {
+                return Ok(ready.is_some());
             }
         }
     }
@@ -291,13 +309,21 @@ fn is_in_swarm(record: &Record) -> bool {
     running.iter().any(|swarm| record.swarm.is_none_or(|ours| ours == *swarm))
 }
 
+/// Whether the node has opened the ports for clients that its options name.
+fn has_ports(record: &Record) -> bool {
+    let serves = record.home().map(Place::read).unwrap_or_default().serves;
+    let kinds = [("redis", Protocol::Redis), ("http", Protocol::Http)];
+    record.has_older_unit()
+        || kinds.iter().all(|(option, kind)| record.option(option).is_none() || serves.contains_key(kind))
+}
+
 fn state(is_ready: bool) -> &'static str {
     if is_ready { "the node runs in its swarm" } else { "the node has no swarm yet, keeps looking" }
 }
 
 /// Says what becomes of this machine's service, after a node here has stopped or left.
 pub(crate) fn note_restart(target: &Target, end: Option<End>) {
-    let Ok(Some(mut record)) = target.service() else { return };
+    let Some(mut record) = target.service() else { return };
     // The node may not have saved its end yet.
     record.end = record.end.or(end.filter(|_| !record.has_older_unit()));
     if !is_in_swarm(&record) {

@@ -26,7 +26,7 @@ const OF_ROOT: &str = "roundtable-0";
 /// The service that has started this process.
 #[derive(Debug)]
 pub(super) struct OwnService {
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
     /// As it was at the start.
     pub(super) record: Record,
 }
@@ -63,7 +63,7 @@ impl OwnService {
 
     /// The service whose data a node in a terminal continues with. Its next boot must know if that node leaves.
     pub(super) fn lending(data_dir: &Path, target: &Target) -> Option<Self> {
-        let record = target.service().ok()??;
+        let record = Record::find(&target.swarm, target.runtime_dir.as_deref()).ok()??;
         let is_lent = record.end.is_none() && record.directory == Some(std::path::absolute(data_dir).ok()?);
         Some(Self { directory: record.saved_in.clone().filter(|_| is_lent)?, record })
     }

@@ -1,7 +1,7 @@
 //! `up --background`: starts the node as a process of its own, and returns when it is ready.
 //!
 //! This process does what needs a terminal, such as redeeming a code. The node's process gets a socket as its standard
-//! input, and writes a byte to it when it is ready. Until then, this process shows the node's log.
+//! input, and writes its id to it when it is ready. Until then, this process shows the node's log.
 
 use std::fs::{File, TryLockError};
 use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom};
@@ -20,8 +20,9 @@ use crate::machine::signals::Signals;
 use crate::machine::state;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
-use crate::output::render::{Output, note};
+use crate::output::render::{Output, quote};
 use roundtable_core::hidden::Hidden;
+use roundtable_core::id::NodeId;
 use roundtable_core::private;
 use roundtable_node::Node;
 
@@ -31,6 +32,8 @@ const VARIABLE: &str = "ROUNDTABLE_STARTED_IN_BACKGROUND";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A longer log is emptied at the next start.
 const MAX_KEPT_LOG_BYTES: u64 = 1 << 20;
+/// Room for the id of a node.
+const MAX_REPORT_BYTES: usize = 128;
 /// The most nodes of a user in the background.
 const MAX_LOGS: u32 = 1000;
 
@@ -60,9 +63,10 @@ pub(crate) async fn start(mut up: Up, target: &Target, output: Output) -> Result
         .stderr(log)
         .spawn()
         .map_err(failure)?;
-    let is_ready = loop {
+    let mut report = [0; MAX_REPORT_BYTES];
+    let ready: Option<NodeId> = loop {
         tokio::select! {
-            byte = ours.read_u8() => break byte.is_ok(),
+            read = ours.read(&mut report) => break String::from_utf8_lossy(&report[..read.unwrap_or(0)]).parse().ok(),
             () = tokio::time::sleep(POLL_INTERVAL) => show(&mut lines)?,
             _ = signals.next() => {
                 kill_process(Pid::from_child(&node), Signal::TERM).map_err(io::Error::from)?;
@@ -70,7 +74,7 @@ pub(crate) async fn start(mut up: Up, target: &Target, output: Output) -> Result
             }
         }
     };
-    let ended = if is_ready { None } else { Some(node.wait()?) };
+    let ended = if ready.is_some() { None } else { Some(node.wait()?) };
     show(&mut lines)?;
     if let Some(status) = ended {
         let code =
@@ -80,7 +84,16 @@ pub(crate) async fn start(mut up: Up, target: &Target, output: Output) -> Result
             format!("not started: the node has ended ({status}); its log is {}", path.display()),
         ));
     }
-    let end = if up.in_memory && up.data_dir.is_none() { "leave" } else { "stop" };
+    let mut end = if up.in_memory && up.data_dir.is_none() { "leave" } else { "stop" }.to_owned();
+    let known = target.known();
+    if let Some(id) = ready
+        && let Some(swarm) = known.swarms.iter().find(|swarm| swarm.node_ids().contains(&id))
+    {
+        target.adopt_swarm(swarm, &known);
+        if swarm.nodes.len() > 1 {
+            end = format!("{end} {}", id.short());
+        }
+    }
     Ok(output.answer(
         || {
             format!(
@@ -115,7 +128,7 @@ fn open_log() -> io::Result<(File, PathBuf)> {
 
 /// Shows the new lines of the log.
 fn show(lines: &mut BufReader<File>) -> io::Result<()> {
-    lines.split(b'\n').try_for_each(|line| line.map(|line| note(&String::from_utf8_lossy(&line))))
+    lines.split(b'\n').try_for_each(|line| line.map(|line| quote(&String::from_utf8_lossy(&line))))
 }
 
 /// In the node's process: leaves the session, so that the end of the terminal doesn't end the node.
@@ -130,6 +143,6 @@ pub(crate) fn leave_terminal() -> io::Result<()> {
 pub(crate) async fn report_ready(node: &Node) {
     if std::env::var_os(VARIABLE).is_some() && node.ready().await.is_some() {
         // It may have been killed meanwhile.
-        let _ = rustix::io::write(io::stdin(), b"\n");
+        let _ = rustix::io::write(io::stdin(), node.id().to_string().as_bytes());
     }
 }

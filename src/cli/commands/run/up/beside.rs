@@ -1,26 +1,26 @@
-//! `up` on a machine that has a service or a login.
+//! `up` on a machine that has a service.
 //!
 //! A node in a terminal soon ends. If it had become a voter beside the service's node on each machine, its end would take
-//! the quorum away. So it holds no data, unless it is asked to or has some already. And if it takes the machine's
-//! commands to another swarm, it says so.
+//! the quorum away. So it holds no data, unless it is asked to or has some already.
 
 use super::Up;
-use crate::connect::{Target, logins};
+use crate::connect::Target;
 use crate::machine::directories::Candidates;
 use crate::machine::service::Record;
 use crate::output::exit::Failure;
-use roundtable_client::connection::rendezvous::running_here;
 use roundtable_client::net::canonical;
 use roundtable_core::id::SwarmId;
 use roundtable_node::{KeptNode, Reach};
 
 impl Up {
-    /// Changes the options to suit this machine's service or login, and returns what the user must know.
+    /// Changes the options to suit this machine's service, and returns what the user must know.
     pub(super) async fn fit_in(&mut self, target: &Target) -> Result<Option<String>, Failure> {
-        match target.service()?.filter(|service| service.end.is_none()) {
+        match Record::find(&target.swarm, target.runtime_dir.as_deref())?
+            .filter(|service| service.end.is_none())
+        {
             Some(service) if service.is_run_by_older_unit() => Ok(None),
             Some(service) => self.beside_service(&service, target).await,
-            None => self.beside_login(target),
+            None => Ok(None),
         }
     }
 
@@ -28,10 +28,15 @@ impl Up {
         self.directory_of_service.clone_from(&service.directory);
         let own = self.swarm_of_own_data(target)?;
         let has_other_data = self.data_dir.is_some() && own.is_some() && own != service.swarm;
-        if has_other_data || (self.new && self.join.is_empty()) || self.leads_away_from(service, target)? {
+        let is_for_other = self.meant.id.is_some_and(|id| service.swarm != Some(id));
+        if has_other_data
+            || is_for_other
+            || (self.new && self.join.is_empty())
+            || self.leads_away_from(service, target)?
+        {
             return Ok(Some(
-                "WARNING: this node is not in the swarm of this machine's service: while it runs, commands may use its \
-                 swarm instead; --swarm NAME keeps the two apart"
+                "WARNING: this node is not in the swarm of this machine's service, but has its name; --swarm NAME gives it \
+                 another"
                     .to_owned(),
             ));
         }
@@ -80,20 +85,6 @@ impl Up {
         let has_other_id =
             self.tickets()?.iter().any(|it| it.secret.is_none() && it.swarm.is_some_and(|id| id != swarm));
         Ok(has_other_secret || has_other_id)
-    }
-
-    fn beside_login(&self, target: &Target) -> Result<Option<String>, Failure> {
-        let Ok(Some(login)) = logins::fallback(target) else { return Ok(None) };
-        let swarm =
-            self.swarm_of_own_data(target)?.or(self.tickets()?.first().and_then(|ticket| ticket.swarm));
-        let is_first = running_here(target.runtime_dir.as_deref(), &target.swarm).is_empty();
-        Ok((is_first && swarm != login.swarm && self.weight != Some(0)).then(|| {
-            format!(
-                "WARNING: while this node runs, commands use its swarm, and not your login to {}\n\
-                 for that swarm, `roundtable serve --redis` opens a Redis port, and `roundtable up --join CODE` adds a node",
-                logins::described(&login)
-            )
-        }))
     }
 
     /// The swarm whose data this node would continue with.

@@ -15,7 +15,7 @@ use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
 use roundtable_client::report::view::{name, plain_address};
 use roundtable_core::id::NodeId;
-use roundtable_node::{DEFAULT_SWARM, MemberChange, NodeEvent};
+use roundtable_node::{MemberChange, NodeEvent};
 
 /// Prints events; knows what they do not say.
 #[derive(Debug)]
@@ -153,14 +153,8 @@ impl EventPrinter {
     }
 
     /// How another machine joins.
-    fn invitation(&self) -> String {
-        let swarm =
-            if self.swarm == DEFAULT_SWARM { String::new() } else { format!(" --swarm {}", self.swarm) };
-        if self.is_on_network {
-            format!("\nto let another machine in, run `roundtable invite{swarm}` here")
-        } else {
-            String::new()
-        }
+    fn invitation(&self) -> &'static str {
+        if self.is_on_network { "\nto let another machine in, run `roundtable invite` here" } else { "" }
     }
 
     #[deny(clippy::wildcard_enum_match_arm)]
@@ -288,8 +282,6 @@ mod tests {
         let created = NodeEvent::Created(SwarmId(7));
         assert!(!printer(false).text(&created).contains("invite"));
         assert!(printer(true).text(&created).ends_with("run `roundtable invite` here"));
-        let printer = EventPrinter::new("prod", true);
-        assert!(printer.text(&created).ends_with("run `roundtable invite --swarm prod` here"));
     }
 
     #[test]

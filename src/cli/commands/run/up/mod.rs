@@ -7,12 +7,15 @@ mod as_service;
 pub(crate) mod background;
 mod beside;
 pub(crate) mod events;
+pub(crate) mod help;
 pub(crate) mod line;
 pub(crate) mod nearby;
 mod notify;
+mod place;
 pub(crate) mod quorum;
 mod screen;
 mod storage;
+mod swarm;
 
 use std::io;
 use std::num::{NonZeroU32, NonZeroUsize};
@@ -33,6 +36,7 @@ use crate::commands::operate::policy::{note_other_count, parse_count};
 use crate::connect::code::{has_code, mistyped, redeemed};
 use crate::connect::{Target, secret};
 use crate::machine::directories::{Candidates, DirectoryRequest, LOCK_FILE};
+use crate::machine::place::Place;
 use crate::machine::signals::Signals;
 use crate::machine::{host_name, parse_name, state};
 use crate::options::cache::PortCache;
@@ -48,12 +52,13 @@ use crate::output::render::{Output, note};
 use as_service::OwnService;
 use events::EventPrinter;
 use nearby::OtherSwarms;
-use roundtable_client::connection::rendezvous::{running_beside, running_here, swarms_here};
+use place::Ports;
+use roundtable_client::connection::rendezvous::{running_here, swarms_here};
 use roundtable_client::net::{AddressError, Interfaces, Secret, Ticket, canonical, is_loopback};
 use roundtable_client::report::json::merged;
 use roundtable_client::report::may_stop::{MayStop, Obstacle};
 use roundtable_client::report::units::{parse_bytes, parse_duration};
-use roundtable_client::report::view::{name, plain_address};
+use roundtable_client::report::view::plain_address;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::ring::{DomainName, ReplicaCount, ZoneError};
 use roundtable_core::storage::DataDir;
@@ -62,6 +67,8 @@ use roundtable_node::{
     DataError, KeptNode, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, Node, NodeBuilder, NodeEvent, Reach, StartError,
     machine_id,
 };
+use roundtable_ports::http::Server as HttpServer;
+use roundtable_ports::redis::Server as RedisServer;
 use screen::Screen;
 use storage::Storage;
 
@@ -74,7 +81,7 @@ const ADDRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Run a node
 #[derive(Debug, Args)]
-#[command(after_help = "\
+#[command(mut_args = help::headed, after_help = "\
 Who can join depends on where the node listens:
   roundtable up                          this user's processes on this machine
   roundtable up --lan                    machines with the secret
@@ -83,7 +90,8 @@ Who can join depends on where the node listens:
 
 The node keeps its data in a directory of its own below $XDG_STATE_HOME/roundtable, or else \
 ~/.local/state/roundtable. Ctrl-C stops the node. The next `up` continues with that data, in the same swarm and on the \
-same addresses. To remove a node for good, use `roundtable leave`. `roundtable service install` takes the same \
+same addresses and ports. If it has no options but --background, --swarm and --data-dir, the node also keeps its \
+weight and zone. To remove a node for good, use `roundtable leave`. `roundtable service install` takes the same \
 options, and starts the node at each boot. Beside that service, `up` holds no data unless you give --weight or \
 --data-dir.
 
@@ -210,6 +218,8 @@ pub(crate) struct Up {
     /// The data directory of the service beside this node.
     #[arg(skip)]
     directory_of_service: Option<PathBuf>,
+    #[arg(skip)]
+    meant: swarm::Meant,
 }
 
 fn parse_announced(text: &str) -> Result<String, AddressError> {
@@ -281,7 +291,8 @@ impl Command for Up {
         Ok(())
     }
 
-    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+    async fn run(mut self, target: &Target, output: Output) -> Result<(), Failure> {
+        let target = &self.choose_swarm(target)?;
         self.check_owner()?;
         if self.background {
             return background::start(self, target, output).await;
@@ -299,7 +310,7 @@ impl Up {
         self.service = service.inspect(|service| service.restrict(&mut self));
         wait_for_addresses(&self.listen).await;
         // Open the ports first: that may fail, and an invitation's code can be used only once.
-        let mut ports = self.open_ports().await?;
+        let (mut ports, expected) = (self.open_ports().await?, self.home().map(Path::to_owned));
         let mut others = OtherSwarms::default();
         self.redeem(target).await?;
         if self.service.is_none()
@@ -314,18 +325,25 @@ impl Up {
             // A service has no terminal to lose, and systemd would not start it again.
             signals.ignore_hangup();
         }
-        let (mut node, storage) = self.start(target, reach.clone(), &mut signals).await?;
+        let (mut node, storage, mut place) = self.start(target, reach.clone(), &mut signals).await?;
+        if let Some(home) = storage.path().filter(|home| expected.as_deref() != Some(home)) {
+            ports = self.move_ports(ports, home, &place).await?;
+        }
         loop {
             let id = node.id();
-            if self.serve((node, storage.clone()), ports, &mut others, &mut signals, target, output).await?
+            if self
+                .serve((node, storage.clone(), place), ports, &mut others, &mut signals, target, output)
+                .await?
                 == Ending::Asked
             {
                 return Ok(());
             }
             let directory = storage.path().ok_or_else(|| Failure::other(REMOVED))?;
             note("joining as a new node");
-            ports = self.open_ports().await?;
-            node = start_in(self.builder(target, reach.clone())?, directory).await?;
+            place = Place::read(directory);
+            ports = self.move_ports(self.open_ports().await?, directory, &place).await?;
+            node =
+                self.start_at(self.builder(target, reach.clone())?, Some(directory), reach.as_ref()).await?.0;
             if node.id() == id {
                 return Err(Failure::other(
                     "not joined: the disk did not take the node's last writes; check it, then start the node again",
@@ -333,13 +351,6 @@ impl Up {
             }
         }
     }
-}
-
-/// The ports for Redis and HTTP clients, before they serve.
-struct Ports {
-    redis: Option<roundtable_ports::redis::Listener>,
-    http: Option<roundtable_ports::http::Listener>,
-    has_tls: bool,
 }
 
 /// Why a node has ended without an error.
@@ -352,112 +363,122 @@ enum Ending {
 }
 
 impl Up {
-    async fn open_ports(&self) -> Result<Ports, Failure> {
-        let tls = self.tls.certificate(self.redis.is_wanted() || self.http.is_wanted())?;
-        Ok(Ports {
-            has_tls: tls.is_some(),
-            redis: self.redis.listen(tls.clone()).await?,
-            http: self.http.listen(tls).await?,
-        })
+    /// Begins to answer clients, says where the node is, and saves that.
+    fn open(
+        &self,
+        node: &Node,
+        storage: &Storage,
+        place: Place,
+        Ports { redis, http, tls }: Ports,
+        output: Output,
+    ) -> Result<(Option<RedisServer>, Option<HttpServer>), Failure> {
+        if is_on_network(node) && node.is_open() {
+            note(&output.warning(
+                "WARNING: no secret: everyone who reaches this machine can join, read and write everything",
+            ));
+        }
+        introduce(node, storage, output)?;
+        if self.weight == Some(0) && node.swarm().is_none() && !self.only_joins {
+            note("with --weight 0 this node creates no swarm: it waits for a node that holds data");
+        }
+        let of_ports = self.cache.client(&node.client());
+        let redis = redis.map(|listener| listener.serve(&of_ports));
+        if let Some(server) = &redis {
+            introduce_redis(server, tls.is_some(), output)?;
+        }
+        let http = http.map(|listener| listener.serve(&of_ports));
+        if let Some(server) = &http {
+            introduce_http(server, self.http.guard.has_new_token(), output)?;
+        }
+        let serves = [redis.as_ref().map(RedisServer::address), http.as_ref().map(HttpServer::address)];
+        self.keep_place(node, storage.path().or(self.home()), place, serves);
+        Ok((redis, http))
     }
 
     /// Serves the ports and prints the events of a node, until it ends.
     async fn serve(
         &self,
-        (node, storage): (Node, Storage),
-        Ports { redis, http, has_tls }: Ports,
+        (node, storage, place): (Node, Storage, Place),
+        ports: Ports,
         others: &mut OtherSwarms,
         signals: &mut Signals,
         target: &Target,
         output: Output,
     ) -> Result<Ending, Failure> {
-        let has_new_token = self.http.guard.has_new_token();
         let mut events = node.events();
-        if is_on_network(&node) && node.is_open() {
-            note(&output.warning(
-                "WARNING: no secret: everyone who reaches this machine can join, read and write everything",
-            ));
-        }
-        introduce(&node, &storage, output)?;
-        if self.weight == Some(0) && node.swarm().is_none() && !self.only_joins {
-            note("with --weight 0 this node creates no swarm: it waits for a node that holds data");
-        }
-        note_other_swarm(&node, target);
-        let of_ports = self.cache.client(&node.client());
-        let mut redis = redis.map(|listener| listener.serve(&of_ports));
-        if let Some(server) = &redis {
-            introduce_redis(server, has_tls, output)?;
-        }
-        let mut http = http.map(|listener| listener.serve(&of_ports));
-        if let Some(server) = &http {
-            introduce_http(server, has_new_token, output)?;
-        }
+        let (mut redis, mut http) = self.open(&node, &storage, place, ports, output)?;
         let printer = EventPrinter::new(node.swarm_name(), is_on_network(&node));
         let mut screen = Screen::new(node.client().erased(), output);
         let notes = join(note_other_count(&node, self.replicas), warn_if_out_of_reach(&node));
         let mut notes = std::pin::pin!(notes.fuse());
-        let ready = join3(
-            as_service::register_outside_tmp(&node, target),
-            background::report_ready(&node),
-            notify::report_ready(&node),
-        );
+        let arrival = async {
+            node.in_swarm().await.inspect(|swarm| self.arrive(&node, *swarm, target));
+            background::report_ready(&node).await;
+        };
+        let ready =
+            join3(as_service::register_outside_tmp(&node, target), arrival, notify::report_ready(&node));
         let mut ready = Box::pin(ready.fuse());
         let lender = self.data_dir.as_deref().and_then(|path| OwnService::lending(path, target));
         let echo = |pool| node.client().shards(pool).serve(crate::commands::look::bench::echo).into_future();
         let mut echo: JoinSet<_> = self.echo.iter().map(echo).collect();
         loop {
             tokio::select! {
-                Some(Ok(Err(error))) = echo.join_next() => return Err(error.into()),
-                _ = &mut ready => {}
-                verdict = screen.next() => print_verdict(&verdict, &node, &storage, output).await?,
-                ((), ()) = &mut notes => {}
-                refusal = others.next() => others.print(refusal, &printer, output)?,
-                event = events.recv() => match event {
-                    Ok(event) if others.ask(&printer.swarm, &event) => {}
-                    Ok(event) => {
-                        if let Some(service) = self.service.as_ref().or(lender.as_ref()) {
-                            service.note(&node, &event);
+                            Some(Ok(Err(error))) = echo.join_next() => return Err(error.into()),
+                            _ = &mut ready => {}
+                            verdict = screen.next() => print_verdict(&verdict, &node, &storage, output).await?,
+                            ((), ()) = &mut notes => {}
+                            refusal = others.next() => others.print(refusal, &printer, output)?,
+                            event = events.recv() => match event {
+                                Ok(event) if others.ask(&printer.swarm, &event) => {}
+                                Ok(event) => {
+                                    if let Some(service) = self.service.as_ref().or(lender.as_ref()) {
+                                        service.note(&node, &event);
+                                    }
+                                    if let NodeEvent::Created(swarm) | NodeEvent::Joined(swarm) | NodeEvent::Resumed(swarm) = event {
+                                        self.arrive(&node, swarm, target);
+                                    }
+                                    printer.print(&event, output)?;
+                                    match event {
+                                        NodeEvent::Created(_)
+                                        | NodeEvent::Joined(_)
+                                        | NodeEvent::Resumed(_)
+                                        | NodeEvent::StorageFull
+                                        | NodeEvent::StorageNotFull
+                                        | NodeEvent::StorageHangs
+                                        | NodeEvent::StorageAnswers
+                                        | NodeEvent::Member { .. } => screen.note_change(),
+                                        NodeEvent::Left | NodeEvent::Stopping => {
+                                            drop(ready);
+            self.aim(&node, target);
+                                            stop(redis.take(), http.take()).await;
+                                            stop_node(&node, &storage).await;
+                                            return Ok(Ending::Asked);
+                                        }
+                                        NodeEvent::Removed => {
+                                            node.end().await;
+                                            stop(redis.take(), http.take()).await;
+                                            return Ok(Ending::Removed);
+                                        }
+                                        NodeEvent::Expelled => return Err(Failure::other(EXPELLED)),
+                                        NodeEvent::StorageFailed { .. } => {
+                                            return Err(Failure::other(format!(
+                                                "the disk failed: the node acknowledged nothing more and ended; repair the disk, then {}",
+                                                storage.how_to_continue()
+                                            )));
+                                        }
+                                        _ => {}
+                                    }
+                                }
+                                Err(RecvError::Lagged(missed)) => {
+                                    note(&format!("(events came too fast: {missed} not shown)"));
+                                }
+                                Err(RecvError::Closed) => return Err(Failure::other("the node ended unexpectedly")),
+                            },
+                            _ = signals.next() => break,
                         }
-                        printer.print(&event, output)?;
-                        match event {
-                            NodeEvent::Created(_)
-                            | NodeEvent::Joined(_)
-                            | NodeEvent::Resumed(_)
-                            | NodeEvent::StorageFull
-                            | NodeEvent::StorageNotFull
-                            | NodeEvent::StorageHangs
-                            | NodeEvent::StorageAnswers
-                            | NodeEvent::Member { .. } => screen.note_change(),
-                            NodeEvent::Left | NodeEvent::Stopping => {
-                                drop(ready);
-                                stop(redis.take(), http.take()).await;
-                                stop_node(&node, &storage).await;
-                                return Ok(Ending::Asked);
-                            }
-                            NodeEvent::Removed => {
-                                node.end().await;
-                                stop(redis.take(), http.take()).await;
-                                return Ok(Ending::Removed);
-                            }
-                            NodeEvent::Expelled => return Err(Failure::other(EXPELLED)),
-                            NodeEvent::StorageFailed { .. } => {
-                                return Err(Failure::other(format!(
-                                    "the disk failed: the node acknowledged nothing more and ended; repair the disk, then {}",
-                                    storage.how_to_continue()
-                                )));
-                            }
-                            _ => {}
-                        }
-                    }
-                    Err(RecvError::Lagged(missed)) => {
-                        note(&format!("(events came too fast: {missed} not shown)"));
-                    }
-                    Err(RecvError::Closed) => return Err(Failure::other("the node ended unexpectedly")),
-                },
-                _ = signals.next() => break,
-            }
         }
         drop((screen, ready));
+        self.aim(&node, target);
         stop(redis, http).await;
 
         if storage == Storage::Memory {
@@ -502,7 +523,7 @@ async fn stop_node(node: &Node, storage: &Storage) {
 }
 
 /// Lets the clients of a port have the answers that they wait for, while the node can still give them.
-async fn stop(redis: Option<roundtable_ports::redis::Server>, http: Option<roundtable_ports::http::Server>) {
+async fn stop(redis: Option<RedisServer>, http: Option<HttpServer>) {
     if let Some(server) = redis {
         server.stop().await;
     }
@@ -687,15 +708,15 @@ impl Up {
         }
     }
 
-    /// Starts the node where it keeps its data.
+    /// Starts the node where it keeps its data. Also returns the place that it had.
     async fn start(
-        &self,
+        &mut self,
         target: &Target,
         reach: Option<Reach>,
         signals: &mut Signals,
-    ) -> Result<(Node, Storage), Failure> {
-        let node = self.builder(target, reach)?;
-        if let Some(directory) = &self.data_dir {
+    ) -> Result<(Node, Storage, Place), Failure> {
+        let (node, reach) = (self.builder(target, reach.clone())?, reach.as_ref());
+        if let Some(directory) = &self.data_dir.clone() {
             self.wait_for_kept_addresses(directory, signals).await?;
             let storage = match &self.service {
                 Some(service) => {
@@ -703,12 +724,14 @@ impl Up {
                 }
                 None => Storage::Directory(directory.clone()),
             };
-            return Ok((start_in(node, directory).await?, storage));
+            let (node, place) = self.start_at(node, Some(directory), reach).await?;
+            return Ok((node, storage, place));
         }
         if self.in_memory {
-            return Ok((node.start().await?, Storage::Memory));
+            let (node, place) = self.start_at(node, None, reach).await?;
+            return Ok((node, Storage::Memory, place));
         }
-        self.start_in_default_directory(node, target, signals).await
+        self.start_in_default_directory(node, reach, target, signals).await
     }
 
     /// Waits for the addresses of the last start, if the node listens as it did then.
@@ -758,11 +781,12 @@ impl Up {
 
     /// Starts the node in the first of its own directories that no other node uses.
     async fn start_in_default_directory(
-        &self,
+        &mut self,
         node: NodeBuilder,
+        reach: Option<&Reach>,
         target: &Target,
         signals: &mut Signals,
-    ) -> Result<(Node, Storage), Failure> {
+    ) -> Result<(Node, Storage, Place), Failure> {
         let request = self.request(target)?;
         let has_secret = self.open || !request.join.is_empty() || secret(target)?.is_some();
         let (mut candidates, may_create) =
@@ -780,7 +804,7 @@ impl Up {
                 candidates.share_secret(node.clone(), &target.swarm)
             };
             self.wait_for_kept_addresses(&directory, signals).await?;
-            match start_in(node, &directory).await {
+            match self.start_at(node, Some(&directory), reach).await {
                 // A released program has left no sign whether its node had the weight 0.
                 Err(StartError::HoldsData) => next = candidates.next(),
                 Err(error) if crate::machine::directories::is_in_use(&error) => {
@@ -800,11 +824,11 @@ impl Up {
                     sleep(POLL_INTERVAL).await;
                 }
                 Err(error) => return Err(crate::machine::directories::failure(error, &request)),
-                Ok(node) => {
+                Ok((node, place)) => {
                     if let Some(advice) = candidates.missing_nodes(&request) {
                         note(&advice);
                     }
-                    return Ok((node, Storage::Default { path: directory, up: request.command() }));
+                    return Ok((node, Storage::Default { path: directory, up: request.command() }, place));
                 }
             }
         }
@@ -838,6 +862,7 @@ impl Up {
         };
         Ok(DirectoryRequest {
             swarm: target.swarm.clone(),
+            id: self.meant.id,
             invited_to: tickets.iter().filter_map(|ticket| ticket.swarm).collect(),
             join,
             running,
@@ -869,7 +894,8 @@ impl Up {
         if self.only_joins {
             node = node.only_joining();
         }
-        if let Some(secret) = self.recorded_secret(target)?.or(secret(target)?) {
+        if let Some(secret) = self.recorded_secret(target)?.or(secret(target)?).or(self.meant.secret.clone())
+        {
             node = node.secret(secret);
         }
         if let Some(port) = self.port {
@@ -1004,17 +1030,6 @@ fn addresses(join: &[Hidden<String>]) -> Result<(Vec<String>, bool), Failure> {
         }
     }
     Ok((addresses, with_secret))
-}
-
-/// Says so if this node takes the machine's commands away from another swarm.
-fn note_other_swarm(node: &Node, target: &Target) {
-    if let [other, ..] = running_beside(target.runtime_dir.as_deref(), node.swarm_name(), node.id())[..] {
-        note(&format!(
-            "{} runs on this machine in another swarm `{}`: commands use the swarm of this node while it runs",
-            name(other),
-            node.swarm_name()
-        ));
-    }
 }
 
 /// Prints the node's id, its addresses and where its data is: they are set before anything can subscribe to events.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use indicatif::ProgressDrawTarget;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
+use crate::output::advice::aimed;
 use crate::output::progress::Live;
 use crate::output::render::Output;
 use roundtable_client::client::Client;
@@ -15,7 +16,6 @@ use roundtable_client::report::names::named_view;
 use roundtable_client::report::view::{alive, name, plain_address};
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{MemberView, SwarmView};
-use roundtable_node::DEFAULT_SWARM;
 
 /// Pause between two updates of the view.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -130,10 +130,9 @@ fn text(view: &SwarmView, details: &MemberDetails, may_stop: &str, output: Outpu
     if members.len() > MAX_SHOWN {
         lines.push(format!("  and {} more", members.len() - MAX_SHOWN));
     }
-    let swarm = if view.name == DEFAULT_SWARM { String::new() } else { format!(" --swarm {}", view.name) };
     lines.push(may_stop.to_owned());
-    lines.push(format!("more: roundtable members{swarm}, roundtable status{swarm}"));
-    lines.join("\n")
+    lines.push("more: `roundtable members`, `roundtable status`".to_owned());
+    aimed(&lines.join("\n"))
 }
 
 #[cfg(test)]
@@ -156,17 +155,15 @@ mod tests {
                  {first}  alive    10.0.0.1:7400 (this node)\n  \
                  {second}  alive    10.0.0.2:7400\n\
                  any one may\n\
-                 more: roundtable members, roundtable status"
+                 more: `roundtable members`, `roundtable status`"
             )
         );
     }
 
     #[test]
     fn a_large_swarm_does_not_fill_the_screen() {
-        let mut view = view(50);
-        view.name = "party".to_owned();
-        let text = text(&view, &MemberDetails::default(), "any one may", Output::plain(Format::Text));
+        let text = text(&view(50), &MemberDetails::default(), "any one may", Output::plain(Format::Text));
         assert!(text.lines().count() <= 16, "{text}");
-        assert!(text.contains("and 40 more") && text.contains("members --swarm party,"), "{text}");
+        assert!(text.contains("and 40 more"), "{text}");
     }
 }

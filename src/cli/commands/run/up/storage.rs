@@ -6,6 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use super::quorum::Cure;
 use crate::machine::directories::LOCK_FILE;
+use crate::machine::place::how_to_start;
 use roundtable_client::report::plural::counted;
 use roundtable_core::time::Clock;
 
@@ -36,9 +37,8 @@ impl Storage {
 
     pub(super) fn how_to_continue(&self) -> String {
         match self {
-            Self::Default { up, .. } | Self::Service { restart: up, .. } => {
-                format!("`{up}` continues with it")
-            }
+            Self::Service { restart, .. } => format!("`{restart}` continues with it"),
+            Self::Default { path, .. } => format!("{} continues with it", how_to_start(path)),
             _ => "start it again with the same --data-dir".to_owned(),
         }
     }

@@ -1,0 +1,244 @@
+//! The one list of the swarms that this user knows on this machine: by running nodes, data directories, services, logins
+//! and the saved choice. What several of these say about one swarm is one entry.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::logins::Logins;
+use super::saved::Saved;
+use crate::machine::directories;
+use crate::machine::service::Record;
+use crate::output::advice::quoted;
+use crate::output::exit::Failure;
+use roundtable_client::connection::rendezvous::{RegisteredStage, Registration, Rendezvous};
+use roundtable_client::net::{Secret, Ticket};
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_node::{DEFAULT_SWARM, KeptNode};
+
+/// Digits of an id that name a swarm. Fewer could be the name of a new one.
+const SHORT_ID: usize = 8;
+
+/// A swarm, and all ways to it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Swarm {
+    pub(crate) name: String,
+    /// `None`: its node has not found it yet, or only its name was saved.
+    pub(crate) id: Option<SwarmId>,
+    /// The nodes that run here.
+    pub(crate) nodes: Vec<Registration>,
+    /// The data directories here, whether their nodes run or not.
+    pub(crate) directories: Vec<PathBuf>,
+    pub(crate) service: Option<Record>,
+    pub(crate) login: Option<Ticket>,
+    /// A node here holds data of it, or did.
+    pub(super) has_data: bool,
+    /// A node here was told to join it.
+    pub(super) is_joined: bool,
+    secret: Option<Secret>,
+}
+
+/// All known swarms, sorted by name.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Known {
+    pub(crate) swarms: Vec<Swarm>,
+    pub(crate) saved: Option<Saved>,
+    /// The login that was made or chosen last, and whether it counts as a choice where none is saved.
+    pub(super) last_login: Option<(Ticket, bool)>,
+    /// Why a login or a service may be missing from the list.
+    pub(crate) damage: Option<Failure>,
+    /// The runtime directory, if it keeps its nodes apart from all others.
+    pub(super) apart: Option<PathBuf>,
+}
+
+impl Swarm {
+    /// A swarm of which only the name is known.
+    pub(crate) fn named(name: &str) -> Self {
+        Self { name: name.to_owned(), ..Self::default() }
+    }
+
+    /// The swarm for people: several may have one name.
+    pub(crate) fn described(&self) -> String {
+        format!("`{}`{}", self.name, self.id.map(|id| format!(" ({id})")).unwrap_or_default())
+    }
+
+    /// The service, unless its node has left for good.
+    pub(crate) fn live_service(&self) -> Option<&Record> {
+        self.service.as_ref().filter(|service| service.end.is_none())
+    }
+
+    /// Whether a node runs here that has data, and is in the swarm or creates it.
+    pub(crate) fn has_lasting_node(&self) -> bool {
+        self.nodes.iter().any(|node| !node.is_transient && node.stage != RegisteredStage::Looking)
+    }
+
+    pub(crate) fn node_ids(&self) -> Vec<NodeId> {
+        self.nodes.iter().filter_map(|node| node.node.parse().ok()).collect()
+    }
+
+    /// Whether only the saved choice remembers it.
+    pub(crate) fn is_gone(&self) -> bool {
+        self.nodes.is_empty() && self.directories.is_empty() && self.service.is_none() && self.login.is_none()
+    }
+
+    /// Whether this machine has only a login to it.
+    pub(super) fn is_elsewhere(&self) -> bool {
+        self.login.is_some() && self.nodes.is_empty() && self.directories.is_empty() && self.service.is_none()
+    }
+
+    /// Whether a node here or the login has this multiaddress.
+    pub(super) fn is_at(&self, address: &String) -> bool {
+        self.nodes.iter().any(|node| node.addresses.contains(address))
+            || self.login.as_ref().is_some_and(|login| login.addresses.contains(address))
+    }
+}
+
+/// Whether a text is this id, or enough of its beginning.
+pub(super) fn is_id(text: &str, id: Option<SwarmId>) -> bool {
+    text.len() >= SHORT_ID && id.is_some_and(|id| id.to_string().starts_with(text))
+}
+
+impl Known {
+    /// Reads the list, as a command with this `--runtime-dir` sees it. `member` may not have registered its swarm yet.
+    pub(crate) fn read(runtime_dir: Option<&Path>, member: Option<(NodeId, SwarmId)>) -> Self {
+        let runtime_dir = runtime_dir.and_then(|path| std::path::absolute(path).ok());
+        let here = Rendezvous::open(runtime_dir.clone()).ok();
+        let apart = here.as_ref().and_then(Rendezvous::apart).map(Path::to_owned);
+        let (mut services, damage) = Record::of_this_machine();
+        services.retain(|it| it.is_in(runtime_dir.as_deref()));
+        let logins = Logins::read();
+        let saved = Saved::read(apart.as_deref(), logins.current.as_ref());
+        let mut nodes = here.map(|here| here.all_nodes()).unwrap_or_default();
+        if let Some((node, swarm)) = member
+            && let Some(at) = nodes.iter().position(|it| it.node == node.to_string())
+        {
+            nodes[at].stage = RegisteredStage::Member(swarm);
+            nodes[..=at].rotate_right(1);
+        }
+        let known = Self::of(nodes, directories::all(), services, &logins, saved);
+        Self { damage: logins.damage.or(damage), apart, ..known }
+    }
+
+    /// Joins what each source says. Members come before other `nodes`.
+    pub(super) fn of(
+        nodes: Vec<Registration>,
+        directories: Vec<(PathBuf, KeptNode)>,
+        services: Vec<Record>,
+        logins: &Logins,
+        saved: Option<Saved>,
+    ) -> Self {
+        let last_login = logins.current.clone().map(|login| (login, logins.choice.is_chosen));
+        let mut known = Self { last_login, ..Self::default() };
+        for (path, node) in directories {
+            let swarm = known.entry(&node.swarm_name, node.swarm, node.secret);
+            swarm.has_data |= node.is_weightless != Some(true);
+            swarm.is_joined |= !node.joined.is_empty();
+            swarm.directories.push(path);
+        }
+        for login in logins.all() {
+            known.entry(&login.name, login.swarm, login.secret.clone()).login = Some(login.clone());
+        }
+        for node in nodes {
+            let id = if let RegisteredStage::Member(id) = node.stage { Some(id) } else { None };
+            let swarm = known.entry(&node.swarm, id, node.secret());
+            // A node that has only an address may never find a swarm there.
+            swarm.is_joined |= node.is_invited && (id.is_some() || node.secret.is_some());
+            swarm.nodes.push(node);
+        }
+        for service in services {
+            // A record learns its swarm later than the node, and that of an older unit in memory never does.
+            let running = known.swarms.iter().position(|it| it.name == service.name && it.has_lasting_node());
+            let swarm = match running.filter(|_| service.swarm.is_none()) {
+                Some(at) => &mut known.swarms[at],
+                None => known.entry(&service.name, service.swarm, service.secret()),
+            };
+            if swarm.live_service().is_none() {
+                swarm.service = Some(service);
+            }
+        }
+        if let Some(saved) = saved {
+            known.assume(saved);
+        } else if let Some(id) = logins.choice.beside.get(DEFAULT_SWARM).and_then(|id| id.parse().ok()) {
+            // A released program has noted the swarm that commands stayed with. Its node may have no directory.
+            known.entry(DEFAULT_SWARM, Some(id), None).has_data = true;
+        }
+        known.swarms.sort_by(|one, other| (&one.name, one.id).cmp(&(&other.name, other.id)));
+        known
+    }
+
+    /// Takes this for the saved choice. Its swarm is in the list even if nothing else is left of it.
+    pub(super) fn assume(&mut self, saved: Saved) {
+        if saved.swarm.is_some() || self.swarms.iter().all(|swarm| swarm.name != saved.name) {
+            self.entry(&saved.name, saved.swarm, None);
+        }
+        self.saved = Some(saved);
+    }
+
+    /// The entry of a swarm. Without an id, its secret tells it from others of its name.
+    fn entry(&mut self, name: &str, id: Option<SwarmId>, secret: Option<Secret>) -> &mut Swarm {
+        let half = secret.as_ref().map(Secret::common_half);
+        let is_it = |swarm: &Swarm| match id {
+            Some(_) => swarm.id == id,
+            None => swarm.secret.as_ref().map(Secret::common_half) == half,
+        };
+        let fitting = self.swarms.iter().enumerate().filter(|(_, swarm)| swarm.name == name && is_it(swarm));
+        let at = fitting.min_by_key(|(_, swarm)| swarm.nodes.is_empty()).map(|(at, _)| at);
+        let at = at.unwrap_or_else(|| {
+            self.swarms.push(Swarm { name: name.to_owned(), id, secret, ..Swarm::default() });
+            self.swarms.len() - 1
+        });
+        &mut self.swarms[at]
+    }
+
+    /// The swarms with this name, or else those with this id.
+    pub(crate) fn called(&self, text: &str) -> Vec<&Swarm> {
+        let is_name = self.swarms.iter().any(|swarm| swarm.name == text);
+        self.swarms.iter().filter(|it| if is_name { it.name == text } else { is_id(text, it.id) }).collect()
+    }
+
+    /// Leaves only the id of a swarm that has dissolved, of which the nodes here may still have traces.
+    pub(crate) fn dissolve(&mut self, id: SwarmId) {
+        for swarm in self.swarms.iter_mut().filter(|swarm| swarm.id == Some(id)) {
+            *swarm = Swarm { name: swarm.name.clone(), id: swarm.id, ..Swarm::default() };
+        }
+    }
+
+    pub(crate) fn with_id(&self, id: SwarmId) -> Option<&Swarm> {
+        self.swarms.iter().find(|swarm| swarm.id == Some(id))
+    }
+
+    /// Whether the user has chosen the current swarm with `login --use`.
+    pub(crate) fn is_fixed(&self) -> bool {
+        self.saved.as_ref().is_some_and(|saved| saved.is_fixed)
+    }
+
+    /// The shortest word that names a swarm, and no other.
+    pub(crate) fn word_for(&self, swarm: &Swarm) -> String {
+        match swarm.id.filter(|_| self.called(&swarm.name).len() > 1).map(|id| id.to_string()) {
+            Some(id) if self.called(&id[..SHORT_ID]).len() == 1 => id[..SHORT_ID].to_owned(),
+            Some(id) => id,
+            None => swarm.name.clone(),
+        }
+    }
+
+    /// The command that makes a swarm the current one.
+    pub(crate) fn how_to_use(&self, swarm: &Swarm) -> String {
+        format!("`roundtable login --use {}`", quoted(&self.word_for(swarm)))
+    }
+
+    /// Makes a swarm the current one. If its name is enough, the choice outlasts a swarm in memory that begins anew.
+    pub(crate) fn save(&self, swarm: &Swarm, is_fixed: bool) -> io::Result<()> {
+        let has_namesake =
+            self.swarms.iter().any(|it| it.name == swarm.name && it.id != swarm.id && !it.is_gone());
+        let needs_id = swarm.live_service().is_none() && (has_namesake || swarm.login.is_some());
+        let saved = Saved { name: swarm.name.clone(), swarm: swarm.id.filter(|_| needs_id), is_fixed };
+        if self.saved.as_ref() == Some(&saved) {
+            return Ok(());
+        }
+        Saved::write(Some(saved), self.apart.as_deref(), self.last_login.as_ref().map(|(login, _)| login))
+    }
+
+    /// Forgets the saved choice.
+    pub(crate) fn unsave(&self) -> io::Result<()> {
+        Saved::write(None, self.apart.as_deref(), None)
+    }
+}

@@ -1,0 +1,121 @@
+//! Makes advice fit the swarm that a command has chosen, so that the user can paste it.
+//!
+//! A message of any crate spells an advised command in backticks, with the program's name and without a swarm. On its
+//! way out, [`aimed`] adds the options that lead to the swarm of this process. That happens to all notes and errors,
+//! and to the answers of commands that print no data of the user.
+
+use std::sync::Mutex;
+
+use serde_json::Value;
+
+use roundtable_core::sync::lock;
+
+/// How an advised command begins.
+const BEGINNING: &str = "`roundtable ";
+
+static AIM: Mutex<Aim> =
+    Mutex::new(Aim { runtime_dir: None, swarm: None, secret_file: None, servers: Vec::new() });
+
+/// The values of the options that lead to a swarm, as far as a command needs them. None is a secret.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Aim {
+    pub(crate) runtime_dir: Option<String>,
+    pub(crate) swarm: Option<String>,
+    pub(crate) secret_file: Option<String>,
+    pub(crate) servers: Vec<String>,
+}
+
+impl Aim {
+    /// Makes this the aim of all later advice.
+    pub(crate) fn take(self) {
+        *lock(&AIM) = self;
+    }
+
+    /// The text, with these options in each command that it advises.
+    pub(crate) fn applied(&self, mut text: &str) -> String {
+        let mut done = String::with_capacity(text.len());
+        while let Some((before, rest)) = text.split_once(BEGINNING)
+            && let Some((line, after)) = rest.split_once('`')
+        {
+            let commands: Vec<String> = line.split(" | roundtable ").map(|it| self.command(it)).collect();
+            done.extend([before, BEGINNING, &commands.join(" | roundtable "), "`"]);
+            text = after;
+        }
+        done + text
+    }
+
+    /// The words after the program's name, with the options that this command takes and doesn't have yet.
+    fn command(&self, line: &str) -> String {
+        let end = [" -- ", " > ", " | "].iter().filter_map(|it| line.find(it)).min().unwrap_or(line.len());
+        let (own, rest) = line.split_at(end);
+        let has = |option: &str| own.split([' ', '=']).any(|word| word == option);
+        let servers = (!self.servers.is_empty()).then(|| self.servers.join(","));
+        let options = [
+            ("--runtime-dir", &self.runtime_dir),
+            ("--swarm", &self.swarm),
+            ("--secret-file", &self.secret_file),
+            ("--server", &servers),
+        ];
+        let taken = match own.split(' ').next().unwrap_or_default() {
+            "help" | "version" | "completions" | "man" | "demo" => 0,
+            // These name a swarm by themselves.
+            "login" => 1,
+            "up" if has("--join") => 1,
+            _ if has("--swarm") || has("--server") => 1,
+            // A node has its secret, and no server.
+            "up" | "service" => 2,
+            _ => options.len(),
+        };
+        let added =
+            options[..taken].iter().filter(|(option, _)| !has(option)).filter_map(|(option, value)| {
+                let value = value.as_ref()?;
+                Some(format!(" {option}{}{}", if value.starts_with('-') { '=' } else { ' ' }, quoted(value)))
+            });
+        [own, &added.collect::<String>(), rest].concat()
+    }
+}
+
+/// The text, with its advice aimed at the swarm of this process.
+pub(crate) fn aimed(text: &str) -> String {
+    lock(&AIM).applied(text)
+}
+
+/// [`aimed`] for each text in a JSON value.
+pub(crate) fn aim_within(json: &mut Value) {
+    match json {
+        Value::String(text) => *text = aimed(text),
+        Value::Array(values) => values.iter_mut().for_each(aim_within),
+        Value::Object(values) => values.values_mut().for_each(aim_within),
+        _ => {}
+    }
+}
+
+/// Quotes a word for a shell.
+pub(crate) fn quoted(text: &str) -> String {
+    let plain = |c: char| c.is_alphanumeric() || "/._-+,:@%=".contains(c);
+    if !text.is_empty() && text.chars().all(plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn each_command_gets_the_options_that_it_takes() {
+    let aim = Aim { swarm: Some("my shop".into()), servers: vec!["@t".into()], ..Aim::default() };
+    for (advised, shown) in [
+        ("stop", "stop --swarm 'my shop' --server @t"),
+        ("up --lan", "up --lan --swarm 'my shop'"),
+        ("lock a -- ls", "lock a --swarm 'my shop' --server @t -- ls"),
+        ("export > FILE", "export --swarm 'my shop' --server @t > FILE"),
+        ("help up | roundtable import -", "help up | roundtable import - --swarm 'my shop' --server @t"),
+        ("up --join CODE", "up --join CODE"),
+        ("login --use a", "login --use a"),
+        ("stop --swarm a", "stop --swarm a"),
+    ] {
+        let text = |line| format!("`a`: `roundtable {line}`, then `roundtable {line}`; `roundtable open");
+        assert_eq!(aim.applied(&text(advised)), text(shown));
+        assert_eq!(aim.applied(&text(shown)), text(shown));
+    }
+}
