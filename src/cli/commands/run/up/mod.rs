@@ -423,59 +423,59 @@ impl Up {
         let mut echo: JoinSet<_> = self.echo.iter().map(echo).collect();
         loop {
             tokio::select! {
-                            Some(Ok(Err(error))) = echo.join_next() => return Err(error.into()),
-                            _ = &mut ready => {}
-                            verdict = screen.next() => print_verdict(&verdict, &node, &storage, output).await?,
-                            ((), ()) = &mut notes => {}
-                            refusal = others.next() => others.print(refusal, &printer, output)?,
-                            event = events.recv() => match event {
-                                Ok(event) if others.ask(&printer.swarm, &event) => {}
-                                Ok(event) => {
-                                    if let Some(service) = self.service.as_ref().or(lender.as_ref()) {
-                                        service.note(&node, &event);
-                                    }
-                                    if let NodeEvent::Created(swarm) | NodeEvent::Joined(swarm) | NodeEvent::Resumed(swarm) = event {
-                                        self.arrive(&node, swarm, target);
-                                    }
-                                    printer.print(&event, output)?;
-                                    match event {
-                                        NodeEvent::Created(_)
-                                        | NodeEvent::Joined(_)
-                                        | NodeEvent::Resumed(_)
-                                        | NodeEvent::StorageFull
-                                        | NodeEvent::StorageNotFull
-                                        | NodeEvent::StorageHangs
-                                        | NodeEvent::StorageAnswers
-                                        | NodeEvent::Member { .. } => screen.note_change(),
-                                        NodeEvent::Left | NodeEvent::Stopping => {
-                                            drop(ready);
-            self.aim(&node, target);
-                                            stop(redis.take(), http.take()).await;
-                                            stop_node(&node, &storage).await;
-                                            return Ok(Ending::Asked);
-                                        }
-                                        NodeEvent::Removed => {
-                                            node.end().await;
-                                            stop(redis.take(), http.take()).await;
-                                            return Ok(Ending::Removed);
-                                        }
-                                        NodeEvent::Expelled => return Err(Failure::other(EXPELLED)),
-                                        NodeEvent::StorageFailed { .. } => {
-                                            return Err(Failure::other(format!(
-                                                "the disk failed: the node acknowledged nothing more and ended; repair the disk, then {}",
-                                                storage.how_to_continue()
-                                            )));
-                                        }
-                                        _ => {}
-                                    }
-                                }
-                                Err(RecvError::Lagged(missed)) => {
-                                    note(&format!("(events came too fast: {missed} not shown)"));
-                                }
-                                Err(RecvError::Closed) => return Err(Failure::other("the node ended unexpectedly")),
-                            },
-                            _ = signals.next() => break,
+                Some(Ok(Err(error))) = echo.join_next() => return Err(error.into()),
+                _ = &mut ready => {}
+                verdict = screen.next() => print_verdict(&verdict, &node, &storage, output).await?,
+                ((), ()) = &mut notes => {}
+                refusal = others.next() => others.print(refusal, &printer, output)?,
+                event = events.recv() => match event {
+                    Ok(event) if others.ask(&printer.swarm, &event) => {}
+                    Ok(event) => {
+                        if let Some(service) = self.service.as_ref().or(lender.as_ref()) {
+                            service.note(&node, &event);
                         }
+                        if let NodeEvent::Created(swarm) | NodeEvent::Joined(swarm) | NodeEvent::Resumed(swarm) = event {
+                            self.arrive(&node, swarm, target);
+                        }
+                        printer.print(&event, output)?;
+                        match event {
+                            NodeEvent::Created(_)
+                            | NodeEvent::Joined(_)
+                            | NodeEvent::Resumed(_)
+                            | NodeEvent::StorageFull
+                            | NodeEvent::StorageNotFull
+                            | NodeEvent::StorageHangs
+                            | NodeEvent::StorageAnswers
+                            | NodeEvent::Member { .. } => screen.note_change(),
+                            NodeEvent::Left | NodeEvent::Stopping => {
+                                drop(ready);
+                                self.aim(&node, target);
+                                stop(redis.take(), http.take()).await;
+                                stop_node(&node, &storage).await;
+                                return Ok(Ending::Asked);
+                            }
+                            NodeEvent::Removed => {
+                                node.end().await;
+                                stop(redis.take(), http.take()).await;
+                                return Ok(Ending::Removed);
+                            }
+                            NodeEvent::Expelled => return Err(Failure::other(EXPELLED)),
+                            NodeEvent::StorageFailed { .. } => {
+                                return Err(Failure::other(format!(
+                                    "the disk failed: the node acknowledged nothing more and ended; repair the disk, then {}",
+                                    storage.how_to_continue()
+                                )));
+                            }
+                            _ => {}
+                        }
+                    }
+                    Err(RecvError::Lagged(missed)) => {
+                        note(&format!("(events came too fast: {missed} not shown)"));
+                    }
+                    Err(RecvError::Closed) => return Err(Failure::other("the node ended unexpectedly")),
+                },
+                _ = signals.next() => break,
+            }
         }
         drop((screen, ready));
         self.aim(&node, target);
