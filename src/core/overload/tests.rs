@@ -77,7 +77,9 @@ fn promises_go_first_and_then_the_client_that_asks_for_less() {
         }
         queue.push(put(2, 0, 1500), "modest".to_owned());
         queue.push(renewal(1), "renewal".to_owned());
-        passes.into_iter().for_each(|pass| queue.finish(pass, WriteEnd::Other, NOW));
+        for pass in passes {
+            queue.finish(pass, WriteEnd::Other, NOW);
+        }
         let order: Vec<_> = std::iter::from_fn(|| Some(queue.pop(NOW)?.1)).take(4).collect();
         assert_eq!(order, ["renewal", "greedy 0", "modest", "greedy 1"]);
     });
