@@ -380,6 +380,7 @@ mod tests {
             &(text(&example(), CacheStats::default(), None)
                 + &of_certificate(1)
                 + &of_differences(0)
+                + &of_load(&NodeLoad::default())
                 + &of_a_far_peer()),
         );
         let config = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/monitoring/prometheus.yml");
@@ -389,6 +390,7 @@ mod tests {
     #[test]
     fn the_examples_name_metrics_that_exist() {
         let text = text(&example(), CacheStats::default(), None) + &of_certificate(1) + &of_differences(0);
+        let text = text + &of_load(&NodeLoad::default());
         let known = |name: &str| {
             text.lines()
                 .any(|line| line.starts_with(&format!("{name}{{")) || line.starts_with(&format!("{name} ")))
