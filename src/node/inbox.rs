@@ -116,8 +116,12 @@ impl Respond {
 pub(super) struct Refusals(AtomicU64);
 
 impl Refusals {
-    pub(super) fn refuse(&self, respond: Respond) {
+    pub(super) fn count(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn refuse(&self, respond: Respond) {
+        self.count();
         respond.send(Response::Refused(Refusal::Overloaded));
     }
 

@@ -159,6 +159,7 @@ impl Node {
             tasks: [holding.clone(), parts.rpc.net.tasks()],
         };
         holder.note();
+        let refusals = parts.runtime.refusals();
         tasks.spawn(boxed(holding.track_future(parts.runtime.run())));
         let repair = Repair {
             me: parts.rpc.me,
@@ -195,6 +196,8 @@ impl Node {
         if !parts.owns_process {
             client.watch_runtime();
         }
+        // The ports use this client, so their overload is the node's.
+        client.note_refusals(move || refusals.count());
         client.release_at_exit(parts.rpc.net.clone());
         tasks.spawn(boxed(own_client::end_with_node(client.erased(), Arc::clone(&parts.signals))));
         let views = boxed(own_client::update_views(client.erased(), parts.signals.events.subscribe()));

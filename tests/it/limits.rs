@@ -171,3 +171,18 @@ async fn a_bench_in_which_every_operation_fails_fails() {
     let (report, _) = machine.says(line, 1, "nothing was measured");
     assert!(report.contains(" 0 operations ") && report.contains("memory full"), "{report}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_counts_the_writes_that_its_own_client_refuses() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1)).await;
+    let client = client_of(&node);
+    client.put("first", "").await.unwrap();
+    // They pass one at a time, and most can't within this deadline.
+    let hasty = client.with_deadline(std::time::Duration::from_millis(20));
+    let puts = futures::future::join_all((0..200).map(|_| hasty.put("key", vec![0; 1_000_000]))).await;
+    let refused = puts.iter().filter(|put| **put == Err(roundtable::Error::Overloaded)).count();
+    let status: serde_json::Value =
+        serde_json::from_str(&machine.says("status --format json", 0, "").0).unwrap();
+    assert!(refused > 0 && status["load"]["refused"].as_u64() >= Some(refused as u64), "{refused}: {status}");
+}

@@ -45,7 +45,7 @@ pub enum Error {
     /// The swarm had no room for the request until the deadline: it gets more work than it can do, or the partition's table
     /// of recent writers is full. Not applied.
     #[error(
-        "overloaded: too many requests at once, or {MAX_SESSIONS} clients wrote to the partition within 3 minutes"
+        "overloaded: the swarm gets more requests than it can take; a partition also takes only {MAX_SESSIONS} clients in 3 minutes"
     )]
     Overloaded,
     /// The disk of the node that leads the key's partition is full. Not applied; reads still work.

@@ -255,6 +255,12 @@ impl<R: Rpc> Client<R> {
         self.with(|options| options.is_bulk = true)
     }
 
+    /// Calls `note` for each write that this client or a clone refuses as overloaded, without sending it.
+    #[doc(hidden)]
+    pub fn note_refusals(&self, note: impl Fn() + Send + Sync + 'static) {
+        self.shared.windows.on_refusal.get_or_init(|| Box::new(note));
+    }
+
     /// A clone for one connection of a port, which takes turns with the others.
     #[doc(hidden)]
     #[must_use]

@@ -549,7 +549,7 @@ impl<'a> Call<'a> {
         demand.keeps_promise |= self.options.holds_keys || self.in_flight.is_some();
         let (asked_at, latest) = (self.client.now(), self.began + MAX_DEADLINE);
         let left = if self.options.is_bulk { latest } else { self.deadline }.since(asked_at);
-        let limit = left.saturating_sub((left / 2).min(ATTEMPT_TIMEOUT));
+        let limit = left.saturating_sub((left / 2).min(ATTEMPT_TIMEOUT + allowance(demand.cost())));
         let permit = self.client.windows.enter(node, demand, limit).await.ok_or(Error::Overloaded)?;
         if self.options.is_bulk && std::mem::take(&mut self.has_met_load) {
             self.deadline = latest.min(self.client.now() + self.options.deadline + allowance(demand.cost()));

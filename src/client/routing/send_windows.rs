@@ -3,7 +3,7 @@
 //! The others wait in this process. There they use no link, other callers can overtake them, and they are certainly not
 //! applied.
 
-use std::sync::Mutex;
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
@@ -31,6 +31,8 @@ pub struct SendWindows {
     queues: Mutex<VecMap<NodeId, Queue>>,
     limits: QueueLimits,
     clock: Clock,
+    /// Is called for each write that is refused here.
+    pub(crate) on_refusal: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 /// A write's claim to a window: it waits, or may be sent. Dropping it lets the next write go.
@@ -48,7 +50,7 @@ impl SendWindows {
     /// If more than `waiting_bytes` wait for one node, the last in line is refused.
     pub fn new(clock: Clock, waiting_bytes: usize) -> Self {
         let limits = QueueLimits { target: TARGET, writes: MAX_WRITES, waiting_bytes };
-        Self { queues: Mutex::default(), limits, clock }
+        Self { queues: Mutex::default(), limits, clock, on_refusal: OnceLock::new() }
     }
 
     /// Waits at most for `limit` until a write may be sent. `None`: it is refused as overloaded.
@@ -56,8 +58,11 @@ impl SendWindows {
         let mut permit = self.join(to, demand);
         if let Some((_, passed)) = &mut permit.waiting {
             // Boxed: every write would otherwise copy the space of the timer.
-            permit.pass = Some(Box::pin(tokio::time::timeout(limit, passed)).await.ok()?.ok()?);
-            permit.waiting = None;
+            let Ok(Ok(pass)) = Box::pin(tokio::time::timeout(limit, passed)).await else {
+                self.on_refusal.get().inspect(|note| note());
+                return None;
+            };
+            (permit.pass, permit.waiting) = (Some(pass), None);
         }
         Some(permit)
     }

@@ -33,7 +33,7 @@ use tokio_util::sync::CancellationToken;
 use super::counters::{Counted, Counters};
 use super::data::Data;
 use super::dissolve::{AttemptResult, DissolveAttempt};
-use super::inbox::{Inbox, Input, MAX_HELD, RenewalBatch, Respond};
+use super::inbox::{Inbox, Input, MAX_HELD, Refusals, RenewalBatch, Respond};
 use super::pace::DiskPace;
 use super::rpc::NodeRpc;
 use crate::protocol::{Core, NodeEvent, Output, SealPurpose};
@@ -611,6 +611,10 @@ impl Runtime {
             self.counters.forwarded(counted);
         }
         self.forwarder.forward(&self.net, to, request, respond);
+    }
+
+    pub(super) fn refusals(&self) -> Arc<Refusals> {
+        Arc::clone(&self.inbox.refusals)
     }
 
     fn dial_back(&mut self, node: NodeId, respond: Respond, now: Timestamp) {
