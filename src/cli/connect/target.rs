@@ -153,8 +153,9 @@ impl Target {
         let is_current = known
             .current()
             .map_or(known.swarms.is_empty(), |it| it.name == choice.name && it.id == choice.id);
-        let is_plain = choice.name == DEFAULT_SWARM
-            && (!choice.servers.0.is_empty() || (choice.source == Source::Unset && is_current));
+        // Beside other swarms, advice names this one: the user may switch before pasting it.
+        let is_alone = choice.source == Source::Unset && is_current && known.swarms.len() < 2;
+        let is_plain = choice.name == DEFAULT_SWARM && (!choice.servers.0.is_empty() || is_alone);
         let word = choice.swarm.as_ref().map_or_else(|| choice.name.clone(), |swarm| known.word_for(swarm));
         self.aim_at(Some(word).filter(|_| !is_plain), choice.servers.1);
 

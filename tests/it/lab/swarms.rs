@@ -198,6 +198,24 @@ fn a_bare_start_keeps_weight_and_zone() {
 }
 
 #[test]
+fn advice_names_the_swarm_of_its_node_whichever_is_current() {
+    let Some(mut lab) = Lab::bridge(2) else { return };
+    lab.up_small(0, &["--lan", "--no-mdns", "--swarm", "staging"]);
+    let ticket = lab.cli(0, &["ticket"]).out;
+    lab.up_small(1, &["--join", ticket.trim(), "--no-mdns", "--weight", "0"]);
+    lab.terminate(1);
+    lab.up_small(1, &[]);
+    assert!(
+        advised(&lab.node(1).output(), "leave").ends_with(" --swarm staging"),
+        "{}",
+        lab.node(1).output()
+    );
+
+    let stopped = Lab::with_staging().cli(0, &["stop"]).out;
+    assert_eq!(advised(&stopped, "up"), r#""$0" up --swarm default"#);
+}
+
+#[test]
 fn nodes_keep_their_ports_in_any_order() {
     let Some(mut lab) = Lab::machine_without_network() else { return };
     let mut ports = |node: usize| {

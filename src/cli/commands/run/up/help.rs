@@ -19,7 +19,7 @@ const HEADINGS: [(&str, &str); 6] = [
 const USUAL: &str = "\
 --lan                   Listen on the network, and find nodes there
 --join CODE             Join a swarm by a code, a ticket or an address
---swarm SWARM           Run a node of this swarm instead of `default`
+--swarm SWARM           Run a node of this swarm, whichever is current
 --name NAME             Name the node; by default it has the host's name
 --background            Free the terminal
 --data-dir DIR          Keep the data in this directory

@@ -406,6 +406,8 @@ impl Up {
         output: Output,
     ) -> Result<Ending, Failure> {
         let mut events = node.events();
+        // Its directory may have led the node into another swarm than the options name.
+        self.aim(&node, target);
         let (mut redis, mut http) = self.open(&node, &storage, place, ports, output)?;
         let printer = EventPrinter::new(node.swarm_name(), is_on_network(&node));
         let mut screen = Screen::new(node.client().erased(), output);

@@ -108,12 +108,6 @@ impl Up {
             }
             Some(directory) => start_in(node, directory).await?,
         };
-        if place.weight == Some(0) && self.weight != Some(0) {
-            note(
-                "WARNING: this node had the weight 0, and now takes data and votes, so the swarm may need it; to undo \
-                 that, run `roundtable leave`, and join again with --weight 0",
-            );
-        }
         if passes_usual {
             note(&format!(
                 "another of your nodes keeps port {DEFAULT_PORT}; a firewall must also admit that of this node"
@@ -130,6 +124,13 @@ impl Up {
         last: Place,
         serves: [Option<SocketAddr>; 2],
     ) {
+        if last.weight == Some(0) && self.weight != Some(0) {
+            note(&format!(
+                "WARNING: this node had the weight 0, and now takes data and votes, so the swarm may need it; to undo \
+                 that, run `roundtable leave {}`, and join again with --weight 0",
+                node.id().short()
+            ));
+        }
         let port = node.addresses().iter().find_map(|address| address.rsplit_once("/tcp/")?.1.parse().ok());
         let port = home.and_then(KeptNode::last_port).or(port.filter(|_| self.announce.is_empty()));
         let zone = self.zone.as_ref().map(ToString::to_string);

@@ -81,7 +81,12 @@ impl Up {
 
     /// Lets advice and offered commands mean the node's swarm. The user may have switched to another one meanwhile.
     pub(super) fn aim(&self, node: &Node, target: &Target) {
-        let Some(id) = self.meant.entered.get() else { return };
+        let Some(id) = self.meant.entered.get().or(node.swarm()) else {
+            if node.swarm_name() != target.swarm {
+                target.adopt_swarm(&Swarm::named(node.swarm_name()), &target.known());
+            }
+            return;
+        };
         let known = Known::read(target.runtime_dir.as_deref(), Some((node.id(), id)));
         target.adopt_swarm(known.with_id(id).unwrap_or(&Swarm::named(node.swarm_name())), &known);
     }
