@@ -189,7 +189,7 @@ fn the_report_names_copies_missing_members_and_losses() {
         "never reached".to_owned(),
         "partitions 2, 3 (2): no member that answers has a copy".to_owned(),
         format!("start empty on {}", name(node(1))),
-        "backup --stale FILE\nThen try to bring the missing members back".to_owned(),
+        "backup --stale FILE`\nThen try to bring the missing members back".to_owned(),
     ] {
         assert!(text.contains(&part), "{part}\n{text}");
     }
