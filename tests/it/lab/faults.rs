@@ -11,7 +11,7 @@ use super::{LIMIT, Lab, now, say, setting, since, within};
 /// A packet that waits longer at a slow link is dropped.
 const SLOW_WAIT_MS: u32 = 400;
 /// The client of [`Fault::Overload`].
-const GREEDY: &str = "bench --clients 512 --value-size 100000 --keys 32 --seconds 600";
+const GREEDY: &str = "bench --clients 256 --value-size 100000 --keys 32 --seconds 600";
 
 /// A node that a fault ends starts again with the same flags: as a new node, if its data was in memory.
 #[derive(Debug)]
@@ -81,7 +81,12 @@ impl Lab {
         }
         let greedy = matches!(fault, Fault::Overload(_)).then(|| {
             let line = format!("exec \"$0\" {GREEDY} --server {}", self.addresses().join(","));
-            self.start_script(self.client_hosts()[1], "greedy", &line)
+            let mut greedy = self.start_script(self.client_hosts()[1], "greedy", &line);
+            within(LIMIT, "the links are full", || {
+                let delayed: u64 = running.iter().map(|node| self.network().delayed(*node)).sum();
+                (delayed > 100 || greedy.try_ended().is_some()).then_some(())
+            });
+            greedy
         });
         meanwhile(self);
         if let Some(mut greedy) = greedy {
