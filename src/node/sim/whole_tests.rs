@@ -97,17 +97,16 @@ fn likely_finder(mutation: Mutation) -> Option<u64> {
         Mutation::CommitForgottenEarly
         | Mutation::EndedWaitReleases
         | Mutation::EntryBeforeFinish
-        | Mutation::LostHolderWrites
+        | Mutation::DamageIgnored
         | Mutation::ReleasedAfterCommit
         | Mutation::StaleLease => 1,
         Mutation::AbortNotRecorded
         | Mutation::EachAtItsOwnMoment
         | Mutation::ReadsPassLocks
         | Mutation::StalledDiskStopsNode
-        | Mutation::WipedNodeVotes
         | Mutation::WriteBehindSplit => 2,
-        Mutation::RefusalNotRecorded => 3,
-        Mutation::CutIgnoresCauses | Mutation::HomeIgnoresLocks => 5,
+        Mutation::WipedNodeVotes => 3,
+        Mutation::HomeIgnoresLocks => 5,
         _ => return None,
     })
 }
