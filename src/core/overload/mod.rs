@@ -9,7 +9,7 @@
 //!
 //! - Small writes that keep a promise go first. All others take turns by their bytes, so a client that asks for little
 //!   precedes one that asks for much (self-clocked fair queueing: Golestani, 1994).
-//! - Each [`Class`] has a reserve beside the window. So a large value blocks no small write, and passes although it exceeds
+//! - Each `Class` has a reserve beside the window. So a large value blocks no small write, and passes although it exceeds
 //!   the window.
 //! - A partition may use as much of the window as is still free (Choudhury and Hahne, 1998). So one without a quorum
 //!   leaves room for the others.
