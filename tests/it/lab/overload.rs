@@ -57,15 +57,17 @@ fn status_and_metrics_show_an_overload_until_it_ends() {
     lab.settled();
     // With large values on their way out, the leaders are the bottleneck.
     (0..3).for_each(|node| lab.network().slow_upload(node, KBIT, 50));
-    let page = lab
-        .says(0, "see the swarm at")
-        .split([' ', '#'])
-        .find(|it| it.starts_with("http"))
-        .unwrap()
-        .to_owned();
+    let pages = [0, 1, 2].map(|node| {
+        let line = lab.says(node, "see the swarm at");
+        (node, line.split([' ', '#']).find(|it| it.starts_with("http")).unwrap().to_owned())
+    });
+    // The sum over all nodes: writes wait only at leaders, and the ring may give a node none of three partitions.
     let metric = |lab: &Lab, name: &str| -> f64 {
-        let line = format!("curl -s --noproxy '*' {page}metrics | sed -n 's/^roundtable_{name} //p'");
-        lab.script(0, &line).trim().parse().expect(name)
+        let of = |(node, page): &(usize, String)| {
+            let line = format!("curl -s --noproxy '*' {page}metrics | sed -n 's/^roundtable_{name} //p'");
+            lab.script(*node, &line).trim().parse::<f64>().expect(name)
+        };
+        pages.iter().map(of).sum()
     };
     let is_overloaded = |lab: &Lab| lab.json(0, &["status"]).map(|it| it["load"]["overloaded"] == true);
     assert_eq!(is_overloaded(&lab), Some(false));
@@ -73,7 +75,8 @@ fn status_and_metrics_show_an_overload_until_it_ends() {
     let greedy = lab.start_script(0, "greedy", line);
     within(LIMIT, "status warns", || lab.cli(0, &["status"]).out.contains("\nOVERLOADED: ").then_some(()));
     within(LIMIT, "writes are refused", || (metric(&lab, "overload_refusals_total") > 0.0).then_some(()));
-    assert!(metric(&lab, "write_queue_delay_seconds_sum") > 0.1);
+    // A refusal on the way can come first: a delay is counted when it ends.
+    within(LIMIT, "writes wait", || (metric(&lab, "write_queue_delay_seconds_sum") > 0.1).then_some(()));
     drop(greedy);
     within(LIMIT, "the overload ends", || (is_overloaded(&lab) == Some(false)).then_some(()));
 }
