@@ -81,7 +81,7 @@ impl Swarm {
     }
 
     /// Whether this machine has only a login to it.
-    pub(super) fn is_elsewhere(&self) -> bool {
+    pub(crate) fn is_elsewhere(&self) -> bool {
         self.login.is_some() && self.nodes.is_empty() && self.directories.is_empty() && self.service.is_none()
     }
 

@@ -35,7 +35,7 @@ use roundtable_client::report::units::first_few;
 use roundtable_core::access::Rights;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
-use roundtable_node::{ConnectError, Connection, ConnectionBuilder, StartError};
+use roundtable_node::{ConnectError, Connection, ConnectionBuilder, DEFAULT_SWARM, StartError};
 pub(super) use target::Target;
 
 /// The environment variable that holds a secret itself.
@@ -191,6 +191,10 @@ fn how_to_reach(choice: &Choice, known: &Known) -> String {
         Some(Swarm { service: Some(service), .. }) => service.advice(),
         Some(Swarm { directories, .. }) if !directories.is_empty() => {
             format!("{} starts one", how_to_start(&directories[0]))
+        }
+        // The name may be mistyped, and `up` would create a swarm for it.
+        None if choice.name != DEFAULT_SWARM && !known.swarms.is_empty() => {
+            "this machine knows no swarm of that name: check it, or use `roundtable login` for a swarm elsewhere".to_owned()
         }
         _ => "`roundtable up` starts one, `roundtable login` uses a swarm elsewhere".to_owned(),
     };

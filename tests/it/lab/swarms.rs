@@ -36,6 +36,8 @@ fn options_beat_variables_and_those_beat_the_saved_choice() {
     };
     assert_eq!(whose(&lab, "ROUNDTABLE_SERVER=@production", "--swarm staging").out, "staging");
     assert_eq!(whose(&lab, "", "--server @production --swarm staging").code, Some(2));
+    let mistyped = whose(&lab, "", "--swarm stagin");
+    assert!(mistyped.code == Some(6) && !mistyped.err.contains("roundtable up"), "{mistyped:?}");
 
     lab.script(0, r#""$0" login --use staging"#);
     let listed = lab.json(0, &["login"]).unwrap();
@@ -54,8 +56,9 @@ fn options_beat_variables_and_those_beat_the_saved_choice() {
     lab.terminate(0);
     lab.up_small(0, &["--swarm", "default"]);
     assert_eq!(whose(&lab, "", "").code, Some(6));
-    lab.up_small(1, &[]);
-    assert_eq!(whose(&lab, "", "").out, "staging");
+    let mut plain = lab.start_script(0, "plain", r#"exec "$0" up"#);
+    plain.says("this node is for your current swarm `staging`", LIMIT);
+    within(LIMIT, "staging is back", || (whose(&lab, "", "").out == "staging").then_some(()));
 }
 
 #[test]
@@ -107,6 +110,15 @@ fn a_plain_node_beside_a_login_leaves_the_choice_to_the_user() {
     lab.up_small(1, &[]);
     lab.script(1, &advised(&said.err, "login --use"));
     assert_eq!(lab.get(1, "whose"), "team");
+}
+
+#[test]
+fn a_node_with_the_name_of_a_login_advises_to_join() {
+    let Some(mut lab) = Lab::bridge(2) else { return };
+    lab.up_small(0, &["--lan", "--no-mdns", "--swarm", "staging"]);
+    assert_eq!(lab.cli(1, &["login", lab.cli(0, &["ticket"]).out.trim()]).code, Some(0));
+    let mut node = lab.start_script(1, "namesake", r#"exec "$0" up --swarm staging --partitions 1"#);
+    node.says("may create another swarm of that name", LIMIT);
 }
 
 #[test]

@@ -12,10 +12,11 @@ use crate::connect::choice::Source;
 use crate::connect::known::{Known, Swarm};
 use crate::machine::state;
 use crate::output::exit::{Code, Failure};
+use crate::output::render::note;
 use roundtable_client::connection::rendezvous::Registration;
 use roundtable_client::net::Secret;
 use roundtable_core::id::SwarmId;
-use roundtable_node::Node;
+use roundtable_node::{DEFAULT_SWARM, Node};
 
 /// What was known of the swarms before the node's start.
 #[derive(Debug, Default)]
@@ -50,6 +51,18 @@ impl Up {
                 swarm.described()
             );
             return Err(Failure::new(Code::Usage, message));
+        }
+        if swarm.name != target.swarm && !is_by_id {
+            note(&format!(
+                "this node is for your current swarm {}; --swarm chooses another",
+                swarm.described()
+            ));
+        } else if self.join.is_empty() && swarm.name != DEFAULT_SWARM && swarm.is_elsewhere() {
+            note(&format!(
+                "WARNING: a login makes no node a member of {}, so this one may create another swarm of that name; to join \
+                 yours, start it with --join and a code of `roundtable invite`",
+                swarm.described()
+            ));
         }
         let is_saved = known.saved.as_ref().is_some_and(|saved| saved.swarm == swarm.id);
         let is_certain = is_by_id || (is_saved && continues && !self.new && has_directory(&swarm));
