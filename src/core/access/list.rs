@@ -1,7 +1,7 @@
 //! The list of who may connect.
 //!
 //! Each member has the *access list*: the members' secret, the public keys, check keys and rights of all tickets, and
-//! what was revoked or expelled. It sends the list to the other members when it changes, and over each new link. Lists
+//! what was revoked or expelled. It sends the other members what changes, and the whole list over each new link. Lists
 //! merge in any order: revocations and expulsions add up, and the later secret wins. If two sides of a cut have each
 //! changed the secret, and each has expelled a node that may know the other's, a member draws a third.
 
@@ -308,6 +308,20 @@ impl AccessList {
         }
         *self = merged;
         Ok(())
+    }
+
+    /// All that a member needs to merge if it has merged `known`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn beyond(&self, known: &Self) -> Self {
+        let tickets = self.tickets.iter().filter(|(id, _)| !known.tickets.contains_key(id));
+        Self {
+            current: self.current.clone(),
+            retired: self.retired.clone(),
+            tickets: tickets.map(|(id, ticket)| (*id, ticket.clone())).collect(),
+            revoked: self.revoked.difference(&known.revoked).copied().collect(),
+            expelled: self.expelled.clone(),
+        }
     }
 
     /// Of two lists, the secret of the higher one remains.

@@ -72,6 +72,23 @@ fn a_member_that_is_given_the_new_secret_brings_its_revocations_along() {
 }
 
 #[test]
+fn the_changes_of_a_list_are_short_and_merge_as_the_whole_list_does() {
+    let mut list = AccessList::new(SECRET);
+    for number in 1..100 {
+        issue(&mut list, &SECRET.sibling([number; 16]), Rights::Admin).unwrap();
+    }
+    list.revoke(SECRET.sibling([1; 16]).id()).unwrap();
+    let mut other = list.clone();
+    issue(&mut list, &SECRET.sibling([100; 16]), Rights::Admin).unwrap();
+    list.revoke(SECRET.sibling([2; 16]).id()).unwrap();
+    list.rotate(members(), Some(node(4)), 1, [101; 16]).unwrap();
+    let changes = list.beyond(&other);
+    assert_eq!(changes.grants().len(), 1);
+    other.merge(changes, &members(), [102; 16]).unwrap();
+    assert_eq!(other, list);
+}
+
+#[test]
 fn tickets_have_limits_and_none_makes_a_member() {
     let mut list = AccessList::new(SECRET);
     let secret = |number: usize| SECRET.sibling((number as u128).to_le_bytes());

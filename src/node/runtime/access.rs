@@ -1,6 +1,7 @@
-//! Changes the access list, saves it, and spreads it: to all linked members when it changes, and over each new link.
+//! Changes the access list, saves it, and spreads it: each change to all linked members, and all of it over each new link.
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -15,6 +16,7 @@ use roundtable_core::access::{AccessList, ListError};
 use roundtable_core::future::boxed;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
+use roundtable_core::sync::lock;
 use roundtable_core::time::Clock;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{
@@ -35,6 +37,17 @@ pub(super) struct AccessTasks {
     /// One task for each member: a newer one replaces it.
     telling: VecMap<NodeId, JoinSet<bool>>,
     answering: JoinSet<()>,
+    /// For each linked member.
+    confirmed: VecMap<NodeId, Confirmed>,
+}
+
+/// The last list that a member has confirmed over its present link.
+type Confirmed = Arc<Mutex<Option<Arc<AccessList>>>>;
+
+impl AccessTasks {
+    fn confirmed_by(&self, node: NodeId) -> Confirmed {
+        self.confirmed.get(&node).cloned().unwrap_or_default()
+    }
 }
 
 impl Runtime {
@@ -74,6 +87,8 @@ impl Runtime {
                     let limit = Duration::from_millis(timeout_ms.min(MAX_WAIT_MS).into());
                     let saved = self.adopt(list, Some(caller));
                     let (net, ticket) = (self.net.clone(), self.ticket());
+                    let members =
+                        members.into_iter().map(|node| (node, self.access.confirmed_by(node))).collect();
                     self.access.answering.spawn(boxed(async move {
                         let unconfirmed = unconfirmed(&net, members, saved, limit).await;
                         respond.send(Response::Access(AccessResponse::Changed { ticket, unconfirmed }));
@@ -126,7 +141,7 @@ impl Runtime {
                 self.event(NodeEvent::SecretChanged);
             }
             for node in Rpc::linked(&self.net) {
-                self.tell_access(node);
+                self.tell_changes(node);
             }
         }
         async move {
@@ -136,11 +151,18 @@ impl Runtime {
         }
     }
 
-    /// Sends a member the list, in the background.
+    /// Sends a member with a new link the whole list, in the background.
     pub(super) fn tell_access(&mut self, node: NodeId) {
+        self.access.confirmed.retain(|other, _| self.net.is_linked(*other));
+        self.access.confirmed.insert(node, Confirmed::default());
+        self.tell_changes(node);
+    }
+
+    fn tell_changes(&mut self, node: NodeId) {
         if self.net.access_list().is_some_and(|list| !list.is_blank()) {
             self.access.telling.retain(|_, task| task.try_join_next().is_none());
-            self.access.telling.insert(node, JoinSet::from_iter([tell(self.net.clone(), node)]));
+            let telling = tell(self.net.clone(), node, self.access.confirmed_by(node));
+            self.access.telling.insert(node, JoinSet::from_iter([telling]));
         }
     }
 }
@@ -148,26 +170,31 @@ impl Runtime {
 /// Those of the members, this one included, that have not saved the list within `limit`.
 async fn unconfirmed(
     net: &Net,
-    members: BTreeSet<NodeId>,
+    members: Vec<(NodeId, Confirmed)>,
     saved: impl Future<Output = ()>,
     limit: Duration,
 ) -> BTreeSet<NodeId> {
     let me = net.node_id();
-    let others = members.into_iter().filter(|node| *node != me).map(|node| async move {
-        (timeout(limit, tell(net.clone(), node)).await != Ok(true)).then_some(node)
+    let others = members.into_iter().filter(|(node, _)| *node != me).map(|(node, confirmed)| async move {
+        (timeout(limit, tell(net.clone(), node, confirmed)).await != Ok(true)).then_some(node)
     });
     let (others, saved) = tokio::join!(join_all(others), timeout(limit, saved));
     others.into_iter().flatten().chain(saved.is_err().then_some(me)).collect()
 }
 
-/// Sends a member the list until it confirms. `false`: it cannot be reached, or refuses.
-async fn tell(net: Net, node: NodeId) -> bool {
+/// Sends a member what it lacks of the list until it confirms. `false`: it cannot be reached, or refuses.
+async fn tell(net: Net, node: NodeId, confirmed: Confirmed) -> bool {
     while net.reaches(node)
         && let Some(list) = net.access_list()
     {
-        let request = Request::Access(Box::new(AccessRequest::Merge(AccessList::clone(&list))));
+        let news =
+            lock(&confirmed).as_ref().map_or_else(|| AccessList::clone(&list), |known| list.beyond(known));
+        let request = Request::Access(Box::new(AccessRequest::Merge(news)));
         match Rpc::call(&net, node, request, TELL_TIMEOUT).await {
-            Ok(Response::Access(AccessResponse::Merged)) => return true,
+            Ok(Response::Access(AccessResponse::Merged)) => {
+                *lock(&confirmed) = Some(list);
+                return true;
+            }
             Ok(Response::Refused(Refusal::BadRequest(why))) => {
                 roundtable_core::log::warn!(peer = %node, why, "a member refuses the list of tickets");
                 break;
