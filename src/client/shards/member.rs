@@ -42,6 +42,8 @@ pub(super) const MAX_MEMBER_NAME_BYTES: usize = 900;
 const SETTLE: Duration = Duration::from_millis(300);
 /// The ring changes after this time, also if members keep coming and going.
 const MAX_SETTLE: Duration = Duration::from_secs(2);
+/// Each member fetches the seats of all. Together they give their leader this long for each seat that it sends.
+const TIME_PER_SEAT: Duration = Duration::from_micros(4);
 /// How long a leaving member serves a shard that no other member asks for.
 const SUCCESSOR_WAIT: Duration = Duration::from_secs(3);
 /// How long a leaving member tries to send its last results.
@@ -256,6 +258,13 @@ impl Joining {
     }
 }
 
+/// The pause between two looks at a list of so many seats, if it matters. Without it, the members of a large pool would
+/// fetch the list for each one that joins, and their leader would have no time for their renewals.
+fn look_pause(seats: usize) -> Option<Duration> {
+    Some(TIME_PER_SEAT * u32::try_from(seats * seats).unwrap_or(u32::MAX))
+        .filter(|pause| *pause > SETTLE / 10)
+}
+
 /// Checks the limits of a member before it writes anything.
 fn check(name: &str, lease: Duration) -> Result<(), Error> {
     if name.len() > MAX_MEMBER_NAME_BYTES {
@@ -447,7 +456,11 @@ impl Member {
                 let version = seen.borrow().as_ref().map(|lock| lock.version);
                 let change = Watch::Lock { name: self.pool.members_lock(), seen: version };
                 match self.pool.client.wait_until(&change).await {
-                    Ok(Answer::Lock(lock)) => drop(seen.send_replace(lock)),
+                    Ok(Answer::Lock(lock)) => {
+                        let pause = look_pause(lock.as_ref().map_or(0, |lock| lock.holders.len()));
+                        seen.send_replace(lock);
+                        OptionFuture::from(pause.map(sleep)).await;
+                    }
                     Ok(_) => return unexpected().into(),
                     Err(error) if is_final(&error) => return error.into(),
                     Err(_) => sleep(RETRY_PAUSE).await,
