@@ -75,6 +75,7 @@ pub mod client {
     pub use crate::kv::cache::CacheStats;
     pub use crate::kv::change_feed::ChangeFeeds;
     pub use crate::kv::collections::{Database, Hash, List, Set, SortedSet, Take};
+    pub use crate::kv::listing::{ListBudget, ListOptions};
     pub use crate::kv::mirror::{Mirror, MirrorBuilder, MirrorChange};
     pub use crate::kv::values::{Contents, Update, Values};
     pub use crate::kv::watch::Watcher;

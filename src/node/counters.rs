@@ -75,9 +75,11 @@ fn kind(request: &Request) -> Option<RequestKind> {
             | Query::GetCached { .. }
             | Query::GetMany { .. }
             | Query::Try { .. } => RequestKind::Get,
-            Query::Scan { .. } | Query::Names { .. } | Query::Locks { .. } | Query::Datasets { .. } => {
-                RequestKind::List
-            }
+            Query::Scan { .. }
+            | Query::List { .. }
+            | Query::Names { .. }
+            | Query::Locks { .. }
+            | Query::Datasets { .. } => RequestKind::List,
             Query::Lock { .. } | Query::Claim { .. } => RequestKind::Lock,
             _ => RequestKind::Other,
         },

@@ -13,7 +13,7 @@ use roundtable::net::{
     Identity, Inbound, LinkInfo, Net, NetConfig, NetEvent, Responder, Role, Ticket, Unhandled,
 };
 use roundtable::node::{Connection, Node, NodeEvent, StartError};
-use roundtable::state_machine::{Database, Operation, Origin, Query, Watch};
+use roundtable::state_machine::{Database, Operation, Origin, PageSize, Query, Watch};
 use roundtable::wire::{
     AccessChange, AccessRequest, ChannelRequest, Consistency, Discard, InviteRequest, JoinTicket, Leave,
     Recover, Refusal, Renewal, Request, Response, Rpc, ShardMessage, Stop, View,
@@ -93,6 +93,13 @@ fn forbidden(node: &Node) -> Vec<Request> {
         write(Operation::Decide { decisions: Vec::new() }),
         read(Query::Get { key: "mine".into() }),
         read(Query::Scan { prefix: "mi".into(), after: "mine/".into(), limit: 9 }),
+        read(Query::List {
+            prefix: "mi".into(),
+            after: "mine/".into(),
+            size: PageSize::new(9, 999),
+            with_values: false,
+        }),
+        read(Query::KeysWith { database, prefix: "mi".into(), from: 0, limit: 9, kind: None }),
         read(Query::Keys { from: 0, limit: 9, kind: None }),
         read(Query::GetIn { key: database.key("mine") }),
         read(Query::KeysIn { database, from: 0, limit: 9, kind: None }),

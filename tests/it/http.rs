@@ -64,8 +64,12 @@ async fn bare(server: &Server, request: &str, headers: &[&str], body: &str) -> A
     within(request, stream.read_to_string(&mut text)).await.unwrap();
     let (head, body) = text.split_once("\r\n\r\n").unwrap();
     let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-    let answer = Answer { status, head: head.to_owned(), body: body.to_owned() };
-    assert_described(request, status, answer.header("content-type"), body);
+    let mut answer = Answer { status, head: head.to_owned(), body: body.to_owned() };
+    if answer.header("transfer-encoding") == Some("chunked") {
+        // Lengths and data take turns, and JSON has no such line end.
+        answer.body = body.split("\r\n").skip(1).step_by(2).collect();
+    }
+    assert_described(request, status, answer.header("content-type"), &answer.body);
     answer
 }
 
@@ -632,4 +636,29 @@ async fn prometheus_gets_its_targets_as_json() {
         let answer = ask(&server, "GET /v1/kv/targets", &[accepted], "").await;
         assert_eq!((answer.header("content-type"), answer.body.as_str()), (Some(expected), value));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_pages_are_whole_beside_clients_that_read_nothing() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(4)).await;
+    let server = serve(&node).await;
+    let names: Vec<_> = (10..70).map(|number| format!("k{number}")).collect();
+    for name in &names {
+        client_of(&node).put(name.as_str(), "v".repeat(100_000)).await.unwrap();
+    }
+    let mut stalled = Vec::new();
+    for request in ["GET /v1/kv?limit=1000", "GET /v1/watch?prefix=k"].repeat(4) {
+        stalled.push(connect(&server, request, &[&token(&server)], "").await);
+    }
+    let (mut found, mut lengths, mut next) = (Vec::new(), Vec::new(), Some(String::new()));
+    while let Some(cursor) = next {
+        let page = ask(&server, &format!("GET /v1/kv?limit=50&page={cursor}"), &[], "").await.json();
+        let entries = page["entries"].as_array().unwrap();
+        found.extend(entries.iter().map(|entry| entry["key"].as_str().unwrap().to_owned()));
+        lengths.push(entries.len());
+        next = page["next"].as_str().map(str::to_owned);
+    }
+    // The first page ends after 4 MiB.
+    assert_eq!((found, lengths), (names, vec![42, 18]));
 }

@@ -311,7 +311,7 @@ impl From<Error> for Failure {
             ),
             Error::MemoryFull => (
                 Code::Failed,
-                "delete keys, add a node, or start nodes with a higher --memory-limit (`roundtable members` shows which are full)",
+                "delete keys, add a node, or start nodes with a higher --memory-limit (`roundtable members` shows which are full, and `roundtable status` there what fills them)",
             ),
             Error::Unreachable => (
                 Code::Unreachable,

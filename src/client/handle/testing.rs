@@ -102,6 +102,10 @@ pub(crate) struct World {
     pub(crate) delayed: Vec<Request>,
     pub(crate) asked: Vec<NodeId>,
     pub(crate) views: u32,
+    /// The nodes refuse the queries of level 6.
+    is_released: bool,
+    /// The encoded length of all answers to linearizable reads.
+    pub(crate) read_bytes: usize,
     pub(crate) wanted: Vec<NodeId>,
     /// Renewals that arrived, and the messages that brought them.
     pub(crate) renewals: usize,
@@ -161,6 +165,8 @@ impl Net {
             last_tag: 0,
             waiting: BTreeSet::new(),
             views: 0,
+            is_released: false,
+            read_bytes: 0,
             wanted: Vec::new(),
             renewals: 0,
             renewal_messages: 0,
@@ -177,6 +183,11 @@ impl Net {
     /// Refuses the next `pieces` requests for a piece of an export: the export is gone.
     pub(crate) fn lose_exports(&self, pieces: usize) {
         self.world().gone = pieces;
+    }
+
+    /// The nodes read as released ones do.
+    pub fn refuse_level_six(&self) {
+        self.world().is_released = true;
     }
 
     /// Raises all partitions to the latest level.
@@ -474,13 +485,19 @@ impl World {
                 });
                 Response::Answer { answer: Answer::Log(page), stale: false }
             }
+            Request::Read { .. } if self.is_released && request.level() > Level::FIVE => {
+                Response::Refused(Refusal::Unfinished)
+            }
             Request::Read { partition, consistency, query, .. } => {
                 self.advance(*partition);
                 let state = &self.partitions[partition.0 as usize];
                 match consistency {
                     Consistency::Stale => Response::Answer { answer: state.query(query), stale: true },
                     Consistency::Linearizable => match state.read(query, state.time()) {
-                        Some(answer) => Response::Answer { answer, stale: false },
+                        Some(answer) => {
+                            self.read_bytes += roundtable_core::wire::encode(&answer).len();
+                            Response::Answer { answer, stale: false }
+                        }
                         None => Response::Refused(Refusal::Locked),
                     },
                 }

@@ -3,7 +3,8 @@
 use futures::TryStreamExt;
 use futures::stream::{BoxStream, StreamExt};
 
-use super::watch::KeyChange;
+use super::listing::{ListOptions, sorted};
+use super::watch::{KeyChange, Watcher};
 use crate::handle::{Client, Error};
 use roundtable_core::id::Version;
 use roundtable_core::state_machine::Entry;
@@ -45,18 +46,21 @@ impl Client {
         Ok(self.of_all_kinds().get(key).await?.map(AnyEntry::from))
     }
 
+    /// [`Client::scan`] of all kinds, for a caller that says what it wants.
     #[doc(hidden)]
-    pub fn scan_any(
+    pub fn list_keys(
         &self,
         prefix: &[u8],
-        after: &[u8],
+        options: ListOptions,
     ) -> BoxStream<'static, Result<(Vec<u8>, AnyEntry), Error>> {
-        self.of_all_kinds().scan_after(prefix, after).map_ok(|(key, entry)| (key, entry.into())).boxed()
+        sorted(self.of_all_kinds(), prefix.to_vec(), options)
+            .map_ok(|(key, entry)| (key, entry.into()))
+            .boxed()
     }
 
     /// Watches the keys with a prefix, or only the key that `is_key`.
     #[doc(hidden)]
     pub fn watch_any(&self, prefix: Vec<u8>, is_key: bool) -> BoxStream<'static, Result<AnyChange, Error>> {
-        super::watch::changes(self.of_all_kinds(), prefix, is_key).map_ok(AnyChange::from).boxed()
+        Watcher::new(self.of_all_kinds(), prefix, is_key).into_any_changes()
     }
 }

@@ -5,21 +5,17 @@
 //!
 //! **Method.** A *feed* waits for the names of all keys that change in a partition, and gives each to the watches of its
 //! prefixes. They read those keys themselves. If a feed or a watch loses names, the watch joins a feed anew and lists the
-//! partition's keys again. A watch asks one partition at a time.
+//! partition's keys again. A watch reads from one partition at a time.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use futures::stream::BoxStream;
-use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 
-use super::any_kind::AnyChange;
 use super::watch::KeyState;
-use super::watch::Watcher;
 use crate::handle::{Client, Error};
 use crate::routing::call::unexpected;
 use crate::routing::map::PartitionRef;
@@ -51,13 +47,6 @@ impl ChangeFeeds {
     /// The client needs the right to read all keys.
     pub fn new(client: &Client) -> Self {
         Self { client: client.patient(), readers: Arc::default(), tasks: Mutex::default() }
-    }
-
-    /// As [`Client::watch_any`] of a prefix.
-    pub fn watch(self: &Arc<Self>, prefix: Vec<u8>) -> BoxStream<'static, Result<AnyChange, Error>> {
-        let shared = SharedWatch { feeds: Arc::clone(self), turn: Arc::new(Semaphore::new(1)) };
-        let watcher = Watcher::new(self.client.of_all_kinds(), prefix, false).sharing(shared);
-        watcher.into_changes().map_ok(AnyChange::from).boxed()
     }
 
     /// Gives the reader the name of each key with its prefix that changes from now on.
@@ -122,6 +111,10 @@ pub(crate) struct SharedWatch {
 }
 
 impl SharedWatch {
+    pub(crate) fn new(feeds: &Arc<ChangeFeeds>) -> Self {
+        Self { feeds: Arc::clone(feeds), turn: Arc::new(Semaphore::new(1)) }
+    }
+
     pub(crate) fn reader(&self, place: PartitionRef, prefix: Vec<u8>) -> Arc<FeedReader> {
         Arc::new(FeedReader {
             watch: self.clone(),
@@ -145,9 +138,9 @@ pub(crate) struct FeedReader {
 }
 
 impl FeedReader {
-    /// Waits until the watch may ask this partition: to list keys, or else for [`FeedReader::read`].
-    pub(crate) async fn turn(&self, is_listing: bool) -> Option<OwnedSemaphorePermit> {
-        while !is_listing && lock(&self.unread).as_ref().is_some_and(VecDeque::is_empty) {
+    /// Waits until the watch may call [`FeedReader::read`].
+    pub(crate) async fn turn(&self) -> Option<OwnedSemaphorePermit> {
+        while lock(&self.unread).as_ref().is_some_and(VecDeque::is_empty) {
             self.news.notified().await;
         }
         Arc::clone(&self.watch.turn).acquire_owned().await.ok()

@@ -6,8 +6,8 @@ pub(super) mod cache;
 pub(super) mod change_feed;
 pub(super) mod collections;
 pub(super) mod elements;
+pub(super) mod listing;
 pub(super) mod mirror;
-pub(super) mod scan;
 pub(super) mod values;
 pub(super) mod watch;
 
@@ -17,6 +17,7 @@ use futures::stream::BoxStream;
 
 use crate::handle::{Client, Error, failure, ttl_ms, version};
 use crate::routing::call::{Action, Call};
+use listing::ListOptions;
 use roundtable_core::id::Version;
 use roundtable_core::state_machine::{Entry, Operation, Query, Reply, Watch};
 use roundtable_core::wire::Rpc;
@@ -177,13 +178,18 @@ impl<R: Rpc> Client<R> {
     ///
     /// A scan is not a snapshot: each page of each partition is linearizable by itself. A key that exists during the
     /// whole scan is returned exactly once. The deadline applies to each page. The stream ends after its first error.
+    /// It fetches little at first, and more the longer you read.
     pub fn scan(&self, prefix: impl Into<Vec<u8>>) -> Entries {
         self.scan_after(prefix, Vec::new())
     }
 
     /// [`Client::scan`], but only the keys after `after`: continues a scan that has ended there.
     pub fn scan_after(&self, prefix: impl Into<Vec<u8>>, after: impl Into<Vec<u8>>) -> Entries {
-        scan::scan(self.erased(), prefix.into(), after.into())
+        listing::sorted(
+            self.erased(),
+            prefix.into(),
+            ListOptions { after: after.into(), ..ListOptions::default() },
+        )
     }
 
     /// Waits until a key exists in a version other than `seen` (`None`: until it exists) and returns it, or `None` at

@@ -19,15 +19,16 @@ use futures::{StreamExt, TryStreamExt};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
 
-use super::change_feed::{FeedReader, SharedWatch};
+use super::any_kind::AnyChange;
+use super::change_feed::{ChangeFeeds, FeedReader, SharedWatch};
+use super::listing::{ListBudget, Lister, Page, Rest, Room};
 use crate::handle::{Client, Error};
 use crate::routing::call::{Action, Call, CallOutcome, unexpected};
-use crate::routing::map::Page;
 use crate::routing::map::PartitionRef;
 use roundtable_core::id::Version;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::Entry;
-use roundtable_core::state_machine::{Answer, Key, KeyEvent, MAX_SCAN_ENTRIES, Position, Query, Watch};
+use roundtable_core::state_machine::{Answer, Key, KeyEvent, PageSize, Position, Query, Watch};
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Consistency, Rpc};
 
@@ -67,12 +68,12 @@ impl<R: Rpc> Client<R> {
     /// The watch survives a failover. After an outage longer than the client's deadline, it ends with an error: begin
     /// again and compare, or use a [mirror](Client::mirror). Cancelling a wait for the next change loses none.
     pub fn watch(&self, prefix: impl Into<Vec<u8>>) -> Changes {
-        changes(self.erased(), prefix.into(), false)
+        Watcher::new(self.erased(), prefix.into(), false).into_changes()
     }
 
     /// [`Client::watch`] for one key.
     pub fn watch_key(&self, key: impl Into<Vec<u8>>) -> Changes {
-        changes(self.erased(), key.into(), true)
+        Watcher::new(self.erased(), key.into(), true).into_changes()
     }
 }
 
@@ -112,11 +113,6 @@ impl Client {
     }
 }
 
-/// Watches the keys with a prefix, or only the key that `is_key`.
-pub(crate) fn changes(client: Client, prefix: Vec<u8>, is_key: bool) -> Changes {
-    Watcher::new(client, prefix, is_key).into_changes()
-}
-
 /// The keys and versions that the caller has been told.
 type Known = BTreeMap<Vec<u8>, Version>;
 
@@ -141,6 +137,9 @@ pub struct Watcher {
     is_listed: bool,
     /// `None`: it waits at the leaders itself.
     shared: Option<SharedWatch>,
+    lister: Arc<Lister>,
+    /// The budget of the page whose changes the caller is taking.
+    room: Option<Room>,
 }
 
 /// The watch of one partition.
@@ -149,8 +148,8 @@ struct PartitionWatch {
     known: Known,
     /// The position in the partition's changes that `known` reflects.
     position: Option<Position>,
-    /// The keys after this one have yet to be listed.
-    unlisted: Option<Vec<u8>>,
+    /// The keys that have yet to be listed.
+    unlisted: Option<Rest>,
     /// The last request has failed.
     is_interrupted: bool,
     reader: Option<Arc<FeedReader>>,
@@ -158,7 +157,7 @@ struct PartitionWatch {
 
 /// What a request to a partition brings.
 enum PartitionNews {
-    Page(Page<Entry>),
+    Page(Page),
     Waited(CallOutcome),
     /// What [`FeedReader::read`] returns.
     Read(Option<Vec<KeyState>>),
@@ -170,8 +169,11 @@ impl Watcher {
     pub fn new(mut client: Client, prefix: Vec<u8>, is_key: bool) -> Self {
         // A stale listing could miss a change from before the leader began to record changes.
         client.options.consistency = Consistency::Linearizable;
+        let client = client.patient();
         Self {
-            client: client.patient(),
+            lister: Arc::new(Lister::new(&client, prefix.clone(), true, ListBudget::default())),
+            room: None,
+            client,
             prefix,
             is_key,
             parts: VecMap::new(),
@@ -184,12 +186,23 @@ impl Watcher {
         }
     }
 
-    /// Learns of changes from feeds. It must not go on after an error then.
-    pub(crate) fn sharing(self, shared: SharedWatch) -> Self {
-        Self { shared: Some(shared), ..self }
+    /// Lists keys within a budget that others share.
+    #[must_use]
+    pub fn within(self, budget: ListBudget) -> Self {
+        Self { lister: Arc::new(Lister::new(&self.client, self.prefix.clone(), true, budget)), ..self }
     }
 
-    pub(crate) fn into_changes(self) -> Changes {
+    /// Learns of changes from feeds. It must not go on after an error then.
+    #[must_use]
+    pub fn sharing(self, feeds: &Arc<ChangeFeeds>) -> Self {
+        Self { shared: Some(SharedWatch::new(feeds)), ..self }
+    }
+
+    pub fn into_any_changes(self) -> BoxStream<'static, Result<AnyChange, Error>> {
+        self.into_changes().map_ok(AnyChange::from).boxed()
+    }
+
+    fn into_changes(self) -> Changes {
         // The first error ends the watch, which would otherwise silently miss the changes of one partition.
         let steps = stream::try_unfold(self, async |mut watcher| {
             let changes = watcher.step().await?;
@@ -211,6 +224,7 @@ impl Watcher {
     /// Waits for the next answer of any partition, and returns its changes, if there are any.
     #[doc(hidden)]
     pub async fn step(&mut self) -> Result<Vec<KeyChange>, Error> {
+        self.room = None;
         if self.parts.is_empty() {
             if self.is_key {
                 Query::Get { key: self.prefix.clone() }.check()?;
@@ -220,11 +234,14 @@ impl Watcher {
             let known = mem::take(&mut self.inherited);
             self.begin(view.places(), known);
         }
-        let (place, news, _) =
+        let (place, mut news, _) =
             self.requests.join_next().await.and_then(Result::ok).ok_or(Error::Unreachable)?;
         let mut part = self.parts.remove(&place).ok_or_else(unexpected)?;
         self.behind.remove(&place);
-        if matches!(news, Ok(PartitionNews::Page((_, false))) | Err(Error::Split)) {
+        if let Ok(PartitionNews::Page(page)) = &mut news {
+            self.room = page.hand_over();
+        }
+        if matches!(news, Ok(PartitionNews::Page(Page { rest: None, .. })) | Err(Error::Split)) {
             self.new.remove(&place);
         }
         part.is_interrupted = matches!(news, Err(_) | Ok(PartitionNews::Interrupted));
@@ -271,15 +288,25 @@ impl Watcher {
         if after.is_none() || unlisted.is_some() || is_interrupted {
             self.behind.insert(place);
         }
-        let (reader, is_listing) = (part.reader.clone(), unlisted.is_some());
-        let turn = OptionFuture::from(reader.clone().map(|it| async move { it.turn(is_listing).await }));
+        let reader = part.reader.clone().filter(|_| unlisted.is_none());
+        let turn = OptionFuture::from(reader.clone().map(|it| async move { it.turn().await }));
         self.parts.insert(place, part);
+        let (lister, partitions) = (Arc::clone(&self.lister), self.parts.len());
         let request = async move {
-            if let Some(after) = unlisted {
+            match unlisted {
                 // If the one key exists, it is the first with that prefix.
-                let limit = if is_key { 1 } else { MAX_SCAN_ENTRIES };
-                let (entries, more) = client.page_of(place, &prefix, &after, limit).await?;
-                return Ok(PartitionNews::Page((entries, more && !is_key)));
+                Some(rest) if is_key => {
+                    let page = lister.page(place, &rest, PageSize::new(1, usize::MAX)).await?;
+                    return Ok(PartitionNews::Page(Page { rest: None, ..page }));
+                }
+                Some(rest) => {
+                    return match lister.next_page(place, &rest, partitions).await {
+                        // As after a wait, the outage begins now: the pages of other partitions may have held this one up.
+                        Err(Error::TimedOut) if !is_interrupted => Ok(PartitionNews::Interrupted),
+                        page => page.map(PartitionNews::Page),
+                    };
+                }
+                None => {}
             }
             if let Some(reader) = reader {
                 return reader.read(&client).await.map(PartitionNews::Read);
@@ -328,20 +355,19 @@ impl PartitionWatch {
             PartitionNews::Waited(CallOutcome::Answer(Answer::Changes { position, changes })) => {
                 // A long answer lacks the elements of collections, but a list has them.
                 let changes = changes.filter(|all| !all.iter().flat_map(|(_, it)| it).any(Entry::is_brief));
-                (self.position, self.unlisted) = (Some(position), changes.is_none().then(Vec::new));
+                (self.position, self.unlisted) = (Some(position), changes.is_none().then(Rest::default));
                 Ok(changes.into_iter().flatten().map(|(key, entry)| (key.into_vec(), entry)).collect())
             }
             PartitionNews::Waited(_) => Err(unexpected()),
             PartitionNews::Read(states) => {
-                self.unlisted = states.is_none().then(Vec::new);
+                self.unlisted = states.is_none().then(Rest::default);
                 Ok(states.unwrap_or_default())
             }
-            PartitionNews::Page((entries, more)) => {
-                let last = entries.last().filter(|_| more).map(|(key, _)| key.clone());
-                let after = mem::replace(&mut self.unlisted, last).unwrap_or_default();
+            PartitionNews::Page(Page { entries, rest, .. }) => {
+                let after = mem::replace(&mut self.unlisted, rest).unwrap_or_default().after;
                 let later = self.known.range((Bound::Excluded(after), Bound::Unbounded)).map(|(key, _)| key);
                 let mut states: Vec<_> = later
-                    .take_while(|key| self.unlisted.as_ref().is_none_or(|last| *key <= last))
+                    .take_while(|key| self.unlisted.as_ref().is_none_or(|rest| **key <= rest.after))
                     .filter(|key| entries.binary_search_by(|(listed, _)| listed.cmp(key)).is_err())
                     .filter(|_| !planted(Mutation::ListingMissesDeletes))
                     .map(|key| (key.clone(), None))
@@ -376,9 +402,13 @@ mod tests {
         let changes = Some(vec![(KeyBytes::from("b"), Some(hash(Some(900))))]);
         let answer = Answer::Changes { position: Position { term: 1, index: 2 }, changes };
         assert_eq!(part.states(PartitionNews::Waited(CallOutcome::Answer(answer))), Ok(Vec::new()));
-        assert_eq!(part.unlisted, Some(Vec::new()));
+        assert_eq!(part.unlisted, Some(Rest::default()));
         for (listed, more, gone) in [("b", true, "a"), ("c", false, "d")] {
-            let states = part.states(PartitionNews::Page((vec![(listed.into(), hash(None))], more)));
+            let mut rest = Rest::default();
+            rest.after = listed.into();
+            let page =
+                Page { entries: vec![(listed.into(), hash(None))], rest: more.then_some(rest), room: None };
+            let states = part.states(PartitionNews::Page(page));
             assert_eq!(states, Ok(vec![(Vec::from(gone), None), (Vec::from(listed), Some(hash(None)))]));
         }
     }

@@ -1,4 +1,4 @@
-//! Whether a node is overloaded, as `status` shows it.
+//! Whether a node is overloaded, and what fills its memory, as `status` shows it.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::plural::counted;
 use super::units;
 use crate::client::Client;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{GetLoad, NodeLoad};
+use roundtable_core::wire::{GetLoad, MemoryStatus, NodeLoad};
 
 /// The load of one node. `None`: it has not said, as an older program doesn't.
 #[derive(Debug)]
@@ -30,6 +30,12 @@ impl LoadReport {
         )
     }
 
+    /// What fills the memory, after a line break, if it is full.
+    pub fn memory_warning(&self, memory: &MemoryStatus) -> String {
+        let load = self.0.as_ref().filter(|_| memory.full);
+        load.map(|load| format!("\nMEMORY FULL: {}", load.memory)).unwrap_or_default()
+    }
+
     /// Adds the load to an object.
     pub fn beside(&self, mut object: Value) -> Value {
         let load = self.0.as_ref().map(|load| {
@@ -38,6 +44,7 @@ impl LoadReport {
                 "queue_delay_ms": load.recent_delay_us / 1000,
                 "waiting": load.waiting,
                 "refused": load.refused,
+                "memory": load.memory,
             })
         });
         object["load"] = load.unwrap_or_default();

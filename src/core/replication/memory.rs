@@ -111,6 +111,17 @@ impl NodeMemory {
         self.full
     }
 
+    /// Whether three quarters of the limit are used.
+    pub(super) fn is_nearly_full(&self) -> bool {
+        self.usage().used >= self.limit / 4 * 3
+    }
+
+    /// The bytes that a replica may keep of the fencing tokens of deleted keys while memory is short: an eighth of the
+    /// average replica. Forgetting fewer would refuse old holders, and free next to nothing.
+    pub(super) fn share_of_tokens(&self) -> usize {
+        self.total / self.replicas.values().count().max(1) / 8
+    }
+
     /// The maximum bytes of all states that prepare a split: their halves must fit beside those that are kept. While no
     /// half is kept, any one state may, so a growth always ends.
     pub(super) fn limit_for_splits(&self) -> usize {

@@ -470,6 +470,12 @@ pub enum Operation {
         #[serde(with = "crate::codec::bytes")]
         note: Vec<u8>,
     },
+    /// Forget the fencing tokens of deleted keys, to free memory; lower ones stay refused. Proposed by the leader. Answered
+    /// by [`Reply::Advanced`].
+    ForgetTokens {
+        /// The highest token to forget.
+        up_to: FencingToken,
+    },
 }
 
 impl Operation {
@@ -569,6 +575,7 @@ impl Operation {
             | Self::SetDate { .. }
             | Self::Split { .. }
             | Self::ForgetHalf { .. }
+            | Self::ForgetTokens { .. }
             | Self::Recall { .. }
             | Self::Stage { .. }
             | Self::AgePrepared { .. }

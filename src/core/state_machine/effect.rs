@@ -147,6 +147,7 @@ impl Operation {
             | Self::Settle { .. }
             | Self::Refuse { .. } => first(Member, Target::Records),
             Self::Advance => first(Leader, Target::Records),
+            Self::ForgetTokens { .. } => Effect { level: Level::SIX, ..first(Leader, Target::Records) },
             Self::RaiseLevel { to } => {
                 Effect { level: Level::TWO.max(*to), ..second(Leader, Target::Records) }
             }

@@ -7,16 +7,16 @@
 //! remember the tokens of all keys that ever existed: there may be a new key for each task of a queue.
 //!
 //! **Method.** While a key exists, its token is part of its entry. The tokens of deleted keys are remembered here, up
-//! to [`MAX_DELETED_BYTES`]. Beyond that, the lower half of them is forgotten, and only the highest forgotten token is
-//! kept, as the *floor*. A key that the partition does not know may have had a token up to the floor, so only higher
-//! tokens may write it (or the same one). If it is created without a token, its entry begins with the floor as its
-//! token. So:
+//! to [`MAX_DELETED_BYTES`]. Beyond that, or when the leader finds that they fill a node, the lower half of them is
+//! forgotten, and only the highest forgotten token is kept, as the *floor*. A key that the partition does not know may
+//! have had a token up to the floor, so only higher tokens may write it (or the same one). If it is created without a
+//! token, its entry begins with the floor as its token. So:
 //!
 //! - *A lower token never passes after a higher one.* The higher one is in the key's entry, or is remembered here, or
 //!   was forgotten. In the last case the floor is at least as high, and so is the token of an entry that was created
 //!   since. None of these ever decreases.
 //! - *A token is refused only for a later one.* The partition wrongly refuses only the holder of a lock who writes a
-//!   key that is new, or was created without a token, after tens of thousands of keys were deleted under later tokens.
+//!   key that is new, or was created without a token, after very many keys were deleted under later tokens.
 //!   The reply says so: the holder has to acquire the lock again. Keys that exist are not affected, however old the
 //!   token is.
 //! - *Acquiring again helps*, even though tokens of locks in different partitions are counted separately: before a
@@ -99,11 +99,15 @@ impl Fences {
             self.bytes += cost(key);
         }
         while self.bytes > MAX_DELETED_BYTES {
-            let mut tokens: Vec<FencingToken> = self.deleted.values().copied().collect();
-            let middle = tokens.len() / 2;
-            let (_, median, _) = tokens.select_nth_unstable(middle);
-            self.forget(*median);
+            self.forget(self.median());
         }
+    }
+
+    /// The median token of the deleted keys. There must be one.
+    pub(super) fn median(&self) -> FencingToken {
+        let mut tokens: Vec<FencingToken> = self.deleted.values().copied().collect();
+        let middle = tokens.len() / 2;
+        *tokens.select_nth_unstable(middle).1
     }
 
     /// Forgets all tokens up to `floor`.

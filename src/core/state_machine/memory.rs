@@ -1,5 +1,10 @@
 //! The memory that a partition's state needs, and which operations need more of it.
 
+use std::cmp::Reverse;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
 use super::command::Reply;
 use super::effect::{KeyWrite, Target};
 use super::kv::KeyMap;
@@ -17,6 +22,67 @@ const SESSION_BYTES: usize = 256 + 11 * ANSWER_BYTES;
 /// Bytes of each further answer.
 const ANSWER_BYTES: usize = size_of::<u64>() + size_of::<Reply>();
 
+/// What the memory of a node is used for, in bytes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct MemoryParts {
+    /// Keys and values, also those of transactions, and the manifests of datasets.
+    pub keys: u64,
+    /// The fencing tokens of deleted keys.
+    pub tokens: u64,
+    /// Holders and waiters of locks, and registrations.
+    pub locks: u64,
+    /// What recognises the retries of clients.
+    pub sessions: u64,
+    /// The logs, and the reserve for copies of the largest partition.
+    pub replication: u64,
+}
+
+impl MemoryParts {
+    /// The parts of `used` bytes that these states need.
+    pub(crate) fn of<'a>(states: impl Iterator<Item = &'a StateMachine>, used: usize) -> Self {
+        let (mut parts, mut rest) = (Self::default(), used as u64);
+        for state in states {
+            let [all, tokens, locks, sessions] = [
+                state.memory(),
+                state.fences.bytes(),
+                state.claims_memory() + state.locks.bytes(),
+                state.sessions_memory(),
+            ]
+            .map(|bytes| bytes as u64);
+            parts.keys += all - tokens - locks - sessions;
+            parts.tokens += tokens;
+            parts.locks += locks;
+            parts.sessions += sessions;
+            rest = rest.saturating_sub(all);
+        }
+        Self { replication: rest, ..parts }
+    }
+}
+
+/// `keys and values 80 %, logs and copies 19 %`: the largest first, and none below 1 %.
+impl fmt::Display for MemoryParts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut parts = [
+            (self.keys, "keys and values"),
+            (self.tokens, "fencing tokens of deleted keys"),
+            (self.locks, "locks and registrations"),
+            (self.sessions, "clients of the last minutes"),
+            (self.replication, "logs and copies"),
+        ]
+        .map(|(bytes, name)| (u128::from(bytes), name));
+        parts.sort_by_key(|(bytes, _)| Reverse(*bytes));
+        let all = parts.iter().map(|(bytes, _)| bytes).sum::<u128>().max(1);
+        let shown = parts.iter().filter(|(bytes, _)| 100 * bytes >= all);
+        f.write_str(
+            &shown
+                .map(|(bytes, name)| format!("{name} {} %", 100 * bytes / all))
+                .collect::<Vec<_>>()
+                .join(", "),
+        )
+    }
+}
+
 impl StateMachine {
     /// The approximate memory of the state, in bytes. More than [`StateMachine::bytes`], which counts only the data.
     pub fn memory(&self) -> usize {
@@ -24,8 +90,16 @@ impl StateMachine {
             + self.half().map_or(0, |half| half.state.memory())
             + self.keys.sum(|keys| keys.len() + keys.expiring()) * KEY_BYTES
             + self.keys.sum(KeyMap::fenced) * size_of::<FencingToken>()
-            + (self.locks.len() + self.registered()) * CLAIM_BYTES
-            + self.sessions.len() * SESSION_BYTES
+            + self.claims_memory()
+            + self.sessions_memory()
+    }
+
+    fn claims_memory(&self) -> usize {
+        (self.locks.len() + self.registered()) * CLAIM_BYTES
+    }
+
+    fn sessions_memory(&self) -> usize {
+        self.sessions.len() * SESSION_BYTES
             + self.sessions.remembered() * ANSWER_BYTES
             + self.sessions.elements_bytes()
     }

@@ -93,11 +93,12 @@ pub use lock::{
 };
 pub use log_page::LogPage;
 pub use log_page::each_command;
+pub use memory::MemoryParts;
 pub use protocol_6::Translator;
 pub use query::BYTES_PER_KEY;
 pub use query::{
     Answer, DatabaseSize, Entry, KeyBytes, MAX_EVENTS, MAX_NAMES, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES,
-    MAX_TRIED, Position, Query, Stamp, Want, Watch,
+    MAX_TRIED, PageSize, Position, Query, Stamp, Want, Watch,
 };
 pub use registrations::RegisterIf;
 pub use released::{Change, Condition, Kind};
@@ -130,7 +131,7 @@ use calendar::Calendar;
 use collection::{Collection, Precomputed};
 use datasets::Datasets;
 use fence::Fences;
-use kv::{Databases, KeyMap, KeySlot};
+use kv::{Databases, KeyMap, KeyRange, KeySlot};
 use lock::{LockRequest, LockTable, Place};
 use registrations::Registrations;
 use session::Sessions;
@@ -321,6 +322,11 @@ impl StateMachine {
         self.fences.highest()
     }
 
+    /// The operation that forgets the lower half of the tokens of deleted keys, if they take more than so many bytes.
+    pub(crate) fn forgetting_tokens(&self, most_bytes: usize) -> Option<Operation> {
+        (self.fences.bytes() > most_bytes).then(|| Operation::ForgetTokens { up_to: self.fences.median() })
+    }
+
     /// The highest fencing token that a key was written with, if that is known.
     pub(crate) fn fence(&self, key: &Key) -> Option<FencingToken> {
         match self.check_token(key, FencingToken(0)) {
@@ -455,6 +461,10 @@ impl StateMachine {
             Operation::Split { cut, term } => self.split(cut, term),
             Operation::ForgetHalf { depth } => self.forget_half(depth),
             Operation::Recall { transaction } => self.reply_from_before_split(transaction),
+            Operation::ForgetTokens { up_to } => {
+                self.fences.forget(up_to);
+                Reply::Advanced
+            }
         }
     }
 
@@ -603,13 +613,15 @@ impl StateMachine {
             Query::Try { key, version, before, each } => {
                 Answer::Tried(self.try_edits(key, *version, (before, each), self.calendar.for_keys(now)))
             }
-            Query::Scan { prefix, after, limit } => {
-                let page = plain.page(prefix, after, None, *limit, self.calendar.for_keys(now));
-                self.with_leases(prefix, page, now)
+            Query::Scan { prefix, after, .. } | Query::List { prefix, after, .. } => {
+                self.page(query, KeyRange { prefix, after, until: None }, now)
             }
-            Query::Keys { from, limit, kind } => plain.by_checksum(*from, *limit, *kind),
+            Query::Keys { from, limit, kind } => plain.by_checksum(&[], *from, *limit, *kind),
             Query::KeysIn { database, from, limit, kind } => {
-                self.keys[*database].by_checksum(*from, *limit, *kind)
+                self.keys[*database].by_checksum(&[], *from, *limit, *kind)
+            }
+            Query::KeysWith { database, prefix, from, limit, kind } => {
+                self.keys[*database].by_checksum(prefix, *from, *limit, *kind)
             }
             // Only a leader keeps a listing from one page to the next.
             Query::Names { database, prefix, after, listing } => {
@@ -645,6 +657,25 @@ impl StateMachine {
                 keys: plain.len() as u64,
             },
         }
+    }
+
+    /// Answers [`Query::Scan`] or [`Query::List`] with the keys of a range.
+    fn page(&self, query: &Query, range: KeyRange<'_>, now: PartitionTime) -> Answer {
+        let read = |size, with_values| {
+            self.keys[Database::FIRST].page(range, size, with_values, self.calendar.for_keys(now))
+        };
+        let page = match *query {
+            Query::Scan { limit, .. } => {
+                let (entries, next) = read(PageSize { entries: limit, bytes: u32::MAX }, true);
+                Answer::Page { entries, more: next.is_some() }
+            }
+            Query::List { size, with_values, .. } => {
+                let (entries, next) = read(size, with_values);
+                Answer::Listed { entries, next }
+            }
+            _ => unreachable!("no other query has a range"),
+        };
+        self.with_leases(range.prefix, page, now)
     }
 
     /// The answer to a watch, if its condition holds.

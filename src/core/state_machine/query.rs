@@ -21,6 +21,8 @@ use crate::level::Level;
 pub const MAX_SCAN_ENTRIES: u32 = 1000;
 /// A page of a scan ends after the entry that takes it over this many bytes of keys and values.
 pub const MAX_SCAN_BYTES: usize = 1024 * 1024;
+/// The memory of an entry of a page beside its key and value, in bytes.
+const LISTED_BYTES: usize = 96;
 /// Maximum number of names in one page of a listing.
 pub const MAX_NAMES: usize = 10_000;
 /// Maximum number of events in one answer, and in the memory of a leader.
@@ -98,7 +100,8 @@ pub enum Query {
     Keys {
         /// Start with this checksum.
         from: u32,
-        /// Maximum number of keys; bounded by [`MAX_SCAN_ENTRIES`]. Keys with the checksum `from` don't count.
+        /// The number of keys, up to [`MAX_SCAN_ENTRIES`]; a large partition sends a multiple. Keys with the checksum
+        /// `from` don't count.
         limit: u32,
         /// Only keys with this kind of value; `None`: all.
         kind: Option<logged::Kind>,
@@ -129,7 +132,7 @@ pub enum Query {
         database: Database,
         /// Start with this checksum.
         from: u32,
-        /// Maximum number of keys.
+        /// The number of keys.
         limit: u32,
         /// Only keys with this kind of value; `None`: all.
         kind: Option<logged::Kind>,
@@ -178,6 +181,54 @@ pub enum Query {
         /// A number that grows whenever the cache asks for the key anew.
         read: u64,
     },
+    /// [`Scan`](Self::Scan) for a page of at most this size. Answered by [`Answer::Listed`].
+    List {
+        /// The common prefix of the keys.
+        #[serde(with = "crate::codec::bytes")]
+        prefix: Vec<u8>,
+        /// Start after this key; empty: at the first.
+        #[serde(with = "crate::codec::bytes")]
+        after: Vec<u8>,
+        /// The page is empty if its first entry is larger.
+        size: PageSize,
+        /// `false`: each entry is an empty string with the version of its key.
+        with_values: bool,
+    },
+    /// [`KeysIn`](Self::KeysIn) for the keys with a prefix.
+    KeysWith {
+        /// The database.
+        database: Database,
+        /// The common prefix of the keys.
+        #[serde(with = "crate::codec::bytes")]
+        prefix: Vec<u8>,
+        /// Start with this checksum.
+        from: u32,
+        /// The number of keys.
+        limit: u32,
+        /// Only keys with this kind of value; `None`: all.
+        kind: Option<logged::Kind>,
+    },
+}
+
+/// The most that a page may have. [`MAX_SCAN_ENTRIES`] and [`MAX_SCAN_BYTES`] apply too.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct PageSize {
+    pub entries: u32,
+    /// By [`PageSize::of_entry`].
+    pub bytes: u32,
+}
+
+impl PageSize {
+    pub fn new(entries: usize, bytes: usize) -> Self {
+        let [entries, bytes] = [entries, bytes].map(|count| u32::try_from(count).unwrap_or(u32::MAX));
+        Self { entries, bytes }
+    }
+
+    /// The bytes that an entry counts with.
+    pub fn of_entry(key: &[u8], value_bytes: usize) -> usize {
+        key.len() + value_bytes + LISTED_BYTES
+    }
 }
 
 impl Query {
@@ -203,6 +254,7 @@ impl Query {
             | Self::Names { .. }
             | Self::Sizes => Level::TWO,
             Self::GetMany { .. } | Self::GetCached { .. } => Level::THREE,
+            Self::List { .. } | Self::KeysWith { .. } => Level::SIX,
         }
     }
 
@@ -217,8 +269,10 @@ impl Query {
             | Self::Claim { name: key, .. }
             | Self::Dataset { name: key, .. } => Some(key),
             Self::Scan { .. }
+            | Self::List { .. }
             | Self::Keys { .. }
             | Self::KeysIn { .. }
+            | Self::KeysWith { .. }
             | Self::Names { .. }
             | Self::Sizes
             | Self::GetMany { .. }
@@ -246,11 +300,12 @@ impl Query {
             Self::Locks { after, .. } | Self::Datasets { after, .. } => {
                 at_most("name to continue from", after.len(), MAX_KEY_BYTES)
             }
-            Self::Scan { prefix, after, .. } | Self::Names { prefix, after, .. } => {
-                [("prefix", prefix), ("key to continue from", after)]
-                    .into_iter()
-                    .try_for_each(|(what, bytes)| at_most(what, bytes.len(), MAX_KEY_BYTES))
-            }
+            Self::KeysWith { prefix, .. } => at_most("prefix", prefix.len(), MAX_KEY_BYTES),
+            Self::Scan { prefix, after, .. }
+            | Self::List { prefix, after, .. }
+            | Self::Names { prefix, after, .. } => [("prefix", prefix), ("key to continue from", after)]
+                .into_iter()
+                .try_for_each(|(what, bytes)| at_most(what, bytes.len(), MAX_KEY_BYTES)),
             Self::Try { key, before, each, .. } => {
                 check_key(&key.name)?;
                 let all = || each.iter().chain([before]);
@@ -330,7 +385,7 @@ pub enum Answer {
         /// The position to continue from.
         position: Position,
         /// The keys that changed, each with its present state (`None`: absent). The outer `None`: the leader does not
-        /// know what changed since the caller's position. List the keys, then continue.
+        /// know what changed since the caller's position. List the keys, then continue. Empty: the wait is over.
         changes: Option<Vec<(KeyBytes, Option<Entry>)>>,
     },
     /// To [`Watch::Events`].
@@ -390,6 +445,14 @@ pub enum Answer {
     Granted(Box<CacheGrant>),
     /// To a [`CacheRenewal`](super::CacheRenewal).
     CacheRenewed(CacheRenewed),
+    /// To [`Query::List`].
+    Listed {
+        /// In the order of their keys. At most [`MAX_SCAN_ENTRIES`].
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, { MAX_SCAN_ENTRIES as usize }>")]
+        entries: Vec<(KeyBytes, Entry)>,
+        /// The key that may follow, and the bytes that a page needs for it; `None`: this was the last page.
+        next: Option<(KeyBytes, u32)>,
+    },
 }
 
 /// How many keys a database has in a partition.

@@ -200,7 +200,11 @@ impl StateMachine {
         match &mut answer {
             _ if self.registered() == 0 => {}
             Answer::Entry(Some(entry)) => show(asked, entry),
-            Answer::Page { entries, .. } => entries.iter_mut().for_each(|(name, entry)| show(name, entry)),
+            Answer::Page { entries, .. } | Answer::Listed { entries, .. } => {
+                for (name, entry) in entries {
+                    show(name, entry);
+                }
+            }
             _ => {}
         }
         answer

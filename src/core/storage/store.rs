@@ -592,7 +592,14 @@ impl WriterThread {
             Err(WriteError::Full(_)) => self.set_full(true),
             Ok(()) => {}
         }
-        self.shared.state().stats = self.writer.stats();
+        // After a large delete, the log is too long although nobody writes.
+        let requested = self.writer.request_snapshots();
+        let mut state = self.shared.state();
+        state.stats = self.writer.stats();
+        if !requested.is_empty() {
+            state.pending.requested.extend(requested);
+            self.shared.event.notify_one();
+        }
         Ok(more)
     }
 

@@ -147,6 +147,8 @@ fn need_of_query(query: &Query) -> Need<'_> {
         | Query::GetCached { key: Key { name: key, .. }, .. }
         | Query::Try { key: Key { name: key, .. }, .. }
         | Query::Scan { prefix: key, .. }
+        | Query::List { prefix: key, .. }
+        | Query::KeysWith { prefix: key, .. }
         | Query::Names { prefix: key, .. }
         | Query::Lock { name: key }
         | Query::Claim { name: key, .. } => Need::Read(key),

@@ -99,7 +99,8 @@ fn answers_stay_small() {
     let answer = |answer| Response::Answer { answer, stale: false };
     let entry =
         (KeyBytes::new(), Entry { value: Vec::new(), kind: Kind::String, version: Version(0), ttl_ms: None });
-    check(MAX_SCAN_ENTRIES as usize, entry, |entries| answer(Answer::Page { entries, more: false }));
+    check(MAX_SCAN_ENTRIES as usize, entry.clone(), |entries| answer(Answer::Page { entries, more: false }));
+    check(MAX_SCAN_ENTRIES as usize, entry, |entries| answer(Answer::Listed { entries, next: None }));
     check(MAX_LISTED as usize, (KeyBytes::new(), lock(1)), |locks| {
         answer(Answer::Locks { locks, more: false })
     });

@@ -189,7 +189,7 @@ impl Member for Core {
 
     fn load(&self, now: Timestamp) -> NodeLoad {
         match &self.stage {
-            Stage::Serving(swarm) => swarm.admission().load(now),
+            Stage::Serving(swarm) => swarm.load(now),
             Stage::Searching(_) | Stage::Left => NodeLoad::default(),
         }
     }

@@ -16,13 +16,13 @@ use super::rpc::SimulatedRpc;
 use super::run::{Options, Simulation};
 use super::{Feature, Scenario};
 use roundtable_client::client::{
-    AnyChange, ChangeFeeds, Client, Coordinator, MAX_DEADLINE, Next, PartitionRef, Parts,
+    AnyChange, ChangeFeeds, Client, Coordinator, ListBudget, MAX_DEADLINE, Next, PartitionRef, Parts, Watcher,
 };
 use roundtable_core::future::{ALL_AT_ONCE, boxed, join_all};
 use roundtable_core::mutation::{Mutation, finds_in_seeds};
 use roundtable_core::state_machine::logged::Change;
 use roundtable_core::state_machine::{
-    Answer, Database, Key, PartitionTime, Query, Reply, Stamp, Transacted, TransactionId, Watch,
+    Answer, Database, Key, PageSize, PartitionTime, Query, Reply, Stamp, Transacted, TransactionId, Watch,
 };
 use roundtable_core::sync::lock;
 
@@ -101,6 +101,13 @@ fn queries(keys: &[Key]) -> Vec<Query> {
         Query::KeysIn { database, from: 0, limit: 100, kind: None },
         Query::Names { database, prefix: Vec::new(), after: Vec::new(), listing: None },
         Query::Scan { prefix: Vec::new(), after: Vec::new(), limit: 100 },
+        Query::List {
+            prefix: Vec::new(),
+            after: Vec::new(),
+            size: PageSize::new(100, usize::MAX),
+            with_values: true,
+        },
+        Query::KeysWith { database, prefix: Vec::new(), from: 0, limit: 100, kind: None },
         Query::GetMany { keys: keys.to_vec() },
         Query::Stamps { keys: keys.to_vec() },
     ]
@@ -112,8 +119,8 @@ fn exist(answer: &Answer, mut all: usize) -> bool {
         Answer::Sizes { sizes, .. } => sizes.iter().map(|size| usize::try_from(size.keys).unwrap()).sum(),
         Answer::Contents { keys, .. } => usize::try_from(*keys).unwrap(),
         Answer::Keys { keys, .. } | Answer::Names { names: keys, .. } => keys.len(),
-        Answer::Page { entries, more: false } => entries.len(),
-        Answer::Page { entries, more: true } => {
+        Answer::Page { entries, more: false } | Answer::Listed { entries, next: None } => entries.len(),
+        Answer::Page { entries, more: true } | Answer::Listed { entries, next: Some(_) } => {
             // It ends before the first locked key: an aborted transaction unlocks its keys piece by piece.
             all = entries.len();
             all
@@ -145,7 +152,7 @@ async fn read(client: Client, place: PartitionRef, all: usize, query: Option<Que
         if let Some(Answer::Changes { position, .. }) = answer {
             after = Some(position);
         }
-        let is_news = |answer: &Answer| !matches!(answer, Answer::Changes { changes: None, .. });
+        let is_news = |answer: &Answer| !matches!(answer, Answer::Changes { changes, .. } if changes.as_ref().is_none_or(Vec::is_empty));
         seen.extend(answer.filter(is_news).map(|answer| exist(&answer, all)));
         sleep(5 * TICK).await;
     }
@@ -193,9 +200,9 @@ fn no_kind_of_read_sees_a_transaction_between_two_pieces() {
 /// Keys with their values.
 type Contents = BTreeMap<Vec<u8>, Vec<u8>>;
 
-/// Keeps a copy of the keys with a prefix, until its watch fails.
-async fn follow(feeds: Arc<ChangeFeeds>, prefix: &str, copy: &Mutex<Contents>) {
-    let mut changes = feeds.watch(prefix.into());
+/// Keeps a copy of the watched keys, until the watch fails.
+async fn follow(watcher: Watcher, copy: &Mutex<Contents>) {
+    let mut changes = watcher.into_any_changes();
     while let Some(change) = changes.next().await {
         match change.unwrap() {
             AnyChange::Put { key, entry } => drop(lock(copy).insert(key, entry.value)),
@@ -210,7 +217,10 @@ async fn sharing(rpc: SimulatedRpc, mut rng: StdRng, closing: CancellationToken)
     let client = rpc.client(&mut rng).0.with_deadline(MAX_DEADLINE).with_quorum_wait(MAX_DEADLINE);
     let feeds = Arc::new(ChangeFeeds::new(&client));
     let copies = ["", "a", "a", "a1", "b"].map(|prefix| (prefix, Mutex::default()));
-    let watches = copies.iter().map(|(prefix, copy)| follow(Arc::clone(&feeds), prefix, copy));
+    let budget = ListBudget::of_port();
+    let watcher =
+        |prefix: &str| Watcher::new(client.of_all_kinds(), prefix.into(), false).within(budget.clone());
+    let watches = copies.iter().map(|(prefix, copy)| follow(watcher(prefix).sharing(&feeds), copy));
     let writer = async {
         let (mut contents, mut round, mut is_last) = (Contents::new(), 0_u64, false);
         while !is_last {

@@ -1,7 +1,5 @@
 //! Keys: a value is the body, its version the `ETag`, and conditions are the headers that HTTP has for them.
 
-use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
-use futures::StreamExt;
 use hyper::StatusCode;
 use hyper::body::Incoming;
 use hyper::header::{ACCEPT, HeaderMap};
@@ -12,19 +10,13 @@ use super::locks::grant;
 use super::request::{Parameters, body};
 use super::response::{Answer, BodyJson, Problem, json_answer, whole, with_entity_tag};
 use roundtable_client::client::{Client, Error, LockGrant};
-use roundtable_client::report::json::{entry_json, merged, readable, version_json, with_bytes};
+use roundtable_client::report::json::{merged, readable, version_json, with_bytes};
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::location::KeyLocation;
 use roundtable_core::id::FencingToken;
 use roundtable_core::state_machine::MAX_VALUE_BYTES;
 use roundtable_core::state_machine::logged::Kind;
 
-/// Keys in a page, if the request does not say how many.
-const DEFAULT_PAGE: usize = 100;
-/// Most keys in a page.
-const MAX_PAGE: usize = 1000;
-/// A page ends with the key that takes it over this many bytes.
-const MAX_PAGE_BYTES: usize = 4 * 1024 * 1024;
 /// The header with the time until a key expires.
 const TTL: &str = "roundtable-ttl-ms";
 
@@ -166,40 +158,6 @@ pub(super) async fn delete(
     Ok(BodyJson::Deleted { existed }.answer())
 }
 
-/// A page of keys, in the order of their bytes.
-pub(super) async fn list(client: &Client, mut parameters: Parameters) -> Result<Answer, Problem> {
-    let prefix = parameters.bytes("prefix").unwrap_or_default();
-    let after = match parameters.parsed("page", from_hex)? {
-        Some(last) => last,
-        None => parameters.bytes("after").unwrap_or_default(),
-    };
-    let limit = parameters.number("limit")?.unwrap_or(DEFAULT_PAGE).clamp(1, MAX_PAGE);
-    parameters.finish()?;
-    let mut scan = client.scan_any(&prefix, &after);
-    let (mut entries, mut bytes, mut last) = (Vec::new(), 0, Vec::new());
-    let mut more = false;
-    while let Some(found) = scan.next().await {
-        let (key, entry) = found?;
-        if entries.len() == limit || bytes > MAX_PAGE_BYTES {
-            more = true;
-            break;
-        }
-        bytes += key.len() + entry.value.len();
-        entries.push(entry_json(&key, &entry));
-        last = key;
-    }
-    // The cursor is hexadecimal, so that it needs no escaping in a URL.
-    let next = more.then(|| HEXLOWER.encode(&last));
-    Ok(BodyJson::KeyPage { entries, next }.answer())
-}
-
-/// Reads hexadecimal text.
-fn from_hex(text: &str) -> Result<Vec<u8>, String> {
-    HEXLOWER_PERMISSIVE
-        .decode(text.as_bytes())
-        .map_err(|_| "give `next` of the page before, as it is".to_owned())
-}
-
 /// Where a key is on the ring, which members hold it, and its value.
 pub(super) async fn location(client: &Client, key: &[u8], parameters: Parameters) -> Result<Answer, Problem> {
     parameters.finish()?;
@@ -213,19 +171,4 @@ pub(super) async fn location(client: &Client, key: &[u8], parameters: Parameters
         Err(error) => json!(BodyJson::ReadFailed { error: error.to_string() }),
     };
     Ok(json_answer(StatusCode::OK, &merged(location.json(), read)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_client_changes_where_a_list_goes_on() {
-        let key = b"a b/\xc3\xa9?&+%\0~";
-        assert!(HEXLOWER.encode(key).bytes().all(|letter| letter.is_ascii_alphanumeric()));
-        assert_eq!(from_hex(&HEXLOWER.encode(key)), Ok(key.to_vec()));
-        for wrong in ["a", "0g", "user%3A42", "+1"] {
-            assert!(from_hex(wrong).is_err(), "{wrong}");
-        }
-    }
 }

@@ -31,6 +31,7 @@ mod live;
 mod locks;
 mod members;
 mod metrics;
+mod pages;
 mod registrations;
 mod request;
 mod response;
@@ -59,7 +60,7 @@ pub use access::{Access, Token};
 use crate::tls::{self, Certificate};
 use connections::{Connection, Connections};
 use live::Feed;
-use roundtable_client::client::{ChangeFeeds, Client};
+use roundtable_client::client::{ChangeFeeds, Client, ListBudget};
 use roundtable_client::net::{ClientPort, LinkBudget};
 use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
@@ -74,8 +75,6 @@ pub type Address = tcp::Address<DEFAULT_PORT>;
 /// Maximum number of watches of a prefix that each wait in every partition. Further ones share the [`ChangeFeeds`],
 /// which cost the name of every changed key of the swarm.
 const MAX_PREFIX_WATCHES: usize = 64;
-/// Lists of keys that are made at the same time. Further ones wait.
-const MAX_LISTS: usize = 4;
 /// Maximum number of headers of one request.
 const MAX_HEADERS: usize = 64;
 /// Maximum bytes of the headers of one request: the longest key, with every byte escaped, and as much again.
@@ -135,7 +134,7 @@ impl Listener {
             feed: Feed::new(client.clone()),
             prefixes: Arc::new(Semaphore::new(MAX_PREFIX_WATCHES)),
             changes: Arc::new(ChangeFeeds::new(client)),
-            lists: Semaphore::new(MAX_LISTS),
+            lists: ListBudget::of_port(),
             stop: stop.clone(),
         };
         let mut tasks = JoinSet::new();
@@ -208,7 +207,8 @@ struct HttpState {
     feed: Feed,
     prefixes: Arc<Semaphore>,
     changes: Arc<ChangeFeeds>,
-    lists: Semaphore,
+    /// For pages, and for the first lists of watches.
+    lists: ListBudget,
     stop: CancellationToken,
 }
 

@@ -19,7 +19,7 @@ use roundtable_core::id::Version;
 
 /// Text in UTF-8.
 pub(super) const TEXT: &str = "text/plain; charset=utf-8";
-const JSON: &str = "application/json";
+pub(super) const JSON: &str = "application/json";
 /// After this time a client may try again.
 const RETRY_AFTER_SECONDS: u64 = 1;
 
@@ -80,7 +80,6 @@ pub(super) fn whole(status: StatusCode, kind: &'static str, body: impl Into<Byte
 pub(super) enum BodyJson<'a> {
     Written { written: bool },
     Deleted { existed: bool },
-    KeyPage { entries: Vec<Value>, next: Option<String> },
     Locks { locks: Vec<Value> },
     Held { claim: &'a str, token: u64 },
     Released { released: bool },

@@ -12,7 +12,7 @@ use super::connections::Connection;
 use super::request::{Parameters, decoded};
 use super::response::{Answer, Body, Problem, whole};
 use super::{
-    HttpState, health, keys, live, locks, members, metrics, registrations, shards, transactions, watch,
+    HttpState, health, keys, live, locks, members, metrics, pages, registrations, shards, transactions, watch,
 };
 use roundtable_client::client::{Bearer, Error};
 use roundtable_client::report::health::Health;
@@ -186,11 +186,7 @@ async fn routed(
         Resource::Feed => Ok(site.feed.follow(site, connection.lasting()?)),
         Resource::Members => members::list(client, parameters).await,
         Resource::MemberEvents => members::follow(site, connection.lasting()?, parameters),
-        Resource::Keys => {
-            // Each holds a page of every partition.
-            let _permit = site.lists.acquire().await;
-            keys::list(client, parameters).await
-        }
+        Resource::Keys => pages::list(site, client, parameters).await,
         Resource::Key(key) if method == Method::GET => {
             keys::get(client, key, &head.headers, parameters).await
         }

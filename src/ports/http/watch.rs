@@ -12,7 +12,7 @@ use super::HttpState;
 use super::connections::{Connection, Lasting};
 use super::request::Parameters;
 use super::response::{Answer, BodyJson, Problem, event, events};
-use roundtable_client::client::{AnyChange, Bearer, Error, LockView};
+use roundtable_client::client::{AnyChange, Bearer, Error, LockView, Watcher};
 use roundtable_client::report::json::{entry_json, lock_json, version_json, with_bytes};
 use roundtable_core::access::Need;
 use roundtable_core::id::Version;
@@ -43,12 +43,15 @@ pub(super) fn follow(
         let changes = site.client.watch_lock(name.clone()).map(move |lock| holders(&name, lock));
         return Ok(stream_of(site, connection.lasting()?, changes.boxed()));
     }
+    let watcher = |prefix: Option<Vec<u8>>| {
+        Watcher::new(site.client.of_all_kinds(), prefix.unwrap_or_default(), false).within(site.lists.clone())
+    };
     let changes = if let Some(key) = key {
         site.client.watch_any(key, true)
     } else if let Ok(permit) = Arc::clone(&site.prefixes).try_acquire_owned() {
-        holding(permit, site.client.watch_any(prefix.unwrap_or_default(), false))
+        holding(permit, watcher(prefix).into_any_changes())
     } else {
-        site.changes.watch(prefix.unwrap_or_default())
+        watcher(prefix).sharing(&site.changes).into_any_changes()
     };
     Ok(stream_of(site, connection.lasting()?, changes.map(|change| told(&change)).boxed()))
 }

@@ -126,6 +126,18 @@ async fn a_cursor_beyond_the_growth_of_the_swarm_ends_the_scan() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_scan_passes_over_the_keys_without_its_prefix_unless_the_nodes_are_released_ones() {
+    let net = Net::new().upgraded();
+    let client = net.client();
+    for number in 0..200 {
+        client.put(format!("key:{number}"), "v").await.unwrap();
+    }
+    converse(&client, &[("set cart:1 v", "+OK"), ("scan 0 match cart:*", "*2|$1|0|*1|$6|cart:1")]).await;
+    net.refuse_level_six();
+    converse(&client, &[("scan 0 match cart:* count 999", "*2|$1|0|*1|$6|cart:1")]).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn clients_that_change_a_key_at_once_lose_no_change() {
     let net = Net::new();
     net.trouble(10);

@@ -1,4 +1,4 @@
-//! A node whose output takes nothing serves on, and ends when it is told to.
+//! A node whose output takes nothing serves on, and ends when it is told to. A watch waits for its reader.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -37,4 +37,16 @@ fn a_full_pipe_stops_no_node() {
 fn a_closed_pipe_ends_no_node() {
     let (_, writer) = std::io::pipe().expect("a pipe");
     serves_with(OwnedFd::from(writer).into());
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_watch_lists_all_keys_for_a_reader_that_pauses_longer_than_its_timeout() {
+    let mut lab = Lab::this_machine();
+    lab.up_with(0, &["--partitions", "4"]);
+    lab.ready(0);
+    let fill = r#"for n in $(seq 24); do head -c 500000 /dev/zero | tr '\0' v | "$0" put "big/$n" - --timeout 60s >/dev/null; done"#;
+    lab.script(0, fill);
+    let lines = lab.script(0, r#""$0" watch --prefix big/ --count 24 | { sleep 11; wc -l; }"#);
+    assert_eq!(lines.trim(), "24");
 }

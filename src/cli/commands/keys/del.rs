@@ -14,7 +14,7 @@ use crate::output::entry::not_found;
 use crate::output::exit::Failure;
 use crate::output::progress::counting;
 use crate::output::render::Output;
-use roundtable_client::client::Error;
+use roundtable_client::client::{Error, ListOptions};
 use roundtable_client::report::plural::counted;
 use roundtable_core::id::{FencingToken, Version};
 
@@ -78,7 +78,8 @@ impl Command for Del {
 async fn delete_all(client: &Client, prefix: &[u8]) -> Result<u64, Failure> {
     let bar = counting("deleted", None);
     let has_failed = Cell::new(false);
-    let entries = client.scan_any(prefix, &[]).take_while(|_| std::future::ready(!has_failed.get()));
+    let names = ListOptions { names_only: true, ..ListOptions::default() };
+    let entries = client.list_keys(prefix, names).take_while(|_| std::future::ready(!has_failed.get()));
     let removals = entries.map(|entry| {
         let key = entry.map(|(key, _)| key);
         async move { client.delete(key?).await }

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::num::NonZeroUsize;
 
 use clap::Args;
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::TryStreamExt as _;
 use serde_json::json;
 
 use crate::commands::Command;
@@ -12,6 +12,7 @@ use crate::connect::{Target, connect};
 use crate::output::entry::{entry_json, entry_line};
 use crate::output::exit::Failure;
 use crate::output::render::{Output, note, printable};
+use roundtable_client::client::ListOptions;
 use roundtable_client::report::json::NamedBytes;
 
 /// List keys
@@ -42,7 +43,12 @@ impl Command for Scan {
         let session = connect(target).await?;
         let client = if self.stale { session.client.stale() } else { session.client.clone() };
         let limit = self.limit.map_or(usize::MAX, NonZeroUsize::get);
-        let mut entries = client.scan_any(self.prefix.as_encoded_bytes(), &[]).take(limit);
+        let options = ListOptions {
+            limit: Some(limit),
+            names_only: self.count || self.keys_only,
+            ..ListOptions::default()
+        };
+        let mut entries = client.list_keys(self.prefix.as_encoded_bytes(), options);
         if self.count {
             let count = entries.try_fold(0_u64, async |count, _| Ok(count + 1)).await?;
             self.hint(count == 0);

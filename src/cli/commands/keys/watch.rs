@@ -1,6 +1,7 @@
 //! `watch`: prints a key's value each time it changes, or all changes of keys with a prefix.
 
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 
 use clap::Args;
 use serde_json::Value;
@@ -11,8 +12,9 @@ use crate::options::input::Key;
 use crate::output::entry::{entry_json, entry_line, readable};
 use crate::output::exit::Failure;
 use crate::output::render::{Output, note, printable};
-use roundtable_client::client::{AnyChange, Watcher};
+use roundtable_client::client::{AnyChange, KeyChange, Watcher};
 use roundtable_client::report::json::{version_json, with_bytes};
+use roundtable_core::future::spawn_blocking;
 
 /// Print a key's value each time it changes
 #[derive(Debug, Args)]
@@ -43,10 +45,10 @@ impl Command for Watch {
         let session = connect(target).await?;
         let mut watcher = Watcher::new(session.client.of_all_kinds(), self.key.0.clone(), !self.prefix);
         let mut left = self.count.map_or(usize::MAX, NonZeroUsize::get);
-        let mut is_in_outage = false;
+        let (mut is_in_outage, watch) = (false, Arc::new(self));
         loop {
             let changes = match watcher.step().await {
-                Err(error) if self.reconnect && Watcher::survives(&error) => {
+                Err(error) if watch.reconnect && Watcher::survives(&error) => {
                     if !std::mem::replace(&mut is_in_outage, true) {
                         note(&format!("roundtable: {error}: reconnecting"));
                     }
@@ -54,11 +56,14 @@ impl Command for Watch {
                 }
                 changes => changes?,
             };
-            for change in changes {
-                left -= usize::from(self.print(change.into(), output)?);
-                if left == 0 {
-                    return Ok(());
-                }
+            if !changes.is_empty() {
+                // A reader that pauses must not stop the requests that are under way.
+                let watch = Arc::clone(&watch);
+                let printed = spawn_blocking(move || watch.print_some(changes, left, output)).await;
+                left -= printed.map_err(|error| Failure::other(error.to_string()))??;
+            }
+            if left == 0 {
+                return Ok(());
             }
             if watcher.is_current() && std::mem::take(&mut is_in_outage) {
                 note("roundtable: reconnected, and up to date");
@@ -68,6 +73,17 @@ impl Command for Watch {
 }
 
 impl Watch {
+    /// Prints at most so many lines. Returns their number.
+    fn print_some(&self, changes: Vec<KeyChange>, most: usize, output: Output) -> Result<usize, Failure> {
+        let (mut lines, mut changes) = (0, changes.into_iter());
+        while lines < most
+            && let Some(change) = changes.next()
+        {
+            lines += usize::from(self.print(change.into(), output)?);
+        }
+        Ok(lines)
+    }
+
     /// Returns whether the change has a line.
     fn print(&self, change: AnyChange, output: Output) -> Result<bool, Failure> {
         match change {

@@ -87,9 +87,10 @@ impl Command for Status {
         output.answer(
             || {
                 format!(
-                    "{}{}{}\n{advice}{}",
+                    "{}{}{}{}\n{advice}{}",
                     text(&view.members, layout.disk_hangs),
                     load.warning(),
+                    load.memory_warning(&status.memory),
                     differences.warning(),
                     health.text()
                 )

@@ -372,7 +372,7 @@ async fn a_wait_ends_with_the_change_or_with_the_deadline() {
 async fn a_scan_is_sorted_over_all_partitions_and_pages() {
     let net = Net::new();
     let client = net.client();
-    // More than one page per partition: 8192 / 8 are 1024, bounded by MAX_SCAN_ENTRIES.
+    // More than one page per partition.
     let keys: Vec<String> = (0..10_000).map(|key| format!("a{key:05}")).collect();
     for key in &keys {
         client.put(key.as_str(), "v").await.unwrap();

@@ -12,6 +12,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::any_kind::AnyChange;
+use super::listing::ListOptions;
 use crate::handle::{Client, Error, KeyError, KeyErrorKind};
 use crate::locks::{Registration, RegistrationBuilder};
 use roundtable_core::id::Version;
@@ -98,7 +99,7 @@ impl<T: 'static> Values<T> {
     /// a [`KeyErrorKind::Store`]. Cancelling a wait for the next item loses none.
     pub fn scan(&self, prefix: impl AsRef<[u8]>) -> BoxStream<'static, Result<(Vec<u8>, T), KeyError>> {
         let (values, prefix) = (self.clone(), prefix.as_ref().to_vec());
-        let entries = self.client.scan_any(&prefix, &[]).map(move |found| {
+        let entries = self.client.list_keys(&prefix, ListOptions::default()).map(move |found| {
             let (key, entry) = found.map_err(|error| KeyError::new(&prefix, error))?;
             values.decode(&key, entry).map(|value| (key, value))
         });

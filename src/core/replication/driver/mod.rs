@@ -22,12 +22,15 @@ use crate::invariant::{CheckBudget, Checked, ENTRY_BYTES, ensure};
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::ring::{Division, Span};
-use crate::state_machine::{Answer, Operation, Origin, Query, StateMachine, Watch};
+use crate::state_machine::{Answer, MemoryParts, Operation, Origin, Query, StateMachine, Watch};
 use crate::time::Timestamp;
 use crate::vec_map::VecMap;
 
 /// Interval at which a damaged replica asks whether its group has removed it.
 const INQUIRE_DAMAGED: Duration = Duration::from_secs(5);
+/// Bytes of snapshots that replace larger ones at one heartbeat: other writes wait for them. Each counts as an eighth of
+/// this or more, for its sync.
+const SHRUNK_BYTES_PER_BEAT: usize = 1024 * 1024;
 
 /// All Raft groups of a node, without I/O, clock or hidden randomness.
 ///
@@ -213,6 +216,12 @@ impl Driver {
     /// How much memory the replicas of this node use.
     pub fn memory(&self) -> MemoryUse {
         self.cx.memory.usage()
+    }
+
+    /// What that memory is used for.
+    #[doc(hidden)]
+    pub fn memory_parts(&self) -> MemoryParts {
+        MemoryParts::of(self.groups.values().filter_map(Group::machine), self.memory().used)
     }
 
     fn led(&self) -> Vec<PartitionId> {
@@ -497,11 +506,13 @@ impl Driver {
 
     /// Cancels a wait: it gets no outcome.
     pub fn cancel(&mut self, request: u64) {
-        if let Some(partition) = self.cx.waits.remove(&request)
-            && let Some(group) = self.groups.get_mut(partition)
-        {
-            group.cancel(request);
-        }
+        self.end_wait(request);
+    }
+
+    /// [`Driver::cancel`] for a wait whose time is over. Returns its answer, if there is more to say than that.
+    #[doc(hidden)]
+    pub fn end_wait(&mut self, request: u64) -> Option<Answer> {
+        self.groups.get_mut(self.cx.waits.remove(&request)?)?.cancel(request)
     }
 
     fn refuse_unless(&mut self, served: Option<()>, request: u64) {
@@ -755,6 +766,9 @@ impl Driver {
         for partition in handled {
             self.with(partition, |group, cx| group.tick(ticks, beat, cx));
         }
+        if beat && self.cx.config.durable && !self.cx.is_disk_full() {
+            self.shrink_snapshots();
+        }
         let inquire = self.cx.config.ticks(INQUIRE_DAMAGED);
         if before / inquire < self.ticks / inquire {
             for (partition, damaged) in &self.damaged {
@@ -763,6 +777,20 @@ impl Driver {
                         GroupMessage::new(*partition, damaged.stored.replica, ReplicaId(0), Body::Inquiry);
                     self.cx.send(node, inquiry);
                 }
+            }
+        }
+    }
+
+    /// Replaces some snapshots that are mostly deleted data. The log may be twice as long as all snapshots, so the store then
+    /// shortens that too.
+    fn shrink_snapshots(&mut self) {
+        let mut left = SHRUNK_BYTES_PER_BEAT;
+        for (_, group) in self.groups.iter_mut() {
+            if left > 0
+                && let Some(bytes) = group.smaller_snapshot()
+            {
+                left = left.saturating_sub(bytes.max(SHRUNK_BYTES_PER_BEAT / 8));
+                group.persist_again(&mut self.cx);
             }
         }
     }

@@ -21,6 +21,7 @@ use super::watchers::KeyWatchers;
 use super::{Group, GroupContext, RaftCore};
 use crate::id::{NodeId, ReplicaId};
 use crate::invariant::Checked;
+use crate::level::Level;
 use crate::replication::convert;
 use crate::replication::message::Body;
 use crate::state_machine::{Operation, PartitionTime, StateMachine};
@@ -49,7 +50,7 @@ pub(super) struct LeaderState {
     pub(super) recent: Option<RecentChanges>,
     pub(super) log_readers: LogReaders,
     pub(super) splitting: SplitProgress,
-    /// An entry that advances the time or raises the level is not applied yet.
+    /// An entry that advances the time, forgets tokens or raises the level is not applied yet.
     pub(super) advancing: bool,
     /// The index of the last entry that this leader proposed to finish a piece of a transaction.
     pub(super) piece_at: u64,
@@ -145,6 +146,7 @@ impl Group {
             lead.waits.blocked.end_promises(&self.machine, cx);
         }
         self.propose_advance(cx);
+        self.forget_tokens(cx);
         self.log_running_time(MAX_UNLOGGED, cx);
         self.note_epoch(cx);
         let joint = !self.replicas.voting().outgoing.is_empty();
@@ -182,11 +184,27 @@ impl Group {
         }
     }
 
+    /// Nobody can delete the fencing tokens of deleted keys, so the leader does if they help to fill a node.
+    fn forget_tokens(&mut self, cx: &mut GroupContext) {
+        let is_short = cx.memory.is_nearly_full() || self.followers().lacks_memory(&self.replicas, cx);
+        if is_short
+            && self.machine.level() >= Level::SIX
+            && let Some(operation) = self.machine.forgetting_tokens(cx.memory.share_of_tokens())
+        {
+            self.propose_alone(operation, cx);
+        }
+    }
+
     /// Logs the partition's time, unless that is under way.
     pub(super) fn advance(&mut self, cx: &mut GroupContext) {
+        self.propose_alone(Operation::Advance, cx);
+    }
+
+    /// Proposes one of the leader's own operations, unless another one is under way.
+    fn propose_alone(&mut self, operation: Operation, cx: &mut GroupContext) {
         let transferring = self.raw.raft.lead_transferee.is_some();
         if self.lead.as_ref().is_some_and(|lead| !lead.advancing && !transferring)
-            && self.enqueue(None, None, Operation::Advance, cx).is_ok()
+            && self.enqueue(None, None, operation, cx).is_ok()
             && let Some(lead) = &mut self.lead
         {
             lead.advancing = true;

@@ -24,6 +24,8 @@ const MAX_HELD_PASSES: usize = 64;
 /// Passes that may wait for a disk that accepts nothing: half an hour of heartbeats. The core has a record of each, so
 /// beyond them the replica takes no part in its group until the disk has caught up.
 const MAX_WAITING_PASSES: usize = 4096;
+/// Freeing fewer bytes is not worth a new snapshot.
+const MIN_FREED_BYTES: usize = 64 * 1024;
 
 /// What a replica has written, and what waits for the disk.
 #[derive(Debug)]
@@ -38,11 +40,13 @@ pub(super) struct Persistence {
     term_batch: u64,
     /// The snapshot of this replica's own state that is being saved.
     saving: Option<u64>,
+    /// [`StateMachine::bytes`] of the latest snapshot.
+    pub(super) snapshot_bytes: usize,
 }
 
 impl Persistence {
     pub(super) fn new(partition: PartitionId, id: ReplicaId, written: HardState) -> Self {
-        Self { partition, id, held: VecDeque::new(), written, term_batch: 0, saving: None }
+        Self { partition, id, held: VecDeque::new(), written, term_batch: 0, saving: None, snapshot_bytes: 0 }
     }
 
     /// Whether the writes of all passes are on the disk.
@@ -168,6 +172,7 @@ impl Persistence {
             return;
         }
         self.discard_saving(cx);
+        self.snapshot_bytes = machine.bytes();
         let (index, term) = raw.store().applied();
         let header = state_header(replicas.voting(), replicas.roster());
         let state = StoredSnapshot { index, term, header, data: machine.snapshot() };
@@ -216,6 +221,7 @@ impl Group {
         }
         if cx.config.is_large(self.machine.bytes()) {
             let at = self.raw.store().applied();
+            self.persistence.snapshot_bytes = self.machine.bytes();
             self.persistence.saving = Some(self.persistence.save(
                 at,
                 self.replicas.voting(),
@@ -231,6 +237,13 @@ impl Group {
             let (partition, replica, first) = (self.partition, self.id, self.applied() + 1);
             cx.persist(Write::Append { partition, replica, first, entries });
         }
+    }
+
+    /// If deletes have made the snapshot on the disk half as large again as the state: the bytes of a new one.
+    pub(in crate::replication) fn smaller_snapshot(&self) -> Option<usize> {
+        let bytes = self.machine.bytes();
+        let is_worth_it = self.persistence.snapshot_bytes > bytes + bytes / 2 + MIN_FREED_BYTES;
+        (is_worth_it && !self.persistence.is_saving()).then_some(bytes)
     }
 
     /// A snapshot is on the disk.

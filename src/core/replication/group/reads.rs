@@ -24,7 +24,7 @@ use super::{Group, GroupContext, RaftCore};
 use crate::id::Version;
 use crate::mutation::{Mutation, planted};
 use crate::replication::{Outcome, Refusal};
-use crate::state_machine::{Answer, Database, MAX_WAITERS, Query, StateMachine, Watch};
+use crate::state_machine::{Answer, Database, MAX_WAITERS, Position, Query, StateMachine, Watch};
 use crate::time::Timestamp;
 
 /// Maximum number of reads of one group that wait for a round.
@@ -207,10 +207,16 @@ impl Group {
         cx.answer_stale(request, self.machine.read_stale(query));
     }
 
-    /// Cancels a wait.
-    pub(in crate::replication) fn cancel(&mut self, request: u64) {
-        let Some(lead) = &mut self.lead else { return };
+    /// Cancels a wait. If it was for the keys of a prefix, returns the answer that says how far none has changed.
+    pub(in crate::replication) fn cancel(&mut self, request: u64) -> Option<Answer> {
+        let (index, lead) = (self.applied(), self.lead.as_mut()?);
+        let is_quiet =
+            lead.waits.change_waits.iter().any(|wait| wait.request == request && wait.is_quiet_prefix());
         lead.waits.cancel(request);
+        is_quiet.then(|| Answer::Changes {
+            position: Position { term: lead.term, index },
+            changes: Some(Vec::new()),
+        })
     }
 
     fn ask(&mut self, read: PendingRead, cx: &mut GroupContext) {
@@ -300,6 +306,7 @@ impl Group {
             ReadRequest::Query(
                 query @ (Query::Keys { .. }
                 | Query::KeysIn { .. }
+                | Query::KeysWith { .. }
                 | Query::Names { .. }
                 | Query::Contents
                 | Query::Sizes),

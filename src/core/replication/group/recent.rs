@@ -3,7 +3,8 @@
 //! **Rule.** While a client watches a prefix, the leader records which keys change. A watcher names the position up to
 //! which it knows all changes, and gets the present state of every key that changed after it. If the record does not
 //! reach back that far, because another replica led or too much has changed, the watcher is told so, and lists the keys
-//! again. So no history is replicated or stored, and the latest state of a key is never missed.
+//! again. So no history is replicated or stored, and the latest state of a key is never missed. While a watcher waits,
+//! its position moves on with the changes of other keys, and the end of its wait tells it so.
 //!
 //! Listeners to events, such as Redis clients, are told every change instead, but may miss some: events that the
 //! record has forgotten are lost.
@@ -113,7 +114,14 @@ impl EventInterest {
 pub(super) struct ChangeWait {
     pub(super) request: u64,
     wanted: EventInterest,
-    after: u64,
+    /// The index after which it has changes yet to be told; `None`: none so far has concerned it.
+    after: Option<u64>,
+}
+
+impl ChangeWait {
+    pub(super) fn is_quiet_prefix(&self) -> bool {
+        self.wanted.is_prefix() && self.after.is_none()
+    }
 }
 
 impl RecentChanges {
@@ -239,7 +247,7 @@ impl LeaderState {
             return;
         }
         let is_due = |wait: &mut ChangeWait| {
-            (is_last_piece && wait.wanted.is_prefix())
+            (is_last_piece && wait.wanted.is_prefix() && wait.after.is_some())
                 || keys.iter().any(|(key, _)| wait.wanted.concerns(key))
         };
         let due: Vec<ChangeWait> = self.waits.change_waits.extract_if(.., is_due).collect();
@@ -256,8 +264,12 @@ impl LeaderState {
         let now = Position { term: self.term, index };
         for wait in due {
             // If so much has changed at once that the record does not reach back to `after`, the answer says so.
-            match recent.answer(&wait.wanted, wait.after, now, machine) {
-                None if wait.wanted.is_prefix() => self.waits.change_waits.push(wait),
+            let after = wait.after.unwrap_or(index - 1);
+            match recent.answer(&wait.wanted, after, now, machine) {
+                None if wait.wanted.is_prefix() => {
+                    let after = machine.is_between_pieces().then_some(after);
+                    self.waits.change_waits.push(ChangeWait { after, ..wait });
+                }
                 answer => cx.answer(wait.request, answer.unwrap_or_else(|| wait.wanted.begin(now))),
             }
         }
@@ -323,7 +335,8 @@ impl LeaderState {
         if self.waits.watcher_count() >= super::reads::MAX_WATCHERS {
             return cx.refuse(request, Refusal::Overloaded);
         }
-        self.waits.change_waits.push(ChangeWait { request, wanted, after: known.unwrap_or(applied) });
+        let after = known.filter(|_| machine.is_between_pieces());
+        self.waits.change_waits.push(ChangeWait { request, wanted, after });
     }
 }
 

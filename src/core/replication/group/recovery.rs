@@ -243,6 +243,7 @@ impl Group {
         group.machine = machine.unwrap_or_default();
         group.initialised = initialised;
         group.persistence = Persistence::new(partition, stored.replica, stored.hard_state);
+        group.persistence.snapshot_bytes = group.machine.bytes();
         group.election.renew_vote_guard(cx);
         group.replicas.relink(cx);
         group.election.plan_campaign(&group.raw, &group.replicas, cx);

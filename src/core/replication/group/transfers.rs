@@ -415,6 +415,7 @@ impl Group {
             return;
         };
         let ArrivedSnapshot { header, machine, saved_as } = arrived;
+        self.persistence.snapshot_bytes = machine.bytes();
         self.machine = machine;
         self.replicas.adopt(header.roster, header.voting, cx);
         self.initialised = true;

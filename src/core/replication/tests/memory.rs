@@ -2,7 +2,8 @@
 
 use super::sim::{Sim, ms};
 use super::{P, apply_change, cluster, cluster_with, is_written};
-use crate::id::{PartitionId, SessionId};
+use crate::id::{FencingToken, PartitionId, SessionId};
+use crate::level::Level;
 use crate::replication::{Change, DriverConfig, Outcome, Refusal};
 use crate::seeds::seeds;
 use crate::state_machine::{Claim, LockMode, Operation, Reply, StateMachine};
@@ -191,4 +192,33 @@ fn deletes_free_memory() {
     }
     sim.run(ms(500));
     assert!(fill(&mut sim).abs_diff(fitting) <= 2);
+}
+
+#[test]
+fn the_tokens_of_deleted_keys_fill_no_node_and_a_late_write_stays_refused() {
+    for full in 0..2 {
+        let (mut sim, nodes) = cluster(1, 1, 3);
+        let (leader, now) = (sim.leader(P).unwrap(), sim.now);
+        sim.driver(leader).raise_level(P, Level::SIX, now);
+        let key = |number: u64| number.to_be_bytes().to_vec();
+        for number in 1..=2000 {
+            sim.propose(leader, P, Operation::DeleteFenced { key: key(number), token: FencingToken(number) });
+        }
+        sim.run(ms(1000));
+        let parts = sim.driver(leader).memory_parts();
+        assert!(
+            parts.tokens > 200_000 && parts.to_string().contains("fencing tokens of deleted keys"),
+            "{parts}"
+        );
+        let used = sim.driver(nodes[full]).memory().used;
+        sim.driver(nodes[full]).set_memory_limit(used / 4);
+        sim.run(ms(5000));
+        assert!(is_written(Some(&put(&mut sim, b"new", b"value"))));
+        let mut late = |number| {
+            let token = FencingToken(number - 1);
+            ask(&mut sim, Operation::PutFenced { key: key(number), value: Vec::new(), ttl_ms: None, token })
+        };
+        assert!(matches!(late(2), Outcome::Reply(Reply::TokenTooOld { .. })));
+        assert_eq!(late(2000), Outcome::Reply(Reply::Fenced { current: FencingToken(2000) }));
+    }
 }

@@ -5,8 +5,8 @@ use crate::id::Version;
 use crate::level::Level;
 use crate::state_machine::logged::{Change, Condition};
 use crate::state_machine::{
-    Database, Decision, Key, LeaseMode, LeaseRequest, LeaseScope, Part, PartitionTime, Reply, Transacted,
-    TransactionId, Verdict, Watch,
+    Database, Decision, Key, LeaseMode, LeaseRequest, LeaseScope, PageSize, Part, PartitionTime, Reply,
+    Transacted, TransactionId, Verdict, Watch,
 };
 
 const ID: TransactionId = TransactionId { expiry: PartitionTime(60_000), home: P, generation: 0, random: 1 };
@@ -80,6 +80,13 @@ impl Staging {
             Query::KeysIn { database, from: 0, limit: 100, kind: None },
             Query::Names { database, prefix: Vec::new(), after: Vec::new(), listing: None },
             Query::Scan { prefix: Vec::new(), after: Vec::new(), limit: 100 },
+            Query::List {
+                prefix: Vec::new(),
+                after: Vec::new(),
+                size: PageSize::new(100, usize::MAX),
+                with_values: false,
+            },
+            Query::KeysWith { database, prefix: Vec::new(), from: 0, limit: 100, kind: None },
             Query::GetMany { keys: (0..KEYS).map(key).collect() },
         ] {
             requests.push(self.ask(1, |driver, request| driver.read_stale(P, request, &query)));
@@ -103,7 +110,7 @@ fn keys_in(answer: &Answer) -> u64 {
         Answer::Sizes { sizes, .. } => sizes.iter().map(|size| size.keys).sum(),
         Answer::Contents { keys, .. } => *keys,
         Answer::Keys { keys, .. } | Answer::Names { names: keys, .. } => keys.len() as u64,
-        Answer::Page { entries, .. } => entries.len() as u64,
+        Answer::Page { entries, .. } | Answer::Listed { entries, .. } => entries.len() as u64,
         Answer::Entries(entries) => entries.iter().filter(|(_, entry)| entry.is_some()).count() as u64,
         Answer::Changes { changes: Some(changes), .. } => changes.len() as u64,
         other => panic!("{other:?}"),

@@ -76,6 +76,31 @@ fn a_watcher_of_a_prefix_learns_each_change_after_its_position() {
     assert!(!sim.outcomes.contains_key(&cancelled));
 }
 
+#[test]
+fn changes_of_other_keys_never_make_a_watcher_list_again() {
+    let (mut sim, nodes) = cluster(1, 1, 3);
+    let leader = nodes[0];
+    let first = watch(&mut sim, leader, None);
+    sim.run(ms(300));
+    // More than the record holds.
+    let change_others = |sim: &mut Sim| {
+        for number in 0..4200_u16 {
+            sim.put(leader, P, &[b"b", &number.to_be_bytes()[..]].concat(), b"");
+        }
+        sim.run(ms(10));
+    };
+    let begin = answer(&sim, first).0;
+    let quiet = watch(&mut sim, leader, Some(begin));
+    change_others(&mut sim);
+    let Some(Answer::Changes { position, changes }) = sim.driver(leader).end_wait(quiet) else { panic!() };
+    assert_eq!(changes, Some(Vec::new()));
+    let waiting = watch(&mut sim, leader, Some(position));
+    change_others(&mut sim);
+    sim.put(leader, P, b"a/1", b"v");
+    sim.run(ms(10));
+    assert_eq!(answer(&sim, waiting).1, Some(vec![(b"a/1".to_vec(), true)]));
+}
+
 /// The next events after a position.
 fn events(sim: &mut Sim, at: NodeId, after: Option<Position>) -> (Position, Vec<(String, KeyEvent)>) {
     let (request, now) = (1 << 32 | sim.outcomes.len() as u64, sim.now);

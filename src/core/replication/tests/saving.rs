@@ -4,6 +4,7 @@ use super::sim::{Sim, ms};
 use super::{P, apply_change};
 use crate::id::NodeId;
 use crate::replication::{Body, Change, DriverConfig};
+use crate::state_machine::Operation;
 
 /// A durable node with some keys, for which every snapshot is large.
 fn one() -> (Sim, NodeId) {
@@ -97,4 +98,22 @@ fn writes_go_on_while_the_own_state_is_saved() {
     let index = stored.state.as_ref().unwrap().index;
     assert!(stored.entries.len() >= 50 && stored.first == index + 1);
     assert_eq!(kept(&mut sim, a), 100);
+}
+
+#[test]
+fn a_snapshot_of_deleted_keys_is_replaced_once_also_after_a_restart() {
+    for restarts in [false, true] {
+        let (mut sim, a) = one();
+        sim.put(a, P, b"large", &vec![7; 200_000]);
+        sim.run(ms(100));
+        sim.driver(a).persist_snapshot(P);
+        sim.run(ms(2000));
+        if restarts {
+            assert_eq!(kept(&mut sim, a), 51);
+        }
+        let before = sim.counts["saved snapshots"];
+        sim.propose(a, P, Operation::Delete { key: b"large".to_vec() });
+        sim.run(ms(5000));
+        assert_eq!((sim.counts["saved snapshots"], kept(&mut sim, a)), (before + 1, 50));
+    }
 }

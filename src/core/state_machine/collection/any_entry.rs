@@ -78,7 +78,9 @@ impl Answer {
     pub fn unreadable(&self) -> Option<String> {
         let (kind, ..) = match self {
             Self::Entry(entry) => open(entry.as_ref()?),
-            Self::Page { entries, .. } => entries.iter().find_map(|(_, entry)| open(entry)),
+            Self::Page { entries, .. } | Self::Listed { entries, .. } => {
+                entries.iter().find_map(|(_, entry)| open(entry))
+            }
             Self::Changes { changes, .. } => {
                 changes.as_ref()?.iter().find_map(|(_, entry)| open(entry.as_ref()?))
             }

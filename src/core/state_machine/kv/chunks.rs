@@ -123,20 +123,22 @@ impl Chunks {
         items.iter().chain(later.into_iter().flatten().flat_map(|edge| &edge.chunk.items))
     }
 
-    /// The items in the order of the checksums of their keys, from one checksum on.
-    pub(super) fn by_checksum(&self, from: u32) -> impl Iterator<Item = (u32, &PackedItem)> {
+    /// The items with a prefix in the order of the checksums of their keys, from one checksum on.
+    pub(super) fn by_checksum(&self, prefix: &[u8], from: u32) -> impl Iterator<Item = (u32, &PackedItem)> {
+        let edges = self.edges_with(prefix);
         let first = |(number, edge): (usize, &ChunkEdge)| {
             let checksums = edge.chunk.checksums();
             let at = checksums.partition_point(|(checksum, _)| *checksum < from);
             Some(Reverse((checksums.get(at)?.0, number, at)))
         };
-        let mut next: BinaryHeap<_> = self.edges.iter().enumerate().filter_map(first).collect();
-        iter::from_fn(move || {
+        let mut next: BinaryHeap<_> = edges.iter().enumerate().filter_map(first).collect();
+        let all = iter::from_fn(move || {
             let Reverse((checksum, number, at)) = next.pop()?;
-            let chunk = &self.edges[number].chunk;
+            let chunk = &edges[number].chunk;
             next.extend(chunk.checksums().get(at + 1).map(|(later, _)| Reverse((*later, number, at + 1))));
             Some((checksum, &chunk.items[chunk.checksums()[at].1 as usize]))
-        })
+        });
+        all.filter(|(_, item)| item.key().starts_with(prefix))
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&PackedItem> {
@@ -146,9 +148,18 @@ impl Chunks {
 
     /// The chunks that may have keys with a prefix, as they are now, whatever happens to this list.
     pub(super) fn share(&self, prefix: &[u8]) -> Vec<Arc<Chunk>> {
-        let Some((first, later)) = self.edges[self.locate(prefix)..].split_first() else { return Vec::new() };
-        let later = later.iter().take_while(|edge| edge.first.starts_with(prefix));
-        iter::once(first).chain(later).map(|edge| Arc::clone(&edge.chunk)).collect()
+        self.edges_with(prefix).iter().map(|edge| Arc::clone(&edge.chunk)).collect()
+    }
+
+    /// Number of chunks that may have keys with a prefix.
+    pub(super) fn chunks_with(&self, prefix: &[u8]) -> usize {
+        self.edges_with(prefix).len()
+    }
+
+    fn edges_with(&self, prefix: &[u8]) -> &[ChunkEdge] {
+        let edges = &self.edges[self.locate(prefix)..];
+        let Some(later) = edges.get(1..) else { return &[] };
+        &edges[..=later.partition_point(|edge| edge.first.starts_with(prefix))]
     }
 
     /// The position of the chunk that a key belongs to.

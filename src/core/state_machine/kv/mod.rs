@@ -3,12 +3,14 @@
 //! - [`Databases`]: one such map for each database;
 //! - [`Chunks`]: the keys in order; clones share them;
 //! - [`PackedItem`](item::Item): a key with its value and metadata;
-//! - [`SplitCopies`]: copies of the keys, for a split.
+//! - [`SplitCopies`]: copies of the keys, for a split;
+//! - [`pages`]: the keys page by page.
 
 mod chunks;
 mod databases;
 mod halves;
 mod item;
+mod pages;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -18,7 +20,7 @@ use std::sync::Arc;
 use super::collection::{AnyEntry, Collection};
 use super::command::{MAX_VALUE_BYTES, PartitionTime};
 use super::logged::Kind;
-use super::query::{Answer, Entry, KeyBytes, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, Stamp};
+use super::query::{Entry, Stamp};
 use super::{garbage, integer};
 use crate::id::{FencingToken, Version};
 use crate::invariant::{Checked, ensure};
@@ -28,6 +30,7 @@ use chunks::{Chunks, MAX_ITEMS};
 pub(super) use databases::Databases;
 use halves::SplitCopies;
 use item::PackedItem;
+pub(super) use pages::KeyRange;
 
 /// Counters of created keys, per partition. With fewer, absent keys would more often seem to have changed.
 const CREATION_COUNTERS: usize = 512;
@@ -307,56 +310,6 @@ impl KeyMap {
     pub(super) fn brief_entry(&self, key: &[u8], now: PartitionTime) -> Option<Entry> {
         self.get(key).map(|slot| slot.entry(false, now))
     }
-
-    /// One page of the keys with a prefix, after the key `after` and before `until`, which also has the prefix.
-    pub(super) fn page(
-        &self,
-        prefix: &[u8],
-        after: &[u8],
-        until: Option<&[u8]>,
-        limit: u32,
-        now: PartitionTime,
-    ) -> Answer {
-        let limit = limit.min(MAX_SCAN_ENTRIES) as usize;
-        let beginning = after.is_empty() || after < prefix;
-        let from = if beginning { prefix } else { after };
-        let mut rest = self
-            .items
-            .range(from, beginning)
-            .map(PackedItem::parts)
-            .take_while(|(key, _)| key.starts_with(prefix) && until.is_none_or(|until| *key < until))
-            .peekable();
-        let mut entries = Vec::new();
-        let mut bytes = 0;
-        while entries.len() < limit
-            && bytes <= MAX_SCAN_BYTES
-            && let Some((key, slot)) = rest.next()
-        {
-            let entry = slot.entry(true, now);
-            bytes += key.len() + entry.value.len();
-            entries.push((KeyBytes::from(key), entry));
-        }
-        Answer::Page { entries, more: until.is_some() || rest.peek().is_some() }
-    }
-
-    /// One page of the keys in the order of their checksums, if given only those of a kind.
-    pub(super) fn by_checksum(&self, from: u32, limit: u32, kind: Option<Kind>) -> Answer {
-        let limit = limit.min(MAX_SCAN_ENTRIES) as usize;
-        let (mut keys, mut bytes) = (Vec::new(), 0);
-        for (checksum, item) in self.items.by_checksum(from) {
-            let (key, slot) = item.parts();
-            if kind.is_some_and(|kind| kind != slot.kind) {
-                continue;
-            }
-            bytes += key.len();
-            // All keys of the first checksum are taken: the next page begins after it.
-            if checksum > from && (keys.len() >= limit || bytes > MAX_SCAN_BYTES) {
-                return Answer::Keys { keys, next: Some(checksum) };
-            }
-            keys.push(KeyBytes::from(key));
-        }
-        Answer::Keys { keys, next: None }
-    }
 }
 
 fn counter_of(key: &[u8]) -> usize {
@@ -370,6 +323,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::state_machine::PageSize;
 
     /// Keys that share much, little or nothing, and differ early, late, or only in trailing zeros.
     fn key() -> impl Strategy<Value = Vec<u8>> {
@@ -437,20 +391,19 @@ mod tests {
                 let all: Vec<_> = keys.iter().map(|(key, slot)| (key.to_vec(), slot.version.0)).collect();
                 prop_assert_eq!(all, plain.clone().into_iter().collect::<Vec<_>>());
                 prop_assert_eq!(keys.bytes(), plain.keys().map(|key| key.len() + value.len()).sum::<usize>());
-                let by_checksum: Vec<_> = keys.items.by_checksum(1 << 30).map(|(sum, item)| (sum, item.key())).collect();
+                let by_checksum: Vec<_> = keys.items.by_checksum(&prefix, 1 << 30).map(|(sum, item)| (sum, item.key())).collect();
                 let mut expected: Vec<_> = plain.keys().map(|key| (crc32c::crc32c(key), &key[..])).collect();
-                expected.retain(|(sum, _)| *sum >= 1 << 30);
+                expected.retain(|(sum, key)| *sum >= 1 << 30 && key.starts_with(&prefix));
                 expected.sort_unstable();
                 prop_assert_eq!(by_checksum, expected);
                 // A page of the keys with the one as prefix, after the other.
-                let Answer::Page { entries, more } = keys.page(&prefix, &key, None, 5, PartitionTime(0)) else {
-                    unreachable!("the query requests a page");
-                };
+                let range = KeyRange { prefix: &prefix, after: &key, until: None };
+                let (entries, next) = keys.page(range, PageSize::new(5, usize::MAX), true, PartitionTime(0));
                 let entries: Vec<_> =
                     entries.into_iter().map(|(key, entry)| (key.to_vec(), entry.version.0)).collect();
                 let follows = |other: &Vec<u8>| other.starts_with(&prefix) && (key.is_empty() || *other > key);
                 let expected: Vec<_> = plain.clone().into_iter().filter(|(other, _)| follows(other)).collect();
-                prop_assert_eq!(more, expected.len() > 5);
+                prop_assert_eq!(next.map(|(key, _)| key.to_vec()), expected.get(5).map(|(key, _)| key.clone()));
                 prop_assert_eq!(&entries[..], &expected[..expected.len().min(5)]);
             }
         }

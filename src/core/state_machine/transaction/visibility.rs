@@ -8,7 +8,8 @@
 use std::ops::Bound;
 
 use crate::mutation::{Mutation, planted};
-use crate::state_machine::{Answer, Database, Key, PartitionTime, Query, StateMachine};
+use crate::state_machine::kv::KeyRange;
+use crate::state_machine::{Answer, Key, PartitionTime, Query, StateMachine};
 
 impl StateMachine {
     /// Whether a committed part has pieces left.
@@ -27,8 +28,10 @@ impl StateMachine {
             Query::GetIn { key } | Query::GetCached { key, .. } | Query::Try { key, .. } => will_change(key),
             Query::Stamps { keys } | Query::GetMany { keys } => keys.iter().any(will_change),
             Query::Scan { .. }
+            | Query::List { .. }
             | Query::Keys { .. }
             | Query::KeysIn { .. }
+            | Query::KeysWith { .. }
             | Query::Names { .. }
             | Query::Sizes
             | Query::Contents => true,
@@ -62,20 +65,18 @@ impl StateMachine {
                 None
             }
             Query::Stamps { keys } if keys.iter().any(|key| self.key_locks.refuses_read(key)) => None,
-            Query::Scan { prefix, after, limit } => {
+            Query::Scan { prefix, after, .. } | Query::List { prefix, after, .. } => {
                 // The page ends before the first key that may just be changing.
                 let from =
                     if after < prefix { Bound::Included(&prefix[..]) } else { Bound::Excluded(&after[..]) };
                 let until = self.key_locks.first_unreadable(from).filter(|key| key.starts_with(prefix));
-                let page = self.keys[Database::FIRST].page(
-                    prefix,
-                    after,
-                    until,
-                    *limit,
-                    self.calendar.for_keys(now),
-                );
-                let waits = matches!(&page, Answer::Page { entries, more: true } if entries.is_empty());
-                (!waits).then(|| self.with_leases(prefix, page, now))
+                Some(self.page(query, KeyRange { prefix, after, until }, now)).filter(|page| match page {
+                    Answer::Page { entries, more: true } => !entries.is_empty(),
+                    Answer::Listed { entries, next: Some((next, _)) } => {
+                        !entries.is_empty() || until != Some(next)
+                    }
+                    _ => true,
+                })
             }
             query => Some(self.query_at(query, now)),
         }

@@ -235,6 +235,37 @@ async fn the_log_is_cut_when_snapshots_cover_it_and_its_files_are_reused() {
 }
 
 #[tokio::test]
+async fn an_idle_store_goes_on_asking_for_snapshots_until_its_log_is_short() {
+    let (_disk, dir) = in_memory();
+    let config = StoreConfig { seal_after: Duration::from_millis(10), ..small() };
+    let (store, _) = Store::open(&dir, SWARM, config, |_| {}).unwrap();
+    let sized = |partition, index, bytes| {
+        let state = StoredSnapshot { index, term: 1, header: Vec::new(), data: vec![7; bytes] };
+        Write::State { partition: PartitionId(partition), replica: ReplicaId(1), replaces_log: false, state }
+    };
+    // Beside a large snapshot, each of these partitions fills a segment of its own. Then that snapshot shrinks.
+    let appends = (1..=6).map(|partition| append(partition, 1, 1000));
+    let mut batch = 0;
+    for write in [sized(0, 1, 200_000)].into_iter().chain(appends).chain([sized(0, 2, 10)]) {
+        batch += 1;
+        store.submit(batch, vec![write]).unwrap();
+        persisted(&store, batch).await;
+    }
+    let mut asked = Vec::new();
+    while asked.len() < 4 {
+        let event = tokio::time::timeout(Duration::from_secs(30), store.next_event()).await;
+        if let Event::SnapshotNeeded(partitions) = event.expect("the log stays long") {
+            batch += 1;
+            store
+                .submit(batch, partitions.iter().map(|partition| sized(partition.0, 1000, 10)).collect())
+                .unwrap();
+            asked.extend(partitions.iter().map(|partition| partition.0));
+        }
+    }
+    assert_eq!(asked, [1, 2, 3, 4]);
+}
+
+#[tokio::test]
 async fn a_failed_sync_ends_the_store() {
     let (disk, dir) = in_memory();
     let (store, _) = open(&dir);

@@ -1,9 +1,10 @@
-//! How long writes wait at a node, and how many requests it refuses.
+//! How long writes wait at a node, how many requests it refuses, and what fills its memory.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Ask, Latency, Member};
 use crate::level::Level;
+use crate::state_machine::MemoryParts;
 use crate::time::Timestamp;
 use crate::wire::Refusal;
 
@@ -33,4 +34,6 @@ pub struct NodeLoad {
     pub refused: u64,
     /// How long each write since the start has waited, until it was proposed or refused.
     pub delays: Latency,
+    /// What the node's memory is used for.
+    pub memory: MemoryParts,
 }

@@ -75,7 +75,7 @@ use roundtable_core::replication::{
 };
 use roundtable_core::ring::{DomainName, Growth, Host, PartitionCount};
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{MemoryStatus, Message, Refusal, Response, StartPhase};
+use roundtable_core::wire::{MemoryStatus, Message, NodeLoad, Refusal, Response, StartPhase};
 use routing::WaitDeadlines;
 use stopping::Stops;
 use successors::Successors;
@@ -421,8 +421,9 @@ impl JoinedSwarm {
             self.peers.beat(due, now);
         }
         while let Some(request_id) = self.waits.pop_due(now) {
-            self.driver.cancel(request_id);
-            self.respond(request_id, Response::Unchanged, now);
+            let answer =
+                self.driver.end_wait(request_id).map(|answer| Response::Answer { answer, stale: false });
+            self.respond(request_id, answer.unwrap_or(Response::Unchanged), now);
         }
         self.exports.expire(now);
         if self.verifier.is_round_due(now) {
@@ -506,16 +507,16 @@ impl JoinedSwarm {
         self.members.check_invariants()
     }
 
-    pub(crate) fn admission(&self) -> &WriteAdmission {
-        &self.admission
-    }
-
     pub(crate) fn admission_mut(&mut self) -> &mut WriteAdmission {
         &mut self.admission
     }
 
     pub(crate) fn id(&self) -> SwarmId {
         self.id
+    }
+
+    pub(crate) fn load(&self, now: Timestamp) -> NodeLoad {
+        NodeLoad { memory: self.driver.memory_parts(), ..self.admission.load(now) }
     }
 
     /// For the simulator's checks.
@@ -645,6 +646,9 @@ impl JoinedSwarm {
                     self.leader_changed(partition, leader, now);
                 }
                 replication::Output::MemoryFull(full) => {
+                    if full {
+                        roundtable_core::log::warn!("what fills the memory: {}", self.driver.memory_parts());
+                    }
                     let event = if full { NodeEvent::MemoryFull } else { NodeEvent::MemoryNotFull };
                     self.outputs.push_back(Output::Event(event));
                 }

@@ -3,7 +3,7 @@
 //! **`SCAN`.** Any member can continue a scan that another one began, so the cursor itself says where: the partition
 //! and its depth, and the checksum of the next key within it. Each partition returns its keys in the order of their
 //! checksums. So a key that is there throughout is returned, whatever else is written or deleted meanwhile, and it may
-//! be returned twice.
+//! be returned twice. A partition looks only at the keys that begin as the pattern does.
 //!
 //! **`KEYS`** sees each partition at one moment: its leader keeps a listing until the last page is read.
 
@@ -23,7 +23,7 @@ use roundtable_core::id::PartitionId;
 use roundtable_core::level::{Level, UNFINISHED};
 use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::{
-    Answer, Database, DatabaseSize, KeyBytes, MAX_SCAN_ENTRIES, Operation, Query,
+    Answer, Database, DatabaseSize, KeyBytes, MAX_KEY_BYTES, MAX_SCAN_ENTRIES, Operation, Query,
 };
 
 /// Partitions that one command asks at the same time.
@@ -52,6 +52,21 @@ impl ScanCursor {
 
     fn number(self) -> u64 {
         u64::from(self.depth) << 48 | u64::from(self.partition) << 32 | u64::from(self.checksum)
+    }
+}
+
+/// The keys that a scan is about.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct KeysWanted<'a> {
+    pub(super) database: Database,
+    /// Released nodes also send keys without it.
+    pub(super) prefix: &'a [u8],
+    pub(super) kind: Option<Kind>,
+}
+
+impl From<Database> for KeysWanted<'_> {
+    fn from(database: Database) -> Self {
+        Self { database, prefix: &[], kind: None }
     }
 }
 
@@ -95,18 +110,29 @@ impl PipelineStore<'_> {
     async fn page(
         &self,
         place: PartitionRef,
-        database: Database,
+        KeysWanted { database, prefix, kind }: KeysWanted<'_>,
         from: u32,
         limit: u32,
-        kind: Option<Kind>,
     ) -> Result<Page, Error> {
-        let query = match database {
-            Database::FIRST => Query::Keys { from, limit, kind },
-            database => Query::KeysIn { database, from, limit, kind },
+        let client = &self.client()?;
+        let read = |part| async move {
+            if (1..=MAX_KEY_BYTES).contains(&prefix.len()) {
+                match client
+                    .read_at(part, Query::KeysWith { database, prefix: prefix.to_vec(), from, limit, kind })
+                    .await
+                {
+                    Err(Error::Unfinished) => {}
+                    answer => return answer,
+                }
+            }
+            let query = match database {
+                Database::FIRST => Query::Keys { from, limit, kind },
+                database => Query::KeysIn { database, from, limit, kind },
+            };
+            client.read_at(part, query).await
         };
-        let client = self.client()?;
         let (mut all, mut end) = (Vec::new(), None);
-        for answer in place.in_parts(|part| client.read_at(part, query.clone())).await? {
+        for answer in place.in_parts(read).await? {
             match answer {
                 Answer::Keys { keys, next } if next.is_none_or(|next| next > from) => {
                     all.extend(keys.into_iter().map(KeyBytes::into_vec));
@@ -125,10 +151,9 @@ impl PipelineStore<'_> {
     /// At least `count` keys, unless these are the last, and the next cursor.
     pub(super) async fn scan(
         &self,
-        database: Database,
+        wanted: KeysWanted<'_>,
         cursor: u64,
         count: usize,
-        kind: Option<Kind>,
     ) -> Result<(Vec<Vec<u8>>, u64), Error> {
         let view = self.client()?.known_view().await?;
         let begin = ScanCursor { depth: view.division().depth(), ..ScanCursor::default() };
@@ -141,9 +166,9 @@ impl PipelineStore<'_> {
         let limit = u32::try_from(count).unwrap_or(MAX_SCAN_ENTRIES).clamp(MIN_PAGE_KEYS, MAX_SCAN_ENTRIES);
         let places = (at.partition..).map_while(|number| view.numbered(at.depth, PartitionId(number)));
         let mut places = places.collect::<Vec<_>>().into_iter();
-        let first = places.next().map(|place| self.page(place, database, at.checksum, limit, kind));
+        let first = places.next().map(|place| self.page(place, wanted, at.checksum, limit));
         // Partitions with few keys: several in one answer.
-        let others = stream::iter(places).map(|place| self.page(place, database, 0, limit, kind));
+        let others = stream::iter(places).map(|place| self.page(place, wanted, 0, limit));
         let mut pages = stream::iter(first).buffered(1).chain(others.buffered(PARALLEL_PARTITIONS));
         while let Some((more, next)) = pages.next().await.transpose()? {
             keys.extend(more);
@@ -238,7 +263,7 @@ impl PipelineStore<'_> {
                 return Ok(None);
             };
             for from in [rand::random(), 0] {
-                if let Some(key) = self.page(place, database, from, 1, None).await?.0.pop() {
+                if let Some(key) = self.page(place, database.into(), from, 1).await?.0.pop() {
                     return Ok(Some(key));
                 }
             }
@@ -250,7 +275,7 @@ impl PipelineStore<'_> {
     async fn any_name(&self, place: PartitionRef, only: Option<Database>) -> Result<Option<Vec<u8>>, Error> {
         let mut database = only.unwrap_or_default();
         loop {
-            let name = self.page(place, database, 0, 1, None).await?.0.pop();
+            let name = self.page(place, database.into(), 0, 1).await?.0.pop();
             if name.is_some() || only.is_some() {
                 return Ok(name);
             }

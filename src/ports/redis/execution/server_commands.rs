@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use tokio::time::timeout;
 
-use super::keyspace::{PARALLEL_PARTITIONS, total};
+use super::keyspace::{KeysWanted, PARALLEL_PARTITIONS, total};
 use super::store::PipelineStore;
 use crate::redis::failure::ExecFailure;
 use crate::redis::plan::ServerCommand;
@@ -25,7 +25,13 @@ impl PipelineStore<'_> {
         let channels = &self.shared.channels;
         Ok(match command {
             ServerCommand::Scan { database, cursor, count, pattern, kind } => {
-                let (mut keys, next) = self.scan(database, cursor, count, kind).await?;
+                let (mut keys, next) = self
+                    .scan(
+                        KeysWanted { database, prefix: glob::literal_prefix(&pattern), kind },
+                        cursor,
+                        count,
+                    )
+                    .await?;
                 keys.retain(|key| glob::matches(&pattern, key));
                 Reply::Array(vec![Reply::bulk(next.to_string()), names(keys)])
             }

@@ -9,7 +9,7 @@ use super::MAX_CANDIDATES;
 use super::line_end::Live;
 use crate::connect::{self, Client, Target};
 use crate::options::variables;
-use roundtable_client::client::Error;
+use roundtable_client::client::{Error, ListOptions};
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::view::{name, plain_address, standing};
 
@@ -41,7 +41,10 @@ async fn collect(
         Some(connection.client().erased().with_deadline(target.timeout))
     };
     match kind {
-        Live::Keys => take(typed, client().await?.scan_any(typed.as_bytes(), &[]), names).await,
+        Live::Keys => {
+            let options = ListOptions { names_only: true, ..ListOptions::default() };
+            take(typed, client().await?.list_keys(typed.as_bytes(), options), names).await
+        }
         Live::Locks => take(typed, client().await?.locks(), names).await,
         Live::Datasets => take(typed, client().await?.datasets(), names).await,
         Live::Members => members(typed, &client().await?, names).await,

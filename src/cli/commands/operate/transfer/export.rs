@@ -16,7 +16,7 @@ use crate::connect::{Client, Target, connect};
 use crate::output::exit::Failure;
 use crate::output::progress::counting;
 use crate::output::render::Output;
-use roundtable_client::client::{Error, unexpected};
+use roundtable_client::client::{Error, ListOptions, unexpected};
 use roundtable_client::report::plural::counted;
 use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
 use roundtable_core::state_machine::collection::{Action, AnyEntry, Head, MAX_NAMED, Span};
@@ -105,7 +105,8 @@ async fn print(
 ) -> Result<(), Failure> {
     for database in databases {
         if *database == Database::FIRST {
-            let mut entries = client.scan_any(prefix, &[]);
+            let mut entries =
+                client.list_keys(prefix, ListOptions { limit: Some(usize::MAX), ..ListOptions::default() });
             while let Some((name, entry)) = entries.try_next().await? {
                 print_entry(client, &name.into(), &entry, lines).await?;
             }

@@ -37,7 +37,7 @@ use held::Held;
 use line::{COMMANDS, ChatInput, WriteCondition, check_name};
 use people::People;
 use room::{Listener, PRESENCE_EVERY, Room};
-use roundtable_client::client::{Error, Outcome};
+use roundtable_client::client::{Error, ListOptions, Outcome};
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::may_stop::statuses;
 use roundtable_client::report::members::MemberDetails;
@@ -468,14 +468,20 @@ async fn stay(room: Room, nick: watch::Receiver<String>, from: u64) {
 async fn scan(client: &Client, prefix: String) -> Result<String, Error> {
     let own = room::PREFIX.as_bytes();
     let mut skips_own = !prefix.starts_with(room::PREFIX);
-    let mut entries = client.scan_any(prefix.as_bytes(), &[]);
+    let list = |after| {
+        client.list_keys(
+            prefix.as_bytes(),
+            ListOptions { after, limit: Some(MAX_SHOWN + 1), ..ListOptions::default() },
+        )
+    };
+    let mut entries = list(Vec::new());
     let mut lines = Vec::new();
     while lines.len() <= MAX_SHOWN
         && let Some((key, entry)) = entries.try_next().await?
     {
         if skips_own && key.starts_with(own) {
             // Rooms have names in UTF-8, which never has this byte.
-            entries = client.scan_any(prefix.as_bytes(), &[own, b"\xff"].concat());
+            entries = list([own, b"\xff"].concat());
             skips_own = false;
         } else {
             lines.push(format!("{}\t{}\t{}", visible(&key), entry.version, visible(&readable(&entry))));

@@ -1,0 +1,195 @@
+//! Lists the keys with a prefix: for scans, pages, counts, deletes, exports, and the start of watches.
+//!
+//! **Problem.** Keys are spread by their hash, so each partition holds a part of any range. A full page of each would be
+//! thousands of keys, also for a caller that wants ten.
+//!
+//! **Method.** The caller says how large a page may be, and the page names the key that follows it, with its size. So a
+//! listing knows where each partition goes on without holding any of its keys. The memory for pages comes from a
+//! [`ListBudget`], which all listings of a port share. `sorted` merges the pages; a watch takes them as they come.
+
+mod budget;
+mod sorted;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio::sync::Semaphore;
+
+pub use budget::ListBudget;
+pub(crate) use budget::Room;
+pub use sorted::ListOptions;
+pub(crate) use sorted::sorted;
+
+use crate::handle::{Client, Error};
+use crate::routing::call::unexpected;
+use crate::routing::map::{self, PartitionRef};
+use roundtable_core::state_machine::{Answer, Entry, MAX_SCAN_BYTES, PageSize, Query};
+
+/// The first pages of all partitions together, for a caller that takes them as they come. They need no budget, and most
+/// prefixes have no more.
+const FIRST_PAGES_BYTES: usize = 64 * 1024;
+/// The assumed size of an entry of a released node, until one is known.
+const GUESSED_BYTES: usize = 1024;
+
+/// Where the list of one partition goes on.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Rest {
+    /// The last key that was listed; empty: none.
+    pub(crate) after: Vec<u8>,
+    /// No key was between `after` and this one; empty: the partition was not asked yet.
+    next: Vec<u8>,
+    /// The size of the next entry, as far as it is known.
+    next_bytes: usize,
+}
+
+impl Rest {
+    fn is_asked(&self) -> bool {
+        !self.next.is_empty()
+    }
+
+    /// The least size of the next page. With the margin, a value that keeps growing soon fits.
+    fn needed(&self) -> usize {
+        self.next_bytes + self.next_bytes / 4
+    }
+}
+
+/// The next keys of one partition, of all kinds and in order.
+#[derive(Debug, Default)]
+pub(crate) struct Page {
+    pub(crate) entries: Vec<(Vec<u8>, Entry)>,
+    /// `None`: this was the last page.
+    pub(crate) rest: Option<Rest>,
+    /// The budget of its entries, unless the caller has reserved that.
+    pub(crate) room: Option<Room>,
+}
+
+impl Page {
+    /// The room that a caller keeps while it passes the entries on. The first is on its way at once.
+    pub(crate) fn hand_over(&mut self) -> Option<Room> {
+        let mut room = self.room.take()?;
+        room.release(self.entries.first().map_or(0, bytes_of));
+        Some(room)
+    }
+}
+
+fn bytes_of((key, entry): &(Vec<u8>, Entry)) -> usize {
+    PageSize::of_entry(key, entry.value.len())
+}
+
+/// Reads the pages of one listing.
+#[derive(Debug)]
+pub(crate) struct Lister {
+    client: Client,
+    prefix: Vec<u8>,
+    with_values: bool,
+    budget: ListBudget,
+    /// One for each page of [`Lister::next_page`] that is on its way or held.
+    turns: Arc<Semaphore>,
+    /// A node has refused [`Query::List`].
+    meets_released: AtomicBool,
+}
+
+impl Lister {
+    pub(crate) fn new(client: &Client, prefix: Vec<u8>, with_values: bool, budget: ListBudget) -> Self {
+        let (client, turns) =
+            (client.of_all_kinds().telling_unfinished(), Semaphore::new(budget.turns()).into());
+        Self { client, prefix, with_values, budget, turns, meets_released: AtomicBool::new(false) }
+    }
+
+    /// The next page of one of so many partitions, as large as the budget allows.
+    pub(crate) async fn next_page(
+        &self,
+        place: PartitionRef,
+        rest: &Rest,
+        partitions: usize,
+    ) -> Result<Page, Error> {
+        if !rest.is_asked() {
+            return self.page(place, rest, PageSize::new(usize::MAX, FIRST_PAGES_BYTES / partitions)).await;
+        }
+        let turn = Arc::clone(&self.turns).acquire_owned().await.ok();
+        let mut room = self.budget.reserve(rest.needed(), MAX_SCAN_BYTES).await.with_turn(turn);
+        let page = self.page(place, rest, PageSize::new(usize::MAX, room.bytes())).await?;
+        room.shrink(page.entries.iter().map(bytes_of).sum());
+        Ok(Page { room: Some(room), ..page })
+    }
+
+    /// The next page of a partition. Fails with [`Error::Split`] if that is split.
+    pub(crate) async fn page(&self, place: PartitionRef, rest: &Rest, size: PageSize) -> Result<Page, Error> {
+        if self.meets_released.load(Ordering::Relaxed) {
+            return self.page_of_released(place, rest, size).await;
+        }
+        let (prefix, after, with_values) = (self.prefix.clone(), rest.after.clone(), self.with_values);
+        let (entries, next) =
+            match self.client.read_at(place, Query::List { prefix, after, size, with_values }).await {
+                Ok(Answer::Listed { entries, next }) => (entries, next),
+                Ok(_) => return Err(unexpected()),
+                Err(Error::Unfinished) => {
+                    self.meets_released.store(true, Ordering::Relaxed);
+                    return self.page_of_released(place, rest, size).await;
+                }
+                Err(error) => return Err(error),
+            };
+        // A page that makes no progress would be requested forever.
+        let is_stuck = match (entries.first(), &next) {
+            (Some((first, _)), _) => first[..] <= rest.after[..],
+            (None, next) => size.entries > 0 && next.as_ref().is_some_and(|(_, bytes)| *bytes <= size.bytes),
+        };
+        if is_stuck {
+            return Err(unexpected());
+        }
+        let entries: Vec<_> = entries.into_iter().map(|(key, entry)| (key.into_vec(), entry)).collect();
+        let after = entries.last().map_or(&rest.after, |(key, _)| key);
+        let rest = next.map(|(next, bytes)| Rest {
+            after: after.clone(),
+            next: next.into_vec(),
+            next_bytes: bytes as usize,
+        });
+        Ok(Page { entries, rest, room: None })
+    }
+
+    /// Before level 6, a node limits a page only by its number of entries, always sends values, and doesn't name the next key.
+    async fn page_of_released(
+        &self,
+        place: PartitionRef,
+        rest: &Rest,
+        size: PageSize,
+    ) -> Result<Page, Error> {
+        let each = if rest.next_bytes == 0 { GUESSED_BYTES } else { rest.next_bytes };
+        let limit = PageSize::new(size.bytes as usize / each, 0).entries.min(size.entries).max(1);
+        let (entries, more) = self.client.page_of(place, &self.prefix, &rest.after, limit).await?;
+        let rest = entries.last().filter(|_| more).map(|(last, _)| Rest {
+            after: last.clone(),
+            next: [last, &[0][..]].concat(),
+            next_bytes: entries.iter().map(bytes_of).sum::<usize>() / entries.len(),
+        });
+        Ok(Page { entries, rest, room: None })
+    }
+}
+
+impl Client {
+    /// The next keys of one partition that begin with `prefix`, in order, and whether more follow; from a node of any
+    /// level. Passes over envelopes, unless the client takes them. Only the last page can be empty.
+    #[doc(hidden)]
+    pub async fn page_of(
+        &self,
+        place: PartitionRef,
+        prefix: &[u8],
+        after: &[u8],
+        limit: u32,
+    ) -> Result<map::Page<Entry>, Error> {
+        let read =
+            |answer| if let Answer::Page { entries, more } = answer { Some((entries, more)) } else { None };
+        let (client, mut after) = (self.of_all_kinds(), after.to_vec());
+        loop {
+            let query = Query::Scan { prefix: prefix.to_vec(), after: after.clone(), limit };
+            let (mut entries, more) = client.read_page(place, &after, &query, read).await?;
+            after = entries.last().map(|(key, _)| key.clone()).unwrap_or_default();
+            entries.retain(|(_, entry)| self.can_show(entry));
+            if !entries.is_empty() || !more {
+                return Ok((entries, more));
+            }
+        }
+    }
+}

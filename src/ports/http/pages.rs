@@ -1,0 +1,120 @@
+//! A page of keys as JSON. It is made as fast as its client reads, so a slow one holds little memory.
+
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt as _, TryStreamExt as _};
+use hyper::StatusCode;
+use hyper::body::Bytes;
+use serde_json::json;
+
+use super::HttpState;
+use super::request::Parameters;
+use super::response::{Answer, Body, JSON, Problem, whole};
+use roundtable_client::client::{Client, Error, ListOptions};
+use roundtable_client::report::json::entry_json;
+use roundtable_core::state_machine::collection::AnyEntry;
+
+/// Keys in a page, if the request does not say how many.
+const DEFAULT_PAGE: usize = 100;
+/// Most keys in a page.
+const MAX_PAGE: usize = 1000;
+/// A page ends with the key that takes it over this many bytes.
+const MAX_PAGE_BYTES: usize = 4 * 1024 * 1024;
+/// A piece of the answer ends with the key that takes it over this many bytes.
+const PIECE_BYTES: usize = 64 * 1024;
+
+/// A page of keys, in the order of their bytes.
+pub(super) async fn list(
+    site: &HttpState,
+    client: &Client,
+    mut parameters: Parameters,
+) -> Result<Answer, Problem> {
+    let prefix = parameters.bytes("prefix").unwrap_or_default();
+    let after = match parameters.parsed("page", from_hex)? {
+        Some(last) => last,
+        None => parameters.bytes("after").unwrap_or_default(),
+    };
+    let left = parameters.number("limit")?.unwrap_or(DEFAULT_PAGE).clamp(1, MAX_PAGE);
+    parameters.finish()?;
+    // One more shows whether a page follows.
+    let options = ListOptions { after, limit: Some(left + 1), names_only: false, budget: site.lists.clone() };
+    let mut page = KeyPage { entries: Some(client.list_keys(&prefix, options)), left, bytes: 0, last: None };
+    let mut first = br#"{"entries":["#.to_vec();
+    page.add_piece(&mut first).await?;
+    if page.entries.is_none() {
+        return Ok(whole(StatusCode::OK, JSON, first));
+    }
+    let rest = stream::unfold(page, async |mut page| {
+        page.entries.as_ref()?;
+        let mut piece = Vec::new();
+        // The status is sent, so the page ends early. If the error lasts, the next page gets it.
+        if page.add_piece(&mut piece).await.is_err() {
+            page.end(&mut piece, true);
+        }
+        Some((Bytes::from(piece), page))
+    });
+    let mut answer = whole(StatusCode::OK, JSON, Bytes::new());
+    *answer.body_mut() = Body::Stream(stream::iter([first.into()]).chain(rest).boxed());
+    Ok(answer)
+}
+
+type AnyEntries = BoxStream<'static, Result<(Vec<u8>, AnyEntry), Error>>;
+
+/// A page that is being written.
+struct KeyPage {
+    /// `None`: it has ended.
+    entries: Option<AnyEntries>,
+    /// Keys that it may still get.
+    left: usize,
+    /// Bytes of its keys and values so far.
+    bytes: usize,
+    last: Option<Vec<u8>>,
+}
+
+impl KeyPage {
+    async fn add_piece(&mut self, text: &mut Vec<u8>) -> Result<(), Error> {
+        while text.len() <= PIECE_BYTES
+            && let Some(entries) = &mut self.entries
+        {
+            match entries.try_next().await? {
+                Some((key, entry)) if self.left > 0 && self.bytes <= MAX_PAGE_BYTES => {
+                    (self.left, self.bytes) = (self.left - 1, self.bytes + key.len() + entry.value.len());
+                    text.extend(self.last.is_some().then_some(b','));
+                    text.extend_from_slice(entry_json(&key, &entry).to_string().as_bytes());
+                    self.last = Some(key);
+                }
+                more => self.end(text, more.is_some()),
+            }
+        }
+        Ok(())
+    }
+
+    fn end(&mut self, text: &mut Vec<u8>, has_more: bool) {
+        // The cursor is hexadecimal, so that it needs no escaping in a URL.
+        let next = self.last.take().filter(|_| has_more).map(|last| HEXLOWER.encode(&last));
+        text.extend_from_slice(format!("],\"next\":{}}}\n", json!(next)).as_bytes());
+        self.entries = None;
+    }
+}
+
+/// Reads hexadecimal text.
+fn from_hex(text: &str) -> Result<Vec<u8>, String> {
+    HEXLOWER_PERMISSIVE
+        .decode(text.as_bytes())
+        .map_err(|_| "give `next` of the page before, as it is".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_client_changes_where_a_list_goes_on() {
+        let key = b"a b/\xc3\xa9?&+%\0~";
+        assert!(HEXLOWER.encode(key).bytes().all(|letter| letter.is_ascii_alphanumeric()));
+        assert_eq!(from_hex(&HEXLOWER.encode(key)), Ok(key.to_vec()));
+        for wrong in ["a", "0g", "user%3A42", "+1"] {
+            assert!(from_hex(wrong).is_err(), "{wrong}");
+        }
+    }
+}
