@@ -65,8 +65,8 @@ workloads! {
     "commands that a node runs at once", MAX_SLOTS, |_| 32, commands;
     "requests that wait for one shard", 1024, |_| 32, requests;
     "shards of a pool", 4096, |_| 32, shards;
-    // Each computes a ring of all, so one machine runs a quarter of the limit.
-    "members of a pool", MAX_HOLDERS as usize / 4, |_| 32, members;
+    // Each computes a ring of all, so one machine runs an eighth of the limit.
+    "members of a pool", MAX_HOLDERS as usize / 8, |_| 32, members;
     "members of pools at one node", 4096, |_| 32, pools;
     "partitions", 4096, |count| count, partitions;
     "valid tickets", 1024, |_| 32, tickets;
