@@ -143,17 +143,20 @@ fn exist(answer: &Answer, mut all: usize) -> bool {
 
 /// Repeats a query; `None`: watches the partition. It must see the keys both present and absent.
 async fn read(client: Client, place: PartitionRef, all: usize, query: Option<Query>, end: CancellationToken) {
-    let (mut seen, mut after) = (BTreeSet::new(), None);
+    let (mut seen, mut after, mut has_begun) = (BTreeSet::new(), None, false);
     while !end.is_cancelled() {
         let answer = match &query {
             Some(query) => client.read_at(place, query.clone()).await.ok(),
             None => client.wait_at(place, Watch::Prefix { prefix: Vec::new(), after }).await.ok().flatten(),
         };
-        if let Some(Answer::Changes { position, .. }) = answer {
-            after = Some(position);
+        let mut is_whole = true;
+        if let Some(Answer::Changes { position, changes }) = &answer {
+            after = Some(*position);
+            // A watch may begin between two pieces. It then lists the keys, and its first changes only repeat some.
+            is_whole = !std::mem::replace(&mut has_begun, changes.is_none())
+                && changes.as_ref().is_some_and(|it| !it.is_empty());
         }
-        let is_news = |answer: &Answer| !matches!(answer, Answer::Changes { changes, .. } if changes.as_ref().is_none_or(Vec::is_empty));
-        seen.extend(answer.filter(is_news).map(|answer| exist(&answer, all)));
+        seen.extend(answer.filter(|_| is_whole).map(|answer| exist(&answer, all)));
         sleep(5 * TICK).await;
     }
     assert_eq!(seen.len(), 2, "{query:?}");
