@@ -43,10 +43,10 @@ fn a_closed_pipe_ends_no_node() {
 #[ignore = "slow"]
 fn a_watch_lists_all_keys_for_a_reader_that_pauses_longer_than_its_timeout() {
     let mut lab = Lab::this_machine();
-    lab.up_with(0, &["--partitions", "4"]);
+    lab.up_with(0, &["--partitions", "32"]);
     lab.ready(0);
-    let fill = r#"for n in $(seq 24); do head -c 500000 /dev/zero | tr '\0' v | "$0" put "big/$n" - --timeout 60s >/dev/null; done"#;
+    let fill = r#"for n in $(seq 48); do head -c 500000 /dev/zero | tr '\0' v | "$0" put "big/$n" - --timeout 60s >/dev/null; done"#;
     lab.script(0, fill);
-    let lines = lab.script(0, r#""$0" watch --prefix big/ --count 24 | { sleep 11; wc -l; }"#);
-    assert_eq!(lines.trim(), "24");
+    let lines = lab.script(0, r#""$0" watch --prefix big/ --count 48 | { sleep 11; wc -l; }"#);
+    assert_eq!(lines.trim(), "48");
 }
