@@ -842,6 +842,7 @@ fn signals(core: &Core) -> NodeSignals {
     NodeSignals {
         events: broadcast::channel(EVENT_QUEUE).0,
         swarm: watch::channel(core.swarm_id()).0,
+        entered: watch::channel(core.swarm_id()).0,
         without_data: false.into(),
         left: CancellationToken::new(),
         stop: CancellationToken::new(),

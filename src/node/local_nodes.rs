@@ -57,7 +57,7 @@ impl LocalNodes {
 
     /// Registers the node's stage and helps it into its swarm, until the future is dropped or the node ends.
     pub(super) async fn run(mut self, signals: Arc<NodeSignals>, inputs: mpsc::Sender<Input>) {
-        let mut swarm = signals.swarm.subscribe();
+        let mut swarm = signals.entered.subscribe();
         let mut access = self.net.watch_access();
         let mut waiting_since = Some(Instant::now());
         let mut last_look = Instant::now();

@@ -74,6 +74,8 @@ pub(super) struct NodeSignals {
     pub(super) events: broadcast::Sender<NodeEvent>,
     /// The swarm, once there is one.
     pub(super) swarm: watch::Sender<Option<SwarmId>>,
+    /// The same from the moment of entry, before the node has chosen its weight.
+    pub(super) entered: watch::Sender<Option<SwarmId>>,
     /// Set once the node has been a member without data: from then on it creates no swarm.
     pub(super) without_data: AtomicBool,
     /// Set when the node has left its swarm.
@@ -577,6 +579,8 @@ impl Runtime {
         if self.sealing.take_if(|swarm| Some(*swarm) != self.core.swarm_id()).is_some() {
             self.attempts.abort_all();
         }
+        let entered = self.core.swarm_id();
+        self.signals.entered.send_if_modified(|known| std::mem::replace(known, entered) != entered);
         let swarm = self.core.joined_swarm();
         if std::mem::replace(&mut self.swarm, swarm) != swarm {
             self.signals.swarm.send_replace(swarm);

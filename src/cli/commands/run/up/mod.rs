@@ -414,7 +414,9 @@ impl Up {
         let notes = join(note_other_count(&node, self.replicas), warn_if_out_of_reach(&node));
         let mut notes = std::pin::pin!(notes.fuse());
         let arrival = async {
-            node.in_swarm().await.inspect(|swarm| self.arrive(&node, *swarm, target));
+            if let Some(swarm) = node.in_swarm().await {
+                self.arrive(&node, swarm, target).await;
+            }
             background::report_ready(&node).await;
         };
         let ready =
@@ -437,7 +439,7 @@ impl Up {
                             service.note(&node, &event);
                         }
                         if let NodeEvent::Created(swarm) | NodeEvent::Joined(swarm) | NodeEvent::Resumed(swarm) = event {
-                            self.arrive(&node, swarm, target);
+                            self.arrive(&node, swarm, target).await;
                         }
                         printer.print(&event, output)?;
                         match event {

@@ -4,6 +4,9 @@
 //! `login --use` leads it to the data of another.
 
 use std::cell::Cell;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
 
 use super::Up;
 use crate::connect::Target;
@@ -13,10 +16,14 @@ use crate::connect::known::{Known, Swarm};
 use crate::machine::state;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::note;
-use roundtable_client::connection::rendezvous::Registration;
+use roundtable_client::connection::rendezvous::{RegisteredStage, Registration, running_here};
 use roundtable_client::net::Secret;
 use roundtable_core::id::SwarmId;
 use roundtable_node::{DEFAULT_SWARM, Node};
+
+/// How long a node may take to register the swarm that it has entered. It fails if the runtime directory is full.
+const REGISTER_LIMIT: Duration = Duration::from_secs(2);
+const REGISTER_POLL: Duration = Duration::from_millis(5);
 
 /// What was known of the swarms before the node's start.
 #[derive(Debug, Default)]
@@ -76,7 +83,8 @@ impl Up {
     }
 
     /// Settles the current swarm after the node has entered one. Acts once for each swarm.
-    pub(super) fn arrive(&self, node: &Node, id: SwarmId, target: &Target) {
+    pub(super) async fn arrive(&self, node: &Node, id: SwarmId, target: &Target) {
+        registered(node, target).await;
         let left = self.meant.entered.replace(Some(id));
         if left == Some(id) {
             return;
@@ -102,5 +110,14 @@ impl Up {
         };
         let known = Known::read(target.runtime_dir.as_deref(), Some((node.id(), id)));
         target.adopt_swarm(known.with_id(id).unwrap_or(&Swarm::named(node.swarm_name())), &known);
+    }
+}
+
+/// Waits until the registration of a member shows its swarm. Commands find the node only from then on.
+async fn registered(node: &Node, target: &Target) {
+    let (id, until) = (node.id().to_string(), Instant::now() + REGISTER_LIMIT);
+    let is_behind = |it: &Registration| it.node == id && !matches!(it.stage, RegisteredStage::Member(_));
+    while running_here(target.runtime_dir.as_deref(), node.swarm_name()).iter().any(is_behind) && Instant::now() < until {
+        sleep(REGISTER_POLL).await;
     }
 }
