@@ -261,7 +261,7 @@ by_task! {
     swarm: GrowError KeyPlacement KeyRule Level MemberState MemberView MemoryStatus NodeId NodeProgram NodeStatus ParseIdError PartitionId
         PartitionStatus StorageStatus SwarmId SwarmState SwarmView UpgradeError UpgradeStatus;
     /// [`Client::backup`] and [`Client::restore`].
-    backups: BackupError BackupProgress BackupSummary FileError RESTORE_LEAP RestoreError RestoreProgress RestoreSummary;
+    backups: BackupError BackupProgress BackupSummary FileError RESTORE_LEAP RestoreError RestoreProgress RestoreSummary RestoredTickets;
     /// How a [`Client`] reaches the swarm: its type parameter. Most programs keep a plain `Client`, and need none of these.
     transport: AnyRpc Erasable Net NodeRpc Rpc;
 }

@@ -55,7 +55,8 @@ mod transactions;
 #[cfg_attr(doc, doc(hidden))]
 pub mod client {
     pub use crate::admin::access::AccessChanged;
-    pub use crate::admin::access::Bearer;
+    pub use crate::admin::access::{Bearer, RestoredTickets};
+    pub use crate::locks::LOCK_DELAY;
     pub use crate::admin::grow::GrowError;
     pub use crate::admin::upgrade::{NodeProgram, UpgradeError, UpgradeStatus};
     #[doc(hidden)]
@@ -119,7 +120,7 @@ pub mod api {
         KeyChange, KeyError, KeyErrorKind, Kind, Leader, Leadership, LimitError, List, Lock, LockError,
         LockGuard, LockMode, LockView, MAX_DEADLINE, Mirror, MirrorBuilder, MirrorChange, NodeProgram,
         Outcome, RESTORE_LEAP, Registration, RegistrationBuilder, RestoreError, RestoreProgress,
-        RestoreSummary, RwLock, Semaphore, Set, SortedSet, Take, Transaction, TransactionError, Update,
+        RestoreSummary, RestoredTickets, RwLock, Semaphore, Set, SortedSet, Take, Transaction, TransactionError, Update,
         UpgradeError, UpgradeStatus, Values,
     };
     pub use crate::client::{

@@ -194,6 +194,12 @@ pub enum Mutation {
     WritesWaitInOneLine,
     /// A leader proposes each attempt of a write.
     RetryProposedAgain,
+    /// A recovery or a restore keeps the grants that it knows of, and grants all other locks at once.
+    GrantsOutliveGeneration,
+    /// The lock delay is always the default lease.
+    LongLeaseForgotten,
+    /// A swarm in memory counts its versions from 0.
+    MemoryCountsAnew,
 }
 
 /// Whether this fault is planted on this thread.

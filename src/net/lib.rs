@@ -199,6 +199,11 @@ pub trait Inbound: Send + Sync + 'static {
     fn request(&self, from: NodeId, body: Bytes, respond: Responder, unhandled: Unhandled);
     /// A one-way message.
     fn message(&self, from: NodeId, body: Bytes, unhandled: Unhandled);
+    /// Whether this process restores a backup, and takes no link until that is complete.
+    #[doc(hidden)]
+    fn is_restoring(&self) -> bool {
+        false
+    }
 }
 
 /// A snapshot of a link.

@@ -16,6 +16,7 @@ use super::data::{BLOCKS, Data, LastStart, OpenedData, PreviousSwarm};
 use super::inbox::{Inlet, inlet};
 use super::local_nodes::LocalNodes;
 use super::machine::{self, MIN_MEMORY_LIMIT, Machine, Shares};
+use super::restoring::{Restoring, missing_backup};
 use super::runtime::{NodeSignals, Runtime};
 use super::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES, Node, Parts, StartError};
 use crate::protocol::{Core, CoreConfig, Creation, Seeds, TakesData};
@@ -84,6 +85,7 @@ pub struct NodeBuilder {
     join: Vec<Hidden<String>>,
     expect: Option<NonZeroUsize>,
     only_joins: bool,
+    backup: Option<u128>,
     announce: Vec<String>,
     mdns: Option<bool>,
     partitions: u32,
@@ -137,6 +139,7 @@ impl Default for NodeBuilder {
             join: Vec::new(),
             expect: None,
             only_joins: false,
+            backup: None,
             announce: Vec::new(),
             mdns: None,
             partitions: DEFAULT_PARTITIONS,
@@ -238,6 +241,13 @@ impl NodeBuilder {
     #[doc(hidden)]
     pub fn only_joining(mut self) -> Self {
         self.only_joins = true;
+        self
+    }
+
+    /// Founds a swarm for the backup with this id, and lets nobody in until [`Node::end_restore`].
+    #[doc(hidden)]
+    pub fn restoring(mut self, backup: u128) -> Self {
+        self.backup = Some(backup);
         self
     }
 
@@ -408,6 +418,7 @@ impl NodeBuilder {
             Some(OpenedData { data, identity, swarm }) => (Some(data), identity, swarm),
             None => (None, Identity::generate(), None),
         };
+        self.backup = missing_backup(self.data_dir.as_deref(), self.backup)?;
         let kept_swarm = kept.as_ref().map(|kept| kept.resume.swarm);
         let swarm = self.swarm_name(&tickets, kept.as_ref())?;
         let before = data.as_ref().filter(|_| kept.is_some()).and_then(Data::last_start);
@@ -430,6 +441,7 @@ impl NodeBuilder {
         let (work, assignments) = WorkQueue::new();
         let (inlet, inbox) = inlet(blocks, work, memory_limit);
         inlet.invitations.set_swarm(&swarm, kept_swarm);
+        inlet.restoring.begin(self.backup, data.as_ref().map(Data::directory));
         let config = NetConfig {
             secret: secret.clone(),
             access: kept.as_ref().and_then(|kept| Some(kept.access.clone()?.resume(secret.as_ref()?))),
@@ -443,7 +455,7 @@ impl NodeBuilder {
 
         let (listening, addresses) = (net.listen_addresses(), net.announced_addresses());
         if let Some(data) = &data {
-            self.keep_options(data, &self.this_start(before, &reach, &listening))?;
+            self.keep_options(data, &self.this_start(before, &reach, &listening), kept.is_none())?;
         }
         let ticket = Ticket::of_node(&swarm, kept_swarm, secret.as_ref(), &addresses).to_string().into();
         let core_config = CoreConfig {
@@ -488,6 +500,7 @@ impl NodeBuilder {
             swarm,
             has_mdns: self.has_mdns(&reach),
             owns_process: self.owns_process,
+            restoring: Arc::clone(&inlet.restoring),
             reach,
             runtime,
             assignments,
@@ -510,6 +523,9 @@ impl NodeBuilder {
 
     /// Whether the node may create the swarm.
     fn creation(&self, tickets: &[Ticket], is_registered: bool) -> Creation {
+        if self.backup.is_some() {
+            return Creation::AtOnce;
+        }
         if self.only_joins {
             return Creation::Never;
         }
@@ -642,7 +658,10 @@ impl NodeBuilder {
         reached.map_err(|error| StartError::Address(error.to_string()))
     }
 
-    fn keep_options(&self, data: &Data, start: &LastStart) -> Result<(), StartError> {
+    fn keep_options(&self, data: &Data, start: &LastStart, is_new: bool) -> Result<(), StartError> {
+        if is_new {
+            Restoring::record(data.directory(), self.backup)?;
+        }
         data.keep_start(start)?;
         data.keep_announced(&self.announce)?;
         Ok(data.keep_weightless(self.weight == Some(0))?)
@@ -732,6 +751,10 @@ impl NodeBuilder {
     async fn open_data(&self, store: StoreConfig) -> Result<Option<OpenedData>, StartError> {
         super::ending::released(self.data_dir.as_deref(), self.port).await;
         let Some(path) = self.data_dir.clone() else { return Ok(None) };
+        if self.backup.is_some() {
+            // To open a directory changes it.
+            missing_backup(Some(&path), self.backup)?;
+        }
         let loading = self.loading.clone();
         let open = move || {
             Data::open(&path, store, |progress| {

@@ -211,6 +211,7 @@ pub(super) struct Inlet {
     mailboxes: Arc<Mailboxes>,
     shards: Arc<ShardQueues>,
     pub(super) invitations: Arc<InvitationService>,
+    pub(super) restoring: Arc<super::restoring::Restoring>,
     warnings: Arc<Mutex<WarningLimiter>>,
     refusals: Arc<Refusals>,
 }
@@ -264,6 +265,7 @@ pub(super) fn inlet(blocks: Arc<Blocks>, work: WorkQueue, memory_limit: u64) -> 
         mailboxes: Arc::default(),
         shards: Arc::default(),
         invitations: Arc::default(),
+        restoring: Arc::default(),
         warnings: Arc::default(),
         refusals: Arc::clone(&refusals),
     };
@@ -410,6 +412,10 @@ pub(super) fn take_share(budget: &Arc<Semaphore>, bytes: usize) -> Option<OwnedS
 }
 
 impl Inbound for Inlet {
+    fn is_restoring(&self) -> bool {
+        self.restoring.is_under_way()
+    }
+
     fn link_up(&self, link: &LinkInfo) {
         if link.role == Role::Member {
             self.links.up(link.node, link.level);

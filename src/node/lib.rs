@@ -26,6 +26,7 @@ mod own_client;
 mod pace;
 mod protocol;
 mod relay;
+mod restoring;
 mod rpc;
 mod runtime;
 mod share;
@@ -117,6 +118,7 @@ pub struct Node {
     swarm: String,
     reach: Reach,
     is_durable: bool,
+    restoring: Arc<restoring::Restoring>,
     tasks: Mutex<JoinSet<()>>,
     /// The tasks that hold its data directory or its registration.
     holding: TaskTracker,
@@ -134,6 +136,7 @@ struct Parts {
     reach: Reach,
     has_mdns: bool,
     owns_process: bool,
+    restoring: Arc<restoring::Restoring>,
     runtime: Runtime,
     assignments: Assignments,
     programs: Arc<Programs>,
@@ -212,6 +215,7 @@ impl Node {
             swarm: parts.swarm,
             reach: parts.reach,
             is_durable,
+            restoring: parts.restoring,
             tasks: Mutex::new(tasks),
             holding,
             unregister,

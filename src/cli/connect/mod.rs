@@ -263,7 +263,8 @@ impl From<ConnectError> for Failure {
 impl From<StartError> for Failure {
     fn from(error: StartError) -> Self {
         let code = match error {
-            StartError::Net(_) | StartError::Data(_) => Code::Failed,
+            StartError::Net(_) | StartError::Data(_) | StartError::HalfRestored { .. } => Code::Failed,
+            StartError::OtherData { .. } => Code::Conflict,
             _ => Code::Usage,
         };
         Self::new(code, error.to_string())
@@ -279,6 +280,7 @@ impl From<LockError> for Failure {
             ),
             LockError::Store(error) => error.into(),
             LockError::Lost => Self::new(Code::LockLost, error.to_string()),
+            LockError::NotAcquired { ahead: 0 } => Self::new(Code::NotAcquired, format!("{error}; try again later")),
             error => Self::new(Code::NotAcquired, format!("{error}; `roundtable locks` shows the holders")),
         }
     }

@@ -7,11 +7,13 @@ use std::time::Duration;
 use rand::seq::IteratorRandom;
 use tokio::sync::watch;
 
+use crate::backup::RestoreSummary;
 use crate::handle::{Client, Error};
 use crate::net::Ticket;
 use crate::routing::call::unexpected;
-use roundtable_core::access::{AccessList, Grant, Need, Rights, TicketId};
+use roundtable_core::access::{AccessList, Grant, Need, Rights, SavedTickets, TicketId};
 use roundtable_core::id::NodeId;
+use roundtable_core::sync::lock;
 use roundtable_core::wire::{
     AccessChange, AccessRequest, AccessResponse, Refusal, Request, Response, Rpc, RpcError,
 };
@@ -31,7 +33,36 @@ pub struct AccessChanged {
     pub unconfirmed: BTreeSet<NodeId>,
 }
 
+/// The tickets of a backup that are valid again.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct RestoredTickets {
+    /// All but those that this swarm has revoked.
+    pub tickets: BTreeMap<TicketId, Grant>,
+    /// `false`: the swarm has another secret than the lost one, so the tickets work only at its HTTP and Redis ports.
+    pub has_same_secret: bool,
+    /// As [`AccessChanged::unconfirmed`].
+    pub unconfirmed: BTreeSet<NodeId>,
+}
+
 impl<R: Rpc> Client<R> {
+    /// Makes the tickets of a [restored](Self::restore) backup valid in this swarm. Check the result for tickets that were
+    /// revoked after the backup, and revoke them again.
+    ///
+    /// # Errors
+    /// Without admin rights, or if the swarm is open or would have too many tickets.
+    pub async fn restore_tickets(&self, backup: &RestoreSummary) -> Result<RestoredTickets, Error> {
+        let Some(saved) = &backup.saved_tickets else {
+            return Ok(RestoredTickets { tickets: BTreeMap::new(), has_same_secret: true, unconfirmed: BTreeSet::new() });
+        };
+        let client = self.erased();
+        let AccessChanged { unconfirmed, .. } = client.change_access(AccessChange::Restore(saved.clone())).await?;
+        let ours = client.saved_tickets().await?.ok_or_else(unexpected)?;
+        let ids: BTreeSet<TicketId> = saved.grants().map(|(id, _)| id).collect();
+        let tickets = ours.grants().filter(|(id, _)| ids.contains(id)).map(|(id, grant)| (id, grant.clone()));
+        Ok(RestoredTickets { tickets: tickets.collect(), has_same_secret: ours.has_origin_of(saved), unconfirmed })
+    }
+
     /// Makes a ticket for clients. It is valid until it is [revoked](Self::revoke), also when the swarm's secret changes.
     /// The note says who has it.
     ///
@@ -94,6 +125,21 @@ impl<R: Rpc> Client<R> {
 }
 
 impl Client {
+    /// What a backup keeps of the access list. `None`: the swarm is open, or has had no tickets.
+    pub(crate) async fn saved_tickets(&self) -> Result<Option<SavedTickets>, Error> {
+        let until = self.now() + self.deadline();
+        loop {
+            match self.ask_access(None, |_| AccessRequest::Save).await {
+                Ok(AccessResponse::Saved(saved)) => return Ok(Some(saved).filter(|saved| !saved.is_empty())),
+                Ok(_) => return Err(unexpected()),
+                Err(Error::Refused(_)) => return Ok(None),
+                Err(Error::Unknown) if self.now() < until => tokio::time::sleep(PAUSE).await,
+                Err(Error::Unknown) => return Err(Error::TimedOut),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
     async fn change_access(&self, change: AccessChange) -> Result<AccessChanged, Error> {
         let avoid = if let AccessChange::Rotate { expel } = change { expel } else { None };
         let request = |left: Duration| {
@@ -119,12 +165,14 @@ impl Client {
         let mut last = Error::Unreachable;
         while self.now() + PAUSE < until {
             let others = rpc.linked().into_iter().filter(|node| Some(*node) != avoid);
-            if let Some(node) = rpc.home().or_else(|| others.choose(&mut rand::rng())) {
+            let chosen = rpc.home().or_else(|| others.choose(&mut *lock(&self.shared.router.rng)));
+            if let Some(node) = chosen {
                 let left = until.since(self.now());
                 last = match rpc.call(node, Request::Access(Box::new(request(left))), left).await {
                     Ok(Response::Access(response)) => return Ok(response),
                     Ok(Response::Refused(Refusal::Denied(rights))) => return Err(Error::Denied(rights)),
                     Ok(Response::Refused(Refusal::BadRequest(why))) => return Err(Error::Refused(why)),
+                    Ok(Response::Refused(Refusal::Unfinished)) => return Err(self.options.unfinished()),
                     Ok(Response::Refused(Refusal::Overloaded)) => Error::Overloaded,
                     Ok(Response::Refused(_)) => Error::NotServing,
                     Ok(_) => return Err(unexpected()),
@@ -179,6 +227,11 @@ pub struct Bearer {
 }
 
 impl Bearer {
+    /// Whether a password has the form of a ticket.
+    pub fn may_be(password: &[u8]) -> bool {
+        str::from_utf8(password).is_ok_and(Ticket::looks_like)
+    }
+
     /// Checks a password as a client's ticket; `None`: it is not valid. The members' ticket is refused, because these
     /// ports may lack TLS.
     pub fn of(password: &[u8], list: watch::Receiver<Arc<AccessList>>) -> Option<Self> {

@@ -105,6 +105,8 @@ pub struct BackupSummary {
     pub one_moment: bool,
     /// The partitions of which a stale backup has found no copy.
     pub missing: Vec<PartitionId>,
+    /// Number of valid tickets of clients. Below level 6, a backup has none.
+    pub tickets: u64,
 }
 
 impl BackupSummary {
@@ -123,6 +125,7 @@ impl BackupSummary {
             left_out: 0,
             one_moment: contents.method == BackupMethod::Moment,
             missing: contents.missing.clone(),
+            tickets: 0,
         }
     }
 }
@@ -190,8 +193,10 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
         Level::TWO if !is_split => FORMAT_WITHOUT_CONTENTS,
         _ => FORMAT,
     };
+    let tickets = if level >= Level::SIX { client.saved_tickets().await? } else { None };
+    let ticket_count = tickets.as_ref().map_or(0, |saved| saved.grants().len() as u64);
     let mut fetch = BackupFetch {
-        writer: Writer::begin(file, &header, format).await?,
+        writer: Writer::begin_with(file, &header, format, tickets).await?,
         logs,
         has_logs: level > Level::ONE,
         partitions: places.into_iter().map(|place| (place, Partition::default())).collect(),
@@ -221,7 +226,7 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
         ..BackupContents::new(fetched?)
     };
     let snapshots: Vec<_> = partitions.into_values().filter_map(|partition| partition.snapshot).collect();
-    let summary = BackupSummary::of(header, &contents, &snapshots);
+    let summary = BackupSummary { tickets: ticket_count, ..BackupSummary::of(header, &contents, &snapshots) };
     if format == FORMAT {
         writer.section(&Section::Contents(contents)).await?;
     }

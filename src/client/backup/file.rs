@@ -9,7 +9,8 @@
 //! Each [`Section`] is written as it arrives, perhaps to a pipe. So the snapshot and the log of a partition are spread
 //! over the file, and the reader notes where.
 //!
-//! A swarm is written in a format that its older programs can restore. At level 2 that is format 3, which lacks
+//! A swarm is written in a format that its older programs can restore. Only format 5 has tickets; it is for swarms of
+//! level 6 that have any. At level 2 that is format 3, which lacks
 //! [`BackupContents`]. At level 1 it is format 2, which has only snapshots: of each
 //! partition, from the first to the last, any number of (length u64, piece), then [`END`]. [`AGAIN`] in the place of a
 //! length takes back the pieces of a snapshot that could not be fetched to its end.
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
+use roundtable_core::access::SavedTickets;
 use roundtable_core::codec::{self, at_most};
 use roundtable_core::dataset::Format;
 use roundtable_core::id::{PartitionId, SwarmId};
@@ -34,6 +36,8 @@ use roundtable_core::wire::SwarmView;
 #[doc(hidden)]
 pub const MAGIC: &[u8; 18] = b"roundtable backup\n";
 /// The latest format.
+pub(super) const FORMAT_WITH_TICKETS: u16 = 5;
+/// The usual format.
 pub(super) const FORMAT: u16 = 4;
 /// The format for a swarm of level 2.
 pub(super) const FORMAT_WITHOUT_CONTENTS: u16 = 3;
@@ -65,6 +69,7 @@ pub(crate) enum Section {
     Depth(u8),
     /// Follows the partitions.
     Contents(BackupContents),
+    Tickets(SavedTickets),
 }
 
 /// How the partitions of a backup fit together.
@@ -139,7 +144,7 @@ pub enum FileError {
     #[error("the file is not a backup")]
     NotABackup,
     /// A later version of this program wrote the file.
-    #[error("the backup has format {0}, but this program reads format {FORMAT}: use a later version")]
+    #[error("the backup has format {0}, but this program reads format {FORMAT_WITH_TICKETS}: use a later version")]
     Format(u16),
     /// The file differs from what was written.
     #[error("the backup is damaged: {0}")]
@@ -164,6 +169,14 @@ impl<'a, W: AsyncWrite + Unpin> Writer<'a, W> {
         writer.put(&format.to_le_bytes()).await?;
         writer.put(&length.to_le_bytes()).await?;
         writer.put(&header).await?;
+        Ok(writer)
+    }
+
+    /// Begins a file with these tickets, if there are any; otherwise one of this format.
+    pub(super) async fn begin_with(inner: &'a mut W, header: &Header, format: u16, tickets: Option<SavedTickets>) -> io::Result<Self> {
+        let Some(tickets) = tickets else { return Self::begin(inner, header, format).await };
+        let mut writer = Self::begin(inner, header, FORMAT_WITH_TICKETS).await?;
+        writer.section(&Section::Tickets(tickets)).await?;
         Ok(writer)
     }
 

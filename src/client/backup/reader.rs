@@ -9,9 +9,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncSeek, AsyncSeekExt};
 
 use super::cut::Completion;
 use super::file::{
-    AGAIN, BackupContents, BackupMethod, END, FORMAT, FORMAT_WITHOUT_PIECES, FORMAT_WITHOUT_SECTIONS,
+    AGAIN, BackupContents, BackupMethod, END, FORMAT, FORMAT_WITH_TICKETS, FORMAT_WITHOUT_PIECES, FORMAT_WITHOUT_SECTIONS,
     FileError, Header, MAGIC, Section,
 };
+use roundtable_core::access::SavedTickets;
 use roundtable_core::codec;
 use roundtable_core::id::{PartitionId, SwarmId};
 use roundtable_core::ring::{Division, MAX_PARTITIONS, PartitionCount, Span};
@@ -36,6 +37,7 @@ pub struct Index {
     depth: u8,
     /// The first section of each complete dataset.
     pub datasets: Vec<u64>,
+    pub(super) tickets: Option<SavedTickets>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -108,7 +110,7 @@ impl<'a, R: AsyncRead + AsyncSeek + Unpin> BackupReader<'a, R> {
             return Err(FileError::NotABackup);
         }
         reader.format = u16::from_le_bytes(reader.array().await?);
-        if !(FORMAT_WITHOUT_PIECES..=FORMAT).contains(&reader.format) {
+        if !(FORMAT_WITHOUT_PIECES..=FORMAT_WITH_TICKETS).contains(&reader.format) {
             return Err(FileError::Format(reader.format));
         }
         let length = u32::from_le_bytes(reader.array().await?);
@@ -150,6 +152,12 @@ impl<'a, R: AsyncRead + AsyncSeek + Unpin> BackupReader<'a, R> {
         Ok(checksum)
     }
 
+    /// [`verify`](Self::verify), which returns the id by which a restore knows the backup.
+    pub async fn identify(&mut self, progress: impl FnMut(u64)) -> Result<u128, FileError> {
+        let checksum = self.verify(progress).await?;
+        Ok(u128::from_le_bytes(std::array::from_fn(|at| checksum[at])))
+    }
+
     async fn index_sections(&mut self, mut progress: impl FnMut(u64)) -> Result<(), FileError> {
         let mut dataset = None;
         for _ in 0..MAX_SECTIONS {
@@ -167,6 +175,7 @@ impl<'a, R: AsyncRead + AsyncSeek + Unpin> BackupReader<'a, R> {
                 Section::Depth(depth) => self.index.depth = depth,
                 Section::EndOfDataset => self.index.datasets.extend(dataset.take()),
                 Section::Contents(contents) => self.contents = contents,
+                Section::Tickets(tickets) => self.index.tickets = Some(tickets),
             }
             progress(self.position);
         }

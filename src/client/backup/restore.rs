@@ -1,16 +1,16 @@
 //! Restores a backup into a swarm.
 //!
 //! **Order.** First verify the whole file. Then check that the swarm is empty, so that one that is not is refused
-//! before anything changes. Then raise the version floor of every partition. Then send every partition part 0, which it
-//! accepts only if it is empty (it may have been written to since the check). Then send the other parts, in order for
+//! before anything changes. Then send every partition part 0, which it accepts only if it is empty (it may have been
+//! written to since the check). Then send the other parts, in order for
 //! each partition. `state_machine::import` explains how a partition knows which parts it already has.
 //!
 //! **Parts are always cut the same way**: from the file's partitions in their order, and the end of each ends a part.
 //! They depend only on the file and the number of partitions of the swarm.
 //!
-//! **The version floor** is added to each log index to make a version or a token. It rises above the highest of all
-//! partitions in the backup, because keys may be in other partitions now. A leader refuses a floor far beyond what its
-//! wall clock explains, so no client can use up the range.
+//! **Part 0 begins a generation**: see `state_machine::generation`. It has the highest number and the longest lease of all
+//! partitions in the backup, because keys and locks may be in other partitions now. A leader refuses a number far beyond
+//! what its wall clock explains, so no client can use up the range.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +23,7 @@ use super::reader::BackupReader;
 use crate::handle::{Client, Error, Outcome};
 use crate::routing::call::{Action, Call, unexpected};
 use crate::routing::map::{Map, PartitionRef};
+use roundtable_core::access::SavedTickets;
 use roundtable_core::future::try_join_all;
 use roundtable_core::id::{FencingToken, PartitionId, SwarmId, Version};
 use roundtable_core::state_machine::{
@@ -33,8 +34,8 @@ use roundtable_core::vec_map::VecMap;
 
 /// A partition is not split for some seconds after a part of a restore, so each gets one this often.
 const REMIND_AFTER: Duration = Duration::from_secs(3);
-/// How far the versions and tokens of the new swarm begin above those in the backup: room for those that the other
-/// swarm may have issued since. A partition with 100,000 writes per second needs four months to use it up.
+/// How far the versions and tokens of a new swarm below level 6 begin above those in the backup. A partition with 100,000
+/// writes per second needs four months to issue as many. From level 6 on, they continue from the clock instead.
 pub const RESTORE_LEAP: u64 = 1 << 40;
 
 /// Partitions written to in parallel.
@@ -79,6 +80,9 @@ pub struct RestoreSummary {
     pub stale: bool,
     /// The partitions of which such a backup has found no copy.
     pub missing: Vec<PartitionId>,
+    /// Valid tickets in the backup. Only [`Client::restore_tickets`] makes them valid here.
+    pub tickets: u64,
+    pub(crate) saved_tickets: Option<SavedTickets>,
 }
 
 /// Why a restore failed, and what the swarm holds.
@@ -143,13 +147,17 @@ struct Verified {
     /// Identifies the backup.
     backup: u128,
     keys: u64,
+    /// The highest version, or token that a key is restored with.
+    highest: Version,
+    /// Above all that the swarm can have issued, also after the backup.
     above: Version,
+    longest_lease_ms: u64,
     /// The highest token of deleted keys that the swarm no longer remembered.
     forgotten: FencingToken,
 }
 
 impl Verified {
-    /// Part 0, which starts the restore of each partition.
+    /// Part 0, which starts the restore of each partition, without its generation.
     fn first_part(&self) -> Vec<Imported> {
         let token = self.forgotten;
         if token > FencingToken(0) { vec![Imported::Forgotten { token }] } else { Vec::new() }
@@ -180,7 +188,7 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
     }
     let target = RestoreTarget { client: client.for_bulk(), backup: verified.backup };
 
-    let (partitions, above) = (&*view, verified.above);
+    let partitions = &*view;
     let contents = target.all(partitions, RestoreTarget::contents).await?;
     if contents
         .iter()
@@ -188,9 +196,8 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
     {
         return Err(RestoreError::NotEmpty);
     }
-    target.all(partitions, move |target, place| target.raise(place, above)).await?;
-    let begun =
-        target.all(partitions, |target, place| target.import(place, 0, verified.first_part())).await?;
+    let begun = target.all(partitions, |target, place| target.begin(place, &verified)).await?;
+    let (begun, highest): (Vec<_>, Vec<_>) = begun.into_iter().unzip();
 
     let mut parts = ImportParts::new(Arc::clone(&view), &begun);
     let mut report = |parts: &ImportParts| {
@@ -233,12 +240,14 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
         keys: verified.keys,
         before: parts.skipped,
         kept: parts.kept.values().sum(),
-        above: verified.above,
+        above: highest.into_iter().min().unwrap_or(verified.highest),
         datasets: 0,
         scripts: 0,
         datasets_kept: 0,
         stale: reader.contents().method == BackupMethod::Stale,
         missing: reader.contents().missing.clone(),
+        tickets: reader.index.tickets.as_ref().map_or(0, |saved| saved.grants().len() as u64),
+        saved_tickets: reader.index.tickets.take(),
     })
 }
 
@@ -272,21 +281,23 @@ async fn verify<F: AsyncRead + AsyncSeek + Unpin + Send>(
     reader: &mut BackupReader<'_, F>,
     progress: impl FnMut(u64) + Send,
 ) -> Result<Verified, RestoreError> {
-    let mut keys = 0;
+    let (mut keys, mut longest_lease_ms) = (0, 0);
     let mut highest = Version(0);
-    let mut forgotten = FencingToken(0);
-    let checksum = reader.verify(progress).await?;
+    let (mut forgotten, mut fence) = (FencingToken(0), FencingToken(0));
+    let backup = reader.identify(progress).await?;
     while let Some(state) = reader.next().await? {
         keys += state.len().saturating_sub(state.registered()) as u64;
         highest = highest.max(state.highest());
         forgotten = forgotten.max(state.forgotten_token());
+        fence = fence.max(state.highest_fence());
+        longest_lease_ms = longest_lease_ms.max(state.longest_lease_ms());
     }
     reader.rewind();
     let above = highest.0.checked_add(RESTORE_LEAP).filter(|above| *above <= MAX_VERSION_FLOOR);
     let above = Version(above.ok_or(RestoreError::Exhausted)?);
-    let (name, _) = checksum.split_first_chunk().unwrap_or((&[0; 16], &[]));
+    let highest = highest.max(Version(fence.0).min(above));
     let forgotten = forgotten.min(FencingToken(above.0));
-    Ok(Verified { backup: u128::from_le_bytes(*name), keys, above, forgotten })
+    Ok(Verified { backup, keys, highest, above, longest_lease_ms, forgotten })
 }
 
 /// Parts of a backup, by their target partition.
@@ -396,9 +407,24 @@ impl RestoreTarget {
         }
     }
 
-    async fn raise(self, place: PartitionRef, above: Version) -> Result<(), RestoreError> {
+    /// Sends part 0. Also returns a version below all that the partition will issue.
+    async fn begin(self, place: PartitionRef, backup: &Verified) -> Result<(ImportState, Version), RestoreError> {
+        let generation = Imported::Generation { above: backup.highest, longest_lease_ms: backup.longest_lease_ms };
+        let items = backup.first_part().into_iter().chain([generation]).collect();
+        let newer = Self { client: self.client.clone().telling_unfinished(), ..self };
+        match newer.import(place, 0, items).await {
+            Err(RestoreError::Store(Error::Unfinished | Error::Refused(_))) => {
+                let highest = self.raise(place, backup.above).await?;
+                Ok((self.import(place, 0, backup.first_part()).await?, highest))
+            }
+            state => Ok((state?, self.raise(place, Version(0)).await?)),
+        }
+    }
+
+    /// Returns the highest version of the partition.
+    async fn raise(&self, place: PartitionRef, above: Version) -> Result<Version, RestoreError> {
         match self.write(place, Operation::RaiseVersions { above }).await? {
-            Reply::VersionsRaised { highest } if highest >= above => Ok(()),
+            Reply::VersionsRaised { highest } if highest >= above => Ok(highest),
             Reply::VersionsRaised { .. } => Err(RestoreError::Exhausted),
             _ => Err(unexpected().into()),
         }

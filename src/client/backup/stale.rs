@@ -18,7 +18,8 @@ use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::replication::ReplicaCopy;
 use roundtable_core::ring::{Division, Span};
 use roundtable_core::state_machine::Frozen;
-use roundtable_core::wire::{ExportCopy, ListCopies, MAX_PIECE_BYTES};
+use roundtable_core::level::Level;
+use roundtable_core::wire::{Describe, ExportCopy, ListCopies, MAX_PIECE_BYTES};
 
 /// Members that are asked at the same time.
 const CONCURRENT_MEMBERS: usize = 64;
@@ -35,7 +36,10 @@ pub(crate) async fn fetch_copies<'a, W: AsyncWrite + Unpin + Send>(
     let view = client.map().await?;
     let chosen = choose(view.division(), &survey(client, &view).await?);
     let header = Header::of(&view);
-    let mut writer = Writer::begin(file, &header, FORMAT).await?;
+    let is_latest = client.ask(view.node, Describe).await.is_ok_and(|node| node.facts.level >= Level::SIX);
+    let tickets = if is_latest { client.saved_tickets().await? } else { None };
+    let ticket_count = tickets.as_ref().map_or(0, |saved| saved.grants().len() as u64);
+    let mut writer = Writer::begin_with(file, &header, FORMAT, tickets).await?;
     let (mut contents, mut snapshots, mut datasets) =
         (BackupContents::new(BackupMethod::Stale), Vec::new(), Vec::new());
     let of = u32::try_from(chosen.len()).unwrap_or(u32::MAX);
@@ -82,7 +86,7 @@ pub(crate) async fn fetch_copies<'a, W: AsyncWrite + Unpin + Send>(
         contents.order.push(span.id());
     }
     contents.missing.dedup();
-    let summary = BackupSummary::of(header, &contents, &snapshots);
+    let summary = BackupSummary { tickets: ticket_count, ..BackupSummary::of(header, &contents, &snapshots) };
     writer.section(&Section::Contents(contents)).await?;
     Ok((writer, summary, datasets))
 }

@@ -21,7 +21,7 @@ const CHANGED: FileError = FileError::Damaged("a dataset is not what was written
 
 impl<R: Rpc> Client<R> {
     /// Writes all keys of the swarm to a file or another writer, with their remaining time to live and their fencing
-    /// tokens, then its datasets and scripts. Locks are not included.
+    /// tokens, then its datasets and scripts. It has what verifies the tickets of clients, but no secret, and no locks.
     ///
     /// The backup has the keys as they were at one moment during the call (but see [`BackupSummary::one_moment`]).
     /// Writers continue meanwhile, except for about two round trips. The data is written as it arrives.
@@ -84,8 +84,10 @@ impl<R: Rpc> Client<R> {
     /// Restores the output of [`Client::backup`] into this swarm, which must be empty but for scripts, and may have another number of
     /// partitions. Verifies the whole file before it changes anything.
     ///
-    /// Versions and fencing tokens continue above all that the other swarm had issued until the backup, plus
-    /// [`RESTORE_LEAP`](crate::client::RESTORE_LEAP). Keys that another client writes during the restore keep that client's value. After an
+    /// Versions and fencing tokens continue above all that the other swarm has issued. Locks wait for the longest lease in
+    /// the backup, and at least for the default one: see [`Client::skip_lock_delay`].
+    ///
+    /// Keys that another client writes during the restore keep that client's value. After an
     /// interruption, any client can restore the same file again: it resumes, and does not undo changes or deletes made
     /// since. The deadline applies to each step.
     ///

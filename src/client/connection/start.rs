@@ -93,6 +93,24 @@ pub enum StartError {
          let it leave first, or use another directory"
     )]
     HoldsData,
+    /// The data directory holds a part of a backup.
+    #[error(
+        "{path} holds only a part of a backup: repeat `roundtable up --restore` with the same file, or begin anew with \
+         --new or an empty --data-dir"
+    )]
+    HalfRestored {
+        /// The directory.
+        path: String,
+    },
+    /// A backup is to be restored, but the data directory has a swarm.
+    #[error(
+        "not restored: {path} has the data of another swarm, and was not touched; give --new, which sets it aside, or an \
+         empty --data-dir"
+    )]
+    OtherData {
+        /// The directory.
+        path: String,
+    },
     /// Labels that are not allowed.
     #[error(transparent)]
     Label(#[from] roundtable_core::wire::LabelError),

@@ -14,7 +14,8 @@ use roundtable_core::wire::{Consistency, Rpc};
 
 /// Writes that commit only while one grant holds its lock. So the next holder reads all of them, however long this process
 /// was paused. Later ones fail with [`Error::NotHeld`], and change nothing. The next holder must read keys or scan:
-/// a mirror or a watch may not show the last write yet.
+/// a mirror or a watch may not show the last write yet. Each write also makes its key refuse [`Client::put_fenced`] with an
+/// earlier token.
 ///
 /// The keys may be anywhere. If they have the lock's tag, a write is one log entry; otherwise it costs as much as a
 /// transaction over two partitions. The handle is cheap to clone, and doesn't keep the lock.
@@ -128,7 +129,10 @@ impl Held {
         // A shortcut past the engine of transactions, for the cost of a put.
         if place == view.place_of(&key) && !planted(Mutation::LostHolderWrites) {
             let conditions = vec![(name.clone().into(), Condition::Holding(*token))];
-            let part = Part { conditions, changes: vec![(key.clone().into(), change.clone())] };
+            let mut part = Part { conditions, changes: vec![(key.clone().into(), change.clone())] };
+            if self.client.may_fence() {
+                part.add_fence(*token);
+            }
             match self.client.write_within(place, Operation::Transact { part }).await {
                 Ok(Reply::Transaction(Transacted::Committed { mut results })) => return Ok(results.pop()),
                 // Nothing changed. The engine finds another way, or names the reason.

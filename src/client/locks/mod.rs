@@ -12,6 +12,7 @@
 //! acknowledged request was sent, so no delay on the way can make it too long.
 
 mod claim;
+mod delay;
 mod election;
 mod held;
 #[cfg(test)]
@@ -32,6 +33,7 @@ use futures::Stream;
 use tokio::sync::watch;
 
 pub use claim::{ClaimTerms, claim_of};
+pub use delay::LOCK_DELAY;
 pub use election::{Election, Leader, Leadership};
 pub use held::Held;
 pub use registration::{Registration, RegistrationBuilder};
@@ -202,20 +204,9 @@ async fn take(
 ) -> Result<Arc<LockSession>, LockError> {
     let end = client.end_of(if wait { terms.wait.unwrap_or(Duration::MAX) } else { Duration::ZERO });
     let until = end.unwrap_or_else(|| client.now());
-    // A holder in a swarm that was lost and restored may trust its lease this much longer. It likely has the same terms.
-    let lost_lease = || {
-        client.shared.router.own.lost_at().map_or(Duration::ZERO, |at| (at + terms.lease).since(client.now()))
-    };
     loop {
-        if wait && !lost_lease().is_zero() {
-            warn!(left = ?lost_lease(), "the swarm was restored: this lock waits for one lease, since a holder in the lost swarm may still run");
-        }
-        while !lost_lease().is_zero() {
-            client.check_open()?;
-            if client.now() >= until {
-                return Err(LockError::NotAcquired { ahead: 1 });
-            }
-            tokio::time::sleep(lost_lease().min(until.since(client.now())).min(CLOCK_SLICE)).await;
+        if !client.lost_lease(terms.lease).is_zero() {
+            Box::pin(client.outwait_lost_lease(terms.lease, until)).await?;
         }
         let session = match begin()? {
             Begun::New(session) => session,
@@ -235,7 +226,7 @@ async fn take(
                 _ => LockError::NotAcquired { ahead },
             });
         }
-        if !lost_lease().is_zero() {
+        if !client.lost_lease(terms.lease).is_zero() {
             // This request has found the restored swarm.
             continue;
         }
@@ -270,6 +261,7 @@ struct LockSession {
     trust: watch::Receiver<LeaseView>,
     /// The partition does not have the claim, or has dropped it.
     over: Mutex<bool>,
+    /// The swarm of the grant. A new swarm on disk, or one of older programs, may issue the same token again.
     granted_by: Mutex<Option<SwarmId>>,
 }
 
@@ -358,10 +350,13 @@ impl LockSession {
         match reply {
             Ok(Reply::Granted { token } | Reply::AlreadyHeld { token }) => {
                 let trusted = keeper.keep(self, sent, Some(token), self.client.now());
-                Ok((!trusted).then_some(0))
+                Ok((!trusted).then_some(1))
             }
             Ok(Reply::Queued { ahead }) => {
                 keeper.keep(self, sent, None, self.client.now());
+                if ahead == 0 {
+                    warn!(lock = %self.name.escape_ascii(), "{LOCK_DELAY}");
+                }
                 Ok(Some(ahead))
             }
             Ok(Reply::NotAcquired { ahead }) => {
@@ -558,9 +553,9 @@ impl<R: Rpc> fmt::Debug for LockGuard<R> {
 #[non_exhaustive]
 pub enum LockError {
     /// Others held the lock or were ahead until the end of the wait. The position in the queue is given up.
-    #[error("not acquired: others hold it or wait for it, {ahead} ahead")]
+    #[error("not acquired: {}", why_not_acquired(*ahead))]
     NotAcquired {
-        /// Holders and waiters ahead at the time of the request.
+        /// Holders and waiters ahead at the time of the request. 0: no lock is granted yet after a recovery or a restore.
         ahead: u32,
     },
     /// This [`Lock`] is already held or waiting.
@@ -579,6 +574,10 @@ pub enum LockError {
     /// The request to the store failed. A lock that may have been acquired is released.
     #[error(transparent)]
     Store(#[from] Error),
+}
+
+fn why_not_acquired(ahead: u32) -> String {
+    if ahead == 0 { LOCK_DELAY.to_owned() } else { format!("others hold it or wait for it, {ahead} ahead") }
 }
 
 impl LockError {

@@ -1,13 +1,38 @@
-//! Locks in a swarm below level 5, where a waiter's place has the lease of holding.
+//! Locks in swarms of older levels.
 //!
-//! A named claim must not queue there. Its request may not withdraw it, so it would get the lock after its client has given
+//! **Below level 6** there is no lock delay. A client that follows its swarm into a restored one waits for a lease by itself.
+//!
+//! **Below level 5** a waiter's place has the lease of holding. A named claim must not queue there. Its request may not withdraw it, so it would get the lock after its client has given
 //! up, and block it for a whole lease. It tries again whenever the holders change instead, which is safe but not fair.
 
-use super::{ClaimTerms, Client, Error, ttl_ms};
+use std::time::Duration;
+
+use super::{CLOCK_SLICE, ClaimTerms, Client, Error, LOCK_DELAY, LockError, ttl_ms};
+use roundtable_core::log::warn;
 use roundtable_core::state_machine::{LockMode, LockView, Operation, Reply, Watch};
 use roundtable_core::time::Timestamp;
 
 impl Client {
+    /// For how long a holder in the lost swarm may still trust its lock. It is likely to have the same lease.
+    pub(super) fn lost_lease(&self, lease: Duration) -> Duration {
+        self.shared.router.own.lost_at().map_or(Duration::ZERO, |at| (at + lease).since(self.now()))
+    }
+
+    /// Waits for the end of [`Client::lost_lease`], at most until `until`.
+    pub(super) async fn outwait_lost_lease(&self, lease: Duration, until: Timestamp) -> Result<(), LockError> {
+        if self.now() < until {
+            warn!(left = ?self.lost_lease(lease), "{LOCK_DELAY}");
+        }
+        while !self.lost_lease(lease).is_zero() {
+            self.check_open()?;
+            if self.now() >= until {
+                return Err(LockError::NotAcquired { ahead: 0 });
+            }
+            tokio::time::sleep(self.lost_lease(lease).min(until.since(self.now())).min(CLOCK_SLICE)).await;
+        }
+        Ok(())
+    }
+
     /// Writes an operation of level 5. `None`: the swarm has a lower level, and nothing changed.
     pub(super) async fn write_if_known(&self, operation: Operation) -> Option<Result<Reply, Error>> {
         match self.clone().telling_unfinished().write(operation).await {

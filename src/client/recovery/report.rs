@@ -205,6 +205,7 @@ majority of the voters each partition continues by itself, with all its data. If
   - continues each partition with the copy that is kept;
   - deletes all other copies, also those of members that come back later, and rebuilds them;
   - raises versions and fencing tokens far above all that were issued, so that none is issued twice;
+  - ends the locks of these partitions, and grants new ones only when their holders' leases are over;
   - cannot be undone.";
 
 /// Groups the partitions by their condition.

@@ -10,8 +10,7 @@
 //! - or both swarms are in memory, so the loss of all keys is an ordinary restart;
 //! - or a backup of its own swarm has been restored there, to the end.
 //!
-//! A backup has no locks, and a holder in the lost swarm trusts its lease to the end. So the client notes when it has lost
-//! its swarm, and takes no lock until a lease has passed.
+//! A restored swarm below level 6 has no lock delay. There the client notes when it has lost its swarm: see `locks::older`.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -26,6 +25,8 @@ use roundtable_core::wire::{Consistency, Request, Response, Rpc};
 
 /// Timeout of the question whether a swarm is restored.
 const CONTENTS_TIMEOUT: Duration = Duration::from_secs(1);
+/// For how long a client remembers that its swarm has refused something of level 6.
+const OLDER_FOR: Duration = Duration::from_secs(1);
 
 /// The swarm of a client.
 #[derive(Debug, Default)]
@@ -38,6 +39,8 @@ struct LastSeen {
     replaced_at: Option<Timestamp>,
     /// See [`OwnSwarm::lost_at`].
     lost_at: Option<Timestamp>,
+    /// See [`OwnSwarm::is_older`].
+    older_until: Timestamp,
 }
 
 impl OwnSwarm {
@@ -56,7 +59,16 @@ impl OwnSwarm {
         lock(&self.0).replaced_at.is_some()
     }
 
-    /// If this swarm was restored from a backup of the client's earlier one: when it first answered in that one's place.
+    /// Whether the swarm has just been found below level 6.
+    pub(crate) fn is_older(&self, now: Timestamp) -> bool {
+        now < lock(&self.0).older_until
+    }
+
+    pub(crate) fn note_older(&self, now: Timestamp) {
+        lock(&self.0).older_until = now + OLDER_FOR;
+    }
+
+    /// If this swarm was restored without a lock delay from the client's earlier one: when it first answered in its place.
     pub(crate) fn lost_at(&self) -> Option<Timestamp> {
         lock(&self.0).lost_at
     }
@@ -70,10 +82,12 @@ impl OwnSwarm {
         {
             return true;
         }
-        let succeeds = is_restored(other, &own, rpc).await;
+        let contents = ask_first(other, Query::Contents, rpc).await;
+        let succeeds = matches!(contents, Some(Answer::Contents { import: Some(import), .. }) if import.continues(own.swarm));
+        let has_delay = succeeds && ask_first(other, Query::LockDelay, rpc).await.is_some();
         let mut seen = lock(&self.0);
         if succeeds {
-            seen.lost_at = seen.replaced_at.or(Some(now));
+            seen.lost_at = seen.replaced_at.or(Some(now)).filter(|_| !has_delay);
         } else if seen.replaced_at.is_none() {
             seen.replaced_at = Some(now);
             warn!(own = %own.swarm, other = %other.swarm, "another swarm answers: this client waits until its backup is restored there");
@@ -82,12 +96,12 @@ impl OwnSwarm {
     }
 }
 
-async fn is_restored(other: &Map, from: &Map, rpc: &AnyRpc) -> bool {
-    let Some(first) = other.places().next() else { return false };
-    let ((swarm, partition), consistency) = (first.named(), Consistency::Linearizable);
-    let request = Request::Read { swarm, partition, consistency, query: Query::Contents, forwarded: false };
-    matches!(
-        rpc.call(other.node, request, CONTENTS_TIMEOUT).await,
-        Ok(Response::Answer { answer: Answer::Contents { import: Some(import), .. }, .. }) if import.continues(from.swarm)
-    )
+/// Queries the first partition of a swarm.
+async fn ask_first(other: &Map, query: Query, rpc: &AnyRpc) -> Option<Answer> {
+    let ((swarm, partition), consistency) = (other.places().next()?.named(), Consistency::Linearizable);
+    let request = Request::Read { swarm, partition, consistency, query, forwarded: false };
+    match rpc.call(other.node, request, CONTENTS_TIMEOUT).await {
+        Ok(Response::Answer { answer, .. }) => Some(answer),
+        _ => None,
+    }
 }

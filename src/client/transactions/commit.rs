@@ -14,7 +14,7 @@ use crate::handle::{Client, Error};
 use crate::routing::call::{self, Action, Call, unexpected};
 use crate::routing::map::{Map, PartitionRef};
 use roundtable_core::future::{ALL_AT_ONCE, Yielder, boxed, finish_anyway, join_all};
-use roundtable_core::id::{PartitionId, SwarmId};
+use roundtable_core::id::{FencingToken, PartitionId, SwarmId};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::ring::Span;
 use roundtable_core::state_machine::{
@@ -77,6 +77,11 @@ impl Client {
         self.with_deadline(until.since(self.now()))
     }
 
+    /// Whether writes under a lock can raise the fences of their keys.
+    pub(crate) fn may_fence(&self) -> bool {
+        !self.shared.router.own.is_older(self.now())
+    }
+
     /// Fails with [`TransactionError::Contended`] as soon as it meets another transaction. Also returns the partitions in
     /// which its writes have ended the client's key leases.
     pub(super) async fn commit(
@@ -87,12 +92,16 @@ impl Client {
         let Draft { conditions, changes, grant, .. } = draft;
         let grant = grant.as_ref().filter(|_| !planted(Mutation::LostHolderWrites));
         let (until, mut log_checks_grants) = (self.now() + self.deadline(), true);
+        let mut fence = grant.map(|grant| grant.token).filter(|_| !changes.is_empty() && self.may_fence());
         loop {
             let view = self.known_view().await?;
             let (swarm, client) = (view.swarm, self.until(until));
-            let (parts, numbers) = divide(conditions, changes, &view).await;
+            let (mut parts, numbers) = divide(conditions, changes, &view).await;
+            // A grant adds up to two conditions.
+            let has_room = |part: &Part| check_size(part.conditions.len() + part.changes.len() + 2);
             let fits = check_size(conditions.len().max(changes.len()))
-                .and_then(|()| parts.values().try_for_each(Part::check));
+                .and_then(|()| parts.values().try_for_each(Part::check))
+                .and_then(|()| parts.values().filter(|_| fence.is_some()).try_for_each(has_room));
             let bytes: usize = parts.values().map(Part::bytes).sum();
             let is_large = may_stage && (fits.is_err() || bytes > MAX_UNSTAGED_BYTES);
             let is_beside_keys = |grant: &LockGrant| parts.keys().eq([&view.place_of(&grant.name).span]);
@@ -106,11 +115,14 @@ impl Client {
                         .div_ceil(ROUND_BYTES)
                         .max((conditions.len() + changes.len()).div_ceil(ROUND_KEYS));
                     let client = client.telling_unfinished();
+                    if let Some(token) = fence {
+                        parts.values_mut().for_each(|part| part.add_fence(token));
+                    }
                     client.commit_in_steps(swarm, parts, numbers, Some(rounds), grant.cloned()).await
                 }
                 Ok(()) if parts.len() == 1 => {
                     let client = if grant.is_some() { client.telling_unfinished() } else { client };
-                    client.commit_alone(swarm, parts, &numbers, grant).await
+                    client.commit_alone(swarm, parts, &numbers, grant, fence).await
                 }
                 Ok(()) => client.commit_in_steps(swarm, parts, numbers, None, None).await,
                 Err(limit) => Err(Error::from(limit).into()),
@@ -118,6 +130,7 @@ impl Client {
             match result {
                 Err(TransactionError::Store(Error::Split)) => {}
                 Err(TransactionError::Store(Error::Unfinished)) => match grant {
+                    _ if fence.take().is_some() => self.shared.router.own.note_older(self.now()),
                     _ if is_large => may_stage = false,
                     Some(_) if !reads_grant => log_checks_grants = false,
                     _ => return Err(self.options.unfinished().into()),
@@ -134,11 +147,15 @@ impl Client {
         mut parts: Parts,
         numbers: &Numbers,
         grant: Option<&Arc<LockGrant>>,
+        fence: Option<FencingToken>,
     ) -> Result<Results, TransactionError> {
         let Some((span, mut part)) = parts.pop_first() else { return Ok(Results::new()) };
         let (keys, of_grant) = (keys_with_results(&part), part.conditions.len());
         part.conditions
             .extend(grant.map(|it| (it.name.clone().into(), logged::Condition::Holding(it.token))));
+        if let Some(token) = fence {
+            part.add_fence(token);
+        }
         match self.write_within(PartitionRef { swarm, span }, Operation::Transact { part }).await {
             Ok(Reply::Transaction(Transacted::Committed { results })) => {
                 Ok(keys.into_iter().zip(results).collect())

@@ -64,6 +64,32 @@ pub struct Grant {
     pub note: String,
 }
 
+/// What a backup keeps of the list. It has no secret, so it lets nobody in.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct SavedTickets {
+    /// Equal for two lists if their secrets begin alike.
+    origin: TicketId,
+    tickets: BTreeMap<TicketId, (Grant, CheckKey)>,
+    revoked: BTreeSet<TicketId>,
+}
+
+impl SavedTickets {
+    pub fn is_empty(&self) -> bool {
+        self.tickets.is_empty() && self.revoked.is_empty()
+    }
+
+    /// The valid tickets.
+    pub fn grants(&self) -> impl ExactSizeIterator<Item = (TicketId, &Grant)> {
+        self.tickets.iter().map(|(id, (grant, _))| (*id, grant))
+    }
+
+    /// Whether the tickets of one swarm get through the handshake of the other.
+    pub fn has_origin_of(&self, other: &Self) -> bool {
+        self.origin == other.origin
+    }
+}
+
 /// What the other end of a connection has proved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[doc(hidden)]
@@ -251,6 +277,24 @@ impl AccessList {
         }
         self.revoked.insert(id);
         Ok(())
+    }
+
+    /// What a backup keeps of it.
+    #[doc(hidden)]
+    pub fn saved(&self) -> SavedTickets {
+        let origin = self.secret().sibling([0; 16]).id();
+        SavedTickets { origin, tickets: self.tickets.clone(), revoked: self.revoked.clone() }
+    }
+
+    /// Adds the tickets and revocations of a backup. After an error, the list has some of them.
+    #[doc(hidden)]
+    pub fn restore(&mut self, mut saved: SavedTickets) -> Result<(), ListError> {
+        self.revoked.append(&mut saved.revoked);
+        self.tickets.retain(|id, _| !self.revoked.contains(id));
+        if self.entries() > MAX_ENTRIES {
+            return Err(ListError::Full);
+        }
+        saved.tickets.into_iter().try_for_each(|(id, (grant, key))| self.issue(id, key, grant))
     }
 
     /// Draws a new secret for these members. An expelled node knows the old one, so it goes with an expulsion, too.

@@ -16,7 +16,7 @@ mod secret;
 mod tests;
 
 pub use list::{AccessList, Grant, MAX_NOTE_BYTES, MAX_PREFIX_BYTES, MAX_TICKETS, RETURN_LIMIT};
-pub use list::{Credentials, ListError, Rejection};
+pub use list::{Credentials, ListError, Rejection, SavedTickets};
 pub use rights::Need;
 pub use rights::Rights;
 pub use secret::{CheckKey, Secret, SecretError, TicketId};

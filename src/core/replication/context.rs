@@ -17,6 +17,7 @@ use super::pacer::Pacer;
 use super::snapshot::TransferTotals;
 use super::{DriverConfig, Outcome, Output, Refusal};
 use crate::id::{KeyRule, NodeId, PartitionId, Version};
+use crate::level::Level;
 use crate::ring::{Division, Span};
 use crate::state_machine::Answer;
 use crate::time::Timestamp;
@@ -50,6 +51,8 @@ pub(super) struct GroupContext {
     pub(super) dropped: u64,
     /// The minimum for the numbers of a new generation of a group: see `group::recovery`.
     pub(super) clock_floor: u64,
+    /// The level of this member, which a recovered partition begins with.
+    pub(super) level: Level,
     /// The wall clocks of this node and of linked ones: see `group::dates`.
     pub(super) wall_clocks: VecMap<NodeId, WallClock>,
     pub(super) ignores_time_off: bool,
@@ -95,6 +98,7 @@ impl GroupContext {
             pacer: Pacer::default(),
             dropped: 0,
             clock_floor: 0,
+            level: Level::ONE,
             wall_clocks: VecMap::new(),
             ignores_time_off: false,
             digests: Digests::default(),

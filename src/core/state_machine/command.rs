@@ -476,6 +476,8 @@ pub enum Operation {
         /// The highest token to forget.
         up_to: FencingToken,
     },
+    /// End the lock delay, if there is one: the holders of earlier generations are gone. Answered by [`Reply::Advanced`].
+    EndLockDelay,
 }
 
 impl Operation {
@@ -576,6 +578,7 @@ impl Operation {
             | Self::Split { .. }
             | Self::ForgetHalf { .. }
             | Self::ForgetTokens { .. }
+            | Self::EndLockDelay
             | Self::Recall { .. }
             | Self::Stage { .. }
             | Self::AgePrepared { .. }
@@ -720,12 +723,12 @@ pub enum Reply {
     },
     /// The claim waits for the lock.
     Queued {
-        /// Holders and waiters before it.
+        /// Holders and waiters before it; 0: it waits for the end of a lock delay.
         ahead: u32,
     },
     /// Nothing changed: the lock is not free, and the request does not wait.
     NotAcquired {
-        /// Holders and waiters before it.
+        /// Holders and waiters before it; 0 during a lock delay.
         ahead: u32,
     },
     /// Nothing changed: the claim already holds the lock.

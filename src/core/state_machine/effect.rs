@@ -148,6 +148,7 @@ impl Operation {
             | Self::Refuse { .. } => first(Member, Target::Records),
             Self::Advance => first(Leader, Target::Records),
             Self::ForgetTokens { .. } => Effect { level: Level::SIX, ..first(Leader, Target::Records) },
+            Self::EndLockDelay => Effect { level: Level::SIX, ..first(Admin, Target::Records) },
             Self::RaiseLevel { to } => {
                 Effect { level: Level::TWO.max(*to), ..second(Leader, Target::Records) }
             }

@@ -16,7 +16,7 @@ use super::collection::{Collection, PIECE_BYTES};
 use super::command::{LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES, Reply, at_most, check_key, check_ttl};
 use super::kind::Kind;
 use super::kv::KeySlot;
-use super::{Key, MAX_PART_BYTES, StateMachine};
+use super::{Key, MAX_PART_BYTES, MAX_VERSION_FLOOR, StateMachine};
 use crate::dataset::SCRIPT_PREFIX;
 use crate::id::{FencingToken, SwarmId, Version};
 use crate::level::Level;
@@ -91,6 +91,13 @@ pub enum Imported {
         /// The swarm that was backed up.
         from: SwarmId,
     },
+    /// Begins a generation. Every partition gets this with part 0.
+    Generation {
+        /// The highest version or token in the backup. The leader raises it by what the lost swarm may have issued since.
+        above: Version,
+        /// The longest lease in the backup, in milliseconds.
+        longest_lease_ms: u64,
+    },
 }
 
 impl Imported {
@@ -102,6 +109,7 @@ impl Imported {
             Self::Key { .. } | Self::Forgotten { .. } => Level::ONE,
             Self::Piece { .. } | Self::Large { .. } => Level::TWO,
             Self::End { .. } => Level::FIVE,
+            Self::Generation { .. } => Level::SIX,
         }
     }
 
@@ -118,7 +126,7 @@ impl Imported {
             | Self::Fence { key, .. }
             | Self::Piece { key, .. }
             | Self::Large { key, .. } => Some(&key.name),
-            Self::Forgotten { .. } | Self::End { .. } => None,
+            Self::Forgotten { .. } | Self::End { .. } | Self::Generation { .. } => None,
         }
     }
 
@@ -130,7 +138,7 @@ impl Imported {
                 key.name.len() + value.len()
             }
             Self::Fence { key, .. } | Self::Large { key, .. } => key.name.len(),
-            Self::Forgotten { .. } | Self::End { .. } => 0,
+            Self::Forgotten { .. } | Self::End { .. } | Self::Generation { .. } => 0,
         }
     }
 
@@ -143,7 +151,7 @@ impl Imported {
             | Self::Fence { key, .. }
             | Self::Piece { key, .. }
             | Self::Large { key, .. } => Some(key.clone()),
-            Self::Forgotten { .. } | Self::End { .. } => None,
+            Self::Forgotten { .. } | Self::End { .. } | Self::Generation { .. } => None,
         }
     }
 }
@@ -189,7 +197,8 @@ pub(super) fn check_items(items: &[Imported]) -> Result<(), LimitError> {
             }
             Imported::Piece { flat, .. } => at_most("element", flat.len(), MAX_PART_BYTES + PIECE_BYTES),
             Imported::Large { ttl_ms, .. } => check_ttl(*ttl_ms),
-            Imported::Fence { .. } | Imported::Forgotten { .. } | Imported::End { .. } => Ok(()),
+            Imported::Generation { above, .. } if above.0 > MAX_VERSION_FLOOR => Err(LimitError::VersionFloor),
+            Imported::Fence { .. } | Imported::Forgotten { .. } | Imported::End { .. } | Imported::Generation { .. } => Ok(()),
         }
     })
 }
@@ -245,6 +254,9 @@ impl StateMachine {
                     }
                     Imported::Fence { key, token } => self.restore_token(&key, token),
                     Imported::Forgotten { token } => self.fences.forget(token),
+                    // Only part 0 finds the partition without holders.
+                    Imported::Generation { .. } if number > 0 => {}
+                    Imported::Generation { above, longest_lease_ms } => self.begin_generation(above, Some(longest_lease_ms)),
                     Imported::End { from } => state.next = after_end(from),
                 }
             }

@@ -15,6 +15,8 @@
 //! waiter blocks the lock for seconds. When its wait is over, others pass it, but a repeated request finds it where it was.
 //! Its client therefore never has to withdraw a request, which could undo a retry.
 //!
+//! **During a lock delay** (see `generation`) no lock has a holder. Waiters queue, and each is told that 0 are ahead.
+//!
 //! **Why a lease alone does not exclude** other holders, and why there are tokens: Kleppmann, *How to do distributed
 //! locking* (2016). Leases: Gray and Cheriton (1989).
 
@@ -219,7 +221,7 @@ impl LockQueue {
 /// The locks of one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct LockTable {
-    // Invariant: each lock has a holder, unless its first waiter asks for 0 permits, which only a forged entry can.
+    // Invariant: each lock has a holder, except during a lock delay, or if a forged entry asks for 0 permits.
     by_name: BTreeMap<Vec<u8>, LockQueue>,
     // Invariant: (t, c) is among the holders of by_name[n] exactly when claims[c] has the name n and the token t; (a,
     // c) is among the waiters exactly when claims[c] has the name n, the arrival a, and no token.
@@ -230,6 +232,9 @@ pub(super) struct LockTable {
     bytes: usize,
     /// The highest token ever granted.
     last_token: FencingToken,
+    /// The end of the lock delay.
+    // Invariant: until then, no claim has a token.
+    delayed_until: Option<PartitionTime>,
 }
 
 impl LockTable {
@@ -260,6 +265,7 @@ impl LockTable {
                 None => lock.waiters.contains(&(entry.arrival, *claim)),
             };
             ensure!(
+                entry.token.is_none() || self.delayed_until.is_none(),
                 self.by_name.get(&entry.name).is_some_and(is_listed),
                 self.due.contains(&(entry.expiry, *claim))
             );
@@ -272,9 +278,43 @@ impl LockTable {
         Ok(())
     }
 
-    /// When the next lease ends.
+    /// When the next lease ends, or the lock delay.
     pub(super) fn next_due(&self) -> Option<PartitionTime> {
-        self.due.first().map(|(due, _)| *due)
+        self.due.first().map(|(due, _)| *due).into_iter().chain(self.delayed_until).min()
+    }
+
+    pub(super) fn delayed_until(&self) -> Option<PartitionTime> {
+        self.delayed_until
+    }
+
+    /// Sets the end of the lock delay. No lock may have a holder.
+    pub(super) fn set_delay(&mut self, until: PartitionTime) {
+        self.delayed_until = Some(until);
+    }
+
+    /// Drops all holders and waiters, and grants nothing before this time.
+    pub(super) fn void(&mut self, until: PartitionTime) {
+        let delayed_until = self.delayed_until.max(Some(until));
+        *self = Self { last_token: self.last_token, delayed_until, ..Self::default() };
+    }
+
+    /// [`LockTable::void`] below level 6, which has no lock delay. Each lock that is held goes to a claim of nobody until
+    /// then, and all others are free at once.
+    pub(super) fn void_without_delay(&mut self, until: PartitionTime, index: Version) {
+        let empty = Self { last_token: self.last_token, ..Self::default() };
+        let holders = std::mem::replace(self, empty).claims.into_values().filter(|entry| entry.token.is_some());
+        for entry in holders {
+            self.last_token = FencingToken(index.0.max(self.last_token.0.saturating_add(1)));
+            let claim = Claim { session: SessionId(u128::MAX), number: self.last_token.0 };
+            let lock = self.by_name.entry(entry.name.clone()).or_insert_with(|| LockQueue::new(index));
+            lock.holders.insert((self.last_token, claim));
+            self.insert(claim, ClaimEntry { expiry: until, token: Some(self.last_token), ..entry });
+        }
+    }
+
+    /// The locks that a lock delay no longer holds back at this time.
+    fn names_after_delay(&self, now: PartitionTime) -> impl Iterator<Item = &Vec<u8>> {
+        self.delayed_until.filter(|until| *until <= now).into_iter().flat_map(|_| self.by_name.keys())
     }
 
     pub(super) fn acquire(
@@ -342,10 +382,11 @@ impl LockTable {
         let LockRequest { name, claim, mode, lease_ms, note } = request;
         let lock = self.by_name.get(&name);
         let waiters = lock.map_or(0, |lock| lock.waiters.len());
-        let at_once = lock.is_none_or(|lock| {
-            self.next_waiter(lock, Bound::Unbounded, now).is_none() && self.admits(lock, mode)
-        });
+        let is_free =
+            |lock: &LockQueue| self.next_waiter(lock, Bound::Unbounded, now).is_none() && self.admits(lock, mode);
+        let at_once = self.delayed_until.is_none() && lock.is_none_or(is_free);
         if !at_once && !wait {
+            let lock = lock.filter(|_| self.delayed_until.is_none());
             let ahead = lock.map_or(0, |lock| lock.holders.len() + waiters);
             return Reply::NotAcquired { ahead: count(ahead) };
         }
@@ -420,7 +461,8 @@ impl LockTable {
 
     /// Removes the claims whose leases end by `now`, then grants their locks to the waiters.
     pub(super) fn expire(&mut self, index: Version, now: PartitionTime) {
-        let mut names = BTreeSet::new();
+        let mut names: BTreeSet<_> = self.names_after_delay(now).cloned().collect();
+        self.delayed_until.take_if(|until| *until <= now);
         // Remove all of them first: an expired waiter must not get the lock.
         while let Some((due, claim)) = self.due.first().copied()
             && due <= now
@@ -538,6 +580,7 @@ impl LockTable {
             lock.holders.iter().filter_map(|(_, claim)| self.claims.get(claim)).map(|entry| entry.mode);
         let held = lock.holders.len();
         match mode {
+            _ if self.delayed_until.is_some() => false,
             LockMode::Exclusive => held == 0,
             LockMode::Shared => {
                 held < MAX_HOLDERS as usize && holders.all(|holder| holder == LockMode::Shared)
@@ -551,7 +594,7 @@ impl LockTable {
 
     /// Holders and waiters before this claim.
     fn ahead(&self, claim: Claim) -> u32 {
-        let Some(entry) = self.claims.get(&claim) else { return 0 };
+        let Some(entry) = self.claims.get(&claim).filter(|_| self.delayed_until.is_none()) else { return 0 };
         let Some(lock) = self.by_name.get(&entry.name) else { return 0 };
         let own = (entry.arrival, claim);
         // A new waiter is the last, and needs no count.
@@ -579,9 +622,10 @@ impl LockTable {
         holders.take_while(move |(theirs, _)| *theirs > token).map(|(_, claim)| *claim)
     }
 
-    /// The locks of the claims whose leases are over at a time.
+    /// The locks that [`LockTable::expire`] changes at a time.
     pub(super) fn names_due_by(&self, now: PartitionTime) -> impl Iterator<Item = &[u8]> {
-        self.due_by(now).map(|claim| &self.claims[&claim].name[..])
+        let expired = self.due_by(now).map(|claim| &self.claims[&claim].name);
+        expired.chain(self.names_after_delay(now)).map(Vec::as_slice)
     }
 
     /// When the holders of a name or their notes changed last; `None`: the lock is free.
@@ -632,7 +676,7 @@ impl LockTable {
         self.due = &self.due - &due;
         let bytes = claims.values().map(ClaimEntry::bytes).sum();
         self.bytes -= bytes;
-        Self { by_name, claims, due, bytes, last_token: self.last_token }
+        Self { by_name, claims, due, bytes, ..*self }
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Claim, &ClaimEntry)> {
@@ -669,9 +713,12 @@ impl LockTable {
         true
     }
 
-    /// Whether the restored locks are valid: each has a holder.
+    /// Whether the restored locks are valid: each has a holder or, during a lock delay, only waiters.
     pub(super) fn is_whole(&self) -> bool {
-        self.by_name.values().all(|lock| !lock.holders.is_empty())
+        self.by_name.values().all(|lock| match self.delayed_until {
+            None => !lock.holders.is_empty(),
+            Some(_) => lock.holders.is_empty() && !lock.waiters.is_empty(),
+        })
     }
 }
 

@@ -12,8 +12,7 @@
 //! [`Operation::Advance`] when something is due.
 //!
 //! **Versions** and fencing tokens are the log index plus an offset, added in one place. The offset serves a state that
-//! is not the first to assign versions to its keys: one restored from a backup, or recovered without the majority that
-//! may have continued. It only grows.
+//! is not the first to assign versions to its keys: see `generation`. It only grows.
 //!
 //! **Retries** are recognised by sessions: see [`MAX_DEADLINE`], [`SESSION_TTL`].
 
@@ -34,6 +33,7 @@ mod flush;
 #[cfg(test)]
 mod fuzz;
 mod garbage;
+mod generation;
 mod import;
 #[cfg(test)]
 mod import_tests;
@@ -79,6 +79,7 @@ pub use datasets::{MAX_DATASETS, MAX_LISTED_DATASETS, MAX_MANIFEST_BYTES, Sealed
 pub use effect::{Effect, KeyWrite, Sender, Step, Target};
 pub use excerpt::Excerpt;
 pub use fence::MAX_DELETED_BYTES;
+pub use generation::MIN_LOCK_DELAY_MS;
 pub use import::{ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES};
 pub use key::{Database, Key};
 pub use key_lease::MAX_LEASED_KEYS;
@@ -161,7 +162,7 @@ pub struct StateMachine {
     applied: u64,
     // Added to log indexes to make versions, and only ever raised. Invariant: at most MAX_VERSION_FLOOR.
     version_offset: u64,
-    /// The offset after the last recovery without a majority; 0: there was none.
+    /// The offset at the beginning of the last generation; 0: this is the first.
     generation: u64,
     keys: Databases,
     fences: Fences,
@@ -335,8 +336,7 @@ impl StateMachine {
         }
     }
 
-    /// Raises every later version and token by `leap`: for a state that was cut off from its majority, which may have
-    /// assigned more versions than this state knows. `leap` must exceed the number that it can have assigned.
+    /// Raises every later version and token by `leap`.
     ///
     /// # Errors
     /// If the offset would exceed [`MAX_VERSION_FLOOR`]; the state is then unchanged.
@@ -461,6 +461,7 @@ impl StateMachine {
             Operation::Split { cut, term } => self.split(cut, term),
             Operation::ForgetHalf { depth } => self.forget_half(depth),
             Operation::Recall { transaction } => self.reply_from_before_split(transaction),
+            Operation::EndLockDelay => self.end_lock_delay(),
             Operation::ForgetTokens { up_to } => {
                 self.fences.forget(up_to);
                 Reply::Advanced
@@ -581,7 +582,7 @@ impl StateMachine {
     /// Whether the answer to a query may depend on the time that has passed since the last command. Few keys expire, so
     /// most reads need no clock.
     pub fn shows_time(&self, query: &Query) -> bool {
-        matches!(query, Query::HomeClock | Query::GetCached { .. })
+        matches!(query, Query::HomeClock | Query::LockDelay | Query::GetCached { .. })
             || self.keys.next_due().is_some()
             || self.registered() > 0
     }
@@ -649,6 +650,7 @@ impl StateMachine {
             Query::Dataset { name, with_blocks } => Answer::Dataset(self.datasets.get(name, *with_blocks)),
             Query::Datasets { after, limit } => self.datasets.page(after, *limit),
             Query::HomeClock => Answer::HomeClock(HomeClock { time: now, generation: self.generation }),
+            Query::LockDelay => Answer::LockDelay { left_ms: self.lock_delay_ms(now) },
             // Only the leader answers it, from its log.
             Query::Log { .. } => Answer::Log(None),
             Query::Contents => Answer::Contents {
@@ -822,14 +824,15 @@ impl StateMachine {
     /// The level that a program needs to read an export.
     #[doc(hidden)]
     pub fn level_of_contents(&self) -> Level {
-        if self.registered() > 0 {
-            return Level::THREE;
+        if self.locks.delayed_until().is_some() {
+            return Level::SIX;
         }
+        let registered = (self.registered() > 0).then_some(Level::THREE);
         let used = self.keys.each().filter(|(_, keys)| keys.len() > 0).map(|(database, _)| database);
         let fenced = self.fences.iter().next_back().map(|(key, _)| key.database);
         let prepared = self.key_locks.iter().map(|(_, prepared)| prepared.level());
         let newer = (self.keys.sum(KeyMap::newer) > 0 || !self.staged.is_absent()).then_some(Level::TWO);
-        used.chain(fenced).map(Database::level).chain(prepared).chain(newer).max().unwrap_or_default()
+        used.chain(fenced).map(Database::level).chain(prepared).chain(newer).chain(registered).max().unwrap_or_default()
     }
 
     /// The whole state, encoded for [`StateMachine::restore`]. Equal states have equal snapshots. Takes a second per GiB:

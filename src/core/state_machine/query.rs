@@ -208,6 +208,8 @@ pub enum Query {
         /// Only keys with this kind of value; `None`: all.
         kind: Option<logged::Kind>,
     },
+    /// For how long no lock is granted. Answered by [`Answer::LockDelay`].
+    LockDelay,
 }
 
 /// The most that a page may have. [`MAX_SCAN_ENTRIES`] and [`MAX_SCAN_BYTES`] apply too.
@@ -254,7 +256,7 @@ impl Query {
             | Self::Names { .. }
             | Self::Sizes => Level::TWO,
             Self::GetMany { .. } | Self::GetCached { .. } => Level::THREE,
-            Self::List { .. } | Self::KeysWith { .. } => Level::SIX,
+            Self::List { .. } | Self::KeysWith { .. } | Self::LockDelay => Level::SIX,
         }
     }
 
@@ -281,6 +283,7 @@ impl Query {
             | Self::Contents
             | Self::Datasets { .. }
             | Self::Log { .. }
+            | Self::LockDelay
             | Self::HomeClock => None,
         }
     }
@@ -452,6 +455,11 @@ pub enum Answer {
         entries: Vec<(KeyBytes, Entry)>,
         /// The key that may follow, and the bytes that a page needs for it; `None`: this was the last page.
         next: Option<(KeyBytes, u32)>,
+    },
+    /// To [`Query::LockDelay`].
+    LockDelay {
+        /// Milliseconds; 0: there is no lock delay.
+        left_ms: u64,
     },
 }
 

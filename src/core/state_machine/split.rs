@@ -142,8 +142,13 @@ impl StateMachine {
         (self.import, self.staged) = (None, Collection::default());
         let (locks, registrations) = (take(&mut self.locks), take(&mut self.registrations));
         let SplitClaims([lower, (locks, registrations)]) = match self.precomputed.claims.take() {
-            // Since the claims were divided, some can only have expired: an equal count means that nothing has changed.
-            Some(ahead) if ahead.len() == locks.len() + registrations.len() => *ahead,
+            // Since the claims were divided, some of them or the lock delay can only have expired.
+            Some(ahead)
+                if ahead.len() == locks.len() + registrations.len()
+                    && ahead.0[0].0.delayed_until() == locks.delayed_until() =>
+            {
+                *ahead
+            }
             _ => SplitClaims::new(locks, registrations, cut),
         };
         (self.locks, self.registrations) = lower;
@@ -203,11 +208,10 @@ impl StateMachine {
         self
     }
 
-    /// For a recovery that finds a split that no other node knows of: the child begins as a new generation, too.
+    /// For a recovery that finds a split that no other node knows of: the child begins in the new term, too.
     pub(crate) fn renew_half(&mut self, term: u64) {
         if let Some(half) = &mut self.half {
             half.term = term;
-            (half.state.version_offset, half.state.generation) = (self.version_offset, self.generation);
         }
     }
 

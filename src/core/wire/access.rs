@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{BlockRequest, Callers, ChannelRequest, NodeRequest, Request, WorkRequest};
-use crate::access::{AccessList, CheckKey, Grant, Need, Rights, TicketId};
+use crate::access::{AccessList, CheckKey, Grant, Need, Rights, SavedTickets, TicketId};
 use crate::hidden::Hidden;
 use crate::id::NodeId;
+use crate::level::Level;
 use crate::state_machine::{Key, Operation, Query, Sender, Target, Want, Watch};
 
 /// A request about the [`AccessList`].
@@ -24,6 +25,17 @@ pub enum AccessRequest {
     },
     /// Another member's list. Answered by [`AccessResponse::Merged`].
     Merge(AccessList),
+    /// Answered by [`AccessResponse::Saved`].
+    Save,
+}
+
+impl AccessRequest {
+    pub(super) fn level(&self) -> Level {
+        match self {
+            Self::Save | Self::Change { change: AccessChange::Restore(_), .. } => Level::SIX,
+            Self::Tickets | Self::Change { .. } | Self::Merge(_) => Level::ONE,
+        }
+    }
 }
 
 /// A change of the [`AccessList`].
@@ -38,6 +50,8 @@ pub enum AccessChange {
         /// A member that does not get the new one, and is refused from now on.
         expel: Option<NodeId>,
     },
+    /// Accept the tickets of a backup, and refuse those that it has revoked.
+    Restore(SavedTickets),
 }
 
 /// The answer to an [`AccessRequest`].
@@ -54,6 +68,8 @@ pub enum AccessResponse {
     },
     /// The node has the list; on disk, if it is durable.
     Merged,
+    /// What a backup keeps of the list.
+    Saved(SavedTickets),
 }
 
 impl Rights {
@@ -159,7 +175,7 @@ fn need_of_query(query: &Query) -> Need<'_> {
         | Query::Locks { .. }
         | Query::Dataset { .. }
         | Query::Datasets { .. } => Need::READ_ALL,
-        Query::Contents | Query::Sizes | Query::HomeClock => Need::Nothing,
+        Query::Contents | Query::Sizes | Query::HomeClock | Query::LockDelay => Need::Nothing,
         Query::Log { .. } => Need::Admin,
     }
 }

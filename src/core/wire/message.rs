@@ -255,8 +255,8 @@ impl Request {
             | Self::Export { .. }
             | Self::Piece { .. }
             | Self::Blocks { .. }
-            | Self::Invite(_)
-            | Self::Access(_) => Level::ONE,
+            | Self::Invite(_) => Level::ONE,
+            Self::Access(request) => request.level(),
             Self::Relay { .. } | Self::RenewCache { .. } => Level::THREE,
             Self::Shards { .. } => Level::FOUR,
         }

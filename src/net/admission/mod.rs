@@ -113,6 +113,8 @@ pub(crate) enum Verdict {
     Expelled = 7,
     /// A node has the ticket of a client.
     OnlyClient = 8,
+    /// The node restores a backup. From level 6.
+    Restoring = 9,
 }
 
 impl Verdict {
@@ -127,6 +129,7 @@ impl Verdict {
             6 => Self::Outdated,
             7 => Self::Expelled,
             8 => Self::OnlyClient,
+            9 => Self::Restoring,
             _ => return None,
         })
     }

@@ -21,6 +21,7 @@ use crate::transport::cause::Cause;
 use crate::{BLOCKED, NetEvent, NetState, Role};
 use roundtable_core::access::{AccessList, Rights};
 use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{Rival, RivalKind};
 
@@ -144,6 +145,10 @@ async fn admit(
     let introduced = admission::introduce(stream, &us, &list, node).await?;
     let claimed = async {
         let peer = introduced?;
+        // Before the rights: the backup may bring the peer's ticket.
+        if shared.inbound.is_restoring() {
+            return Err(if peer.level >= Level::SIX { Verdict::Restoring } else { Verdict::Full });
+        }
         let rights = shared.rights_of(&peer, &list)?;
         Ok((peer, rights, shared.registry.claim(node, peer, connection.id, &connection.address).await?))
     };
@@ -169,6 +174,9 @@ async fn admit(
         _ => Err(Denial::Verdict { ours, theirs }),
     }
 }
+
+/// The handshake has succeeded, so the swarm has the ticket's first half.
+const UNKNOWN_TICKET: &str = "it has another secret, or doesn't know this ticket: after a restore without --tickets, get a new one";
 
 impl NetState {
     /// The current rights of a peer. A member goes by its present access list; a client by the one with which it has
@@ -252,6 +260,7 @@ impl NetState {
 
     fn denied(&self, connection: &Connection, node: NodeId, denial: Denial) {
         if let Denial::Verdict { ours, theirs } = denial
+            && theirs != Verdict::Restoring
             && [ours, theirs]
                 .iter()
                 .any(|it| matches!(it, Verdict::WrongSecret | Verdict::Outdated | Verdict::Revoked))
@@ -265,6 +274,7 @@ impl NetState {
                 self.busy(connection, &reason);
             }
             Denial::Verdict { ours, theirs } => match (ours, theirs) {
+                (_, Verdict::Restoring) => self.busy(connection, "it restores a backup"),
                 (Verdict::Expelled, _) => self.refuse(connection, "it was expelled"),
                 (Verdict::Revoked, _) => self.refuse(connection, "its ticket was revoked"),
                 (Verdict::Outdated, _) => self.refuse(connection, "it has an earlier secret of the swarm"),
@@ -282,6 +292,7 @@ impl NetState {
                 (_, Verdict::OnlyClient) => {
                     self.refuse(connection, "this ticket is for clients, not for nodes");
                 }
+                (_, Verdict::WrongSecret) if self.us.role == Role::Client => self.refuse(connection, UNKNOWN_TICKET),
                 (Verdict::WrongSecret, _) | (_, Verdict::WrongSecret) => {
                     self.refuse(connection, "it has another secret");
                 }

@@ -118,6 +118,10 @@ impl KeptNode {
 }
 
 impl Data {
+    pub(crate) fn directory(&self) -> &DataDir {
+        &self.dir
+    }
+
     /// How the node was last started. The node also works without it.
     pub(crate) fn last_start(&self) -> Option<LastStart> {
         let bytes = self.dir.load(START_FILE).unwrap_or_else(|error| {

@@ -689,6 +689,7 @@ impl Core {
             self.say_hello();
         }
         match &mut self.stage {
+            Stage::Searching(_) if self.config.creation == Creation::AtOnce => self.create(now),
             Stage::Searching(search) => match search.decide(now) {
                 SearchDecision::Wait(_) => {}
                 SearchDecision::Create => self.create(now),
@@ -713,6 +714,7 @@ impl Core {
         let id = if self.config.durable { SwarmId::new } else { SwarmId::in_memory }(self.rng.random());
         let (id, level) = (id.dated(self.unix_ms), self.common_level());
         let mut swarm = self.new_swarm(id, self.config.partitions, level, now);
+        swarm.note_date(self.unix_ms, now);
         swarm.create(now);
         if self.config.replicas != ReplicaCount::default()
             && let Err(refusal) = swarm.change_policy(PolicyChange::Replicas(self.config.replicas), now)
@@ -758,6 +760,9 @@ impl Core {
     fn serve(&mut self, mut swarm: Box<JoinedSwarm>, now: Timestamp) {
         swarm.set_expelled(self.expelled.clone());
         let id = swarm.id();
+        if self.config.creation == Creation::AtOnce {
+            self.config.creation = Creation::WhenAllowed;
+        }
         self.stage = Stage::Serving(swarm);
         self.empty = true;
         self.say_hello();

@@ -51,6 +51,8 @@ pub(crate) enum Creation {
     Expecting(usize),
     /// Yes.
     Free,
+    /// Without a search, for the restore of a backup. Later it is `WhenAllowed`.
+    AtOnce,
 }
 
 /// One node's search for a swarm.

@@ -69,6 +69,7 @@ impl Runtime {
         let mut list = AccessList::clone(&list);
         match request {
             AccessRequest::Tickets => respond.send(Response::Access(AccessResponse::Tickets(list.grants()))),
+            AccessRequest::Save => respond.send(Response::Access(AccessResponse::Saved(list.saved()))),
             AccessRequest::Merge(theirs) => {
                 match list.merge(theirs, &self.members().unwrap_or_default(), rand::random()) {
                     Ok(()) => {
@@ -114,6 +115,7 @@ impl Runtime {
         match change {
             AccessChange::Issue(id, key, grant) => list.issue(id, key, grant).map_err(refusal)?,
             AccessChange::Revoke(id) => list.revoke(id).map_err(refusal)?,
+            AccessChange::Restore(saved) => list.restore(saved).map_err(refusal)?,
             AccessChange::Rotate { expel } if expel == Some(self.rpc.me) => {
                 return Err(Refusal::BadRequest("a node cannot expel itself".to_owned()));
             }

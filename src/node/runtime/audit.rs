@@ -8,7 +8,7 @@ use roundtable_client::report::view::plain_address;
 use roundtable_core::access::{AUDIT, Rights};
 use roundtable_core::id::{NodeId, PartitionId, Version};
 use roundtable_core::ring::PolicyChange;
-use roundtable_core::state_machine::Operation;
+use roundtable_core::state_machine::{Imported, Operation};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{AccessChange, AccessRequest, NodeRequest, Request};
 
@@ -50,6 +50,7 @@ fn act(request: &Request, is_from_member: bool) -> Option<String> {
             AccessRequest::Change { change, .. } => match change {
                 AccessChange::Issue(ticket, ..) => format!("issue the ticket {ticket}"),
                 AccessChange::Revoke(ticket) => format!("revoke the ticket {ticket}"),
+                AccessChange::Restore(_) => "restore the tickets of a backup".to_owned(),
                 AccessChange::Rotate { expel: Some(node) } => format!("expel {node}"),
                 AccessChange::Rotate { expel: None } => "rotate the secret".to_owned(),
             },
@@ -67,7 +68,13 @@ fn act(request: &Request, is_from_member: bool) -> Option<String> {
         Request::Node(NodeRequest::Finish(finish)) => format!("finish the upgrade to level {}", finish.level),
         // The node that has forwarded it knows the client.
         Request::Write { forwarded: true, .. } if is_from_member => return None,
-        // Each restore begins with this. A backup sends 0.
+        Request::Write { partition: PartitionId(0), operation: Operation::EndLockDelay, .. } => "skip the lock delay".to_owned(),
+        // A restore begins with one of these two. A backup raises to 0.
+        Request::Write { partition: PartitionId(0), operation: Operation::Import { items, .. }, .. }
+            if matches!(items.last(), Some(Imported::Generation { .. })) =>
+        {
+            "restore a backup".to_owned()
+        }
         Request::Write {
             partition: PartitionId(0),
             operation: Operation::RaiseVersions { above: Version(1..) },

@@ -80,6 +80,7 @@ impl Simulation {
             self.recover()?;
             self.settle(CONVERGED)?;
             self.check_what_is_left(&partitions, &committed)?;
+            self.skip_lock_delay()?;
             self.check_versions(&partitions)?;
         }
         Ok(())

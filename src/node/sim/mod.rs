@@ -21,6 +21,7 @@
 //! - `policy`: five replicas, and an operator who removes nodes;
 //! - `outages`: whole machines and zones stop, whenever the health report allows it; `unequal`: small machines beside large
 //!   ones; `visitors`: members without data come and go; `recoveries`: nodes return after a forced recovery;
+//! - `generations`: holders of locks outlive recoveries, restores and restarts in memory;
 //! - `half_there`: members lose packets, stutter or are far, and the others must serve as fast as without them;
 //! - `overload`: a greedy client writes more than network or disk can take, and the others must not suffer;
 //! - `early_clients`: programs start before the swarm grows, stay quiet, and cancel their calls;
@@ -47,6 +48,7 @@ pub(super) mod disk;
 mod early_clients;
 mod engine;
 mod features;
+mod generations;
 mod growth;
 mod half_there;
 mod idle;

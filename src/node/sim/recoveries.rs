@@ -75,6 +75,7 @@ impl Simulation {
         }
 
         self.recover_alone(survivor)?;
+        self.skip_lock_delay()?;
         self.put_all(written)?;
         // Nothing may refuse these writes.
         written.acknowledged.fill(written.last);

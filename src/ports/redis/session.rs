@@ -16,7 +16,6 @@ use super::plan::{HasRun, Plan, Watched};
 use super::reply::{Protocol, Reply};
 use super::server::{ClientInfo, Password, ServerState, Subscriber};
 use roundtable_client::client::Bearer;
-use roundtable_client::net::Ticket;
 use roundtable_core::access::AccessList;
 use roundtable_core::state_machine::Database;
 use roundtable_core::sync::lock;
@@ -176,7 +175,7 @@ impl Session {
         match &self.shared.password {
             _ if self.ends => return false,
             Some(expected) if *expected == Password::new(password) => self.bearer = None,
-            _ if is_ticket(password) => {
+            _ if Bearer::may_be(password) => {
                 let Some(bearer) = self.tickets.clone().and_then(|tickets| Bearer::of(password, tickets))
                 else {
                     // Checking a ticket takes too long to do it for a whole pipeline.
@@ -280,6 +279,3 @@ impl Drop for Session {
     }
 }
 
-pub(super) fn is_ticket(password: &[u8]) -> bool {
-    str::from_utf8(password).is_ok_and(Ticket::looks_like)
-}

@@ -5,7 +5,7 @@ pub(crate) mod invite;
 pub(crate) mod login;
 mod revoke;
 mod secret;
-mod ticket;
+pub(crate) mod ticket;
 
 use std::path::Path;
 

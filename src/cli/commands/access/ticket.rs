@@ -1,16 +1,18 @@
 //! `ticket`: prints the ticket of members, makes one for clients, or lists those.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::{ArgMatches, Args};
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Terms, prepare, save};
 use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
 use crate::output::exit::Failure;
 use crate::output::render::{Output, Table, printable};
+use roundtable_core::access::{Grant, TicketId};
 
 /// Print the ticket that lets other machines join, or make one with fewer rights
 #[derive(Debug, Args)]
@@ -66,15 +68,21 @@ struct TicketJson<'a> {
     note: &'a str,
 }
 
-async fn list(client: &Client, output: Output) -> Result<(), Failure> {
+/// Tickets as a table, and as JSON.
+pub(crate) fn listed(tickets: &BTreeMap<TicketId, Grant>) -> (Table, Vec<Value>) {
     let mut table = Table::new(&["TICKET", "RIGHTS", "PREFIX", "NOTE"]);
     let mut rows = Vec::new();
-    for (id, grant) in client.tickets().await? {
+    for (id, grant) in tickets {
         let (id, rights, prefix) = (id.to_string(), grant.rights.name(), grant.rights.prefix());
         let row = TicketJson { id: &id, rights, prefix: &String::from_utf8_lossy(prefix), note: &grant.note };
         rows.push(json!(row));
         table.row([id, rights.to_owned(), printable(prefix), printable(grant.note.as_bytes())]);
     }
+    (table, rows)
+}
+
+async fn list(client: &Client, output: Output) -> Result<(), Failure> {
+    let (table, rows) = listed(&client.tickets().await?);
     let none = "no client has a ticket of its own: `roundtable ticket --rights read` makes one";
     Ok(output
         .answer(|| if rows.is_empty() { none.to_owned() } else { table.render(output) }, || json!(rows))?)

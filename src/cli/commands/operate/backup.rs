@@ -29,8 +29,8 @@ Examples:
   roundtable backup monday.rtb
   roundtable backup - | ssh elsewhere 'cat > monday.rtb'
 
-Saves keys with their remaining time to live and their fencing tokens, datasets, and Redis scripts. Locks and tickets \
-are not saved. The file has the keys as they were at one moment; `export --from` reads it. Only you can read the file. \
+Saves keys with their remaining time to live and their fencing tokens, datasets, Redis scripts, and what verifies \
+tickets. Locks and secrets are not saved. The file has the keys as they were at one moment; `export --from` reads it. Only you can read the file. \
 It is written as FILE.roundtable.partial and renamed when it is complete and on disk. --timeout applies to each step.")]
 pub(crate) struct Backup {
     /// The file to write; `-` is standard output
@@ -76,6 +76,9 @@ pub(crate) enum BackupDetailsJson {
         above: u64,
         seconds: f64,
         datasets_kept: u64,
+        lock_delay_seconds: Option<f64>,
+        /// The tickets that are valid again.
+        tickets: Vec<Value>,
     },
     Read {
         taken_unix_ms: Option<u64>,
@@ -119,7 +122,10 @@ impl Command for Backup {
         let text = || {
             let (keys, bytes) = (counted(*keys, "key"), units::bytes(*bytes));
             let took = units::duration(took);
-            let (with, without) = (with_datasets(*datasets, *scripts), without(&summary));
+            let (mut with, without) = (with_datasets(*datasets, *scripts), without(&summary));
+            if summary.tickets > 0 {
+                with = format!("{with}, {}", counted(summary.tickets, "ticket"));
+            }
             format!(
                 "{keys} of {} of the swarm `{name}`{with}: {bytes} in {took}, {without}",
                 counted(*partitions, "partition")
@@ -217,8 +223,8 @@ pub(crate) fn with_datasets(datasets: u64, scripts: u64) -> String {
 /// What a backup doesn't hold.
 fn without(summary: &BackupSummary) -> String {
     match summary.left_out {
-        0 => "without locks and tickets".to_owned(),
-        count => format!("without locks, tickets and {} of the datasets and scripts", units::count(count)),
+        0 => "without locks".to_owned(),
+        count => format!("without locks and {} of the datasets and scripts", units::count(count)),
     }
 }
 

@@ -3,11 +3,13 @@
 //! Without `--force` it only reports.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use clap::Args;
 use serde::Serialize;
 use serde_json::json;
 
+use super::lock_delay::LockDelay;
 use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::output::exit::{Code, Failure};
@@ -39,6 +41,8 @@ pub(crate) struct Recover {
     /// With --force: restart the partitions that have no copy left, without their data
     #[arg(long)]
     abandon_lost: bool,
+    #[command(flatten)]
+    locks: LockDelay,
 }
 
 impl Command for Recover {
@@ -51,6 +55,9 @@ impl Command for Recover {
         let (survey, findings) = recovery.examine(&mut |it| reporter.report(it)).await.map_err(failure)?;
         output.answer(|| survey.text(&findings), || survey.json(&findings))?;
         if findings.is_empty() {
+            if self.locks.skip_lock_delay {
+                self.locks.settle(&session.client).await?;
+            }
             return Ok(());
         }
         let actions = Action::all_for(&findings, self.abandon_lost);
@@ -61,7 +68,10 @@ impl Command for Recover {
         reporter.asked = asked.len();
         let after = recovery.carry_out(actions, &mut |it| reporter.report(it)).await.map_err(failure)?;
         reporter.written?;
-        conclude(&asked, reporter.refused, &after, output)
+        let serves = asked.iter().any(|partition| !after.contains_key(partition));
+        let delay = if serves { self.locks.settle(&session.client).await } else { Ok(None) };
+        conclude(&asked, reporter.refused, &after, delay.as_ref().ok().copied().flatten(), output)?;
+        delay.map(drop)
     }
 }
 
@@ -149,6 +159,7 @@ struct DoneJson {
     serving: usize,
     refused: usize,
     remaining: Vec<PartitionId>,
+    lock_delay_seconds: Option<f64>,
 }
 
 /// Reports which partitions serve in the end.
@@ -156,6 +167,7 @@ fn conclude(
     asked: &BTreeSet<PartitionId>,
     refused: usize,
     after: &Findings,
+    lock_delay: Option<Duration>,
     output: Output,
 ) -> Result<(), Failure> {
     let serving = asked.iter().filter(|partition| !after.contains_key(partition)).count();
@@ -168,7 +180,8 @@ fn conclude(
         },
         || {
             let remaining = after.keys().copied().collect();
-            json!(DoneJson { event: "done", serving, refused, remaining })
+            let lock_delay_seconds = lock_delay.map(|left| left.as_secs_f64());
+            json!(DoneJson { event: "done", serving, refused, remaining, lock_delay_seconds })
         },
     )?;
     if after.is_empty() {
@@ -188,7 +201,7 @@ mod tests {
 
     #[test]
     fn the_advice_names_the_flags_that_a_partition_without_a_copy_needs() {
-        let recover = Recover { partitions: Vec::new(), force: true, abandon_lost: false };
+        let recover = Recover { partitions: Vec::new(), force: true, abandon_lost: false, locks: LockDelay::default() };
         let advice = |outage| recover.what_next(&[(PartitionId(0), outage)].into_iter().collect());
         assert!(advice(Outage::Lost { heir: None }).ends_with("--force --abandon-lost"));
         assert!(advice(Outage::Electing).ends_with("nothing can be recovered from here"));

@@ -1,44 +1,85 @@
 //! `restore`: puts a backup into an empty swarm.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
-use serde_json::json;
+use serde_json::{Value, json};
+use tokio::fs::File;
 use tokio::time::Instant;
 
-use super::backup::{BackupDetailsJson, BackupJson};
+use super::backup::{BackupDetailsJson, BackupJson, warn_if_stale, with_datasets};
+use super::lock_delay::LockDelay;
 use crate::commands::Command;
-use crate::connect::{Target, connect};
+use crate::commands::access::ticket::listed;
+use crate::connect::{Client, Target, connect};
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::bar;
-use crate::output::render::Output;
-use roundtable_client::client::{Error, RestoreError, RestoreSummary};
+use crate::output::render::{Output, note};
+use roundtable_client::backup::BackupReader;
+use roundtable_client::client::{Error, RestoreError, RestoreProgress, RestoreSummary};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
+use roundtable_core::access::{Grant, TicketId};
 
 /// Put a backup into an empty swarm
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Verifies the whole file before it changes anything. It refuses a swarm that holds any data but Redis scripts (exit \
-code 4). The swarm may have another number of partitions than the backup. Versions and fencing tokens continue far \
-above those of the backup. After an interruption, restore the same file again: the command continues where it stopped, \
-and keeps what clients have written meanwhile. --timeout applies to each step.")]
+code 4): beside running applications, use `roundtable up --restore FILE`. The swarm may have another number of \
+partitions than the backup. Versions and fencing tokens continue above those of the lost swarm, and locks wait for the \
+leases of its holders. After an interruption, restore the same file again: the command continues where it stopped, and \
+keeps what clients have written meanwhile. --timeout applies to each step.")]
 pub(crate) struct Restore {
     /// A file that `backup` wrote
     file: PathBuf,
+    /// Make the backup's tickets valid again, even those that were revoked after it, and list them
+    #[arg(long)]
+    tickets: bool,
+    #[command(flatten)]
+    locks: LockDelay,
+}
+
+/// What a restore has done.
+pub(crate) struct Restored {
+    summary: RestoreSummary,
+    took: Duration,
+    lock_delay: Option<Duration>,
+    tickets: BTreeMap<TicketId, Grant>,
 }
 
 impl Command for Restore {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
-        let shown = self.file.display();
-        let unreadable = |error: io::Error| Failure::other(format!("not restored: {shown}: {error}"));
-        let mut file = tokio::fs::File::open(&self.file).await.map_err(unreadable)?;
-        let length = file.metadata().await.map_err(unreadable)?.len();
+        let file = self.open().await?;
         let session = connect(target).await?;
-        let start = Instant::now();
+        let restored = self.restore(file, &session.client).await?;
+        Ok(output.answer(|| restored.text(output), || restored.json())?)
+    }
+}
+
+impl Restore {
+    pub(crate) fn new(file: PathBuf, tickets: bool) -> Self {
+        Self { file, tickets, locks: LockDelay::default() }
+    }
+
+    pub(crate) async fn open(&self) -> Result<File, Failure> {
+        let unreadable = |error: io::Error| Failure::other(format!("not restored: {}: {error}", self.file.display()));
+        File::open(&self.file).await.map_err(unreadable)
+    }
+
+    /// Verifies the file, and returns the id of its backup.
+    pub(crate) async fn identify(&self) -> Result<u128, Failure> {
+        let mut file = self.open().await?;
+        let id = async { BackupReader::begin(&mut file).await?.identify(|_| {}).await };
+        Ok(id.await.map_err(RestoreError::from)?)
+    }
+
+    pub(crate) async fn restore(&self, mut file: File, client: &Client) -> Result<Restored, Failure> {
+        let (start, length) = (Instant::now(), file.metadata().await.map_or(0, |file| file.len()));
         let bar = bar("{bar:40} {percent:>3}% {msg}");
-        let progress = |progress: roundtable_client::client::RestoreProgress| {
+        let progress = |progress: RestoreProgress| {
             if progress.of == 0 {
                 bar.set_length(length);
                 bar.set_position(progress.verified);
@@ -49,63 +90,84 @@ impl Command for Restore {
                 bar.set_message(format!("restoring: {}", counted(progress.keys, "key")));
             }
         };
-        let summary = session.client.restore(&mut file, progress).await?;
+        let summary = client.restore(&mut file, progress).await?;
         bar.finish_and_clear();
         let took = start.elapsed();
-        let RestoreSummary {
-            swarm,
-            name,
-            keys,
-            before,
-            kept,
-            above,
-            datasets,
-            scripts,
-            datasets_kept,
-            stale,
-            missing,
-            ..
-        } = &summary;
-        super::backup::warn_if_stale(*stale, missing);
-        output.answer(
-            || {
-                let with = super::backup::with_datasets(*datasets, *scripts);
-                let mut text = vec![format!("{} of the swarm `{name}`", counted(*keys, "key"))];
-                if *before > 0 {
-                    let before = units::count(*before);
-                    text.push(format!("{before} of them by an earlier attempt (later changes stay)"));
-                }
-                if *kept > 0 {
-                    let kept = units::count(*kept);
-                    text.push(format!("{kept} skipped, because they were written meanwhile"));
-                }
-                if *datasets_kept > 0 {
-                    text.push(format!("skipped {} that existed", counted(*datasets_kept, "dataset")));
-                }
-                let text = text.join(", ") + &with;
-                format!("{text}: restored in {}, without locks", units::duration(took))
+        warn_if_stale(summary.stale, &summary.missing);
+        let tickets = self.settle_tickets(&summary, client).await?;
+        let lock_delay = self.locks.settle(client).await.map_err(Failure::partly)?;
+        Ok(Restored { summary, took, lock_delay, tickets })
+    }
+
+    /// Restores the tickets if the user wants that, and returns them.
+    async fn settle_tickets(&self, summary: &RestoreSummary, client: &Client) -> Result<BTreeMap<TicketId, Grant>, Failure> {
+        if !self.tickets {
+            if summary.tickets > 0 {
+                note(&format!(
+                    "the backup has {}, which this swarm refuses; `roundtable restore --tickets` with the same file changes that",
+                    counted(summary.tickets, "ticket")
+                ));
+            }
+            return Ok(BTreeMap::new());
+        }
+        let restored = client.restore_tickets(summary).await.map_err(|error| {
+            let code = Failure::from(error.clone()).code;
+            Failure::new(code, format!("the data is restored, but maybe not the tickets: {error}; restore the same file again")).partly()
+        })?;
+        if summary.tickets == 0 {
+            note("the backup has no valid ticket; only swarms of level 6 save theirs");
+        } else if !restored.has_same_secret {
+            note("WARNING: this swarm has another secret than the lost one, so the tickets work only for HTTP and Redis");
+        }
+        if !restored.unconfirmed.is_empty() {
+            note(&format!("{} will learn of the tickets later", counted(restored.unconfirmed.len(), "member")));
+        }
+        Ok(restored.tickets)
+    }
+}
+
+impl Restored {
+    pub(crate) fn text(&self, output: Output) -> String {
+        let RestoreSummary { name, keys, before, kept, datasets, scripts, datasets_kept, .. } = &self.summary;
+        let mut text = vec![format!("{} of the swarm `{name}`", counted(*keys, "key"))];
+        if *before > 0 {
+            text.push(format!("{} of them by an earlier attempt (later changes stay)", units::count(*before)));
+        }
+        if *kept > 0 {
+            text.push(format!("{} skipped, because they were written meanwhile", units::count(*kept)));
+        }
+        if *datasets_kept > 0 {
+            text.push(format!("skipped {} that existed", counted(*datasets_kept, "dataset")));
+        }
+        let text = text.join(", ") + &with_datasets(*datasets, *scripts);
+        let text = format!("{text}: restored in {}, without locks", units::duration(self.took));
+        if self.tickets.is_empty() {
+            return text;
+        }
+        let table = listed(&self.tickets).0.render(output);
+        format!("{text}\nthese tickets are valid again; `roundtable revoke` any that were revoked after the backup:\n{table}")
+    }
+
+    pub(crate) fn json(&self) -> Value {
+        let summary = &self.summary;
+        json!(BackupJson {
+            swarm: summary.swarm.to_string(),
+            name: &summary.name,
+            keys: summary.keys,
+            datasets: summary.datasets,
+            scripts: summary.scripts,
+            stale: summary.stale,
+            missing_partitions: &summary.missing,
+            details: BackupDetailsJson::Restored {
+                before: summary.before,
+                kept: summary.kept,
+                above: summary.above.0,
+                seconds: self.took.as_secs_f64(),
+                datasets_kept: summary.datasets_kept,
+                lock_delay_seconds: self.lock_delay.map(|left| left.as_secs_f64()),
+                tickets: listed(&self.tickets).1,
             },
-            || {
-                let details = BackupDetailsJson::Restored {
-                    before: *before,
-                    kept: *kept,
-                    above: above.0,
-                    seconds: took.as_secs_f64(),
-                    datasets_kept: *datasets_kept,
-                };
-                json!(BackupJson {
-                    swarm: swarm.to_string(),
-                    name,
-                    keys: *keys,
-                    datasets: *datasets,
-                    scripts: *scripts,
-                    stale: *stale,
-                    missing_partitions: missing,
-                    details
-                })
-            },
-        )?;
-        Ok(())
+        })
     }
 }
 
@@ -122,7 +184,7 @@ impl From<RestoreError> for Failure {
         };
         let advice = match &error {
             RestoreError::NotEmpty => {
-                "not restored; start a new swarm for the backup, or bring keys back with `export --from` and `import`"
+                "not restored; found a new swarm with `up --restore FILE`, or bring keys back with `export --from` and `import`"
             }
             RestoreError::Interrupted { error, .. }
                 if matches!(**error, RestoreError::Store(Error::Split)) =>

@@ -289,9 +289,20 @@ impl Driver {
         };
         let old = self.replica_of(partition);
         let last_here = self.last_replica_of(partition);
-        let group = Group::next_generation(span, survivor.after(last_here), old, &mut self.cx)?;
+        let lease_ms = self.longest_lease_ms();
+        let group = Group::next_generation(span, survivor.after(last_here), old, lease_ms, &mut self.cx)?;
         self.replace(group, old);
         Ok(())
+    }
+
+    /// Sets the level of this member, which the partitions that it recovers begin with.
+    pub fn set_level(&mut self, level: Level) {
+        self.cx.level = level;
+    }
+
+    /// A lock that a copy has missed is likely to have a lease like those of other partitions.
+    fn longest_lease_ms(&self) -> u64 {
+        self.groups.values().map(Group::longest_lease_ms).max().unwrap_or(0)
     }
 
     /// This node's replica of a partition, sound or not.
@@ -349,7 +360,7 @@ impl Driver {
         let last_here = self.last_replica_of(partition);
         let survivor = Survivor::of_nothing(term, last_here.unwrap_or(ReplicaId(0)), &self.cx)?;
         let span = self.span_of(partition).ok_or(RecoverError::NoReplica)?;
-        let group = Group::next_generation(span, survivor, old, &mut self.cx)?;
+        let group = Group::next_generation(span, survivor, old, self.longest_lease_ms(), &mut self.cx)?;
         self.replace(group, old);
         Ok(())
     }

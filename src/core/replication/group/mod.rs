@@ -68,8 +68,9 @@ use super::config::{Roster, VoterConfig};
 use super::context::GroupContext;
 use super::log::{self, ReplicaLog};
 use super::{DriverConfig, Refusal};
-use crate::id::{NodeId, PartitionId, ReplicaId};
+use crate::id::{NodeId, PartitionId, ReplicaId, Version};
 use crate::level::Level;
+use crate::mutation::{Mutation, planted};
 use crate::replication::durable::HardState;
 use crate::state_machine::StateMachine;
 pub use blocked_clients::BlockedClients;
@@ -150,6 +151,10 @@ impl Group {
         let log = ReplicaLog::first(&voting);
         let mut group = Self::make(partition, ReplicaId(1), log, roster, voting, cx)?;
         group.machine = StateMachine::at(level);
+        // Nothing tells a swarm in memory whether it had an earlier life.
+        if !cx.config.durable && !planted(Mutation::MemoryCountsAnew) {
+            group.machine.begin_generation(Version(cx.clock_floor), None);
+        }
         group.begin_alone(cx)?;
         Ok(group)
     }

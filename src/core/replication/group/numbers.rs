@@ -14,12 +14,14 @@
 //!   matter which lock those were from, or whether they were invented.
 //!
 //! **The range is not used up.** Invented tokens move the numbers by [`MAX_AHEAD`] in each interval between two
-//! messages at most. `RaiseVersions`, which a restore needs, may raise them up to the clock floor (see `recovery`) and
-//! [`MAX_RAISE`]: numbers that are issued normally grow slower than that floor, and a restore adds 2^40 to them.
+//! messages at most. A restore may raise them up to the clock floor (see `recovery`) and [`MAX_RAISE`]: numbers that
+//! are issued normally grow slower than that floor, and the restore of a released program adds 2^40 to them.
 
+use super::recovery::version_beyond;
 use super::{Group, GroupContext, Refusal};
 use crate::id::{FencingToken, Version};
-use crate::state_machine::Operation;
+use crate::level::Level;
+use crate::state_machine::{Imported, Operation};
 
 /// How far a token may be above all known numbers: a partition with 100,000 writes per second issues as many in 40 s.
 const MAX_AHEAD: u64 = 1 << 22;
@@ -43,8 +45,8 @@ impl Group {
         known.0.saturating_add(MAX_AHEAD)
     }
 
-    /// Checks the numbers in a client's operation.
-    pub(super) fn check_numbers(&self, operation: &Operation, cx: &GroupContext) -> Result<(), Refusal> {
+    /// Checks the numbers in a client's operation, and sets those that the leader decides.
+    pub(super) fn settle_numbers(&self, operation: &mut Operation, cx: &GroupContext) -> Result<(), Refusal> {
         let known = Self::highest_token(cx.issued.max(self.machine.highest()));
         let is_beyond = |token: FencingToken| token.0 > known;
         if operation
@@ -53,14 +55,32 @@ impl Group {
         {
             return Err(Refusal::UnknownToken);
         }
+        let is_too_high =
+            |above: Version| above > self.machine.highest() && above.0 > cx.clock_floor.saturating_add(MAX_RAISE);
         match operation {
-            Operation::RaiseVersions { above }
-                if *above > self.machine.highest() && above.0 > cx.clock_floor.saturating_add(MAX_RAISE) =>
-            {
-                Err(Refusal::TooFarAhead)
+            Operation::RaiseVersions { above } if is_too_high(*above) => return Err(Refusal::TooFarAhead),
+            // A token that no lock has issued fails later, at the check of its grant.
+            Operation::Transact { part }
+            | Operation::Stage { part, .. }
+            | Operation::Prepare { part, .. }
+            | Operation::Commit { part, .. } => part.limit_fence(FencingToken(known)),
+            Operation::Import { number: 0, items, .. } if self.machine.level() >= Level::SIX => {
+                // A released client knows no generations.
+                if !items.iter().any(|item| matches!(item, Imported::Generation { .. })) {
+                    items.push(Imported::Generation { above: Version(0), longest_lease_ms: 0 });
+                }
+                for item in items {
+                    if let Imported::Generation { above, .. } = item {
+                        *above = version_beyond(*above, cx.clock_floor);
+                        if is_too_high(*above) {
+                            return Err(Refusal::TooFarAhead);
+                        }
+                    }
+                }
             }
-            _ => Ok(()),
+            _ => {}
         }
+        Ok(())
     }
 
     /// Before a lock is granted: lets the partition continue above all known numbers.

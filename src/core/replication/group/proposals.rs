@@ -295,7 +295,7 @@ impl Group {
                 _ => return cx.refuse(request, Refusal::OthersTurn),
             }
         }
-        if let Err(refusal) = self.check_numbers(&operation, cx) {
+        if let Err(refusal) = self.settle_numbers(&mut operation, cx) {
             return cx.refuse(request, refusal);
         }
         if self.followers().lacks_memory(&self.replicas, cx) && self.machine.needs_memory(&operation) {

@@ -27,21 +27,23 @@ use super::messages::MAX_NUMBER;
 use super::split::is_split;
 use super::{Group, GroupContext, Persistence};
 use crate::codec;
-use crate::id::{PartitionId, ReplicaId};
+use crate::id::{PartitionId, ReplicaId, Version};
 use crate::mutation::{Mutation, planted};
 use crate::replication::config::{Roster, VoterConfig};
 use crate::replication::durable::{StoredReplica, StoredSnapshot, Write};
 use crate::replication::log::{self, ReplicaLog};
 use crate::replication::{GroupStatus, HardState, LogEntry, RecoverError, Role, convert};
 use crate::ring::Span;
-use crate::state_machine::{Command, Operation, StateMachine};
+use crate::state_machine::{Command, MAX_VERSION_FLOOR, Operation, StateMachine};
 
 /// How far term and replica ids leap in a recovery: beyond what the lost majority can have used since.
 const GENERATION: u64 = 1 << 32;
 /// The range of the random part of new replica ids, which keeps two survivors apart that are recovered by mistake.
 const RANDOM_IDS: u64 = 1 << 22;
-/// How far versions and tokens leap in a recovery.
+/// How far versions and tokens leap if the clock is of no use.
 const VERSION_LEAP: u64 = 1 << 40;
+/// How far they leap at least. The clock floor passes that in 64 ms, so even the next restart in memory begins higher.
+const MIN_VERSION_LEAP: u64 = 1 << 20;
 /// How many earlier recoveries a partition may have had of which nothing is known any more.
 const FORGOTTEN_GENERATIONS: u64 = 1 << 10;
 
@@ -61,9 +63,15 @@ pub(in crate::replication) fn clock_floor(unix_ms: u64) -> u64 {
     unix_ms.saturating_sub(FLOOR_BEGINS_MS).saturating_mul(FLOOR_PER_MS).min(MAX_FLOOR)
 }
 
-/// The first number of a new generation if `last` is the highest known one.
+/// The first term or replica id of a new generation if `last` is the highest known one.
 fn beyond(last: u64, leap: u64, clock_floor: u64) -> u64 {
     if clock_floor >= last.saturating_add(FLOOR_STEP) { clock_floor } else { last.saturating_add(leap) }
+}
+
+/// The version above which a new generation continues if `last` is the highest known one.
+pub(super) fn version_beyond(last: Version, clock_floor: u64) -> Version {
+    let leap = if clock_floor < last.0 { VERSION_LEAP } else { MIN_VERSION_LEAP };
+    Version(clock_floor.max(last.0.saturating_add(leap)))
 }
 
 /// A replica that heard from a leader within this time is not recovered: its group may still elect a leader.
@@ -332,16 +340,28 @@ impl Group {
         })
     }
 
+    /// [`StateMachine::longest_lease_ms`], also of the entries that are not applied.
+    pub(in crate::replication) fn longest_lease_ms(&self) -> u64 {
+        let entries = self.raw.store().unapplied().map(convert::from_core_entry).filter(|entry| !entry.config);
+        let leases = entries.filter_map(|entry| match codec::decode::<Command>(&entry.data).ok()?.operation {
+            Operation::Acquire { lease_ms, .. } | Operation::Contend { lease_ms, .. } => Some(lease_ms),
+            _ => None,
+        });
+        leases.fold(self.machine.longest_lease_ms(), u64::max)
+    }
+
     /// Whether this replica has no state and no leader, so that an empty generation may replace it.
     pub(in crate::replication) fn is_empty_and_alone(&self, cx: &GroupContext) -> bool {
         !self.initialised && self.is_stranded(cx)
     }
 
     /// The first and only replica of a new generation of a group, in the place of the `old` one on this node.
+    /// `longest_lease_ms` is the longest that this node knows of in any partition.
     pub(in crate::replication) fn next_generation(
         span: Span,
         survivor: Survivor,
         old: Option<ReplicaId>,
+        longest_lease_ms: u64,
         cx: &mut GroupContext,
     ) -> Result<Self, RecoverError> {
         let partition = span.id();
@@ -358,11 +378,13 @@ impl Group {
         if machine.depth() <= span.depth() && !planted(Mutation::RecoveryMissesSplit) {
             machine = machine.narrowed(span, cx.rule);
         }
-        let highest = machine.highest().0;
-        let raised = beyond(highest, VERSION_LEAP, cx.clock_floor) - highest;
-        if !planted(Mutation::VersionsRepeat) {
-            machine.raise_by(raised).map_err(|_| RecoverError::TooOften)?;
+        let above = version_beyond(machine.highest(), cx.clock_floor);
+        if above.0 > MAX_VERSION_FLOOR {
+            return Err(RecoverError::TooOften);
         }
+        let above = if planted(Mutation::VersionsRepeat) { Version(0) } else { above };
+        machine.assume_level(cx.level);
+        machine.begin_generation(above, Some(machine.longest_lease_ms().max(longest_lease_ms)));
         // Two survivors that are recovered by mistake must get different replica ids.
         let random = cx.rng.random_range(0..RANDOM_IDS);
         let id = ReplicaId((beyond(last_replica, GENERATION, cx.clock_floor) + random).min(MAX_NUMBER));

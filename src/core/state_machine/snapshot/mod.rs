@@ -224,6 +224,8 @@ enum Record<'a> {
         #[serde(borrow, with = "serde_bytes")]
         part: &'a [u8],
     },
+    /// At most one, before all locks.
+    LockDelay { until: PartitionTime },
 }
 
 fn malformed(what: &'static str) -> DecodeError {

@@ -262,6 +262,10 @@ impl Restoring {
                 state.restore_token(&key.into(), token);
                 true
             }
+            Record::LockDelay { until } => {
+                state.locks_mut().set_delay(until);
+                state.level >= Level::SIX
+            }
             Record::Lock { name, changed } => {
                 state.locks_mut().restore_lock(name.to_vec(), changed);
                 true
@@ -376,6 +380,7 @@ enum RecordOrder<B> {
     Staged(u64),
     Forgotten,
     Fence(Database, B),
+    LockDelay,
     Lock(B),
     ClaimEntry(Claim),
     Registration(B),
@@ -400,6 +405,7 @@ impl<B> RecordOrder<B> {
             Self::Half(offset) => RecordOrder::Half(*offset),
             Self::Forgotten => RecordOrder::Forgotten,
             Self::Fence(database, key) => RecordOrder::Fence(*database, convert(key)),
+            Self::LockDelay => RecordOrder::LockDelay,
             Self::Lock(name) => RecordOrder::Lock(convert(name)),
             Self::ClaimEntry(claim) => RecordOrder::ClaimEntry(*claim),
             Self::Registration(key) => RecordOrder::Registration(convert(key)),
@@ -430,6 +436,7 @@ fn order_of<'a>(record: &Record<'a>, last: Option<RecordOrder<&[u8]>>) -> Option
         (Record::Forgotten { .. }, _) => Some(RecordOrder::Forgotten),
         (Record::Fence { key, .. }, _) => Some(RecordOrder::Fence(Database::FIRST, key)),
         (Record::FenceIn { database, key, .. }, _) => Some(RecordOrder::Fence(*database, key)),
+        (Record::LockDelay { .. }, _) => Some(RecordOrder::LockDelay),
         (Record::Lock { name, .. }, _) => Some(RecordOrder::Lock(name)),
         (Record::ClaimEntry { claim, .. }, _) => Some(RecordOrder::ClaimEntry(*claim)),
         (Record::Registration { key, .. }, _) => Some(RecordOrder::Registration(key)),

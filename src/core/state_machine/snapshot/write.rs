@@ -290,6 +290,9 @@ fn others(state: &StateMachine, level: Level) -> Vec<u8> {
         };
         push(&mut out, &record);
     }
+    if let Some(until) = state.locks.delayed_until() {
+        push(&mut out, &Record::LockDelay { until });
+    }
     for (name, changed) in state.locks.versions() {
         push(&mut out, &Record::Lock { name, changed });
     }

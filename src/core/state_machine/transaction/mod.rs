@@ -69,7 +69,7 @@ impl TransactionId {
 pub struct HomeClock {
     /// The partition's time.
     pub time: PartitionTime,
-    /// Changes when the partition is recovered without its majority: it may have forgotten decisions.
+    /// Changes when the partition begins a generation: it may have forgotten decisions.
     pub generation: u64,
 }
 
@@ -98,6 +98,8 @@ pub enum Condition {
     /// The grant with this token holds the lock that has the key's name. Only for a transaction of one partition: a
     /// prepared part doesn't keep the lock from passing on.
     Holding(FencingToken),
+    /// Always holds. Each key that the part changes gets at least this fencing token. A part in pieces has it in the last.
+    Fence(FencingToken),
 }
 
 /// A change of a key.
@@ -252,6 +254,7 @@ impl Part {
         let of_condition = |(_, condition): &(_, Condition)| match condition {
             Condition::Exists | Condition::Absent | Condition::Version(_) | Condition::Value(_) => Level::ONE,
             Condition::Holding(_) => Level::FIVE,
+            Condition::Fence(_) => Level::SIX,
         };
         let of_change = |(_, change): &(_, Change)| match change {
             Change::PutKind { kind, value, .. } if value.len() <= MAX_VALUE_BYTES => kind.level(),
@@ -287,6 +290,24 @@ impl Part {
         self.changes.iter().map(|(key, _)| key).chain(self.conditions.iter().map(|(key, _)| key))
     }
 
+    /// Lets its changes raise the fences of their keys to this token. Call it after all other conditions are added.
+    #[doc(hidden)]
+    pub fn add_fence(&mut self, token: FencingToken) {
+        self.conditions.extend(self.changes.last().map(|(key, _)| (key.clone(), Condition::Fence(token))));
+    }
+
+    /// The token of [`Part::add_fence`].
+    pub(super) fn fence(&self) -> Option<FencingToken> {
+        if let Some((_, Condition::Fence(token))) = self.conditions.last() { Some(*token) } else { None }
+    }
+
+    /// Lowers that token to `most`.
+    pub(crate) fn limit_fence(&mut self, most: FencingToken) {
+        if let Some((_, Condition::Fence(token))) = self.conditions.last_mut() {
+            *token = most.min(*token);
+        }
+    }
+
     /// Whether the transaction changes this key.
     fn changes(&self, key: &Key) -> bool {
         self.changes.binary_search_by(|(changed, _)| changed.cmp(key)).is_ok()
@@ -306,7 +327,7 @@ impl Part {
     pub fn bytes(&self) -> usize {
         let condition = |condition: &Condition| match condition {
             Condition::Value(value) => value.len(),
-            Condition::Exists | Condition::Absent | Condition::Version(_) | Condition::Holding(_) => 0,
+            Condition::Exists | Condition::Absent | Condition::Version(_) | Condition::Holding(_) | Condition::Fence(_) => 0,
         };
         self.conditions.iter().map(|(key, of)| key.name.len() + condition(of)).sum::<usize>()
             + self.changes.iter().map(|(key, to)| key.name.len() + to.bytes()).sum::<usize>()

@@ -166,8 +166,8 @@ impl StateMachine {
     pub(in crate::state_machine) fn finish_piece(&mut self, id: &TransactionId) {
         let Some(Prepared { commits: Some(commits), pieces, .. }) = self.key_locks.get(id) else { return };
         if *commits {
-            let piece = Arc::clone(&pieces[0]);
-            self.change(&piece, self.latest());
+            let (piece, fence) = (Arc::clone(&pieces[0]), pieces.back().and_then(|last| last.fence()));
+            self.change(&piece, fence, self.latest());
         }
         self.key_locks.release_piece(id, |key, is_free| {
             let keys = &mut self.keys[key.database];

@@ -5,7 +5,7 @@ use super::{
     Abort, Change, Condition, Decision, DecisionRecord, Decisions, Part, Prepared, Transacted, TransactionId,
     Verdict,
 };
-use crate::id::{PartitionId, Version};
+use crate::id::{FencingToken, PartitionId, Version};
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::command::{MAX_VALUE_BYTES, Operation, Reply};
@@ -42,7 +42,7 @@ impl StateMachine {
     pub(in crate::state_machine) fn transact(&mut self, part: &Part, version: Version) -> Transacted {
         match self.validate(part) {
             Ok(results) => {
-                self.change(part, version);
+                self.change(part, part.fence(), version);
                 Transacted::Committed { results }
             }
             Err(abort) => Transacted::Aborted(abort),
@@ -121,7 +121,7 @@ impl StateMachine {
         let examined = if is_locked { Err(Abort::Locked) } else { self.validate(part) };
         let record = match examined {
             Ok(results) => {
-                self.change(part, version);
+                self.change(part, part.fence(), version);
                 DecisionRecord::Committed { version, results, open: participants }
             }
             Err(abort) if planted(Mutation::RefusalNotRecorded) => {
@@ -216,6 +216,7 @@ impl StateMachine {
                     slot().is_some_and(|it| it.kind == Kind::String && it.value == value)
                 }
                 Condition::Holding(token) => self.locks.is_held_with(&key.name, *token),
+                Condition::Fence(_) => true,
             };
             if !holds {
                 return Err(Abort::Condition { number, found: slot().map(|slot| slot.version) });
@@ -261,12 +262,12 @@ impl StateMachine {
         Ok(results)
     }
 
-    /// Makes the changes of an examined part.
-    pub(super) fn change(&mut self, part: &Part, version: Version) {
+    /// Makes the changes of an examined part. Each key gets at least the token `fence`.
+    pub(super) fn change(&mut self, part: &Part, fence: Option<FencingToken>, version: Version) {
         for (key, change) in &part.changes {
             match change {
                 Change::Put { value, ttl_ms, token } => {
-                    self.set(key, KeySlot { token: *token, ..KeySlot::new(value, version) }, *ttl_ms);
+                    self.set(key, KeySlot { token: fence.max(*token), ..KeySlot::new(value, version) }, *ttl_ms);
                 }
                 Change::PutKind { kind, value, ttl_ms, token } => {
                     let slot = KeySlot { kind: *kind, token: *token, ..KeySlot::new(value, version) };
@@ -297,6 +298,9 @@ impl StateMachine {
                     let expiry = self.keys.get(key).and_then(|slot| slot.expiry);
                     self.insert(key, KeySlot { expiry, ..KeySlot::new(value, version) });
                 }
+            }
+            if let Some(token) = fence.filter(|token| self.fence(key) < Some(*token)) {
+                self.restore_token(key, token);
             }
         }
     }

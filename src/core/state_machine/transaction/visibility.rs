@@ -41,6 +41,7 @@ impl StateMachine {
             | Query::Dataset { .. }
             | Query::Datasets { .. }
             | Query::HomeClock
+            | Query::LockDelay
             | Query::Log { .. } => false,
         }
     }

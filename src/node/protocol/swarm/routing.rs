@@ -191,6 +191,7 @@ impl JoinedSwarm {
             );
             return Err(Refusal::BadRequest(why));
         }
+        self.driver.set_level(self.level());
         let result = if empty {
             let term = self.leaders.get(partition).map_or(0, |(term, _)| term);
             self.driver.recover_empty(partition, term, now)

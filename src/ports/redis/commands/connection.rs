@@ -6,7 +6,8 @@ use super::{Arguments, Command, Planned, answer, at_once, open, server, shown};
 use crate::redis::budget::no_memory;
 use crate::redis::reply::{Protocol, Reply};
 use crate::redis::server::ClientInfo;
-use crate::redis::session::{Session, is_ticket};
+use crate::redis::session::Session;
+use roundtable_client::client::Bearer;
 use roundtable_core::state_machine::integer;
 use roundtable_core::sync::lock;
 
@@ -53,7 +54,11 @@ fn reset(session: &mut Session, _: Arguments) -> Planned {
 
 /// There is one user, called `default`.
 fn log_in(session: &mut Session, user: &[u8], password: &[u8]) -> Result<(), Reply> {
-    let wrong = || Reply::Error("WRONGPASS invalid username-password pair or user is disabled.".to_owned());
+    let wrong = || {
+        let is_ticket = user == b"default" && Bearer::may_be(password);
+        let why = if is_ticket { " The ticket is revoked, or not a client's, or the swarm was restored without --tickets." } else { "" };
+        Reply::Error(format!("WRONGPASS invalid username-password pair or user is disabled.{why}"))
+    };
     (user == b"default" && session.log_in(password)).then_some(()).ok_or_else(wrong)
 }
 
@@ -64,7 +69,7 @@ fn auth(session: &mut Session, mut arguments: Arguments) -> Planned {
     }
     match second {
         Some(password) => log_in(session, &first, &password)?,
-        None if session.shared.password.is_none() && !is_ticket(&first) => {
+        None if session.shared.password.is_none() && !Bearer::may_be(&first) => {
             return Err(Reply::error(
                 "AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
             ));

@@ -13,6 +13,7 @@ pub(crate) mod nearby;
 mod notify;
 mod place;
 pub(crate) mod quorum;
+mod restore;
 mod screen;
 mod storage;
 mod swarm;
@@ -197,6 +198,8 @@ pub(crate) struct Up {
     #[arg(long, env = "ROUNDTABLE_ECHO", hide = true)]
     echo: Option<String>,
     #[command(flatten)]
+    backup: restore::FromBackup,
+    #[command(flatten)]
     offers: super::offer::OfferOptions,
     #[command(flatten)]
     redis: Redis,
@@ -312,6 +315,7 @@ impl Up {
         // Open the ports first: that may fail, and an invitation's code can be used only once.
         let (mut ports, expected) = (self.open_ports().await?, self.home().map(Path::to_owned));
         let mut others = OtherSwarms::default();
+        self.check_backup(target).await?;
         self.redeem(target).await?;
         if self.service.is_none()
             && let Some(text) = self.fit_in(target).await?
@@ -326,6 +330,9 @@ impl Up {
             signals.ignore_hangup();
         }
         let (mut node, storage, mut place) = self.start(target, reach.clone(), &mut signals).await?;
+        self.restore(&node, target, &mut signals, output).await?;
+        // If the node is removed, it joins again as a new one.
+        self.backup.id = None;
         if let Some(home) = storage.path().filter(|home| expected.as_deref() != Some(home)) {
             ports = self.move_ports(ports, home, &place).await?;
         }
@@ -594,7 +601,7 @@ impl Up {
         others: &mut OtherSwarms,
         output: Output,
     ) -> Result<Option<Reach>, Failure> {
-        if !self.only_joins && self.begins_alone(target)? {
+        if !self.only_joins && self.backup.restore.is_none() && self.begins_alone(target)? {
             if self.expect.is_some_and(|nodes| nodes.get() > 1) {
                 return Err(Failure::new(Code::Usage, EXPECTS_STRANGERS));
             }
@@ -621,6 +628,10 @@ impl Up {
         output: Output,
     ) -> Result<(), Failure> {
         self.offers.check_for_service()?;
+        if self.backup.restore.is_some() {
+            let message = "not installed: run `roundtable up --restore FILE` and stop it; then the service continues with its data";
+            return Err(Failure::new(Code::Usage, message));
+        }
         self.redeem(target).await?;
         self.settle(target, &mut OtherSwarms::default(), output).await.map(drop)
     }
@@ -897,6 +908,9 @@ impl Up {
         }
         if self.only_joins {
             node = node.only_joining();
+        }
+        if let Some(backup) = self.backup.id {
+            node = node.restoring(backup);
         }
         if let Some(secret) = self.recorded_secret(target)?.or(secret(target)?).or(self.meant.secret.clone())
         {

@@ -1,0 +1,69 @@
+//! The lock delay: after a recovery or a restore, no lock is granted while an earlier holder may still trust its lease.
+
+use std::time::Duration;
+
+use super::DEFAULT_LEASE;
+use crate::handle::{Client, Error};
+use crate::routing::call::{Action, Call, unexpected};
+use crate::routing::map::PartitionRef;
+use roundtable_core::future::{ALL_AT_ONCE, join_all};
+use roundtable_core::state_machine::{Answer, MIN_LOCK_DELAY_MS, Operation, Query};
+use roundtable_core::wire::Rpc;
+
+/// Why a lock without a holder is not granted.
+#[doc(hidden)]
+pub const LOCK_DELAY: &str = "after a recovery or restore, locks wait until earlier leases have ended";
+/// How long to wait for an answer that only explains something.
+const ASK_LIMIT: Duration = Duration::from_secs(2);
+
+const _: () = assert!(DEFAULT_LEASE.as_millis() == MIN_LOCK_DELAY_MS as u128);
+
+impl<R: Rpc> Client<R> {
+    /// Ends the *lock delay* that follows [`Client::restore`] or a recovery. Only if all earlier holders of locks are gone:
+    /// one that still runs would share its lock with the next.
+    ///
+    /// # Errors
+    /// Without admin rights, or if a partition doesn't answer. The others have ended their delay then.
+    pub async fn skip_lock_delay(&self) -> Result<(), Error> {
+        let client = &self.erased().telling_unfinished();
+        let end = move |place| async move {
+            match Call::new(client, Action::WritePartition { place, operation: Operation::EndLockDelay }).run().await {
+                // A swarm below level 6 has no delay.
+                Ok(_) | Err(Error::Unfinished) => Ok(()),
+                Err(error) => Err(error),
+            }
+        };
+        let ends = client.map().await?.places().map(|place| place.in_parts(end)).collect::<Vec<_>>();
+        join_all(ALL_AT_ONCE, ends).await.into_iter().try_for_each(|ended| ended.map(drop))
+    }
+}
+
+impl Client {
+    /// The longest lock delay of the partitions that answer. `None`: the swarm is below level 6, and has none.
+    #[doc(hidden)]
+    pub async fn lock_delay(&self) -> Result<Option<Duration>, Error> {
+        let delays = self.map().await?.places().map(|place| self.delay_in(place)).collect::<Vec<_>>();
+        let mut delays = join_all(ALL_AT_ONCE, delays).await;
+        if delays.contains(&Err(Error::Unfinished)) {
+            return Ok(None);
+        }
+        let longest = delays.iter().flatten().max().copied();
+        longest.map(Some).ok_or_else(|| delays.pop().and_then(Result::err).unwrap_or_else(unexpected))
+    }
+
+    /// The lock delay that holds a lock back; 0 if none is known.
+    #[doc(hidden)]
+    pub async fn delay_of_lock(&self, name: &[u8]) -> Duration {
+        let Some(view) = self.shared.router.cached() else { return Duration::ZERO };
+        self.delay_in(view.place_of(name)).await.unwrap_or_default()
+    }
+
+    async fn delay_in(&self, place: PartitionRef) -> Result<Duration, Error> {
+        let client = &self.with_deadline(self.deadline().min(ASK_LIMIT)).telling_unfinished();
+        let answers = place.in_parts(|part| client.read_at(part, Query::LockDelay)).await?;
+        answers.into_iter().try_fold(Duration::ZERO, |longest, answer| match answer {
+            Answer::LockDelay { left_ms } => Ok(longest.max(Duration::from_millis(left_ms))),
+            _ => Err(unexpected()),
+        })
+    }
+}
