@@ -7,5 +7,6 @@ pub(crate) mod policy;
 pub(crate) mod recover;
 pub(crate) mod restore;
 pub(crate) mod transfer;
+pub(crate) mod turn;
 pub(crate) mod upgrade;
 pub(crate) mod verify;

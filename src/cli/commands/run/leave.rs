@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::commands::Command;
+use crate::commands::operate::turn::Turn;
 use crate::connect::select::{chosen, failure_of, no_answer};
 use crate::connect::{Session, Target, connect};
 use crate::machine::service::End;
@@ -21,7 +22,7 @@ use roundtable_client::report::units;
 use roundtable_client::report::view::{missing_text, name};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{MemberView, NodeStatus};
+use roundtable_core::wire::{MemberView, NodeStatus, SwarmView};
 
 /// Interval between checks of the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -49,8 +50,18 @@ impl Command for Leave {
         let session = connect(target).await?;
         let client = &session.client;
         let node = chosen(&session, self.node.as_deref(), "leave").await?;
-        let mut was_confirmed = self.ask(&session, node).await?;
         let soon = client.with_deadline(ANSWER_LIMIT);
+        // On the last node, the turn would count as data that is lost.
+        let hands_over = |view: SwarmView| view.holders().any(|it| it.node != node && !it.draining);
+        let turn = if soon.view().await.is_ok_and(hands_over) {
+            Turn::take_if_possible(&soon).await
+        } else {
+            Turn::none()
+        };
+        let asked = self.ask(&session, node).await;
+        // From now on, `stop --when-safe` sees that the node is leaving.
+        turn.end().await;
+        let mut was_confirmed = asked?;
         let mut before = None;
         loop {
             // The other members know at once when the node has left; after the last one of a swarm, no node is linked.

@@ -7,13 +7,14 @@ use clap::Args;
 use tokio::time::Instant;
 
 use crate::commands::Command;
+use crate::commands::operate::turn::{OTHERS_TURN, Turn};
 use crate::connect::select::{chosen, failure_of, no_answer};
 use crate::connect::{Target, connect};
 use crate::machine::place::how_to_start;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
-use roundtable_client::client::{Client, Error};
+use roundtable_client::client::{Client, Error, LockError};
 use roundtable_client::report::differences::Differences;
 use roundtable_client::report::may_stop::statuses;
 use roundtable_client::report::units::{self, parse_duration};
@@ -37,7 +38,7 @@ for good, use `leave`. A node that runs with --in-memory can't stop, only leave.
 pub(crate) struct Stop {
     /// The node's name, or the end of its id; by default the only node on this machine
     node: Option<String>,
-    /// First wait until the swarm goes on without the node. After this time [default: 10m], exit with 5 and leave the
+    /// First wait until the swarm goes on without the node; several such commands take turns. After this time [default: 10m], exit with 5 and leave the
     /// node running
     #[arg(long, value_name = "TIME", num_args = 0..=1, require_equals = true, default_missing_value = "10m", value_parser = parse_duration)]
     when_safe: Option<Duration>,
@@ -50,12 +51,14 @@ impl Command for Stop {
         let client = &session.client;
         let node = chosen(&session, self.node.as_deref(), "stop").await?;
         let before = client.status(node).await.map_err(|error| failure_of(&session, node, error))?;
-        let needed_in = match self.when_safe {
+        let (needed_in, turn) = match self.when_safe {
             // The node refuses to stop.
-            _ if before.storage.is_none() => None,
-            Some(limit) => wait_until_safe(client, node, limit).await.map(|()| Some(0))?,
-            None if matches!(before.state, SwarmState::Created { .. }) => lost_without(client, node).await,
-            None => Some(0),
+            _ if before.storage.is_none() => (None, Turn::none()),
+            Some(limit) => (Some(0), wait_until_safe(client, node, limit).await?),
+            None if matches!(before.state, SwarmState::Created { .. }) => {
+                (lost_without(client, node).await, Turn::none())
+            }
+            None => (Some(0), Turn::none()),
         };
         match client.stop(node).await {
             Err(Error::Unknown) => return Err(no_answer()),
@@ -77,19 +80,21 @@ impl Command for Stop {
             ));
         }
         let soon = client.with_deadline(ANSWER_LIMIT);
-        loop {
+        let has_restarted = loop {
             match soon.status(node).await {
-                Ok(status) if status.uptime_ms < before.uptime_ms => {
-                    output.answer(
-                        || format!("{} has restarted", name(node)),
-                        || EventJson::Restarted.json_about(node),
-                    )?;
-                    return Ok(());
-                }
+                Ok(status) if status.uptime_ms < before.uptime_ms => break true,
                 // No node can connect to it any more.
-                Err(Error::Unreachable) => break,
+                Err(Error::Unreachable) => break false,
                 _ => tokio::time::sleep(POLL_INTERVAL).await,
             }
+        };
+        turn.end().await;
+        if has_restarted {
+            output.answer(
+                || format!("{} has restarted", name(node)),
+                || EventJson::Restarted.json_about(node),
+            )?;
+            return Ok(());
         }
         let again = match before.storage.filter(|_| session.local_nodes().contains(&node)) {
             Some(storage) if Path::new(&storage.path).is_absolute() => {
@@ -120,30 +125,68 @@ async fn lost_without(client: &Client, node: NodeId) -> Option<usize> {
     Some(SwarmVotes::new(view.swarm, &statuses).lost_without(node, hands_over))
 }
 
-async fn wait_until_safe(client: &Client, node: NodeId, limit: Duration) -> Result<(), Failure> {
-    let (began, mut has_told) = (Instant::now(), false);
-    let refusal = |why: &str| Failure::new(Code::NoQuorum, format!("{} was not stopped: {why}", name(node)));
+fn refusal(node: NodeId, why: &str) -> Failure {
+    Failure::new(Code::NoQuorum, format!("{} was not stopped: {why}", name(node)))
+}
+
+/// Why the node should not stop yet.
+async fn obstacle(client: &Client, node: NodeId) -> Result<Option<String>, Failure> {
+    let (view, own) = tokio::try_join!(client.view_of(node), client.status(node))?;
+    if view.members.iter().all(|member| member.node == node || !member.holds_data()) {
+        return Err(refusal(node, "no other member holds data; start one, or leave out --when-safe"));
+    }
+    let (mut statuses, hands_over) = tokio::join!(statuses(client, &view), hands_over(client, node));
+    let has_replicas = !own.replicas.is_empty();
+    if statuses.iter().all(|status| status.node != node) {
+        statuses.push(own);
+    }
+    if Differences::look(client, &statuses).await.count() > 0 {
+        return Err(refusal(node, "replicas differ; `roundtable verify` shows which, and what to do"));
+    }
+    if let Some(other) = statuses.iter().find(|it| has_replicas && it.leaving && it.node != node) {
+        return Ok(Some(format!("{} is leaving, and its replicas move", name(other.node))));
+    }
+    let count = SwarmVotes::new(view.swarm, &statuses).at_risk_without(node, hands_over);
+    Ok((count > 0).then(|| {
+        format!("the swarm needs it in {}; `roundtable members` shows why", units::partitions(count))
+    }))
+}
+
+/// Takes the turn if the node may stop. Otherwise says why not.
+async fn safe_turn(client: &Client, node: NodeId) -> Result<Result<Turn, String>, Failure> {
+    // A command that has to wait must not hold up one whose node may stop.
+    if let Some(why) = obstacle(client, node).await? {
+        return Ok(Err(why));
+    }
+    let turn = match Turn::try_take(client).await {
+        Ok(turn) => turn,
+        Err(LockError::NotAcquired { ahead: 1.. }) => return Ok(Err(OTHERS_TURN.to_owned())),
+        Err(error) => {
+            return Ok(Err(format!("it can't be ruled out that another node stops now (lock {error})")));
+        }
+    };
+    let why = match obstacle(client, node).await? {
+        None if turn.is_held() => return Ok(Ok(turn)),
+        why => why.unwrap_or_else(|| OTHERS_TURN.to_owned()),
+    };
+    turn.end().await;
+    Ok(Err(why))
+}
+
+async fn wait_until_safe(client: &Client, node: NodeId, limit: Duration) -> Result<Turn, Failure> {
+    let (began, mut told) = (Instant::now(), String::new());
     loop {
-        let (view, own) = tokio::try_join!(client.view_of(node), client.status(node))?;
-        if view.members.iter().all(|member| member.node == node || !member.holds_data()) {
-            return Err(refusal("no other member holds data; start one, or leave out --when-safe"));
-        }
-        let (mut statuses, hands_over) = tokio::join!(statuses(client, &view), hands_over(client, node));
-        if statuses.iter().all(|status| status.node != node) {
-            statuses.push(own);
-        }
-        if Differences::look(client, &statuses).await.count() > 0 {
-            return Err(refusal("replicas differ; `roundtable verify` shows which, and what to do"));
-        }
-        let count @ 1.. = SwarmVotes::new(view.swarm, &statuses).at_risk_without(node, hands_over) else {
-            return Ok(());
+        let why = match safe_turn(client, node).await? {
+            Ok(turn) => return Ok(turn),
+            Err(why) => why,
         };
-        let why =
-            format!("the swarm needs it in {}; `roundtable members` shows why", units::partitions(count));
         if began.elapsed() >= limit {
-            return Err(refusal(&why));
+            return Err(refusal(node, &why));
         }
-        if !std::mem::replace(&mut has_told, true) {
+        // Another count is no news.
+        let reason: String = why.chars().filter(|it| !it.is_ascii_digit()).collect();
+        if reason != told {
+            told = reason;
             note(&format!("waiting to stop {}: {why}", name(node)));
         }
         tokio::time::sleep(POLL_INTERVAL).await;

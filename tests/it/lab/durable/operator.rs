@@ -1,5 +1,7 @@
 //! An operator who does what the commands say.
 
+use rustix::process::Signal;
+
 use super::{LIMIT, Lab, within};
 
 impl Lab {
@@ -40,6 +42,29 @@ fn stop_waits_until_it_is_safe_or_says_that_the_node_is_needed() {
     assert!(said.code == Some(0) && said.err.contains("no quorum in 4 partitions"), "{said:?}");
     lab.gone(2);
     assert_eq!(lab.heard("no quorum in 4 partitions"), 1);
+}
+
+#[test]
+fn of_three_safe_stops_at_once_only_one_happens() {
+    let mut lab = Lab::three_dbs();
+    // Each command finds its node free to stop, and then waits for the turn.
+    let mut turn = lab.begin("turn", &["lock", "roundtable/maintenance", "--", "sleep", "600"]);
+    within(LIMIT, "the turn is taken", || lab.json(0, &["locks", "roundtable/maintenance"]));
+    lab.members_show(0, "any one node may stop now");
+    let mut stops = ["db0", "db1", "db2"].map(|name| lab.begin(name, &["stop", "--when-safe", name]));
+    for stop in &mut stops {
+        stop.says("waiting to stop", LIMIT);
+    }
+    turn.signal(Signal::TERM);
+    turn.ended(LIMIT);
+    let first =
+        within(LIMIT, "one has stopped", || stops.iter_mut().position(|stop| stop.try_ended().is_some()));
+    lab.gone(first);
+    let other = (first + 1) % 3;
+    let said = lab.cli(0, &["stop", "--when-safe=2s", &format!("db{other}")]);
+    assert!(said.code == Some(5) && said.err.contains("the swarm needs it"), "{said:?}");
+    lab.put(other, "key", "value");
+    assert_eq!(stops.iter_mut().filter_map(super::super::process::Process::try_ended).count(), 1);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::{ANSWER_LIMIT, apply};
 use crate::commands::Command;
+use crate::commands::operate::turn::Turn;
 use crate::connect::select::choose;
 use crate::connect::{Client, Target, connect};
 use crate::output::exit::{Code, Failure};
@@ -38,7 +39,16 @@ pub(crate) struct Remove {
 impl Command for Remove {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
-        let client = &session.client;
+        let turn = Turn::take_if_possible(&session.client).await;
+        let removed = self.remove(&session.client).await;
+        turn.end().await;
+        let node = removed?;
+        Ok(output.answer(|| format!("{} is removed", name(node)), || json!({"removed": node.to_string()}))?)
+    }
+}
+
+impl Remove {
+    async fn remove(&self, client: &Client) -> Result<NodeId, Failure> {
         let mut view = named_view(client).await?;
         let members: Vec<NodeId> = view.members.iter().map(|member| member.node).collect();
         let named = choose(&self.node, members.iter().copied());
@@ -63,8 +73,7 @@ impl Command for Remove {
             !replica.voters.contains(&node) && !replica.learners.contains(&node)
         })
         .await?;
-        output.answer(|| format!("{} is removed", name(node)), || json!({"removed": node.to_string()}))?;
-        Ok(())
+        Ok(node)
     }
 }
 

@@ -1,0 +1,62 @@
+//! Lets `stop --when-safe`, `leave` and `remove` take turns. Each checks the swarm and then changes it, so two at once
+//! would both count on the node that the other takes away.
+//!
+//! The turn is an ordinary lock. So it works with the nodes of every release, and a command that is killed gives it up
+//! with its lease.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::connect::Client;
+use crate::output::render::note;
+use roundtable_client::client::{LockError, LockGuard};
+
+const LOCK: &str = "roundtable/maintenance";
+/// Longer than a stop, and than the lease of a command that was killed.
+const PATIENCE: Duration = Duration::from_secs(30);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// What a command waits for while another has the turn.
+pub(crate) const OTHERS_TURN: &str = "another `stop`, `leave` or `remove` is under way";
+
+#[must_use]
+pub(crate) struct Turn(Option<LockGuard>);
+
+impl Turn {
+    /// No turn, for a command that needs none.
+    pub(crate) fn none() -> Self {
+        Self(None)
+    }
+
+    pub(crate) async fn try_take(client: &Client) -> Result<Self, LockError> {
+        Ok(Self(Some(client.lock(LOCK).try_acquire().await?)))
+    }
+
+    /// Waits a while for other commands. `leave` and `remove` must also work in a swarm that grants no lock, and the
+    /// members carry them out only as far as quorums allow. So they go on without the turn if they must.
+    pub(crate) async fn take_if_possible(client: &Client) -> Self {
+        let (began, mut has_told) = (Instant::now(), false);
+        loop {
+            match Self::try_take(client).await {
+                Err(LockError::NotAcquired { ahead: 1.. }) if began.elapsed() < PATIENCE => {}
+                turn => return turn.unwrap_or_else(|_| Self::none()),
+            }
+            if !std::mem::replace(&mut has_told, true) {
+                note(&format!("waiting: {OTHERS_TURN}"));
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    pub(crate) fn is_held(&self) -> bool {
+        self.0.as_ref().is_some_and(LockGuard::is_held)
+    }
+
+    pub(crate) async fn end(self) {
+        if let Some(guard) = self.0 {
+            // If that fails, the lease ends the turn.
+            let _ = guard.release().await;
+        }
+    }
+}
