@@ -13,11 +13,15 @@ use roundtable_client::report::plural::some_of;
 use roundtable_client::report::units;
 
 const CURE: &str = "\
-Choose the node whose copy is right: the majority may have lost writes. Then, while no client writes:
+Choose the copy that is right: the majority may have lost writes.
+If the majority is right, the swarm keeps serving:
+  1. Stop the node that differs, and run `roundtable remove NODE`.
+  2. Start it again. It sets its data aside, and joins as a new node.
+If one node is right against the others, most keys are unavailable meanwhile:
   1. Stop the other nodes that are named above. In a swarm of two, kill the other, so that it keeps its vote.
-  2. Run `roundtable recover --force --partition N` for those partitions.
+  2. Run `roundtable recover --force --partition N` for each partition in which that node is named.
   3. Start the nodes again. They set their copies aside, and their logs say where.
-  4. When they are ready, run `roundtable verify` again.";
+When all nodes are ready, run `roundtable verify` again.";
 
 /// Check that the replicas of each partition are equal
 #[derive(Debug, Args)]

@@ -111,6 +111,80 @@ fn a_machine_and_a_disk_are_replaced_and_three_nodes_become_one_and_three_again(
 
 #[test]
 #[ignore = "slow"]
+fn the_recipes_work_on_five_nodes_of_which_none_holds_everything() {
+    let Some(mut lab) = Lab::named_machines(6) else { return };
+    lab.up_with(0, &["--lan", "--no-mdns", "--partitions", "16"]);
+    lab.ready(0);
+    let ticket = lab.file("ticket").display().to_string();
+    lab.output_of(0, &["ticket", "--save", &ticket]);
+    for node in [1, 2, 4, 5] {
+        lab.up_with(node, &["--join", &format!("@{ticket}")]);
+    }
+    lab.settled();
+    lab.writes_and_reads(0, "first");
+    let (file, lines) = lab.lines(1);
+    lab.output_of(0, &["dataset", "put", "lines", &file]);
+
+    lab.kill(2);
+    lab.follow_recipe("Replace a machine");
+    lab.kill(1);
+    std::fs::remove_dir_all(&lab.hosts[1].state_dir).expect("the old disk");
+    lab.follow_recipe("Replace a disk");
+    lab.follow_recipe("Run fewer nodes");
+    lab.has_its_data(4, &lines);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_cure_that_verify_advises_for_one_odd_node_of_five_keeps_the_swarm_serving() {
+    let Some(mut lab) = Lab::named_machines(5) else { return };
+    let flags = ["--lan", "--open", "--partitions", "16"];
+    lab.up_all_durable_with(0..5, &flags);
+    lab.settled();
+    lab.writes_and_reads(0, "first");
+    lab.kill_all();
+    let copy = |lab: &Lab, node: usize| lab.file(&format!("copy{node}"));
+    for node in 0..4 {
+        lab.script(0, &format!("cp -a {} {}", lab.data_dir(node).display(), copy(&lab, node).display()));
+    }
+    lab.up_all_durable_with(0..5, &flags);
+    lab.settled();
+    // The logs fork, and db5 alone has the lost branch.
+    let import = |lab: &Lab, branch: &str| {
+        let lines = format!(r#"seq 100 | sed 's/.*/{{"key":"{branch}&","value":"v"}}/'"#);
+        lab.script(0, &format!(r#"{lines} | "$0" import - --timeout 60s"#));
+    };
+    import(&lab, "lost");
+    // With later entries, db5 stores that those are committed.
+    import(&lab, "later");
+    lab.kill_all();
+    for node in 0..4 {
+        std::fs::remove_dir_all(lab.data_dir(node)).expect("a directory");
+        std::fs::rename(copy(&lab, node), lab.data_dir(node)).expect("its copy");
+    }
+    lab.up_all_durable_with(0..4, &flags);
+    within(LIMIT, "the four serve", || lab.json(0, &["scan", "--count"]));
+    import(&lab, "kept");
+    lab.up_durable_with(4, &flags);
+    let advice =
+        within(LIMIT, "replicas differ", || Some(lab.cli(0, &["verify"])).filter(|it| it.code == Some(4)));
+    assert!(
+        advice.out.contains("Stop the node that differs, and run `roundtable remove NODE`"),
+        "{advice:?}"
+    );
+
+    lab.stop(4);
+    let count = |lab: &Lab| lab.output_of(0, &["scan", "kept", "--count", "--timeout", "60s"]);
+    assert_eq!(count(&lab).trim(), "100");
+    within(LIMIT, "it is removed", || lab.json(0, &["remove", "db5"]));
+    lab.up_durable_with(4, &flags);
+    within(LIMIT, "it is a member again", || lab.members(0).filter(|it| it.members.len() == 5));
+    within(LIMIT, "the replicas are equal", || lab.json(0, &["verify"]).filter(|it| it["equal"] == 16));
+    assert_eq!(count(&lab).trim(), "100");
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_node_that_a_quorum_or_a_dataset_needs_is_not_removed() {
     let Some(mut lab) = Lab::named_machines(2) else { return };
     lab.up_durable_with(1, &SMALL);
