@@ -5,7 +5,8 @@
 #   docker exec first roundtable invite                             # shows a code
 #   docker run --rm -it roundtable up --join 4-violin-harbor        # adds a node
 #
-# Data is in memory, unless there is a volume at /data. A directory of the host must be writable for user 10001.
+# Data is in memory, unless there is a volume at /data. A directory of the host must be writable for user 10001,
+# or for the one that `--user` names. Commands run in /data, so `backup FILE` writes there.
 #
 #   docker run --rm -it -v roundtable:/data roundtable
 #
@@ -25,12 +26,15 @@ RUN if [ "$(uname -m)" = aarch64 ]; then export JEMALLOC_SYS_WITH_LG_PAGE=16; fi
     && cargo build --profile dist --locked --features full --bin roundtable && strip target/dist/roundtable
 
 FROM debian:bookworm-slim
-RUN useradd --system --no-create-home --uid 10001 roundtable \
-    && install -d -o roundtable -g roundtable -m 0700 /run/roundtable /data
+# Any user may write to /data. The node's own directory in it is private.
+RUN apt-get update -qq && apt-get install -y -qq --no-install-recommends tini && rm -rf /var/lib/apt/lists/* \
+    && useradd --system --no-create-home --uid 10001 roundtable \
+    && install -d -o roundtable -g roundtable -m 1777 /data
 COPY --from=build /build/target/dist/roundtable /usr/local/bin/roundtable
 USER roundtable
-# Lets `docker exec ... roundtable members` find the node.
-ENV ROUNDTABLE_RUNTIME_DIR=/run/roundtable
+WORKDIR /data
+# Lets `docker exec ... roundtable members` find the node. Any user can write there, also with --read-only.
+ENV ROUNDTABLE_RUNTIME_DIR=/dev/shm/roundtable
 ENV ROUNDTABLE_IN_MEMORY=true
 # 7400 for nodes and clients, 5353 for multicast DNS.
 EXPOSE 7400/tcp 5353/udp
@@ -38,5 +42,6 @@ EXPOSE 7400/tcp 5353/udp
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=5s --start-period=10s \
     CMD roundtable status --timeout 3s >/dev/null || exit 1
-ENTRYPOINT ["sh", "-c", "if mountpoint -q /data; then export ROUNDTABLE_DATA_DIR=/data/node ROUNDTABLE_IN_MEMORY=; fi; exec roundtable \"$@\"", "roundtable"]
+# tini reaps the orphans of offered programs.
+ENTRYPOINT ["tini", "-s", "--", "sh", "-c", "if mountpoint -q /data; then export ROUNDTABLE_DATA_DIR=/data/node ROUNDTABLE_IN_MEMORY=; fi; exec roundtable \"$@\"", "roundtable"]
 CMD ["up", "--lan"]

@@ -15,12 +15,15 @@ x-node: &node
 services:
   node1:
     <<: *node
+    hostname: node1
     volumes: ["node1:/data"]
   node2:
     <<: *node
+    hostname: node2
     volumes: ["node2:/data"]
   node3:
     <<: *node
+    hostname: node3
     volumes: ["node3:/data"]
 
 volumes:

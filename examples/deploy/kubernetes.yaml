@@ -63,6 +63,12 @@ spec:
             - name: ROUNDTABLE_SECRET
               valueFrom:
                 secretKeyRef: { name: roundtable, key: secret }
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef: { fieldPath: metadata.namespace }
+            # The HTTP port answers only to names that it knows: those of the Service.
+            - name: ROUNDTABLE_HTTP_HOST
+              value: roundtable,roundtable.$(NAMESPACE),roundtable.$(NAMESPACE).svc,roundtable.$(NAMESPACE).svc.cluster.local
           ports:
             - { name: swarm, containerPort: 7400 }
             - { name: http, containerPort: 7480 }
