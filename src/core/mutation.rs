@@ -200,6 +200,18 @@ pub enum Mutation {
     LongLeaseForgotten,
     /// A swarm in memory counts its versions from 0.
     MemoryCountsAnew,
+    /// A node with a slow disk keeps the lead.
+    SlowDiskLeads,
+    /// A member loses its place on the ring while the whole swarm stands still.
+    OutageCountsAsAbsence,
+    /// A member keeps the run of its start, even if others know of a later one.
+    RunNotRefuted,
+    /// Old news revives a member that is forgotten.
+    NoTombstones,
+    /// A member accuses the neighbours that it cannot dial.
+    UnreachedAccused,
+    /// The lighter of two zones gets majorities.
+    LighterZoneNeeded,
 }
 
 /// Whether this fault is planted on this thread.

@@ -10,6 +10,7 @@ use crate::report::layout::Layout;
 use roundtable_core::dataset::BlockId;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::level::Level;
 use roundtable_core::ring::{DEFAULT_REPLICAS, Hosts, PartitionCount, Ring};
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MemberView, SwarmView};
@@ -40,10 +41,14 @@ impl Placement {
         let partitions = PartitionCount::new(view.partitions).ok()?;
         let members = view.members.iter().filter(|member| member.on_ring);
         let members: Vec<_> = members.map(|member| (member.node, member.weight)).collect();
-        let plain = Ring::shared(members.clone(), Hosts::new(), partitions, DEFAULT_REPLICAS);
-        let (ring, earlier) = if layout.spreads {
+        let plain = Ring::shared(Level::ONE, members.clone(), Hosts::new(), partitions, DEFAULT_REPLICAS);
+        let (ring, earlier) = if layout.spreads() {
             let arcs = PartitionCount::new(ARCS).ok()?;
-            (Ring::shared(members, layout.hosts.clone(), arcs, layout.replicas.get()), Some(plain))
+            // Blocks need no majority, so no later level moves them.
+            (
+                Ring::shared(Level::TWO, members, layout.hosts.clone(), arcs, layout.replicas.get()),
+                Some(plain),
+            )
         } else {
             (plain, None)
         };
@@ -140,7 +145,11 @@ mod tests {
     fn blocks_are_on_every_member_however_few_partitions_there_are() {
         let view = SwarmView { members: (1..=200).map(member).collect(), partitions: 32, ..view(1) };
         let used = |spreads| {
-            let placement = Placement::on(&view, &Layout { spreads, ..Layout::default() }).unwrap();
+            let placement = Placement::on(
+                &view,
+                &Layout { level: if spreads { Level::TWO } else { Level::ONE }, ..Layout::default() },
+            )
+            .unwrap();
             let blocks = (0..4096).map(|number| BlockId { dataset: DatasetId(1), number });
             blocks.flat_map(|block| placement.replicas(block).to_vec()).collect::<BTreeSet<_>>().len()
         };

@@ -4,6 +4,7 @@
 //! lists. So it can go on through any other node, and no node keeps anything for it.
 
 mod events;
+mod newest;
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -15,6 +16,7 @@ pub use events::MemberEvent;
 
 use crate::handle::{Client, Error};
 use events::KnownMembers;
+use newest::NewestList;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{
@@ -78,7 +80,7 @@ impl Members {
         let start = (self, ListSource::default(), KnownMembers::default());
         let batches = stream::unfold(Some(start), |state| async move {
             let (choice, mut source, mut known) = state?;
-            let events = match source.next(&choice.client).await {
+            let events = match source.next_newest(&choice.client).await {
                 Ok(list) => known.update(list, |it| choice.wants(it)).into_iter().map(Ok).collect(),
                 Err(error) => vec![Err(error)],
             };
@@ -124,9 +126,19 @@ struct ListSource {
     /// The node that sent the last list, and that list.
     last: Option<(NodeId, MemberList)>,
     attempts: usize,
+    newest: NewestList,
 }
 
 impl ListSource {
+    /// The next list, without what it undoes only because its node lags.
+    async fn next_newest(&mut self, client: &Client) -> Result<MemberList, Error> {
+        if self.newest.has_doubts() {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        let list = self.next(client).await?;
+        Ok(self.newest.take(self.last.as_ref().map(|(node, _)| *node), list, client.now()))
+    }
+
     /// Waits for a change at the same node, or else takes the list of another.
     async fn next(&mut self, client: &Client) -> Result<MemberList, Error> {
         let router = &client.shared.router;
@@ -134,7 +146,8 @@ impl ListSource {
         loop {
             client.check_open()?;
             let (node, known) = match self.last.take() {
-                Some((node, list)) => (Some(node), Some(list)),
+                // A doubt ends without a change.
+                Some((node, list)) => (Some(node), (!self.newest.has_doubts()).then_some(list)),
                 None => (router.reach(None, self.attempts).await, None),
             };
             let limit = ANSWER_LIMIT + known.as_ref().map_or(Duration::ZERO, |_| ListMembers::WAIT);
@@ -179,14 +192,17 @@ impl ListSource {
         }
     }
 
-    /// A node that sees no majority may be cut off itself. Returns a member that it takes for dead, with the list of that
-    /// member, if it sees more. A node's own client reaches no more than the node does.
+    /// A node that sees no majority, or doubts its list, may be cut off itself. Returns a member that it takes for
+    /// dead, with the list of that member, if that is better. A node's own client reaches no more than the node does.
     async fn second_opinion(&mut self, client: &Client, list: &MemberList) -> Option<(NodeId, MemberList)> {
-        let living =
-            |list: &MemberList| list.members.iter().filter(|it| it.presence == Presence::Alive).count();
+        let count_of =
+            |list: &MemberList, presence| list.members.iter().filter(|it| it.presence == presence).count();
+        let living = |list: &MemberList| count_of(list, Presence::Alive);
         let dead: Vec<_> = list.members.iter().filter(|it| it.presence == Presence::Dead).collect();
         let (rpc, (count, link_limit)) = (&client.shared.router.rpc, SECOND_OPINIONS);
-        if dead.len() < living(list).max(1) || rpc.home().is_some() {
+        let is_trusted =
+            |list: &MemberList| list.is_complete && count_of(list, Presence::Dead) < living(list);
+        if dead.is_empty() || is_trusted(list) || rpc.home().is_some() {
             return None;
         }
         self.attempts += count;
@@ -205,6 +221,7 @@ impl ListSource {
             }
         };
         let lists = join_all(ALL_AT_ONCE, (0..count.min(dead.len())).map(ask)).await.into_iter().flatten();
-        lists.max_by_key(|(_, other)| living(other)).filter(|(_, other)| living(other) > living(list))
+        let rank = |list: &MemberList| (is_trusted(list), living(list));
+        lists.max_by_key(|(_, other)| rank(other)).filter(|(_, other)| rank(other) > rank(list))
     }
 }

@@ -39,6 +39,8 @@ pub struct DomainVerdict {
     pub text: String,
     /// How many machines or zones there are, as far as known.
     pub count: usize,
+    /// Of two zones, the one that may stop, although the other may not.
+    pub only: Option<DomainName>,
 }
 
 impl Health {
@@ -89,6 +91,7 @@ impl Health {
         report["no_room_to_rebuild"] = json!(self.no_room);
         report["any_one_machine"] = json(&self.machine);
         report["any_one_zone"] = self.zone.as_ref().map_or(Value::Null, json);
+        report["only_zone_that_may_stop"] = json!(self.zone.as_ref().and_then(|zone| zone.only.as_ref()));
         report["may_stop_at_once"] = json!(AtOnceJson {
             nodes: self.node.at_once(),
             machines: self.machine.at_once,
@@ -126,6 +129,7 @@ impl Reports<'_> {
             at_once: 0,
             text: format!("do not stop a {word} now: {why}"),
             count,
+            only: None,
         };
         if self.node.at_once() == 0 {
             let may_stop = matches!(self.node, MayStop::Needed(_)).then_some(false);
@@ -146,7 +150,18 @@ impl Reports<'_> {
         let at_once = self.node.at_once() / together.iter().map(|(_, most)| *most).fold(1, usize::max);
         if at_once > 0 {
             let text = format!("any {} may stop now", one_or_two(at_once, word));
-            return DomainVerdict { may_stop: Some(true), at_once, text, count };
+            return DomainVerdict { may_stop: Some(true), at_once, text, count, only: None };
+        }
+        if let Some(zone) = self.spare_zone().filter(|_| kind == Domain::Zone && count == 2) {
+            let text =
+                format!("the zone {zone} may stop now, but not the other; with 3 zones, any one may stop");
+            return DomainVerdict {
+                may_stop: Some(false),
+                at_once: 0,
+                text,
+                count,
+                only: Some(zone.clone()),
+            };
         }
         let crowded: BTreeSet<PartitionId> = together
             .iter()
@@ -161,6 +176,17 @@ impl Reports<'_> {
         refusal(Some(false), &why)
     }
 
+    /// A zone in which no partition has more voters than nodes may stop.
+    fn spare_zone(&self) -> Option<&DomainName> {
+        let zone_of = |node: &NodeId| Domain::Zone.of(*node, &self.layout.hosts);
+        self.present().filter_map(|node| zone_of(&node)).find(|zone| {
+            let mut led = self.statuses.iter().flat_map(NodeStatus::led);
+            led.all(|it| {
+                it.voters.iter().filter(|node| zone_of(node) == Some(zone)).count() <= self.node.at_once()
+            })
+        })
+    }
+
     /// The most of these nodes that are in one domain.
     fn most_together(&self, kind: Domain, nodes: &[NodeId]) -> usize {
         let domains = || nodes.iter().map(|node| kind.of(*node, &self.layout.hosts));
@@ -169,7 +195,7 @@ impl Reports<'_> {
 
     /// What keeps replicas apart, if there are enough domains.
     fn advice(&self, kind: Domain) -> String {
-        if !self.layout.spreads {
+        if !self.layout.spreads() {
             return "replicas move apart after `roundtable upgrade finish`".to_owned();
         }
         if matches!(self.node, MayStop::OnlyOne(_)) {
@@ -202,6 +228,7 @@ impl Reports<'_> {
 mod tests {
     use super::*;
     use crate::report::testing::{node, replica, status, view};
+    use roundtable_core::level::Level;
     use roundtable_core::ring::Host;
     use roundtable_core::wire::PartitionStatus;
 
@@ -219,7 +246,11 @@ mod tests {
         let host = |at| Host { machine: named(machines, at), zone: named(zones, at), ..Host::default() };
         let hosts = numbers.clone().enumerate().map(|(at, number)| (node(number), host(at))).collect();
         let statuses: Vec<_> = numbers.clone().map(status).collect();
-        Health::judge(&view, &statuses, &Layout { hosts, spreads, ..Layout::default() })
+        Health::judge(
+            &view,
+            &statuses,
+            &Layout { hosts, level: if spreads { Level::TWO } else { Level::ONE }, ..Layout::default() },
+        )
     }
 
     #[test]
@@ -241,6 +272,17 @@ mod tests {
             );
             assert_eq!(health.beside(json!({}))["any_one_zone"], Value::Null);
         }
+    }
+
+    #[test]
+    fn of_two_zones_the_one_without_a_majority_is_named() {
+        let health = health("abcde", "xyxxy", true);
+        assert!(health.text().starts_with("the zone y may stop now, but not the other"), "{}", health.text());
+        let json = health.beside(json!({}));
+        assert_eq!(
+            [&json["only_zone_that_may_stop"], &json["any_one_zone"]["may_stop"]],
+            [&json!("y"), &json!(false)]
+        );
     }
 
     #[test]

@@ -16,8 +16,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 pub struct Layout {
     pub hosts: Hosts,
     pub replicas: ReplicaCount,
-    /// Whether they count for placement: the upgrade is finished.
-    pub spreads: bool,
+    pub level: Level,
     /// Whether the disk of that node hangs.
     pub disk_hangs: bool,
 }
@@ -33,7 +32,7 @@ pub async fn replica_count(client: &Client, node: NodeId) -> Result<ReplicaCount
 
 impl Layout {
     pub fn of(Description { hosts, facts, disk_hangs, .. }: Description, replicas: ReplicaCount) -> Self {
-        Self { hosts: hosts.into_iter().collect(), replicas, spreads: facts.level >= Level::TWO, disk_hangs }
+        Self { hosts: hosts.into_iter().collect(), replicas, level: facts.level, disk_hangs }
     }
 
     /// Asks the node whose view this is.
@@ -41,6 +40,11 @@ impl Layout {
         let client = client.with_deadline(ANSWER_LIMIT);
         let Ok(description) = client.ask(view.node, Describe).await else { return Self::default() };
         Self::of(description, replica_count(&client, view.node).await.unwrap_or_default())
+    }
+
+    /// Whether the hosts count for placement.
+    pub fn spreads(&self) -> bool {
+        self.level >= Level::TWO
     }
 
     /// Whether a node that is away can come back after a crash, as far as known.
@@ -52,8 +56,9 @@ impl Layout {
     pub fn ring(&self, view: &SwarmView) -> Option<Ring> {
         let partitions = PartitionCount::new(view.partitions).ok()?;
         let placed = view.members.iter().filter(|member| member.on_ring);
-        let hosts = if self.spreads { &self.hosts } else { &Hosts::new() };
+        let hosts = if self.spreads() { &self.hosts } else { &Hosts::new() };
         Some(Ring::spread(
+            self.level,
             placed.map(|member| (member.node, member.weight)),
             hosts,
             partitions,

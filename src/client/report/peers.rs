@@ -10,7 +10,7 @@ use crate::client::Client;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Handicap, ListPeers, NodeStatus, PeerReport, SwarmView};
+use roundtable_core::wire::{GetLoad, Handicap, ListPeers, NodeStatus, PeerReport, SwarmView};
 
 /// How long a node has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
@@ -30,6 +30,8 @@ pub struct MemberHealth {
     pub can_be_dialled: Option<bool>,
     /// Why others lead partitions that it owns.
     pub passed_over: Option<Handicap>,
+    /// How long its syncs take, if it is passed over for that.
+    pub slow_sync_ms: Option<u16>,
 }
 
 impl PeerHealth {
@@ -39,7 +41,15 @@ impl PeerHealth {
         let others = statuses.iter().filter(|it| it.node != view.node && !it.replicas.is_empty());
         let nodes: Vec<NodeId> = others.map(|status| status.node).chain([view.node]).collect();
         let ask = |node| async move { (node, client.ask(node, ListPeers).await.unwrap_or_default()) };
-        Self::judge(view.node, join_all(ALL_AT_ONCE, nodes.into_iter().map(ask)).await)
+        let mut health = Self::judge(view.node, join_all(ALL_AT_ONCE, nodes.into_iter().map(ask)).await);
+        let answering = statuses.iter().map(|status| status.node);
+        let unsteady: Vec<_> =
+            answering.filter(|it| health.of(*it).passed_over == Some(Handicap::Unsteady)).collect();
+        let ask = |node| async move { (node, client.ask(node, GetLoad).await.ok()) };
+        for (node, load) in join_all(ALL_AT_ONCE, unsteady.into_iter().map(ask)).await {
+            health.0.entry(node).or_default().slow_sync_ms = load.and_then(|load| load.slow_sync_ms);
+        }
+        health
     }
 
     fn judge(viewer: NodeId, reports: Vec<(NodeId, PeerReport)>) -> Self {
@@ -81,6 +91,9 @@ impl MemberHealth {
     /// What is wrong with the member, as the rest of a sentence that begins with its name.
     pub fn trouble(&self) -> Option<&'static str> {
         match self.passed_over {
+            _ if self.slow_sync_ms.is_some() => Some(
+                "has a slow disk, so other nodes lead its partitions: `roundtable doctor` there measures it",
+            ),
             Some(Handicap::Far) => Some("is far from a majority, so nearer nodes lead its partitions"),
             Some(Handicap::Unsteady) => {
                 Some("is unsteady, so other nodes lead its partitions: check its network and its load")

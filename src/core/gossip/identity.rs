@@ -4,7 +4,7 @@ use foca::{Codec as _, Header, Message};
 use serde::{Deserialize, Serialize};
 use sha1::{Digest, Sha1};
 
-use super::{MAX_ADDRESS_BYTES, MAX_ADDRESSES, Me, Member, MemberState, MembershipError};
+use super::{MAX_ADDRESS_BYTES, MAX_ADDRESSES, Me, Member, MemberState, MembershipError, SMALL_SWARM};
 use crate::codec::{self, DecodeError};
 use crate::id::NodeId;
 
@@ -101,6 +101,10 @@ pub(super) enum Gossip {
         /// Whether the receiver should answer with its own comparison.
         reply: bool,
     },
+    /// The sender's neighbours that it has no link with. From level 6.
+    Unreached(#[serde(deserialize_with = "codec::at_most::<_, _, SMALL_SWARM>")] Vec<NodeId>),
+    /// The answer: those of them that the sender has a link with.
+    Reached(#[serde(deserialize_with = "codec::at_most::<_, _, SMALL_SWARM>")] Vec<NodeId>),
 }
 
 /// A checksum of what a node knows of some members. Two nodes compare theirs to find out whether they differ.
@@ -187,7 +191,7 @@ impl Gossip {
     /// Refuses a message that exceeds the limits.
     pub(super) fn check_bounds(&self) -> Result<(), MembershipError> {
         match self {
-            Self::Swim(_) => Ok(()),
+            Self::Swim(_) | Self::Unreached(_) | Self::Reached(_) => Ok(()),
             Self::Exchange { entries, .. } => {
                 let fits = entries.iter().all(|entry| entry.identity.is_within_bounds());
                 if fits { Ok(()) } else { Err(MembershipError::TooLong) }

@@ -16,6 +16,7 @@
 //!   breaks the links to all peers at once, so it is detected no matter which member is probed next.
 //! - *Evidence*: a reported death is only a suspicion, and refused connections shorten one (`evidence`).
 //! - *Neighbours*: in a large swarm, a member gossips with a few others and watches only their links (`sparse`).
+//!   For neighbours that cannot dial each other, members that reach them stand in (`witnesses`).
 //! - *Identity*: members gossip (node, incarnation) with addresses, weight, and whether the node is draining or has
 //!   left. A member that changes any of it takes a new incarnation, and the highest one wins. So does a member that
 //!   refutes its death: **incarnations may increase at any time; use [`NodeId`] as the key**.
@@ -26,7 +27,7 @@
 //!   one can make others look gone.
 //! - *Memory*: a node remembers departed members for an hour, so that late gossip cannot revive them, and at most 1024
 //!   of them. The remaining time is part of the gossip; otherwise nodes would remind each other for ever. A member without
-//!   data is forgotten after 20 s.
+//!   data is forgotten after 20 s. After that, only a tombstone is left (`tombstones`).
 //! - *Listening*: a node can learn the members without becoming one (`listening`).
 
 #[cfg(feature = "member")]

@@ -26,7 +26,7 @@ pub struct Host {
     pub zone: Option<DomainName>,
     /// Whether it keeps its data across a restart.
     pub durable: bool,
-    /// Higher after each restart.
+    /// Its incarnation in gossip: higher after each restart, and when it refutes what others say of it.
     pub start: u64,
 }
 

@@ -301,7 +301,7 @@ impl<'a> Assignment<'a> {
     fn may_take(&self, partition: usize, member: usize, given_up: Option<usize>) -> bool {
         let chosen = &self.chosen[partition];
         let kept = chosen.iter().copied().filter(|holder| Some(*holder) != given_up);
-        !chosen.contains(&member) && self.spread.is_none_or(|spread| spread.allows(kept, member))
+        !chosen.contains(&member) && self.spread.is_none_or(|spread| spread.allows(&kept, member))
     }
 
     fn give(&mut self, partition: usize, member: usize) {

@@ -6,6 +6,7 @@ use std::sync::Mutex;
 
 use super::{Hosts, PartitionCount, Ring};
 use crate::id::NodeId;
+use crate::level::Level;
 use crate::sync::lock;
 
 /// Enough for the ring of partitions and both of blocks, before and after a change.
@@ -14,6 +15,7 @@ const KEPT: usize = 6;
 /// All that a ring follows from.
 #[derive(Debug, PartialEq)]
 struct Inputs {
+    level: Level,
     partitions: PartitionCount,
     replicas: usize,
     members: Vec<(NodeId, u32)>,
@@ -26,16 +28,17 @@ impl Ring {
     /// As [`spread`](Self::spread), without building the same ring again.
     #[doc(hidden)]
     pub fn shared(
+        level: Level,
         members: Vec<(NodeId, u32)>,
         hosts: Hosts,
         partitions: PartitionCount,
         replicas: usize,
     ) -> Self {
-        let inputs = Inputs { partitions, replicas, members, hosts };
+        let inputs = Inputs { level, partitions, replicas, members, hosts };
         if let Some((_, ring)) = lock(&RECENT).iter().find(|(known, _)| *known == inputs) {
             return ring.clone();
         }
-        let ring = Self::spread(inputs.members.iter().copied(), &inputs.hosts, partitions, replicas);
+        let ring = Self::spread(level, inputs.members.iter().copied(), &inputs.hosts, partitions, replicas);
         let mut recent = lock(&RECENT);
         recent.truncate(KEPT - 1);
         recent.push_front((inputs, ring.clone()));

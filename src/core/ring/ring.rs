@@ -9,6 +9,7 @@ use super::placement;
 use super::position::{PartitionCount, RingPosition};
 use super::spread::Spread;
 use crate::id::{NodeId, PartitionId};
+use crate::level::Level;
 
 /// Replicas per partition: with three, any one member may crash and every partition still has a majority.
 pub const DEFAULT_REPLICAS: usize = 3;
@@ -52,13 +53,14 @@ impl Ring {
         partitions: PartitionCount,
         replicas: usize,
     ) -> Self {
-        Self::spread(members, &Hosts::new(), partitions, replicas)
+        Self::spread(Level::ONE, members, &Hosts::new(), partitions, replicas)
     }
 
     /// A ring with the replicas of each partition in different zones or on different machines, as far as that is
     /// possible: see `spread`. A member's share is then its part of its domain's.
     #[doc(hidden)]
     pub fn spread(
+        level: Level,
         members: impl IntoIterator<Item = (NodeId, u32)>,
         hosts: &Hosts,
         partitions: PartitionCount,
@@ -66,8 +68,12 @@ impl Ring {
     ) -> Self {
         let weights = weights(members);
         let width = replicas.min(weights.len());
-        let replicas =
-            placement::place(&weights, partitions, width, Spread::choose(&weights, hosts, width).as_ref());
+        let replicas = placement::place(
+            &weights,
+            partitions,
+            width,
+            Spread::choose(level, &weights, hosts, width).as_ref(),
+        );
         Self(Arc::new(Inner {
             partitions,
             members: weights.into_iter().map(|(node, _)| node).collect(),

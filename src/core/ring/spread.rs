@@ -7,12 +7,18 @@
 //!
 //! Of five replicas, a zone may lose two. So two per zone comes before one per machine there.
 //!
-//! Nodes of different builds must compute the same: this is part of level 2.
+//! **Two zones** can't both be free to fail. From level 6, the lighter one gets only a minority of each partition, and
+//! within a zone, machines get as few replicas as possible. Zones of equal weight follow the rules above.
+//!
+//! Nodes of different builds must compute the same: all else is part of level 2.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use super::host::{Domain, Hosts};
 use crate::id::NodeId;
+use crate::level::Level;
+use crate::mutation::{Mutation, planted};
 
 /// The share of a member that holds every partition.
 pub(super) const WHOLE: u64 = 1 << 20;
@@ -22,53 +28,125 @@ const MAX_EXCESS: u64 = 2;
 /// A rule for the members of a ring, by their indexes.
 #[derive(Debug)]
 pub(super) struct Spread {
-    /// The domain of each member.
-    domains: Vec<usize>,
-    /// The most replicas of a partition in one domain.
-    most: usize,
+    /// The domains of each member, the larger first. With one kind of domain, both have the same members.
+    domains: Vec<[usize; 2]>,
+    /// The most replicas of a partition in each domain.
+    most: Vec<usize>,
     /// The part of all partitions that each member holds, in units of 1/[`WHOLE`].
     pub(super) shares: Vec<u64>,
 }
 
+/// Members that fail together, and the most replicas of a partition among them.
+type Limited = (Vec<usize>, usize);
+
 impl Spread {
     /// The rule for these members; `None`: no rule is possible, or needed.
-    pub(super) fn choose(members: &[(NodeId, u32)], hosts: &Hosts, width: usize) -> Option<Self> {
+    pub(super) fn choose(
+        level: Level,
+        members: &[(NodeId, u32)],
+        hosts: &Hosts,
+        width: usize,
+    ) -> Option<Self> {
         let weights: Vec<(u64, u64)> =
             members.iter().map(|(_, weight)| (u64::from(*weight), WHOLE)).collect();
         let fair = divide(width as u64 * WHOLE, &weights);
-        let mut rules: Vec<_> = (1..width).flat_map(|most| Domain::ALL.map(|kind| (kind, most))).collect();
+        // One unit is for rounding.
+        let is_fair = |spread: &Self| {
+            spread.shares.iter().zip(&fair).all(|(share, fair)| *share <= MAX_EXCESS * (fair + 1))
+        };
         let minority = width.saturating_sub(1) / 2;
-        rules.sort_by_key(|(kind, most)| (minority.max(*most), *kind == Domain::Machine));
-        rules.into_iter().find_map(|(kind, most)| {
-            let spread = Self::new(&groups(members, hosts, kind)?, &weights, most, width)?;
-            // One unit is for rounding.
-            let is_fair =
-                spread.shares.iter().zip(&fair).all(|(share, fair)| *share <= MAX_EXCESS * (fair + 1));
-            is_fair.then_some(spread)
-        })
+        let one_kind = |counts: Range<usize>| {
+            let mut rules: Vec<_> = counts.flat_map(|most| Domain::ALL.map(|kind| (kind, most))).collect();
+            rules.sort_by_key(|(kind, most)| (minority.max(*most), *kind == Domain::Machine));
+            rules.into_iter().find_map(|(kind, most)| {
+                let groups =
+                    groups(members, hosts, kind).filter(|groups| groups.iter().any(|it| it.len() > most))?;
+                let domains = groups.into_iter().map(|group| (vec![(group, most)], most));
+                Self::new(domains.collect(), &weights, width).filter(is_fair)
+            })
+        };
+        let zones = lighter_and_heavier(members, hosts)
+            .filter(|_| level >= Level::SIX && minority > 0 && !planted(Mutation::LighterZoneNeeded));
+        let Some(zones) = zones else { return one_kind(1..width) };
+        let machines = groups(members, hosts, Domain::Machine)?;
+        let two_zones = |counts: Range<usize>| {
+            // If it can, the lighter zone has a copy of each partition.
+            let mut rules =
+                counts.flat_map(|most| [width - 1, width].map(|heavier| (most, [minority, heavier])));
+            rules.find_map(|(most, limits)| {
+                let zones = zones.iter().zip(limits).map(|(zone, limit)| {
+                    let here = |machine: &Vec<usize>| {
+                        machine.iter().copied().filter(|it| zone.contains(it)).collect::<Vec<_>>()
+                    };
+                    (
+                        machines.iter().map(here).filter(|it| !it.is_empty()).map(|it| (it, most)).collect(),
+                        limit,
+                    )
+                });
+                Self::new(zones.collect(), &weights, width).filter(is_fair)
+            })
+        };
+        // A machine that has a majority would be worse than a zone that has one.
+        let is_within_zones =
+            |machine: &Vec<usize>| zones.iter().any(|zone| machine.iter().all(|it| zone.contains(it)));
+        machines
+            .iter()
+            .all(is_within_zones)
+            .then(|| two_zones(1..minority + 1))
+            .flatten()
+            .or_else(|| one_kind(1..minority + 1))
+            .or_else(|| two_zones(1..width + 1))
+            .or_else(|| one_kind(1..width))
     }
 
-    fn new(groups: &[Vec<usize>], weights: &[(u64, u64)], most: usize, width: usize) -> Option<Self> {
-        let room = |group: &Vec<usize>| group.len().min(most);
-        if groups.iter().map(room).sum::<usize>() < width || groups.iter().all(|group| group.len() <= most) {
+    /// The rule for these domains, each with its smaller domains and its own limit. `None`: they have too little room.
+    fn new(domains: Vec<(Vec<Limited>, usize)>, weights: &[(u64, u64)], width: usize) -> Option<Self> {
+        let part = |(group, most): &Limited| {
+            (
+                group.iter().map(|member| weights[*member].0).sum::<u64>(),
+                group.len().min(*most) as u64 * WHOLE,
+            )
+        };
+        let whole = |(groups, most): &(Vec<Limited>, usize)| {
+            let (weight, room) = groups.iter().map(part).fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
+            (weight, room.min(*most as u64 * WHOLE))
+        };
+        let wholes: Vec<_> = domains.iter().map(whole).collect();
+        if wholes.iter().map(|(_, room)| room).sum::<u64>() < width as u64 * WHOLE {
             return None;
         }
-        let weight = |group: &Vec<usize>| group.iter().map(|member| weights[*member].0).sum();
-        let parts: Vec<_> = groups.iter().map(|group| (weight(group), room(group) as u64 * WHOLE)).collect();
-        let mut spread = Self { domains: vec![0; weights.len()], most, shares: vec![0; weights.len()] };
-        for (domain, (group, total)) in groups.iter().zip(divide(width as u64 * WHOLE, &parts)).enumerate() {
-            let parts: Vec<_> = group.iter().map(|member| weights[*member]).collect();
-            for (member, share) in group.iter().zip(divide(total, &parts)) {
-                (spread.domains[*member], spread.shares[*member]) = (domain, share);
+        let mut spread =
+            Self { domains: vec![[0; 2]; weights.len()], most: Vec::new(), shares: vec![0; weights.len()] };
+        for ((groups, most), total) in domains.into_iter().zip(divide(width as u64 * WHOLE, &wholes)) {
+            let larger = spread.most.len();
+            spread.most.push(most);
+            let totals = divide(total, &groups.iter().map(part).collect::<Vec<_>>());
+            for ((group, most), total) in groups.into_iter().zip(totals) {
+                let parts: Vec<_> = group.iter().map(|member| weights[*member]).collect();
+                for (member, share) in group.into_iter().zip(divide(total, &parts)) {
+                    (spread.domains[member], spread.shares[member]) = ([larger, spread.most.len()], share);
+                }
+                spread.most.push(most);
             }
         }
         Some(spread)
     }
 
     /// Whether a partition on these members may have a replica on that one as well.
-    pub(super) fn allows(&self, holders: impl Iterator<Item = usize>, member: usize) -> bool {
-        holders.filter(|holder| self.domains[*holder] == self.domains[member]).count() < self.most
+    pub(super) fn allows(&self, holders: &(impl Iterator<Item = usize> + Clone), member: usize) -> bool {
+        self.domains[member].iter().all(|domain| {
+            holders.clone().filter(|holder| self.domains[*holder].contains(domain)).count()
+                < self.most[*domain]
+        })
     }
+}
+
+/// The members of each zone, if there are two of unequal weight.
+fn lighter_and_heavier(members: &[(NodeId, u32)], hosts: &Hosts) -> Option<[Vec<usize>; 2]> {
+    let mut zones: [Vec<usize>; 2] = groups(members, hosts, Domain::Zone)?.try_into().ok()?;
+    let weight = |zone: &Vec<usize>| zone.iter().map(|member| u64::from(members[*member].1)).sum::<u64>();
+    zones.sort_by_key(weight);
+    (weight(&zones[0]) < weight(&zones[1])).then_some(zones)
 }
 
 /// The members of each domain, in the order of their first members. A member on an unknown machine is alone there.

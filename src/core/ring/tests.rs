@@ -16,6 +16,8 @@ use rand::{RngExt, SeedableRng};
 use super::placement::{owner_bounds, replica_bounds};
 use super::*;
 use crate::id::{NodeId, PartitionId};
+use crate::level::Level;
+use crate::mutation::{Mutation, finds};
 
 fn node(rng: &mut StdRng) -> NodeId {
     NodeId::from_public_key(rng.random())
@@ -243,7 +245,8 @@ fn replicas_are_on_different_machines_unless_those_are_very_unequal() {
     for (sizes, most) in cases {
         for seed in 0..5 {
             let (members, hosts) = on_machines(seed, sizes);
-            let ring = Ring::spread(members.iter().copied(), &hosts, partitions(32), DEFAULT_REPLICAS);
+            let ring =
+                Ring::spread(Level::TWO, members.iter().copied(), &hosts, partitions(32), DEFAULT_REPLICAS);
             assert_eq!(most_together(&ring, &hosts, Domain::Machine), most, "{sizes:?}");
             let bound = (3 * 32 * 2 * 5usize).div_ceil(4 * members.len());
             assert!(members.iter().all(|(node, _)| ring.share(*node).1 <= bound), "{sizes:?}");
@@ -255,7 +258,8 @@ fn replicas_are_on_different_machines_unless_those_are_very_unequal() {
 fn one_machine_or_one_for_each_member_changes_nothing() {
     for sizes in [&[5][..], &[1; 5], &[2, 1]] {
         let (members, hosts) = on_machines(1, sizes);
-        let ring = Ring::spread(members.iter().copied(), &hosts, partitions(32), DEFAULT_REPLICAS);
+        let ring =
+            Ring::spread(Level::TWO, members.iter().copied(), &hosts, partitions(32), DEFAULT_REPLICAS);
         assert_eq!(ring, Ring::new(members, partitions(32), DEFAULT_REPLICAS), "{sizes:?}");
     }
 }
@@ -265,9 +269,52 @@ fn blocks_are_as_far_apart_as_partitions() {
     for (sizes, most) in [(&[2, 2, 2][..], 1), (&[3, 2, 2, 1], 1), (&[3, 3], 2), (&[4, 4, 1], 2)] {
         for seed in 0..3 {
             let (members, hosts) = on_machines(seed, sizes);
-            let ring = Ring::shared(members, hosts.clone(), partitions(1024), DEFAULT_REPLICAS);
+            let ring = Ring::shared(Level::TWO, members, hosts.clone(), partitions(1024), DEFAULT_REPLICAS);
             assert_eq!(most_together(&ring, &hosts, Domain::Machine), most, "{sizes:?}, seed {seed}");
         }
+    }
+}
+
+/// Members on machines of these sizes. The first machines are in the zone `main`, the others in `annex`.
+fn in_two_zones(seed: u64, main: &[usize], annex: &[usize]) -> (Vec<(NodeId, u32)>, Hosts) {
+    let (members, mut hosts) = on_machines(seed, &[main, annex].concat());
+    for (at, (node, _)) in members.iter().enumerate() {
+        let zone = if at < main.iter().sum() { "main" } else { "annex" };
+        hosts.get_mut(node).unwrap().zone = zone.to_owned().try_into().ok();
+    }
+    (members, hosts)
+}
+
+#[test]
+fn the_heavier_of_two_zones_has_each_majority() {
+    // The machines of both zones, the replicas in the annex, and the most on one machine.
+    type Case = (&'static [usize], &'static [usize], [usize; 2], usize);
+    let cases: [Case; 5] = [
+        (&[1, 1, 1], &[1, 1], [1, 1], 1),
+        (&[2, 2], &[2, 1], [1, 1], 1),
+        (&[3], &[2], [1, 1], 2),
+        (&[1; 4], &[1], [1, 1], 1),
+        (&[1; 12], &[1, 1], [0, 1], 1),
+    ];
+    finds(Mutation::LighterZoneNeeded, || {
+        for (seed, (main, annex, range, together)) in (0..).zip(cases) {
+            let (members, hosts) = in_two_zones(seed, main, annex);
+            let ring = Ring::spread(Level::SIX, members, &hosts, partitions(32), DEFAULT_REPLICAS);
+            let is_in_annex = |node: &&NodeId| hosts[*node].zone.as_ref().unwrap().to_string() == "annex";
+            let counts =
+                || ring.partitions().iter().map(|it| ring.replicas(it).iter().filter(is_in_annex).count());
+            assert_eq!([counts().min(), counts().max()], range.map(Some), "{main:?} {annex:?}");
+            assert_eq!(most_together(&ring, &hosts, Domain::Machine), together, "{main:?} {annex:?}");
+        }
+    });
+}
+
+#[test]
+fn equal_zones_and_those_that_would_need_one_machine_keep_their_ring() {
+    for (main, annex) in [(&[1, 1, 1][..], &[1, 1, 1][..]), (&[3], &[1, 1])] {
+        let (members, hosts) = in_two_zones(1, main, annex);
+        let ring = |level| Ring::spread(level, members.clone(), &hosts, partitions(32), DEFAULT_REPLICAS);
+        assert_eq!(ring(Level::SIX), ring(Level::FIVE), "{main:?} {annex:?}");
     }
 }
 
@@ -277,7 +324,9 @@ fn zones_count_if_every_member_names_one() {
     for (number, (node, _)) in members.iter().enumerate() {
         hosts.get_mut(node).unwrap().zone = (number / 4).to_string().try_into().ok();
     }
-    let ring = |hosts: &Hosts| Ring::spread(members.iter().copied(), hosts, partitions(32), DEFAULT_REPLICAS);
+    let ring = |hosts: &Hosts| {
+        Ring::spread(Level::TWO, members.iter().copied(), hosts, partitions(32), DEFAULT_REPLICAS)
+    };
     assert_eq!(most_together(&ring(&hosts), &hosts, Domain::Zone), 1);
     hosts.get_mut(&members[0].0).unwrap().zone = None;
     assert_eq!(most_together(&ring(&hosts), &hosts, Domain::Zone), 2);
@@ -300,7 +349,7 @@ proptest! {
     ) {
         let (members, mut hosts) = on_machines(seed, &sizes);
         let members = members.iter().zip(weights).map(|((node, _), weight)| (*node, weight)).collect::<Vec<_>>();
-        let ring = Ring::spread(members.iter().copied(), &hosts, partitions(count), replicas);
+        let ring = Ring::spread(Level::TWO, members.iter().copied(), &hosts, partitions(count), replicas);
         for partition in ring.partitions().iter() {
             let set: std::collections::BTreeSet<_> = ring.replicas(partition).iter().collect();
             prop_assert_eq!(set.len(), replicas.min(members.len()));
@@ -309,7 +358,7 @@ proptest! {
             let boot = host.machine.as_ref().unwrap().to_string();
             host.machine = Some(DomainName::of_machine(crate::id::SwarmId(7), &boot));
         }
-        prop_assert_eq!(ring, Ring::spread(members, &hosts, partitions(count), replicas));
+        prop_assert_eq!(ring, Ring::spread(Level::TWO, members, &hosts, partitions(count), replicas));
     }
 }
 
@@ -328,7 +377,7 @@ fn the_spread_ring_does_not_change_from_build_to_build() {
         ring.partitions().iter().map(digits).collect::<Vec<String>>().join(" ")
     };
     assert_eq!(
-        placed(Ring::spread(members, &hosts, partitions(16), DEFAULT_REPLICAS)),
+        placed(Ring::spread(Level::TWO, members, &hosts, partitions(16), DEFAULT_REPLICAS)),
         "351 502 152 025 503 513 512 125 412 134 304 513 351 153 134 341",
         "nodes of different builds would place differently: this is a new level"
     );

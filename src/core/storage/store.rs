@@ -5,6 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 
@@ -18,6 +19,9 @@ use crate::level::Level;
 use crate::replication::{LargeSnapshot, Write};
 use crate::sync::lock;
 use crate::vec_map::VecMap;
+
+/// Even a modest disk writes this fast.
+const SLOW_BYTES_PER_US: u64 = 20;
 
 /// Batches of up to this many bytes in total become one record. A longer batch gets its own.
 const RECORD_BYTES: usize = 4 * 1024 * 1024;
@@ -108,6 +112,8 @@ pub(super) struct StoreState {
     full: bool,
     failed: Option<Arc<io::Error>>,
     stats: StoreStats,
+    /// See [`Store::take_longest_sync`].
+    longest_sync: Option<Duration>,
     pending: PendingEvents,
     pub(super) saves: SaveQueue,
 }
@@ -203,6 +209,7 @@ impl Store {
         let shared = Arc::new(StoreCore {
             state: Mutex::new(StoreState {
                 stats: writer.stats(),
+                longest_sync: None,
                 full,
                 pending: PendingEvents { full: full.then_some(true), ..PendingEvents::default() },
                 ..StoreState::default()
@@ -307,6 +314,12 @@ impl Store {
             }
             notified.await;
         }
+    }
+
+    /// The longest sync of the log since the last call, without the time that its bytes may take.
+    #[doc(hidden)]
+    pub fn take_longest_sync(&self) -> Option<Duration> {
+        self.shared.state().longest_sync.take()
     }
 
     /// Statistics.
@@ -524,9 +537,11 @@ impl WriterThread {
 
     /// Writes batches, and retries while the disk is full. `false`: the store was dropped first.
     fn write(&mut self, batches: &[Batch]) -> io::Result<bool> {
-        loop {
+        let took = loop {
+            #[expect(clippy::disallowed_methods, reason = "this thread measures the real disk")]
+            let began = Instant::now();
             match self.writer.commit(batches) {
-                Ok(()) => break,
+                Ok(()) => break began.elapsed(),
                 Err(WriteError::Failed(error)) => return Err(error),
                 Err(WriteError::Full(error)) => {
                     if !self.wait_for_space(&error)? {
@@ -534,12 +549,19 @@ impl WriterThread {
                     }
                 }
             }
-        }
+        };
         let requested = self.writer.request_snapshots();
         let stats = self.writer.stats();
+        let bytes = batches.iter().map(|batch| batch.bytes).sum::<usize>();
+        // A snapshot takes several syncs.
+        let is_one_sync =
+            !batches.iter().flat_map(|batch| &batch.writes).any(|it| matches!(it, Write::State { .. }));
+        let sync =
+            is_one_sync.then(|| took.saturating_sub(Duration::from_micros(bytes as u64 / SLOW_BYTES_PER_US)));
         let mut state = self.shared.state();
+        state.longest_sync = state.longest_sync.max(sync);
         state.waiting -= batches.len();
-        state.waiting_bytes -= batches.iter().map(|batch| batch.bytes).sum::<usize>();
+        state.waiting_bytes -= bytes;
         state.pending.persisted = batches.last().map(|batch| batch.number);
         state.pending.requested.extend(requested);
         state.stats = stats;

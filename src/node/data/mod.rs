@@ -689,6 +689,11 @@ impl Data {
         }
     }
 
+    /// See [`Store::take_longest_sync`].
+    pub(super) fn take_longest_sync(&self) -> Option<Duration> {
+        self.store.as_ref()?.take_longest_sync()
+    }
+
     /// A partition of which the store needs a snapshot; one at a time, since each takes time.
     pub(super) fn wanted(&mut self) -> Option<PartitionId> {
         if self.can_accept() { self.wanted.pop_first() } else { None }

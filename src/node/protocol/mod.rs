@@ -459,10 +459,10 @@ impl Core {
         }
     }
 
-    /// All batches of [`Output::Persist`] up to this one are on the disk.
-    pub(super) fn persisted(&mut self, batch: u64, now: Timestamp) {
+    /// All batches of [`Output::Persist`] up to this one are on the disk, which took up to `longest_sync` for each.
+    pub(super) fn persisted(&mut self, batch: u64, longest_sync: Option<Duration>, now: Timestamp) {
         if let Stage::Serving(swarm) = &mut self.stage {
-            swarm.persisted(batch, now);
+            swarm.persisted(batch, longest_sync, now);
         }
     }
 

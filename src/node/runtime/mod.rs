@@ -376,7 +376,8 @@ impl Runtime {
         match event {
             storage::Event::Persisted(batch) => {
                 self.disk.note_written(*batch);
-                self.core.persisted(*batch, self.clock.now());
+                let longest_sync = self.data.as_ref().and_then(Data::take_longest_sync);
+                self.core.persisted(*batch, longest_sync, self.clock.now());
             }
             storage::Event::Saved(id) => self.core.saved(*id, self.clock.now()),
             storage::Event::Full => self.core.set_full(true),

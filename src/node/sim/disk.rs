@@ -61,8 +61,10 @@ pub(super) struct Disk {
     saving: BTreeMap<u64, StoredSnapshot>,
     saved: BTreeMap<u64, StoredSnapshot>,
     done_at: Timestamp,
+    /// The longest latency of a batch that the node has not been told.
+    longest_sync: Option<Duration>,
     /// How often the node has started with this disk.
-    starts: u64,
+    pub(super) starts: u64,
     /// Nothing is written before this time: the disk is full, or hangs.
     pub(super) stuck_until: Timestamp,
     /// Microseconds that a batch takes, least and most.
@@ -125,6 +127,7 @@ impl Disk {
         let takes = self.bytes_per_second.map_or(0, |rate| encoded_bytes(&writes) as u64 * 1_000_000 / rate);
         let writes = writes.into_iter().map(|write| write.resolve(&mut self.saved)).collect();
         self.under_way.push_back((batch, writes));
+        self.longest_sync = self.longest_sync.max(Some(latency));
         self.done_at = self.done_at.max(self.stuck_until).max(now + latency) + Duration::from_micros(takes);
         self.done_at
     }
@@ -288,11 +291,12 @@ impl World {
 
     pub(super) fn persisted(&mut self, node: NodeId, batch: u64) {
         let Some(machine) = self.machines.get_mut(&node) else { return };
-        if let Some(disk) = &mut machine.disk {
+        let longest_sync = machine.disk.as_mut().and_then(|disk| {
             disk.written(batch);
-        }
+            disk.longest_sync.take()
+        });
         machine.pace.note_written(batch);
-        self.with(node, |core, now| core.persisted(batch, now));
+        self.with(node, |core, now| core.persisted(batch, longest_sync, now));
     }
 
     pub(super) fn saved(&mut self, node: NodeId, id: u64) {

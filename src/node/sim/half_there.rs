@@ -9,6 +9,7 @@ use std::time::Duration;
 use rand::RngExt as _;
 
 use super::calls::{Ask, Done};
+use super::disk::GOOD_LATENCY_US;
 use super::invariants::{Violation, no_removed_voter};
 use super::network::PoorLink;
 use super::run::{CONVERGED, Failure, Simulation};
@@ -42,15 +43,37 @@ enum Trouble {
     StuttersBesideOlder,
     /// Each member pauses now and then.
     AllLoaded,
+    /// One member's syncs take 300 ms.
+    SlowDisk,
+    /// The same, but only for one second in three.
+    FitfulDisk,
+    /// The syncs of all members take about as long.
+    AllDisksSlow,
     /// One member is cut off until it takes all others for dead, and returns with that news.
     Returns,
 }
 
+impl Trouble {
+    const ALL: [Self; 9] = [
+        Self::Lossy,
+        Self::Far,
+        Self::Stutters,
+        Self::StuttersBesideOlder,
+        Self::AllLoaded,
+        Self::Returns,
+        Self::SlowDisk,
+        Self::FitfulDisk,
+        Self::AllDisksSlow,
+    ];
+
+    fn is_of_disks(self) -> bool {
+        matches!(self, Self::SlowDisk | Self::FitfulDisk | Self::AllDisksSlow)
+    }
+}
+
 impl Simulation {
     pub(super) fn half_there(&mut self) -> Result<(), Failure> {
-        use Trouble::{AllLoaded, Far, Lossy, Returns, Stutters, StuttersBesideOlder};
-        let troubles = [Lossy, Far, Stutters, StuttersBesideOlder, AllLoaded, Returns];
-        let trouble = troubles[self.world.rng.random_range(0..troubles.len())];
+        let trouble = Trouble::ALL[self.world.rng.random_range(0..Trouble::ALL.len())];
         self.suffer(trouble).map_err(|it| Failure { what: format!("{trouble:?}: {}", it.what), ..it })
     }
 
@@ -74,16 +97,20 @@ impl Simulation {
         let slowest = self.write_for(WATCHED, trouble, poor)?;
         let (changes, late_changes) = (self.elections() - before, self.elections() - adapted);
 
-        if slowest > FAST && !matches!(trouble, Trouble::StuttersBesideOlder | Trouble::AllLoaded) {
+        if slowest > FAST
+            && !matches!(trouble, Trouble::StuttersBesideOlder | Trouble::AllLoaded | Trouble::AllDisksSlow)
+        {
             let what = format!("a write beside {poor:?} took {slowest:?}\n{}", self.world.groups());
             return Err(Violation::new("a healthy majority serves", what).into());
         }
         // A lead that has moved at first may still return.
-        if changes > MAX_CHANGES * u64::from(PARTITIONS) || late_changes > adapted - before {
+        let most = if trouble == Trouble::AllDisksSlow { 0 } else { MAX_CHANGES * u64::from(PARTITIONS) };
+        if changes > most || late_changes > adapted - before {
             let what = format!("{changes} changes, {late_changes} of them after {ADAPTED:?}");
             return Err(Violation::new("leaders don't wander", what).into());
         }
         self.world.network.poor.clear();
+        self.slow_disks(|_| false);
         self.world.heal();
         self.await_owners(FORGIVEN)?;
         self.check_deaths(poor)
@@ -95,7 +122,7 @@ impl Simulation {
         (world.setting.partitions, world.setting.replace_after) = (PARTITIONS, FORGIVEN);
         world.program = if is_mixed { Level::FOUR } else { Level::LATEST };
         for _ in 0..world.replicas.get() + world.rng.random_range(0..2) {
-            world.start(is_mixed, false);
+            world.start(is_mixed || trouble.is_of_disks(), false);
         }
         self.await_owners(CONVERGED)?;
         let replicas = self.world.ring().replicas(PartitionId(0)).to_vec();
@@ -127,7 +154,12 @@ impl Simulation {
             if began >= until {
                 break;
             }
-            if began >= pause_at && !matches!(trouble, Trouble::Lossy | Trouble::Far | Trouble::Returns) {
+            if trouble.is_of_disks() {
+                let is_due = trouble != Trouble::FitfulDisk || (began.as_millis() / 1000).is_multiple_of(3);
+                self.slow_disks(|node| trouble == Trouble::AllDisksSlow || node == poor && is_due);
+            } else if began >= pause_at
+                && !matches!(trouble, Trouble::Lossy | Trouble::Far | Trouble::Returns)
+            {
                 let node = if trouble == Trouble::AllLoaded { self.any_node() } else { poor };
                 self.world.pause(node, Duration::from_millis(450));
                 pause_at = began + self.world.ms(600, 800);
@@ -140,6 +172,14 @@ impl Simulation {
             self.run_for(Duration::from_millis(150))?;
         }
         Ok(slowest)
+    }
+
+    fn slow_disks(&mut self, is_slow: impl Fn(NodeId) -> bool) {
+        for (node, machine) in &mut self.world.machines {
+            if let Some(disk) = &mut machine.disk {
+                disk.latency_us = if is_slow(*node) { (200_000, 400_000) } else { GOOD_LATENCY_US };
+            }
+        }
     }
 
     pub(super) fn elections(&mut self) -> u64 {
@@ -230,6 +270,16 @@ mod tests {
     #[ignore = "slow"]
     fn the_old_news_of_a_member_that_returns_kill_no_other() {
         holds_unless(Mutation::ReportedDeathBelieved, Trouble::Returns);
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_slow_disk_gives_the_lead_away_unless_all_are_slow() {
+        holds_unless(Mutation::SlowDiskLeads, Trouble::SlowDisk);
+        for seed in seeds(1) {
+            holds(Trouble::FitfulDisk, seed);
+            holds(Trouble::AllDisksSlow, seed);
+        }
     }
 
     #[test]

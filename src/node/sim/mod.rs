@@ -23,6 +23,7 @@
 //!   ones; `visitors`: members without data come and go; `recoveries`: nodes return after a forced recovery;
 //! - `generations`: holders of locks outlive recoveries, restores and restarts in memory;
 //! - `half_there`: members lose packets, stutter or are far, and the others must serve as fast as without them;
+//! - `overlay`: a switch reboots, a disk is rolled back, a laptop wakes, and all lists must come to equal the truth;
 //! - `overload`: a greedy client writes more than network or disk can take, and the others must not suffer;
 //! - `early_clients`: programs start before the swarm grows, stay quiet, and cancel their calls;
 //! - `accidents`: nodes are destroyed in the middle of a change; `operator` runs the real `recover`;
@@ -59,6 +60,7 @@ pub(super) mod machine;
 pub(super) mod network;
 pub(super) mod operator;
 mod outages;
+mod overlay;
 mod overload;
 mod policy;
 mod pool;

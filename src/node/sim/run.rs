@@ -256,6 +256,7 @@ impl Simulation {
             self.apart("early clients", Self::early_clients)?;
             self.apart("overload", Self::overload)?;
             self.apart("generations", Self::generations)?;
+            self.apart("overlay", Self::overlay)?;
         }
         self.apart("unequal machines", Self::unequal_machines)
     }

@@ -501,6 +501,7 @@ impl World {
             up.iter().filter(|node| self.core(**node).is_some_and(|core| core.level() >= Level::TWO));
         let hosts = spreading.map(|node| (*node, host(self.machines[node].spot))).collect();
         Ring::spread(
+            up.iter().filter_map(|node| Some(self.core(*node)?.level())).min().unwrap_or(Level::ONE),
             up.iter().map(|node| (*node, self.machines[node].size.weight)),
             &hosts,
             self.division().count(),

@@ -75,6 +75,8 @@ fn a_removed_node_that_a_quorum_needs_serves_until_it_is_replaced() {
         assert!(scenario.world.change_policy(nodes[0], Remove(nodes[1])));
         scenario.run(40 * SECOND);
         scenario.restart_all(&nodes[1..2]);
+        // The third node keeps its place until the swarm has worked without it for 30 s.
+        scenario.run(25 * SECOND);
         scenario.ends_as_removed(nodes[1]);
         assert_eq!(scenario.get(&nodes[..1], "kept").as_deref(), Some("value"));
     });

@@ -4,6 +4,8 @@ mod evidence;
 mod exchange;
 mod listening;
 mod sparse;
+mod tombstones;
+mod witnesses;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -20,6 +22,7 @@ use super::{Change, Me, Member, MemberState, MembershipConfig, MembershipError, 
 use super::{MAX_DEPARTED, MAX_GOSSIP_BYTES, MAX_MEMBERS};
 use crate::codec;
 use crate::id::NodeId;
+use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::time::Timestamp;
 use evidence::Refusals;
@@ -27,9 +30,9 @@ use exchange::{MAX_COMPARISONS, MAX_OFFERS};
 use listening::Listening;
 use sparse::Sparse;
 pub use sparse::neighbours;
+use tombstones::Tombstones;
 
-/// A member without data is forgotten this soon: a test suite starts thousands, and if late gossip revives one, no replica
-/// moves.
+/// A member without data is forgotten this soon: a test suite starts thousands.
 const REMEMBER_WITHOUT_DATA: Duration = Duration::from_secs(20);
 
 /// First byte of every gossip message.
@@ -77,7 +80,9 @@ pub struct Membership {
     timers_set: u64,
     next_announce: Timestamp,
     next_exchange: Timestamp,
-    may_be_sparse: bool,
+    /// The level of the swarm.
+    level: Level,
+    tombstones: Tombstones,
     /// `None`: the swarm is small.
     sparse: Option<Sparse>,
     /// `None`: the node is a member.
@@ -138,7 +143,8 @@ impl Membership {
             timers_set: 0,
             next_announce: now + config.announce_period,
             next_exchange: now + config.exchange_period,
-            may_be_sparse: false,
+            level: Level::ONE,
+            tombstones: Tombstones::default(),
             sparse: None,
             listening: None,
             accuses_from: now,
@@ -295,6 +301,14 @@ impl Membership {
             Gossip::Comparison { sender, others, reply } => {
                 self.handle_comparison(from, &sender, others, reply, now)
             }
+            Gossip::Unreached(nodes) => {
+                self.bear_witness(from, nodes, now);
+                Ok(())
+            }
+            Gossip::Reached(nodes) => {
+                self.hear_witness(from, &nodes, now);
+                Ok(())
+            }
         }
     }
 
@@ -331,6 +345,7 @@ impl Membership {
                 self.notify_suspects(now);
             } else {
                 self.repeat_overdue_suspicions(now);
+                self.ask_witnesses(now);
             }
         }
         if self.next_exchange <= now {
@@ -419,6 +434,8 @@ impl Membership {
             self.outbid(packet.header.dst.incarnation);
         }
         self.outbid_rumours(&named);
+        let living = packet.updates.iter().filter(|update| update.state() != foca::State::Down);
+        self.recall(living.map(foca::Member::id).chain([&packet.header.src]), now);
         let hearsay: Vec<_> = packet.updates.extract_if(.., |update| self.is_hearsay(from, update)).collect();
         let rest = if hearsay.is_empty() { bytes } else { &packet.encode()? };
         let result = self.foca.handle_data(rest, &mut self.effects);
@@ -516,6 +533,15 @@ impl Membership {
             if above || (rumour == me && !rumour.has_same_data(me)) {
                 self.outbid(rumour.incarnation);
             }
+        }
+    }
+
+    /// Takes a higher incarnation, if what others say of this one is wrong and would win over this node's word.
+    #[doc(hidden)]
+    pub fn outbid_earlier_run(&mut self, incarnation: u64, now: Timestamp) {
+        if incarnation >= self.foca.identity().incarnation && !self.has_left() {
+            self.outbid(incarnation);
+            self.settle(&BTreeMap::new(), now);
         }
     }
 
@@ -624,6 +650,7 @@ impl Membership {
             }
             if let Some(record) = self.records.remove(&node) {
                 self.fingerprint.remove(Fingerprint::of(&record.member));
+                self.tombstones.add(&record.member);
                 self.outputs.push_back(Output::Forgotten { node });
                 let timer = Timer::RemoveDown(Identity::named(node, record.member.incarnation));
                 let result = self.foca.handle_timer(timer, &mut self.effects);

@@ -13,10 +13,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::witnesses::Witnesses;
 use super::{Effects, Membership};
 use crate::gossip::identity::{Entry, Standing};
 use crate::gossip::{Member, MemberState, SMALL_SWARM};
 use crate::id::NodeId;
+use crate::level::Level;
 use crate::time::Timestamp;
 use crate::vec_map::VecMap;
 
@@ -27,7 +29,7 @@ const NEWS_INTERVAL: Duration = Duration::from_millis(100);
 /// Time to restore the link with a neighbour.
 const RELINK_LIMIT: Duration = Duration::from_millis(1500);
 /// Time to link with a new neighbour, or with all members when the swarm has become small.
-const LINK_LIMIT: Duration = Duration::from_secs(10);
+pub(super) const LINK_LIMIT: Duration = Duration::from_secs(10);
 /// A neighbour that lives but cannot be linked is accused at growing intervals, up to this one.
 const MAX_ACCUSATION_INTERVAL: Duration = Duration::from_secs(600);
 /// A node that handles a deadline this late is short of CPU.
@@ -41,7 +43,8 @@ const MAX_ACCUSATION_PAUSE: Duration = Duration::from_secs(30);
 #[derive(Debug, Default)]
 pub(super) struct Sparse {
     /// The neighbours among the present members, each with the last time at which it was linked or new.
-    neighbours: VecMap<NodeId, Timestamp>,
+    pub(super) neighbours: VecMap<NodeId, Timestamp>,
+    pub(super) witnesses: Witnesses,
     /// Members whose change is still to be passed on.
     news: BTreeSet<NodeId>,
     next_news: Timestamp,
@@ -56,10 +59,16 @@ impl Sparse {
         if self.news.is_empty() { Timestamp::NEVER } else { self.next_news }
     }
 
-    /// A link broke. Returns when to suspect that node, if it is a neighbour.
+    /// A link broke. Returns when to suspect that node, if it is a neighbour or stands in for one.
     pub(super) fn lose(&mut self, node: NodeId, now: Timestamp) -> Option<Timestamp> {
-        *self.neighbours.get_mut(&node)? = now;
-        Some(now + RELINK_LIMIT)
+        if let Some(since) = self.neighbours.get_mut(&node) {
+            *since = now;
+        }
+        self.watches(node).then_some(now + RELINK_LIMIT)
+    }
+
+    fn watches(&self, node: NodeId) -> bool {
+        self.neighbours.contains_key(&node) || self.witnesses.stands_in(node)
     }
 
     /// When to suspect a neighbour again, if it refutes this suspicion and still has no link.
@@ -92,10 +101,10 @@ pub fn neighbours(node: NodeId, members: impl Iterator<Item = NodeId>) -> BTreeS
 }
 
 impl Membership {
-    /// Allows sparse gossip. Call it once the programs of all members support that.
+    /// Sets the level of the swarm. Gossip may be sparse from level 2.
     #[doc(hidden)]
-    pub fn allow_sparse(&mut self, now: Timestamp) {
-        self.may_be_sparse = true;
+    pub fn set_level(&mut self, level: Level, now: Timestamp) {
+        self.level = level;
         self.choose_neighbours(now);
         self.drop_backlog();
     }
@@ -103,21 +112,23 @@ impl Membership {
     /// The members whose links this node watches. `None`: the swarm is small, so it watches all members.
     #[doc(hidden)]
     pub fn neighbours(&self) -> Option<impl Iterator<Item = NodeId>> {
-        Some(self.sparse.as_ref()?.neighbours.keys().copied())
+        let sparse = self.sparse.as_ref()?;
+        let stand_ins = sparse.witnesses.stand_ins().filter(|node| !sparse.neighbours.contains_key(node));
+        Some(sparse.neighbours.keys().copied().chain(stand_ins))
     }
 
     /// The linked nodes that get this node's news: its neighbours, and others in place of those without a link.
     #[doc(hidden)]
     pub fn listeners(&self) -> Vec<NodeId> {
         let Some(sparse) = &self.sparse else { return Vec::new() };
-        let (near, others): (Vec<_>, Vec<_>) =
-            self.links.iter().partition(|node| sparse.neighbours.contains_key(node));
-        near.into_iter().chain(others).take(sparse.neighbours.len()).collect()
+        let (near, others): (Vec<_>, Vec<_>) = self.links.iter().partition(|node| sparse.watches(**node));
+        let count = near.len().max(sparse.neighbours.len());
+        near.into_iter().chain(others).take(count).collect()
     }
 
     /// Chooses the neighbours anew. Call it when members have changed.
     pub(super) fn choose_neighbours(&mut self, now: Timestamp) {
-        if !self.may_be_sparse || self.others_present().count() < SMALL_SWARM {
+        if self.level < Level::TWO || self.others_present().count() < SMALL_SWARM {
             if self.sparse.is_some() {
                 self.tell_news(now);
                 self.sparse = None;
@@ -128,7 +139,7 @@ impl Membership {
         let chosen = neighbours(self.me, self.others_present());
         let sparse = self.sparse.get_or_insert_default();
         sparse.neighbours.retain(|node, _| chosen.contains(node));
-        self.lost.retain(|node, _| chosen.contains(node));
+        self.lost.retain(|node, _| chosen.contains(node) || sparse.witnesses.stands_in(*node));
         for node in chosen {
             sparse.neighbours.entry(node).or_insert(now);
             if !self.links.contains(&node) {

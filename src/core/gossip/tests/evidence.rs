@@ -25,7 +25,7 @@ fn sparse(count: usize) -> Swarm {
     let mut swarm = settled(count, 1);
     let (now, ids) = (swarm.now, swarm.ids.clone());
     for (at, id) in ids.iter().enumerate() {
-        swarm.node(at).allow_sparse(now);
+        swarm.node(at).set_level(crate::level::Level::LATEST, now);
         let near = neighbours(*id, ids.iter().copied());
         ids.iter().filter(|id| !near.contains(id)).for_each(|id| swarm.node(at).link_down(*id, now));
     }

@@ -93,7 +93,7 @@ fn in_a_large_swarm_a_suspicion_ends_even_if_its_refutation_is_lost() {
         let mut swarm = settled(17, 11);
         let (now, accuser, victim) = (swarm.now, swarm.ids[0], swarm.ids[1]);
         let sparse_from_the_start = if is_large_before { 0..17 } else { 2..3 };
-        sparse_from_the_start.for_each(|index| swarm.node(index).allow_sparse(now));
+        sparse_from_the_start.for_each(|index| swarm.node(index).set_level(crate::level::Level::LATEST, now));
         let known = swarm.node(0).member(victim).expect("known").incarnation;
         let identity = Identity::named(victim, known);
         let entry = Entry { identity, refutation: 0, standing: Standing::Suspect, remember_ms: 0 };
@@ -105,7 +105,7 @@ fn in_a_large_swarm_a_suspicion_ends_even_if_its_refutation_is_lost() {
         }
         swarm.run(secs(1));
         let now = swarm.now;
-        (0..17).for_each(|index| swarm.node(index).allow_sparse(now));
+        (0..17).for_each(|index| swarm.node(index).set_level(crate::level::Level::LATEST, now));
         swarm.group[2] = 0;
         assert_eq!(swarm.state(2, 1), Some(MemberState::Suspect));
         swarm.time_until(secs(12), "refuted", |swarm| swarm.all_see(1, MemberState::Alive));

@@ -574,7 +574,10 @@ fn a_swarm_that_is_small_again_revives_no_forgotten_member() {
     let mut swarm = settled(SMALL_SWARM, 3);
     let others = [swarm.start(), swarm.start()];
     let now = swarm.now;
-    swarm.running().into_iter().for_each(|index| swarm.node(index).allow_sparse(now));
+    swarm
+        .running()
+        .into_iter()
+        .for_each(|index| swarm.node(index).set_level(crate::level::Level::LATEST, now));
     swarm.run(secs(2));
     swarm.kill(others[0]);
     swarm.run(MembershipConfig::default().remember_departed + secs(60));

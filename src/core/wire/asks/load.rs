@@ -36,4 +36,6 @@ pub struct NodeLoad {
     pub delays: Latency,
     /// What the node's memory is used for.
     pub memory: MemoryParts,
+    /// How long its syncs take, in milliseconds, if that is much longer than at the other replicas.
+    pub slow_sync_ms: Option<u16>,
 }

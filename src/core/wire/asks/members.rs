@@ -55,7 +55,7 @@ pub struct MemberList {
     /// Including those that have died or left recently.
     #[serde(deserialize_with = "at_most::<_, _, MAX_SHOWN_MEMBERS>")]
     pub members: Vec<MemberInfo>,
-    /// `false`: the node is still learning of members, so one that it doesn't list may be alive.
+    /// `false`: the node is still learning of members, or is cut off. One that it doesn't list may be alive.
     pub is_complete: bool,
 }
 

@@ -21,7 +21,8 @@ pub struct Ping {
     pub is_answer: bool,
     /// Whether the sender replicates so much that delays are to be expected.
     pub is_busy: bool,
-    /// The sender's links with the other replicas of its partitions, except the flawless ones.
+    /// The sender's links with the other replicas of its partitions, except the flawless ones. From level 6, its
+    /// link with itself stands for its disk: the distance is the time of a sync, and the faults are the seconds measured.
     #[serde(deserialize_with = "at_most::<_, _, MAX_POOR_LINKS>")]
     pub poor_links: Vec<(NodeId, LinkQuality)>,
 }
@@ -75,7 +76,7 @@ pub struct PeerView {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Handicap {
-    /// Its links stall or break.
+    /// Its links stall or break, or its disk is slow.
     Unsteady,
     /// It is much farther from a majority than another voter.
     Far,

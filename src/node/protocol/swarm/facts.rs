@@ -57,6 +57,11 @@ impl MemberFacts {
         self.own.growth = growth;
     }
 
+    /// Returns whether the run is another one.
+    pub(super) fn set_run(&mut self, start: u64) -> bool {
+        std::mem::replace(&mut self.own.host.start, start) != start
+    }
+
     /// Returns whether the port is news.
     pub(super) fn set_redis(&mut self, port: SocketAddr) -> bool {
         self.own.redis.replace(port) != Some(port)

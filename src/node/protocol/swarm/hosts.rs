@@ -3,6 +3,9 @@
 //! Each member tells its own [`Host`] with its facts. Members also pass on what they know and keep it on their disks,
 //! so all compute the same ring, even with a member that is away. Hosts count only from level 2 on: a leader with an
 //! older program would move the replicas back.
+//!
+//! **A member's own word wins.** Its host and its profile bear its incarnation in gossip, and the highest counts. A member
+//! that hears of another run with its incarnation or a higher one, as after a rollback of its disk, outbids that.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +16,9 @@ use crate::protocol::Output;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::level::Level;
+use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::ring::{Host, Hosts};
+use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MAX_SHOWN_MEMBERS, Message, NodeName, StartPhase};
 
@@ -69,7 +74,7 @@ impl KnownHosts {
         if node == self.me || !has_room {
             return false;
         }
-        profiles.note_run(node, host.start);
+        profiles.note_run(node, host.start, self.of.get(&node).is_none_or(|known| known.start != host.start));
         if self.of.get(&node) == Some(&host) && self.names.get(&node) == name.as_ref() {
             return false;
         }
@@ -183,8 +188,20 @@ impl JoinedSwarm {
     }
 
     /// A member has passed on what it knows.
-    pub(super) fn hear_hosts(&mut self, hosts: Vec<(NodeId, Host, Option<NodeName>)>) {
+    pub(super) fn hear_hosts(&mut self, hosts: Vec<(NodeId, Host, Option<NodeName>)>, now: Timestamp) {
         for (node, host, name) in hosts {
+            if node == self.me {
+                if host != self.facts.own().host {
+                    self.members.gossip_mut().outbid_earlier_run(host.start, now);
+                }
+                continue;
+            }
+            if self.peers.is_linked(node)
+                && self.hosts.others().get(&node).is_some_and(|it| it.start < host.start)
+            {
+                self.ask_to_refute(node, host);
+                continue;
+            }
             // An older program keeps no names on its disk.
             let is_newer = |(known, known_name): (&Host, Option<&NodeName>)| {
                 (known.start, known_name.is_some()) < (host.start, name.is_some())
@@ -193,6 +210,24 @@ impl JoinedSwarm {
             if self.hosts.get(node, &self.facts).is_none_or(is_newer) {
                 self.note_host(node, host, name);
             }
+        }
+    }
+
+    /// Tells a linked member what others say of it, because that would win over its own word.
+    pub(super) fn ask_to_refute(&mut self, node: NodeId, said: Host) {
+        let message = Message::Hosts { swarm: self.id, hosts: vec![(node, said, None)] };
+        self.outputs.push_back(Output::Send { to: node, message });
+    }
+
+    /// Announces this node's host and profile again if gossip has given it another incarnation.
+    pub(super) fn follow_incarnation(&mut self) {
+        let me =
+            self.members.get(self.me).filter(|me| me.state.is_present() && !planted(Mutation::RunNotRefuted));
+        if let Some(start) = me.map(|me| me.incarnation)
+            && self.facts.set_run(start)
+        {
+            self.profiles.set_run(self.me, start);
+            self.repeat_facts();
         }
     }
 

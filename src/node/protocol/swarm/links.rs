@@ -78,7 +78,7 @@ impl NeededLinks {
         }
     }
 
-    fn is_needed(&self, node: NodeId) -> bool {
+    pub(super) fn is_needed(&self, node: NodeId) -> bool {
         self.needed.as_ref().is_none_or(|needed| needed.contains(&node))
     }
 
@@ -293,6 +293,11 @@ impl JoinedSwarm {
             } else if wanted.contains(&self.me) {
                 fellows.extend(wanted);
             }
+        }
+        if self.members.gossip().needs_witnesses() {
+            // Members with data must be able to dial each other, so this node can probably dial them too.
+            let holders = self.placement.ring().members().iter().copied();
+            fellows.extend(neighbours(self.me, holders));
         }
         self.links.choose(fellows, &self.members, &mut self.outputs);
     }

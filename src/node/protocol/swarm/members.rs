@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::peers::Peers;
-use super::{JoinedSwarm, RememberedMember};
+use super::{Absences, JoinedSwarm, RememberedMember};
 use crate::protocol::{MemberChange, NodeEvent, Output};
 use roundtable_core::gossip::{Change, Member, MemberState, Membership};
 use roundtable_core::id::NodeId;
@@ -14,7 +14,6 @@ use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::replication::GroupStatus;
 use roundtable_core::ring::{Hosts, PlacementPolicy};
-use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 
 /// The most members remembered across a restart.
@@ -29,7 +28,6 @@ pub(crate) struct KnownMembers {
     /// Members that this node knew before it restarted. Until it hears from them, they keep their positions on the
     /// ring, for as long as a dead member does.
     remembered: VecMap<NodeId, RememberedMember>,
-    remembered_until: Timestamp,
     /// The dead members with data, including those that gossip has forgotten.
     // Invariant: none of them is in `remembered`.
     dead: VecMap<NodeId, Member>,
@@ -44,7 +42,6 @@ impl KnownMembers {
             gossip,
             policy: PlacementPolicy::default(),
             remembered: VecMap::new(),
-            remembered_until: Timestamp::ZERO,
             dead: VecMap::new(),
             expelled: BTreeSet::new(),
         }
@@ -72,18 +69,13 @@ impl KnownMembers {
         self.gossip.member(node)
     }
 
-    /// Continues with the members from before a restart, which keep their positions `until` then.
-    pub(super) fn resume(&mut self, members: Vec<RememberedMember>, until: Timestamp) {
+    /// Continues with the members from before a restart.
+    pub(super) fn resume(&mut self, members: Vec<RememberedMember>) {
         self.remembered = members.into_iter().map(|member| (member.node, member)).collect();
-        self.remembered_until = until;
     }
 
     pub(super) fn is_remembered(&self, node: NodeId) -> bool {
         self.remembered.contains_key(&node)
-    }
-
-    pub(super) fn remembered_until(&self) -> Timestamp {
-        self.remembered_until
     }
 
     /// The last known state and addresses of a member.
@@ -236,13 +228,15 @@ impl KnownMembers {
         hosts
     }
 
-    /// Forgets the members that gossip has forgotten, unless they have a replica. Returns whether there were any.
+    /// Forgets the members that gossip has forgotten, unless they have a replica or a place. Returns whether there were any.
     pub(super) fn forget_replaced(
         &mut self,
         groups: impl Iterator<Item = GroupStatus>,
+        absences: &Absences,
         outputs: &mut VecDeque<Output>,
     ) -> bool {
         let mut replaced: BTreeSet<NodeId> = self.forgotten().map(|member| member.node).collect();
+        replaced.retain(|node| !absences.is_awaited(*node));
         if replaced.is_empty() {
             return false;
         }

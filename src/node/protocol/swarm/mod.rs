@@ -7,9 +7,10 @@
 //! In a large swarm, `links` chooses the few links to keep, and `news` travel over those. `growth` doubles the partitions.
 //! `policy` follows what operators decide: the number of replicas, and removals. `successors` replaces members in memory.
 //! `peers` records how well each link works, and keeps the lead away from unsteady and far members.
-//! `admission` lets clients' writes into the logs.
+//! `admission` lets clients' writes into the logs. `absences` says how long a missing member keeps its place.
 //! `members`, `facts` and `hosts` know who is there, and where; `domains` keeps replicas apart; `layout` numbers partitions.
 
+mod absences;
 mod admission;
 mod disk;
 mod domains;
@@ -51,6 +52,7 @@ pub(crate) use placement::{MemberNotes, RememberedMember};
 pub(crate) use weight::TakesData;
 
 use super::{CoreConfig, HeldData, NodeEvent, Output, WarningLimiter};
+use absences::Absences;
 use admission::WriteAdmission;
 use disk::DiskState;
 use export::Exports;
@@ -96,7 +98,7 @@ pub(crate) struct JoinedSwarm {
     name: String,
     addresses: Vec<String>,
     layout: PartitionLayout,
-    replace_after: Duration,
+    absences: Absences,
     facts: MemberFacts,
     members: KnownMembers,
     placement: ReplicaPlacement,
@@ -145,9 +147,7 @@ impl JoinedSwarm {
         let membership_rng = StdRng::seed_from_u64(rng.next_u64());
         let mut membership =
             Membership::new(identity, config.incarnation, MembershipConfig::default(), membership_rng, now);
-        if level >= Level::TWO {
-            membership.allow_sparse(now);
-        }
+        membership.set_level(level, now);
         let memory_limit = usize::try_from(config.memory_limit).unwrap_or(usize::MAX);
         let exports = Exports::new(rng.next_u64(), memory_limit / EXPORTS_SHARE);
         let driver_config = DriverConfig {
@@ -179,7 +179,7 @@ impl JoinedSwarm {
             name: config.name.clone(),
             addresses: config.addresses.clone(),
             layout: PartitionLayout::new(id, partitions),
-            replace_after: config.replace_after.unwrap_or(REPLACE_AFTER),
+            absences: Absences::new(config.replace_after.unwrap_or(REPLACE_AFTER)),
             facts: MemberFacts::new(me, level, host, config),
             members: KnownMembers::new(me, membership),
             placement: ReplicaPlacement::alone(me, partitions, config, now),
@@ -239,8 +239,9 @@ impl JoinedSwarm {
         for member in &members {
             let (node, addresses) = (member.node, member.addresses.clone());
             self.outputs.push_back(Output::Keep { node, addresses });
+            self.absences.expect(node, now);
         }
-        self.members.resume(members, now + self.replace_after);
+        self.members.resume(members);
         self.driver.restore(self.base(), stored, now);
         self.hear_growth(growth, now);
         let damaged: Vec<_> = self.driver.damaged().map(|id| self.layout.number_of(id)).collect();
@@ -253,7 +254,11 @@ impl JoinedSwarm {
     }
 
     /// All batches up to this one are on the disk.
-    pub(crate) fn persisted(&mut self, batch: u64, now: Timestamp) {
+    pub(crate) fn persisted(&mut self, batch: u64, longest_sync: Option<Duration>, now: Timestamp) {
+        // An older program would give the lead back to a slow disk.
+        if let Some(took) = longest_sync.filter(|_| self.level() >= Level::SIX) {
+            self.peers.note_sync(took, now);
+        }
         self.driver.persisted(batch, now);
     }
 
@@ -346,11 +351,13 @@ impl JoinedSwarm {
             }
             Message::Facts { swarm, facts } if swarm == self.id => self.hear_facts(from, facts, now),
             Message::Policy { swarm, policy } if swarm == self.id => self.hear_policy(&policy, now),
-            Message::Profiles { swarm, profiles } if swarm == self.id => self.hear_profiles(profiles),
+            Message::Profiles { swarm, profiles } if swarm == self.id => {
+                self.hear_profiles(from, profiles, now)
+            }
             Message::PortClosed { swarm, node } if swarm == self.id => {
                 self.port_closed(from, node, now);
             }
-            Message::Hosts { swarm, hosts } if swarm == self.id => self.hear_hosts(hosts),
+            Message::Hosts { swarm, hosts } if swarm == self.id => self.hear_hosts(hosts, now),
             Message::Leaders { swarm, leaders } if swarm == self.id => self.hear_leaders(leaders),
             Message::Compare { swarm, checksums, reply } if swarm == self.id => {
                 self.compare(from, checksums, reply);
@@ -434,7 +441,7 @@ impl JoinedSwarm {
             // While no member with data is present, a node without data can't tell which of them hold replicas.
             let knows_holders = !self.placement.ring().is_empty() || self.members.takes_data();
             let groups = self.leaders.partition_ids().filter_map(|id| self.driver.group(id));
-            if knows_holders && self.members.forget_replaced(groups, &mut self.outputs) {
+            if knows_holders && self.members.forget_replaced(groups, &self.absences, &mut self.outputs) {
                 self.placement.mark_stale();
             }
             self.place_again(now);
@@ -516,7 +523,11 @@ impl JoinedSwarm {
     }
 
     pub(crate) fn load(&self, now: Timestamp) -> NodeLoad {
-        NodeLoad { memory: self.driver.memory_parts(), ..self.admission.load(now) }
+        NodeLoad {
+            memory: self.driver.memory_parts(),
+            slow_sync_ms: self.peers.slow_sync_ms(),
+            ..self.admission.load(now)
+        }
     }
 
     /// For the simulator's checks.

@@ -59,12 +59,11 @@ pub(super) struct ReplicaPlacement {
     members: Vec<(NodeId, u32)>,
     hosts: Hosts,
     replicas: ReplicaCount,
+    level: Level,
     /// Whether members or hosts may have changed since the ring was built.
     is_stale: bool,
     /// In a large swarm, the ring is not built again before this time.
     next_build: Timestamp,
-    /// When the next member that is away loses its position.
-    grace_ends: Timestamp,
     /// When to compare the groups with the ring next.
     reconcile_at: Timestamp,
     /// When this node last transferred the leadership of each group.
@@ -82,9 +81,9 @@ impl ReplicaPlacement {
             members,
             hosts: Hosts::new(),
             replicas: ReplicaCount::default(),
+            level: Level::ONE,
             is_stale: false,
             next_build: now,
-            grace_ends: Timestamp::NEVER,
             reconcile_at: now,
             transferred: VecMap::new(),
             depends_on_memory: false,
@@ -190,12 +189,13 @@ impl JoinedSwarm {
                     self.outputs.push_back(Output::Send { to, message });
                 }
                 gossip::Output::Changed(change) => {
-                    self.member_changed(&change);
+                    self.member_changed(&change, now);
                     changed.push(change.member.node);
                 }
                 gossip::Output::Forgotten { node } => self.members.note_forgotten(node, &mut self.outputs),
             }
         }
+        self.follow_incarnation();
         if !changed.is_empty() {
             self.choose_links_again();
         }
@@ -224,8 +224,10 @@ impl JoinedSwarm {
         }
     }
 
-    fn member_changed(&mut self, change: &Change) {
+    fn member_changed(&mut self, change: &Change, now: Timestamp) {
         let member = &change.member;
+        self.count_absences(now);
+        self.absences.note(change, now);
         self.successors.note(change, &self.members);
         self.members.note_presence(member);
         if change.before != Some(MemberState::Dead) {
@@ -251,28 +253,24 @@ impl JoinedSwarm {
 
     /// Rebuilds the ring if time or links may have changed it. In a large swarm, links don't.
     pub(super) fn place_again(&mut self, now: Timestamp) {
-        if !self.is_sparse() || self.placement.grace_ends <= now {
+        if !self.is_sparse() || self.count_absences(now) {
             self.place(now);
         }
-        self.placement.reconcile_soon(self.placement.grace_ends);
+        self.placement.reconcile_soon(self.absences.next_end());
     }
 
     /// Rebuilds the ring if its members have changed.
     pub(super) fn place(&mut self, now: Timestamp) {
-        let mut grace_ends = Timestamp::NEVER;
+        self.count_absences(now);
         let mut members: Vec<(NodeId, u32)> = self
             .members
-            .gossip()
-            .members()
+            .all()
             .filter(|member| {
                 let counts = match member.state {
                     _ if self.successors.is_superseded(member, &self.members, &self.hosts) => false,
                     MemberState::Alive | MemberState::Suspect => true,
-                    MemberState::Dead if now < member.since + self.replace_after => {
-                        grace_ends = grace_ends.min(member.since + self.replace_after);
-                        true
-                    }
-                    MemberState::Dead | MemberState::Left => false,
+                    MemberState::Dead => self.absences.is_awaited(member.node),
+                    MemberState::Left => false,
                 };
                 counts
                     && !member.draining
@@ -281,10 +279,8 @@ impl JoinedSwarm {
             })
             .map(|member| (member.node, member.weight))
             .collect();
-        for member in self.members.unknown().filter(|_| now < self.members.remembered_until()) {
-            grace_ends = grace_ends.min(self.members.remembered_until());
-            members.push((member.node, member.weight));
-        }
+        let awaited = self.members.unknown().filter(|member| self.absences.is_awaited(member.node));
+        members.extend(awaited.map(|member| (member.node, member.weight)));
         members.sort_unstable();
         if members.len() == 2 {
             // Leave a stopped partner off the ring, or storing a dataset's block would need both nodes.
@@ -293,17 +289,21 @@ impl JoinedSwarm {
         let hosts = self.hosts.placing(&self.facts, &self.links, &self.members, &self.peers);
         // A member tells its host within moments. A guess would move replicas twice.
         members.retain(|(node, _)| hosts.as_ref().is_none_or(|hosts| hosts.contains_key(node)));
-        let hosts = hosts.unwrap_or_default();
-        self.placement.grace_ends = grace_ends;
-        self.placement.reconcile_soon(grace_ends);
+        let mut hosts = hosts.unwrap_or_default();
+        // A new run changes no ring.
+        for host in hosts.values_mut() {
+            host.start = 0;
+        }
+        self.placement.reconcile_soon(self.absences.next_end());
         let (partitions, replicas) = (self.layout.division().count(), self.members.policy().replicas());
         if self.placement.members != members
             || self.placement.hosts != hosts
-            || self.placement.replicas != replicas
+            || (self.placement.replicas, self.placement.level) != (replicas, self.level())
             || self.placement.ring().partitions() != partitions
         {
-            self.placement.ring = Ring::shared(members.clone(), hosts.clone(), partitions, replicas.get());
-            self.placement.replicas = replicas;
+            self.placement.ring =
+                Ring::shared(self.level(), members.clone(), hosts.clone(), partitions, replicas.get());
+            (self.placement.replicas, self.placement.level) = (replicas, self.level());
             (self.placement.members, self.placement.hosts) = (members, hosts);
             self.placement.settle(now);
             let weight = self.members.get(self.me).map_or(0, |member| member.weight);

@@ -1,12 +1,13 @@
 //! The members' labels, and which members have stopped rather than crashed.
 //!
-//! A [`Profile`] holds for one run of a member, and travels just ahead of that member's host. So a node that knows the
+//! A [`Profile`] holds for one run of a member (one incarnation), and travels just ahead of that member's host. So a node that knows the
 //! host knows the labels, and a restart ends the profile. A running member without labels has none, and costs nothing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::JoinedSwarm;
+use crate::protocol::Output;
 use roundtable_client::net::is_loopback;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, SwarmId};
@@ -68,10 +69,17 @@ impl Profiles {
         }
     }
 
-    /// A member's host says that it is in this run.
-    pub(super) fn note_run(&mut self, node: NodeId, start: u64) {
+    /// This node keeps its labels in a new run.
+    pub(super) fn set_run(&mut self, me: NodeId, start: u64) {
+        if let Some(own) = self.known.get_mut(&me) {
+            own.start = start;
+        }
+    }
+
+    /// A member's host says that it is in this run. If that is no news, the profile of the next one may have overtaken it.
+    pub(super) fn note_run(&mut self, node: NodeId, start: u64, is_news: bool) {
         self.doubted.remove(&node);
-        if self.get(node).is_some_and(|profile| profile.start != start) {
+        if is_news && self.get(node).is_some_and(|profile| profile.start != start) {
             self.known.remove(&node);
         }
     }
@@ -90,26 +98,56 @@ impl Profiles {
 }
 
 impl JoinedSwarm {
-    pub(super) fn hear_profiles(&mut self, profiles: Vec<(NodeId, Profile)>) {
-        for (node, profile) in profiles {
-            if node != self.me && self.profiles.merge(node, profile, self.hosts.others()) {
-                self.pass_host_on(node);
+    pub(super) fn hear_profiles(&mut self, from: NodeId, profiles: Vec<(NodeId, Profile)>, now: Timestamp) {
+        for (node, said) in profiles {
+            let known = self.profiles.get(node);
+            if node == self.me {
+                let has_other_labels =
+                    !said.labels.is_empty() && known.is_none_or(|own| own.labels != said.labels);
+                if has_other_labels || said.stops && !self.stops.is_stopping() {
+                    self.members.gossip_mut().outbid_earlier_run(said.start, now);
+                }
+                continue;
             }
+            if node == from && known.is_some_and(|known| known.start >= said.start && *known != said) {
+                // Only that member can refute it.
+                let messages = self.profiles.about(self.id, [node]);
+                self.outputs.extend(messages.into_iter().map(|message| Output::Send { to: node, message }));
+            }
+            self.note_profile(node, said);
+        }
+    }
+
+    fn note_profile(&mut self, node: NodeId, profile: Profile) {
+        if self.profiles.merge(node, profile, self.hosts.others()) {
+            self.pass_host_on(node);
         }
     }
 
     /// A linked member has announced its stop.
     pub(super) fn hear_stop(&mut self, node: NodeId) {
         if let Some(start) = self.hosts.others().get(&node).map(|host| host.start) {
-            self.hear_profiles(vec![(node, Profile { start, labels: Labels::default(), stops: true })]);
+            self.note_profile(node, Profile { start, labels: Labels::default(), stops: true });
         }
+    }
+
+    /// Whether this node has just lost most of the members that it keeps links with.
+    fn is_cut_off(&self, now: Timestamp) -> bool {
+        let wanted = self.members.gossip().members().filter(|member| {
+            let is_recent = member.state.is_present()
+                || member.state == MemberState::Dead && now < member.since + LEARNING;
+            is_recent && self.links.is_needed(member.node) && !self.profiles.stops(member.node)
+        });
+        let (reached, lost): (Vec<_>, Vec<_>) = wanted.partition(|member| member.state == MemberState::Alive);
+        lost.len() > reached.len()
     }
 
     /// The members for other programs. A new one is listed, and a dead one returns, as soon as its name and labels are
     /// known.
     pub(crate) fn member_list(&self, now: Timestamp) -> MemberList {
         let is_new = |node| self.members.get(node).is_some_and(|it| now < it.since + LEARNING);
-        let mut list = MemberList { members: Vec::new(), is_complete: !is_new(self.me) };
+        let mut list =
+            MemberList { members: Vec::new(), is_complete: !is_new(self.me) && !self.is_cut_off(now) };
         for mut member in self.view(now).members {
             let node = member.node;
             let is_unheard = member.since_ms.is_none() && is_new(self.me);

@@ -192,6 +192,8 @@ impl JoinedSwarm {
             return Err(Refusal::BadRequest(why));
         }
         self.driver.set_level(self.level());
+        self.absences.count_outages(now);
+        self.placement.mark_stale();
         let result = if empty {
             let term = self.leaders.get(partition).map_or(0, |(term, _)| term);
             self.driver.recover_empty(partition, term, now)

@@ -13,6 +13,7 @@ use super::JoinedSwarm;
 use crate::protocol::Output;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
+use roundtable_core::ring::Host;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Description, Facts, Message, NodeName};
 
@@ -32,7 +33,7 @@ impl JoinedSwarm {
     /// The level is on the disk.
     pub(crate) fn level_saved(&mut self, level: Level, now: Timestamp) {
         if self.facts.raise_level(level) {
-            self.members.gossip_mut().allow_sparse(now);
+            self.members.gossip_mut().set_level(level, now);
             self.placement.mark_stale();
             self.repeat_facts();
             self.placement.reconcile_soon(now);
@@ -43,7 +44,14 @@ impl JoinedSwarm {
     pub(super) fn hear_facts(&mut self, from: NodeId, facts: Facts, now: Timestamp) {
         self.finish(facts.level);
         self.hear_growth(facts.growth, now);
+        let would_win = |known: &&Host| known.start >= facts.host.start && **known != facts.host;
+        if let Some(known) = self.hosts.others().get(&from).filter(would_win) {
+            self.ask_to_refute(from, known.clone());
+        }
         self.note_host(from, facts.host.clone(), facts.name.clone());
+        if self.peers.is_stopping(from) {
+            self.hear_stop(from);
+        }
         if self.facts.hear(from, facts) {
             self.placement.reconcile_soon(now + super::STEP_INTERVAL);
         }

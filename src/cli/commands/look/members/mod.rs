@@ -50,7 +50,7 @@ labels. A watch needs no quorum, and goes on through another node when its own i
 The command runs once for the list, then for each change, one at a time. If it fails, the watch goes on. It gets these \
 variables:
   ROUNDTABLE_EVENT           the event
-  ROUNDTABLE_HOSTS           the hosts of all living members, separated by spaces
+  ROUNDTABLE_HOSTS           the hosts of all members that live now, separated by spaces
   ROUNDTABLE_MEMBER          the id of the member that has changed
   ROUNDTABLE_MEMBER_NAME     its name
   ROUNDTABLE_MEMBER_HOST     its IP address or host name
@@ -113,7 +113,8 @@ impl Command for Members {
         output.answer(
             || {
                 let listing = listing(&view, &shown, &statuses, Some((&upgrade, &peers)), output);
-                let notes = unlinked_text(&view, &statuses)
+                let notes = cut_off_text(&view, &shown.details)
+                    + &unlinked_text(&view, &statuses)
                     + &peers.lines(&view)
                     + &crowded_text(&view)
                     + &rivals::lines(&diagnosis, true)
@@ -200,6 +201,22 @@ fn fitted(text: &str, output: Output) -> String {
     output.columns().map_or_else(|| text.to_owned(), |width| wrapped(&aimed(text), width))
 }
 
+/// Whether the node that answers misses at least half of the members with data, without having heard of their stop.
+fn is_cut_off(view: &SwarmView, details: &MemberDetails) -> bool {
+    let others = view
+        .members
+        .iter()
+        .filter(|it| (it.on_ring || it.draining && it.state.is_present()) && !details.has_stopped(it.node));
+    let (reached, missing): (Vec<_>, Vec<_>) = others.partition(|it| it.state == MemberState::Alive);
+    !missing.is_empty() && missing.len() >= reached.len()
+}
+
+/// A line about that.
+fn cut_off_text(view: &SwarmView, details: &MemberDetails) -> String {
+    let line = "\nthe node that answered is cut off, or the members that it misses are down; this list shows only what it sees";
+    if is_cut_off(view, details) { line.to_owned() } else { String::new() }
+}
+
 /// The pairs of living members that lack a link, as far as one of the two has answered.
 fn unlinked(view: &SwarmView, statuses: &[NodeStatus]) -> BTreeSet<[NodeId; 2]> {
     let alive: Vec<NodeId> =
@@ -263,6 +280,7 @@ struct MembersJson<'a> {
     grow_to: Option<u32>,
     level: Level,
     answered_by: String,
+    cut_off: bool,
     alive: usize,
     members: Vec<MemberJson<'a>>,
     unlinked: Vec<Vec<String>>,
@@ -323,6 +341,7 @@ fn members_json(
         grow_to: due_partitions(view),
         level: upgrade.level,
         answered_by: view.node.to_string(),
+        cut_off: is_cut_off(view, &shown.details),
         alive: alive(view),
         members,
         unlinked: unlinked(view, statuses).iter().map(|pair| ids(pair)).collect()
@@ -344,6 +363,16 @@ mod tests {
             [NodeStatus { links: vec![node(2)], ..status(1, vec![replica(0, &[1, 2, 3], (1, 1))]) }];
         assert_eq!(unlinked(&swarm(16), &statuses).len(), 14);
         assert_eq!(unlinked(&swarm(17), &statuses), [[node(1), node(3)]].into());
+    }
+
+    #[test]
+    fn a_node_that_misses_half_of_the_members_may_be_cut_off() {
+        let mut view = swarm(5);
+        let said = [4, 3, 2].map(|dead| {
+            view.members[dead].state = MemberState::Dead;
+            cut_off_text(&view, &MemberDetails::default()).contains("is cut off")
+        });
+        assert_eq!(said, [false, false, true]);
     }
 
     #[test]

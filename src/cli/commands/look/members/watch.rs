@@ -1,5 +1,6 @@
 //! `members --watch`: prints each change of the members, or runs a command for it.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::time::Duration;
@@ -22,12 +23,12 @@ const LEASE: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(events: MemberEvents, command: &[OsString], output: Output) -> Result<(), Failure> {
     let (queue, mut waiting) = mpsc::channel(MAX_WAITING);
-    let mut running = None;
+    let (mut running, hosts) = (None, RefCell::default());
     let handle = async {
         if !command.is_empty() {
             let launch =
                 Launch { words: command.to_vec(), has_input: false, lease: LEASE, grace: None, output };
-            let signal = execute_each(&launch, waiting, &mut running).await?;
+            let signal = execute_each(&launch, waiting, &hosts, &mut running).await?;
             return if signal == Signal::INT { Err(Failure::new(Code::Interrupted, "")) } else { Ok(()) };
         }
         while let Some(event) = waiting.recv().await {
@@ -38,7 +39,7 @@ pub(super) async fn run(events: MemberEvents, command: &[OsString], output: Outp
         Ok(())
     };
     let (ended, grace) = tokio::select! {
-        Err(failure) = follow(events, queue) => (Err(failure), LEASE),
+        Err(failure) = follow(events, queue, &hosts) => (Err(failure), LEASE),
         handled = handle => (handled, Duration::ZERO),
     };
     // The next watch could start the command while it still runs.
@@ -48,14 +49,21 @@ pub(super) async fn run(events: MemberEvents, command: &[OsString], output: Outp
     ended
 }
 
-/// Queues the events, through all outages.
-async fn follow(mut events: MemberEvents, queue: mpsc::Sender<MemberEvent>) -> Result<(), Failure> {
+/// Queues the events, through all outages. The hosts don't wait in that queue.
+async fn follow(
+    mut events: MemberEvents,
+    queue: mpsc::Sender<MemberEvent>,
+    hosts: &RefCell<LivingHosts>,
+) -> Result<(), Failure> {
     let mut is_in_outage = false;
     while let Some(event) = events.next().await {
         let was_in_outage = std::mem::replace(&mut is_in_outage, event.is_err());
         match event {
-            // The receiver lives as long as this runs.
-            Ok(event) => drop(queue.send(event).await),
+            Ok(event) => {
+                hosts.borrow_mut().apply(&event);
+                // The receiver lives as long as this runs.
+                drop(queue.send(event).await);
+            }
             Err(error) if !Watcher::survives(&error) => return Err(error.into()),
             Err(error) if !was_in_outage => note(&format!("roundtable: {error}: reconnecting")),
             Err(_) => {}
@@ -78,9 +86,10 @@ fn lines(event: &MemberEvent) -> String {
 async fn execute_each(
     launch: &Launch,
     mut waiting: mpsc::Receiver<MemberEvent>,
+    hosts: &RefCell<LivingHosts>,
     running: &mut Option<Attended<'static>>,
 ) -> Result<Signal, Failure> {
-    let (mut signals, mut hosts) = (Signals::new()?, LivingHosts::default());
+    let mut signals = Signals::new()?;
     loop {
         *running = None;
         let event = tokio::select! {
@@ -88,7 +97,7 @@ async fn execute_each(
             signal = signals.next() => return Ok(signal),
             Some(event) = waiting.recv() => event,
         };
-        let command = running.insert(start(launch, &event, &hosts.after(&event))?);
+        let command = running.insert(start(launch, &event, &hosts.borrow().text())?);
         let status = tokio::select! {
             biased;
             signal = signals.next() => {
@@ -137,14 +146,17 @@ fn cannot_run(why: impl std::fmt::Display) -> Failure {
 struct LivingHosts(BTreeMap<NodeId, String>);
 
 impl LivingHosts {
-    /// Applies an event, and returns each host once, sorted.
-    fn after(&mut self, event: &MemberEvent) -> String {
+    fn apply(&mut self, event: &MemberEvent) {
         for member in event.members() {
             match member.host().filter(|_| member.presence == Presence::Alive) {
                 Some(host) => self.0.insert(member.node, host.to_owned()),
                 None => self.0.remove(&member.node),
             };
         }
+    }
+
+    /// Each host once, sorted.
+    fn text(&self) -> String {
         let hosts: BTreeSet<&str> = self.0.values().map(String::as_str).collect();
         Vec::from_iter(hosts).join(" ")
     }

@@ -2,17 +2,20 @@
 //!
 //! A leader waits for a majority, so a voter is as good as the worst link that it needs for one: its *reach*. A leader
 //! hands over to the owner unless the owner's reach is worse than its own, and to another voter if that one's is much
-//! better.
+//! better. A leader also waits for its own disk, so that must not be much slower than those of a majority.
 //!
 //! **Leaders don't wander.** Voters are only compared with each other, so trouble that all of them have moves nothing.
 //! Giving the lead away takes far more evidence than keeping it, so the successor doesn't give it back. An older program
 //! would, so it gets the lead only as the owner.
 
 use super::record::SAMPLES;
-use super::{FAR_MS, FEW_SAMPLES, Peers};
+use super::{FAR_MS, FEW_SAMPLES, Peers, SLOW_SECONDS, whole_ms};
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::wire::{Handicap, LinkQuality};
+
+/// A leader gives the lead away when its syncs were slow in this many seconds. By then, the others have told theirs.
+const YIELD_SECONDS: usize = 5;
 
 impl Peers {
     /// Moves the node that should lead to the front of a partition's `targets`, where the ring has put the owner. This node
@@ -46,6 +49,9 @@ impl Peers {
             && u32::from(theirs.distance_ms) > u32::from(ours.distance_ms) * 3 / 2 + u32::from(FAR_MS);
         match (ours.is_unsteady, theirs.is_unsteady) {
             _ if planted(Mutation::OwnerAlwaysLeads) => None,
+            _ if self.has_slow_disk(node, voters) && !self.has_slow_disk(self.me, voters) => {
+                Some(Handicap::Unsteady)
+            }
             (false, is_unsteady) if is_unsteady || self.is_unsteady(node) => Some(Handicap::Unsteady),
             (true, false) => None,
             _ => is_far.then_some(Handicap::Far),
@@ -60,6 +66,12 @@ impl Peers {
         if samples == 0 && !planted(Mutation::OlderVoterGetsLead) || planted(Mutation::PoorLeaderStays) {
             return false;
         }
+        if self.has_slow_disk(node, voters) {
+            return false;
+        }
+        if self.holds_majority_up(voters) && !planted(Mutation::SlowDiskLeads) {
+            return self.handicap(node, voters).is_none();
+        }
         if ours.is_unsteady {
             let is_steadier = u32::from(ours.faults) >= u32::from(theirs.faults) * 3 + 3;
             return !theirs.is_unsteady && (is_steadier || planted(Mutation::LoadMovesLeaders));
@@ -68,6 +80,36 @@ impl Peers {
         samples.min(self.settled_beats) == SAMPLES
             && self.handicap(node, voters).is_none()
             && u32::from(ours.distance_ms) > u32::from(theirs.distance_ms) * 2 + 30
+    }
+
+    /// How long a majority of these voters needs for a sync, in milliseconds.
+    fn majority_sync_ms(&self, voters: &[NodeId]) -> u32 {
+        let mut times: Vec<_> =
+            voters.iter().filter_map(|node| Some(self.told(*node, *node)?.distance_ms)).collect();
+        times.sort_unstable();
+        times.get(voters.len() / 2).copied().unwrap_or(u16::MAX).into()
+    }
+
+    fn has_slow_disk(&self, node: NodeId, voters: &[NodeId]) -> bool {
+        self.told(node, node).is_some_and(|disk| {
+            disk.faults >= SLOW_SECONDS
+                && u32::from(disk.distance_ms) > self.majority_sync_ms(voters) * 2 + 40
+        })
+    }
+
+    /// Whether this node's disk is so slow that it should give the lead away.
+    fn holds_majority_up(&self, voters: &[NodeId]) -> bool {
+        self.syncs.seconds() >= YIELD_SECONDS
+            && u32::from(whole_ms(self.syncs.reached_in(YIELD_SECONDS)))
+                > self.majority_sync_ms(voters) * 3 + 60
+    }
+
+    /// How long this node's syncs take, if that is much longer than those of most fellows.
+    pub(in crate::protocol::swarm) fn slow_sync_ms(&self) -> Option<u16> {
+        let nodes: Vec<_> = self.fellows.keys().copied().chain([self.me]).collect();
+        self.told(self.me, self.me)
+            .filter(|_| self.has_slow_disk(self.me, &nodes))
+            .map(|disk| disk.distance_ms)
     }
 
     fn reach(&self, node: NodeId, voters: &[NodeId]) -> LinkQuality {

@@ -3,7 +3,8 @@
 //!
 //! **Method.** Nodes that share a partition are *fellows*. With Raft's heartbeats, one of two fellows pings the
 //! other: a leader in the packet that it sends anyway, and of two followers the one with the lower id. A late answer is a
-//! *stall*. Each ping also names its sender's poor links, so a leader knows the links between its followers too.
+//! *stall*. Each ping also names its sender's poor links, so a leader knows the links between its followers too. A node's
+//! disk is its link with itself.
 
 mod choice;
 mod record;
@@ -11,7 +12,7 @@ mod record;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use record::{FaultHistory, RoundTrips, SAMPLES};
+use record::{FaultHistory, RoundTrips, SAMPLES, SyncTimes};
 use roundtable_core::id::NodeId;
 use roundtable_core::pace::{SMALL_BYTES, allowance};
 use roundtable_core::replication::{GroupMessage, GroupStatus};
@@ -31,6 +32,8 @@ const NEAR: Duration = Duration::from_millis(10);
 const FEW_SAMPLES: usize = 4;
 /// Up to this round trip, no voter is far.
 const FAR_MS: u16 = 20;
+/// A node tells how long its syncs take in this many seconds, unless that is less than [`FAR_MS`].
+const SLOW_SECONDS: u8 = 3;
 /// Two nodes that lead each other both ping, so each does it only with every fourth heartbeat.
 const MUTUAL_PINGS: Duration = Duration::from_millis(1400);
 /// Interval between the pings of a link that are only for reports.
@@ -46,6 +49,7 @@ type PoorLinks = Vec<(NodeId, LinkQuality)>;
 pub(super) struct Peers {
     me: NodeId,
     records: VecMap<NodeId, Peer>,
+    syncs: SyncTimes,
     /// The fellows, each with the least time between this node's pings while their link is calm.
     fellows: VecMap<NodeId, Duration>,
     /// The sum of the configurations of this node's groups, and the heartbeats since it has changed.
@@ -87,6 +91,7 @@ impl Peers {
         Self {
             me,
             records: VecMap::new(),
+            syncs: SyncTimes::default(),
             fellows: VecMap::new(),
             configs: 0,
             settled_beats: 0,
@@ -147,13 +152,21 @@ impl Peers {
         self.link(node).map_or(0, |link| link.round_trips.count())
     }
 
+    /// What a node has told of one of its links; `None`: it is not linked with this node.
+    fn told(&self, by: NodeId, of: NodeId) -> Option<LinkQuality> {
+        let links = if by == self.me { &self.poor_links } else { &self.link(by)?.poor_links };
+        Some(links.iter().find(|(node, _)| *node == of).map(|(_, quality)| *quality).unwrap_or_default())
+    }
+
+    /// This node's disk has needed so long for a small write.
+    pub(super) fn note_sync(&mut self, took: Duration, now: Timestamp) {
+        self.syncs.note(took, now);
+        self.has_changed |= took >= STALL;
+    }
+
     /// The link between two fellows: in each respect, the worse of what its ends have told.
     fn between(&self, one: NodeId, other: NodeId) -> LinkQuality {
-        let told = |by: NodeId, of: NodeId| {
-            let links = if by == self.me { &self.poor_links } else { &self.link(by)?.poor_links };
-            links.iter().find(|(node, _)| *node == of).map(|(_, quality)| *quality)
-        };
-        let [one, other] = [told(one, other), told(other, one)].map(Option::unwrap_or_default);
+        let [one, other] = [self.told(one, other), self.told(other, one)].map(Option::unwrap_or_default);
         LinkQuality {
             is_unsteady: one.is_unsteady || other.is_unsteady,
             faults: one.faults.max(other.faults),
@@ -165,6 +178,9 @@ impl Peers {
         let peer = self.records.entry(node).or_default();
         peer.history.note_return(now);
         peer.link = Some(PeerLink::default());
+        if self.fellows.contains_key(&node) {
+            self.syncs.restart();
+        }
         self.review(now);
         self.ping(node, now);
     }
@@ -196,6 +212,9 @@ impl Peers {
             self.settled_beats = 0;
         }
         roles.remove(&self.me);
+        if roles.keys().any(|node| !self.fellows.contains_key(node)) {
+            self.syncs.restart();
+        }
         let interval = |node: NodeId, role: (bool, bool)| match role {
             (true, true) => MUTUAL_PINGS,
             (true, false) => Duration::ZERO,
@@ -217,6 +236,7 @@ impl Peers {
     /// Raft's heartbeats go out now, and were `due` then. If this node is late itself, all its links have stalled.
     pub(super) fn beat(&mut self, due: Timestamp, now: Timestamp) {
         self.settled_beats += 1;
+        self.syncs.expire(now);
         self.records.retain(|_, peer| peer.link.is_some() || !peer.history.is_forgotten(now));
         if is_stall(now.since(due), now < self.busy_until) {
             for (_, peer) in self.records.iter_mut().filter(|(node, _)| self.fellows.contains_key(node)) {
@@ -269,7 +289,13 @@ impl Peers {
         let unknown = Peer::default();
         let judge = |node: &NodeId| (*node, self.records.get(node).unwrap_or(&unknown).quality(now));
         let poor = self.fellows.keys().map(judge).filter(|(_, quality)| *quality != LinkQuality::default());
-        let poor: PoorLinks = poor.take(MAX_POOR_LINKS).collect();
+        let disk = LinkQuality {
+            is_unsteady: false,
+            faults: self.syncs.seconds().try_into().unwrap_or(u8::MAX),
+            distance_ms: whole_ms(self.syncs.reached_in(SLOW_SECONDS.into())),
+        };
+        let disk = (disk.distance_ms >= FAR_MS).then_some((self.me, disk));
+        let poor: PoorLinks = disk.into_iter().chain(poor).take(MAX_POOR_LINKS).collect();
         self.has_changed |= !unsteady(&poor).eq(unsteady(&self.poor_links));
         self.poor_links = poor;
     }
@@ -344,9 +370,13 @@ impl Peer {
         LinkQuality {
             is_unsteady: self.link.is_none() || self.history.is_unsteady(now),
             faults: self.history.recent(now).try_into().unwrap_or(u8::MAX),
-            distance_ms: distance.as_millis().try_into().unwrap_or(u16::MAX),
+            distance_ms: whole_ms(distance),
         }
     }
+}
+
+fn whole_ms(time: Duration) -> u16 {
+    time.as_millis().try_into().unwrap_or(u16::MAX)
 }
 
 fn unsteady(links: &PoorLinks) -> impl Iterator<Item = NodeId> {

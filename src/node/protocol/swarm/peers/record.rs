@@ -1,4 +1,4 @@
-//! What a node has seen of one peer: the faults of their link, and its round trips.
+//! What a node has seen of one peer: the faults of their link, and its round trips. Also the syncs of its own disk.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -21,6 +21,8 @@ const MAX_PROBATION: Duration = Duration::from_secs(256);
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 /// The round trips that are kept, per link: those of about 6 s.
 pub(super) const SAMPLES: usize = 16;
+/// The seconds with syncs that are kept. Idle seconds prove nothing, so they don't count.
+const SYNC_SECONDS: usize = 60;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
@@ -126,6 +128,49 @@ impl RoundTrips {
     }
 }
 
+/// The longest sync in each of the last seconds with syncs, the oldest first. So a few long syncs count like many short ones.
+#[derive(Debug, Default)]
+pub(super) struct SyncTimes(VecDeque<(Timestamp, Duration)>);
+
+impl SyncTimes {
+    /// A sync has ended. It counts for each second that it took.
+    pub(super) fn note(&mut self, took: Duration, now: Timestamp) {
+        if let Some((_, longest)) = self.0.back_mut().filter(|(began, _)| now.since(*began).as_secs() == 0) {
+            *longest = took.max(*longest);
+            return;
+        }
+        let seconds = usize::try_from(took.as_secs()).unwrap_or(SYNC_SECONDS).clamp(1, SYNC_SECONDS);
+        self.0.extend(std::iter::repeat_n((now, took), seconds));
+        self.0.drain(..self.0.len().saturating_sub(SYNC_SECONDS));
+    }
+
+    /// Forgets what is older than any probation.
+    pub(super) fn expire(&mut self, now: Timestamp) {
+        self.forget(self.0.partition_point(|(began, _)| now.since(*began) >= MAX_PROBATION));
+    }
+
+    /// Begins anew. Disks can only be compared over the same time.
+    pub(super) fn restart(&mut self) {
+        self.forget(self.0.len());
+    }
+
+    /// The last second stays: without it, a slow disk would pass for a fast one.
+    fn forget(&mut self, oldest: usize) {
+        self.0.drain(..oldest.min(self.0.len().saturating_sub(1)));
+    }
+
+    pub(super) fn seconds(&self) -> usize {
+        self.0.len()
+    }
+
+    /// The time that a sync has reached in this many seconds, or in all if there are fewer.
+    pub(super) fn reached_in(&self, seconds: usize) -> Duration {
+        let mut times: Vec<_> = self.0.iter().map(|(_, took)| *took).collect();
+        times.sort_unstable();
+        times.get(times.len().saturating_sub(seconds)).copied().unwrap_or_default()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -161,6 +206,23 @@ mod tests {
             (start + 6..start + 600).take_while(|second| history.is_unsteady(at(*second))).count()
         });
         assert_eq!(probations, [8, 16, 32, 64, 128, 256, 256, 8]);
+    }
+
+    #[test]
+    fn rare_long_syncs_count_until_the_disk_has_proved_fast() {
+        let (mut syncs, [fast, slow]) = (SyncTimes::default(), [1, 900].map(Duration::from_millis));
+        let mut after = |seconds: std::ops::Range<u64>, every: u64| {
+            for second in seconds {
+                syncs.note(fast, at(second));
+                syncs.note(if second % every == 0 { slow } else { fast }, at(second));
+            }
+            syncs.reached_in(3)
+        };
+        assert_eq!([after(1..30, 10), after(30..60, 10), after(61..120, 1000)], [fast, slow, fast]);
+        syncs.note(Duration::from_secs(3), at(130));
+        assert_eq!(syncs.reached_in(3), Duration::from_secs(3));
+        syncs.expire(at(1000));
+        assert_eq!(syncs.seconds(), 1);
     }
 
     #[test]

@@ -1,0 +1,99 @@
+//! Neighbours that cannot dial each other, such as containers without a published port.
+//!
+//! A missing link with such a neighbour says nothing about it. So a node names the living neighbours that it cannot reach
+//! to the members that it is linked with, its *witnesses*. Each answers which of them it has a link with, and those are
+//! not accused. For a while, the two also stand in as each other's neighbours: they keep their link, watch it, and pass
+//! news on. So every member is watched by one that can reach it.
+//!
+//! These messages belong to level 6.
+
+use std::time::Duration;
+
+use super::Membership;
+use super::sparse::LINK_LIMIT;
+use crate::gossip::MemberState;
+use crate::gossip::identity::Gossip;
+use crate::id::NodeId;
+use crate::level::Level;
+use crate::mutation::{Mutation, planted};
+use crate::time::Timestamp;
+use crate::vec_map::VecMap;
+
+/// How long a neighbour has no link before the witnesses are asked, and the time between two questions. Two answers may
+/// be lost within [`LINK_LIMIT`].
+const ASK_INTERVAL: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Default)]
+pub(super) struct Witnesses {
+    /// The members that stand in as neighbours, and until when.
+    stand_ins: VecMap<NodeId, Timestamp>,
+    /// When this node last asked, if it still has a neighbour to ask about.
+    asked: Option<Timestamp>,
+}
+
+impl Witnesses {
+    pub(super) fn stand_ins(&self) -> impl Iterator<Item = NodeId> {
+        self.stand_ins.keys().copied()
+    }
+
+    pub(super) fn stands_in(&self, node: NodeId) -> bool {
+        self.stand_ins.contains_key(&node)
+    }
+}
+
+impl Membership {
+    /// Whether this node has neighbours that it cannot reach, and so needs links with others.
+    #[doc(hidden)]
+    pub fn needs_witnesses(&self) -> bool {
+        self.sparse.as_ref().is_some_and(|sparse| sparse.witnesses.asked.is_some())
+    }
+
+    /// Asks about the neighbours without a link, if that is due.
+    pub(super) fn ask_witnesses(&mut self, now: Timestamp) {
+        let may_ask =
+            self.level >= Level::SIX && !self.is_listening() && !planted(Mutation::UnreachedAccused);
+        let Some(sparse) = self.sparse.as_mut().filter(|_| may_ask) else { return };
+        let state = |node: &NodeId| self.records.get(node).map(|record| record.member.state);
+        sparse
+            .witnesses
+            .stand_ins
+            .retain(|node, until| now < *until && state(node).is_some_and(MemberState::is_present));
+        if sparse.witnesses.asked.is_some_and(|asked| now.since(asked) < ASK_INTERVAL) {
+            return;
+        }
+        let is_unreached = |(node, since): &(&NodeId, &Timestamp)| {
+            !self.links.contains(node)
+                && now.since(**since) >= ASK_INTERVAL
+                && state(node) == Some(MemberState::Alive)
+        };
+        let unreached: Vec<NodeId> =
+            sparse.neighbours.iter().filter(is_unreached).map(|(node, _)| *node).collect();
+        sparse.witnesses.asked = (!unreached.is_empty()).then_some(now);
+        if !unreached.is_empty() {
+            let question = Gossip::Unreached(unreached);
+            for witness in self.listeners() {
+                self.send(witness, &question);
+            }
+        }
+    }
+
+    pub(super) fn bear_witness(&mut self, from: NodeId, mut unreached: Vec<NodeId>, now: Timestamp) {
+        self.stand_in(from, now);
+        unreached.retain(|node| self.links.contains(node));
+        self.send(from, &Gossip::Reached(unreached));
+    }
+
+    pub(super) fn hear_witness(&mut self, from: NodeId, reached: &[NodeId], now: Timestamp) {
+        self.stand_in(from, now);
+        for (_, accuse_at) in self.lost.iter_mut().filter(|(node, _)| reached.contains(node)) {
+            *accuse_at = (*accuse_at).max(now + LINK_LIMIT);
+        }
+    }
+
+    fn stand_in(&mut self, node: NodeId, now: Timestamp) {
+        let is_member = self.is_present(node);
+        if let Some(sparse) = self.sparse.as_mut().filter(|_| is_member) {
+            sparse.witnesses.stand_ins.insert(node, now + LINK_LIMIT + ASK_INTERVAL);
+        }
+    }
+}
