@@ -56,7 +56,6 @@ mod transactions;
 pub mod client {
     pub use crate::admin::access::AccessChanged;
     pub use crate::admin::access::{Bearer, RestoredTickets};
-    pub use crate::locks::LOCK_DELAY;
     pub use crate::admin::grow::GrowError;
     pub use crate::admin::upgrade::{NodeProgram, UpgradeError, UpgradeStatus};
     #[doc(hidden)]
@@ -83,6 +82,7 @@ pub mod client {
     pub use crate::kv::watch::{Changes, KeyChange};
     #[doc(hidden)]
     pub use crate::legacy::*;
+    pub use crate::locks::LOCK_DELAY;
     pub use crate::locks::{ClaimTerms, claim_of};
     pub use crate::locks::{
         DEFAULT_LEASE, Election, Held, Leader, Leadership, Lock, LockError, LockGuard, Registration,
@@ -120,8 +120,8 @@ pub mod api {
         KeyChange, KeyError, KeyErrorKind, Kind, Leader, Leadership, LimitError, List, Lock, LockError,
         LockGuard, LockMode, LockView, MAX_DEADLINE, Mirror, MirrorBuilder, MirrorChange, NodeProgram,
         Outcome, RESTORE_LEAP, Registration, RegistrationBuilder, RestoreError, RestoreProgress,
-        RestoreSummary, RestoredTickets, RwLock, Semaphore, Set, SortedSet, Take, Transaction, TransactionError, Update,
-        UpgradeError, UpgradeStatus, Values,
+        RestoreSummary, RestoredTickets, RwLock, Semaphore, Set, SortedSet, Take, Transaction,
+        TransactionError, Update, UpgradeError, UpgradeStatus, Values,
     };
     pub use crate::client::{
         Erasable, Owner, PoolMember, Serve, Shard, ShardError, ShardRequest, ShardResult, Shards,

@@ -314,7 +314,11 @@ async fn a_client_learns_why_it_is_refused() {
     for (theirs, protocol_version, reason) in [
         (Secret::random(), PROTOCOL_VERSION, STRANGER),
         // It passes the handshake, and fails at the proof.
-        (secret.sibling([1; 16]), PROTOCOL_VERSION, "it has another secret"),
+        (
+            secret.sibling([1; 16]),
+            PROTOCOL_VERSION,
+            "it has another secret, or doesn't know this ticket: after a restore without --tickets, get a new one",
+        ),
         (secret.clone(), 77, &other_version),
     ] {
         let mut node = start(NetConfig { secret: Some(theirs), protocol_version, ..config() }).await;

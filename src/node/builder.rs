@@ -422,24 +422,22 @@ impl NodeBuilder {
         let kept_swarm = kept.as_ref().map(|kept| kept.resume.swarm);
         let swarm = self.swarm_name(&tickets, kept.as_ref())?;
         let before = data.as_ref().filter(|_| kept.is_some()).and_then(Data::last_start);
-        let reach = self.choose_reach(before.as_ref(), data.as_ref());
+        let (me, reach) = (identity.node_id(), self.choose_reach(before.as_ref(), data.as_ref()));
         let seeds = self.seeds(&tickets, addresses, before.as_ref());
         let is_invited = !self.join.is_empty() || before.as_ref().is_some_and(|it| !it.join.is_empty());
-        let me = identity.node_id();
         let choose = |others: &[Registration]| self.choose_secret(kept.as_ref(), &tickets, others);
         let (registered, secret) = if let Some(rendezvous) = self.rendezvous() {
-            let stage = kept_swarm.map(RegisteredStage::Member);
-            let (registered, secret) =
-                self.register(&rendezvous, me, &swarm, (stage, is_invited), choose).await;
+            let stage = (kept_swarm.map(RegisteredStage::Member), is_invited);
+            let (registered, secret) = self.register(&rendezvous, me, &swarm, stage, choose).await;
             (registered.map(|registered| (rendezvous, registered)), secret)
         } else {
             (None, choose(&[]))
         };
         let programs = self.all_programs(secret.is_none())?;
 
-        let blocks = Blocks::new(self.block_store(&machine, shares.blocks));
         let (work, assignments) = WorkQueue::new();
-        let (inlet, inbox) = inlet(blocks, work, memory_limit);
+        let (inlet, inbox) =
+            inlet(Blocks::new(self.block_store(&machine, shares.blocks)), work, memory_limit);
         inlet.invitations.set_swarm(&swarm, kept_swarm);
         inlet.restoring.begin(self.backup, data.as_ref().map(Data::directory));
         let config = NetConfig {
@@ -449,15 +447,14 @@ impl NodeBuilder {
             listen: listen(&reach, &seeds),
             ..self.net_config(identity, &swarm, &reach, memory_limit)
         };
-        let last_port = before.as_ref().and_then(|before| before.port);
-        let (net, net_events) = self.start_net(config, last_port, &inlet).await?;
+        let (net, net_events) =
+            self.start_net(config, before.as_ref().and_then(|it| it.port), &inlet).await?;
         self.reach_out(&net, &reach, &seeds)?;
 
         let (listening, addresses) = (net.listen_addresses(), net.announced_addresses());
         if let Some(data) = &data {
             self.keep_options(data, &self.this_start(before, &reach, &listening), kept.is_none())?;
         }
-        let ticket = Ticket::of_node(&swarm, kept_swarm, secret.as_ref(), &addresses).to_string().into();
         let core_config = CoreConfig {
             name: swarm.clone(),
             node_name,
@@ -475,8 +472,8 @@ impl NodeBuilder {
             replace_after: self.replace_after,
             ignores_time_off: self.ignores_time_off,
             pacing: super::runtime::background::pacing(),
+            ticket: Ticket::of_node(&swarm, kept_swarm, secret.as_ref(), &addresses).to_string().into(),
             addresses,
-            ticket,
             durable: data.is_some(),
             batch_snapshot_bytes: DriverConfig::default().batch_snapshot_bytes,
             incarnation: 1,

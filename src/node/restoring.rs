@@ -29,9 +29,13 @@ struct Record {
 pub(crate) struct Restoring(Mutex<Option<(u128, Option<DataDir>)>>);
 
 /// The backup that the node of a directory has to restore before it serves. `wanted` is the one that it was started for.
-pub(crate) fn missing_backup(directory: Option<&Path>, wanted: Option<u128>) -> Result<Option<u128>, StartError> {
+pub(crate) fn missing_backup(
+    directory: Option<&Path>,
+    wanted: Option<u128>,
+) -> Result<Option<u128>, StartError> {
     // If the directory can't be read, the start says why.
-    let Some((path, swarm)) = directory.and_then(|path| Some((path, KeptNode::read(path).ok()?.swarm?))) else {
+    let Some((path, swarm)) = directory.and_then(|path| Some((path, KeptNode::read(path).ok()?.swarm?)))
+    else {
         return Ok(wanted);
     };
     let unreadable = |_| DataError::Contents { path: path.join(FILE).display().to_string() };
@@ -41,7 +45,9 @@ pub(crate) fn missing_backup(directory: Option<&Path>, wanted: Option<u128>) -> 
     match record {
         Some(Record { backup, complete_in: None }) if wanted == Some(backup) => Ok(wanted),
         Some(Record { complete_in: None, .. }) => Err(StartError::HalfRestored { path }),
-        Some(Record { backup, complete_in }) if (wanted, complete_in) == (Some(backup), Some(swarm)) => Ok(None),
+        Some(Record { backup, complete_in }) if (wanted, complete_in) == (Some(backup), Some(swarm)) => {
+            Ok(None)
+        }
         _ if wanted.is_some() => Err(StartError::OtherData { path }),
         _ => Ok(None),
     }

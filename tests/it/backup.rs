@@ -105,7 +105,8 @@ async fn a_backup_contains_every_write_acknowledged_before_it() {
     }
     assert!(client.put("key0", "w").await.unwrap().0 > highest);
 
-    // The lock is free, its next token is higher, and the old holder's late write is refused.
+    // Without the delay, the lock is free, its next token is higher, and the old holder's late write is refused.
+    client.skip_lock_delay().await.unwrap();
     let old_token = guard.token();
     let new_guard = client.lock("lock").wait(Duration::ZERO).acquire().await.unwrap();
     assert!(new_guard.token() > old_token);

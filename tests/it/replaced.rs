@@ -77,6 +77,7 @@ async fn a_client_stays_out_of_a_new_swarm_until_its_own_is_restored_there() {
     client.restore(&mut own, drop).await.unwrap();
     assert_eq!(client.get("cart").await.unwrap().unwrap().value, b"soup");
     assert!(!guard.is_held());
+    client.skip_lock_delay().await.unwrap();
     assert!(client.lock("till").lease(SHORT_LEASE).acquire().await.unwrap().token() > guard.token());
 }
 

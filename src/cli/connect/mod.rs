@@ -280,7 +280,9 @@ impl From<LockError> for Failure {
             ),
             LockError::Store(error) => error.into(),
             LockError::Lost => Self::new(Code::LockLost, error.to_string()),
-            LockError::NotAcquired { ahead: 0 } => Self::new(Code::NotAcquired, format!("{error}; try again later")),
+            LockError::NotAcquired { ahead: 0 } => {
+                Self::new(Code::NotAcquired, format!("{error}; try again later"))
+            }
             error => Self::new(Code::NotAcquired, format!("{error}; `roundtable locks` shows the holders")),
         }
     }

@@ -53,14 +53,23 @@ impl<R: Rpc> Client<R> {
     /// Without admin rights, or if the swarm is open or would have too many tickets.
     pub async fn restore_tickets(&self, backup: &RestoreSummary) -> Result<RestoredTickets, Error> {
         let Some(saved) = &backup.saved_tickets else {
-            return Ok(RestoredTickets { tickets: BTreeMap::new(), has_same_secret: true, unconfirmed: BTreeSet::new() });
+            return Ok(RestoredTickets {
+                tickets: BTreeMap::new(),
+                has_same_secret: true,
+                unconfirmed: BTreeSet::new(),
+            });
         };
         let client = self.erased();
-        let AccessChanged { unconfirmed, .. } = client.change_access(AccessChange::Restore(saved.clone())).await?;
+        let AccessChanged { unconfirmed, .. } =
+            client.change_access(AccessChange::Restore(saved.clone())).await?;
         let ours = client.saved_tickets().await?.ok_or_else(unexpected)?;
         let ids: BTreeSet<TicketId> = saved.grants().map(|(id, _)| id).collect();
         let tickets = ours.grants().filter(|(id, _)| ids.contains(id)).map(|(id, grant)| (id, grant.clone()));
-        Ok(RestoredTickets { tickets: tickets.collect(), has_same_secret: ours.has_origin_of(saved), unconfirmed })
+        Ok(RestoredTickets {
+            tickets: tickets.collect(),
+            has_same_secret: ours.has_origin_of(saved),
+            unconfirmed,
+        })
     }
 
     /// Makes a ticket for clients. It is valid until it is [revoked](Self::revoke), also when the swarm's secret changes.

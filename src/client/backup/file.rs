@@ -144,7 +144,9 @@ pub enum FileError {
     #[error("the file is not a backup")]
     NotABackup,
     /// A later version of this program wrote the file.
-    #[error("the backup has format {0}, but this program reads format {FORMAT_WITH_TICKETS}: use a later version")]
+    #[error(
+        "the backup has format {0}, but this program reads format {FORMAT_WITH_TICKETS}: use a later version"
+    )]
     Format(u16),
     /// The file differs from what was written.
     #[error("the backup is damaged: {0}")]
@@ -173,7 +175,12 @@ impl<'a, W: AsyncWrite + Unpin> Writer<'a, W> {
     }
 
     /// Begins a file with these tickets, if there are any; otherwise one of this format.
-    pub(super) async fn begin_with(inner: &'a mut W, header: &Header, format: u16, tickets: Option<SavedTickets>) -> io::Result<Self> {
+    pub(super) async fn begin_with(
+        inner: &'a mut W,
+        header: &Header,
+        format: u16,
+        tickets: Option<SavedTickets>,
+    ) -> io::Result<Self> {
         let Some(tickets) = tickets else { return Self::begin(inner, header, format).await };
         let mut writer = Self::begin(inner, header, FORMAT_WITH_TICKETS).await?;
         writer.section(&Section::Tickets(tickets)).await?;

@@ -9,8 +9,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncSeek, AsyncSeekExt};
 
 use super::cut::Completion;
 use super::file::{
-    AGAIN, BackupContents, BackupMethod, END, FORMAT, FORMAT_WITH_TICKETS, FORMAT_WITHOUT_PIECES, FORMAT_WITHOUT_SECTIONS,
-    FileError, Header, MAGIC, Section,
+    AGAIN, BackupContents, BackupMethod, END, FORMAT, FORMAT_WITH_TICKETS, FORMAT_WITHOUT_PIECES,
+    FORMAT_WITHOUT_SECTIONS, FileError, Header, MAGIC, Section,
 };
 use roundtable_core::access::SavedTickets;
 use roundtable_core::codec;

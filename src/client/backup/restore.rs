@@ -408,8 +408,13 @@ impl RestoreTarget {
     }
 
     /// Sends part 0. Also returns a version below all that the partition will issue.
-    async fn begin(self, place: PartitionRef, backup: &Verified) -> Result<(ImportState, Version), RestoreError> {
-        let generation = Imported::Generation { above: backup.highest, longest_lease_ms: backup.longest_lease_ms };
+    async fn begin(
+        self,
+        place: PartitionRef,
+        backup: &Verified,
+    ) -> Result<(ImportState, Version), RestoreError> {
+        let generation =
+            Imported::Generation { above: backup.highest, longest_lease_ms: backup.longest_lease_ms };
         let items = backup.first_part().into_iter().chain([generation]).collect();
         let newer = Self { client: self.client.clone().telling_unfinished(), ..self };
         match newer.import(place, 0, items).await {

@@ -15,10 +15,10 @@ use crate::routing::map::Map;
 use roundtable_core::future::join_all;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::level::Level;
 use roundtable_core::replication::ReplicaCopy;
 use roundtable_core::ring::{Division, Span};
 use roundtable_core::state_machine::Frozen;
-use roundtable_core::level::Level;
 use roundtable_core::wire::{Describe, ExportCopy, ListCopies, MAX_PIECE_BYTES};
 
 /// Members that are asked at the same time.

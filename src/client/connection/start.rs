@@ -95,8 +95,8 @@ pub enum StartError {
     HoldsData,
     /// The data directory holds a part of a backup.
     #[error(
-        "{path} holds only a part of a backup: repeat `roundtable up --restore` with the same file, or begin anew with \
-         --new or an empty --data-dir"
+        "{path} holds only a part of a backup: repeat `roundtable up --restore FILE` with the same file, or begin anew with \
+         an empty --data-dir, or with --new instead of --data-dir"
     )]
     HalfRestored {
         /// The directory.
@@ -104,8 +104,8 @@ pub enum StartError {
     },
     /// A backup is to be restored, but the data directory has a swarm.
     #[error(
-        "not restored: {path} has the data of another swarm, and was not touched; give --new, which sets it aside, or an \
-         empty --data-dir"
+        "not restored: {path} has the data of another swarm, and was not touched; give an empty --data-dir, or --new \
+         instead of --data-dir, which sets the usual directory aside"
     )]
     OtherData {
         /// The directory.

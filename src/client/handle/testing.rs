@@ -527,6 +527,9 @@ impl World {
                 };
                 Response::Glances(keys.iter().map(read).collect())
             }
+            Request::Access(_) => {
+                Response::Refused(Refusal::BadRequest("this swarm has no secret".to_owned()))
+            }
             other => panic!("not about data: {other:?}"),
         }
     }

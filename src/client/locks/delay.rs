@@ -27,7 +27,10 @@ impl<R: Rpc> Client<R> {
     pub async fn skip_lock_delay(&self) -> Result<(), Error> {
         let client = &self.erased().telling_unfinished();
         let end = move |place| async move {
-            match Call::new(client, Action::WritePartition { place, operation: Operation::EndLockDelay }).run().await {
+            match Call::new(client, Action::WritePartition { place, operation: Operation::EndLockDelay })
+                .run()
+                .await
+            {
                 // A swarm below level 6 has no delay.
                 Ok(_) | Err(Error::Unfinished) => Ok(()),
                 Err(error) => Err(error),

@@ -52,6 +52,29 @@ fn a_write_commits_only_while_its_grant_holds_the_lock() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_write_under_a_lock_fences_earlier_tokens() {
+    for [a, b] in PAIRS {
+        let net = with_tags();
+        net.world().partitions.fill(StateMachine::at(Level::SIX));
+        let client = net.client();
+        let first = client.lock("{l}").acquire().await.unwrap();
+        let earlier = first.token();
+        first.release().await.unwrap();
+        let guard = client.lock("{l}").acquire().await.unwrap();
+        let held = guard.held();
+        held.transaction().put(a, "new").put(b, "new").commit().await.unwrap();
+        held.increment("count", 1).await.unwrap();
+        client.put("gone", "").await.unwrap();
+        held.delete("gone").await.unwrap();
+        for key in [a, b, "count", "gone"] {
+            let late = client.put_fenced(key, "late", earlier).await;
+            assert!(matches!(late, Err(Error::Fenced { .. })), "{key}: {late:?}");
+            client.put_fenced(key, "own", guard.token()).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_next_holder_reads_every_write_that_commits() {
     let net = with_tags().upgraded();
     let (one, other) = (net.client_drawing(1), net.client_drawing(2));

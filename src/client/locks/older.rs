@@ -19,7 +19,11 @@ impl Client {
     }
 
     /// Waits for the end of [`Client::lost_lease`], at most until `until`.
-    pub(super) async fn outwait_lost_lease(&self, lease: Duration, until: Timestamp) -> Result<(), LockError> {
+    pub(super) async fn outwait_lost_lease(
+        &self,
+        lease: Duration,
+        until: Timestamp,
+    ) -> Result<(), LockError> {
         if self.now() < until {
             warn!(left = ?self.lost_lease(lease), "{LOCK_DELAY}");
         }

@@ -24,7 +24,8 @@ impl StateMachine {
         self.generation = self.version_offset;
         if let Some(longest) = longest_lease_ms.filter(|_| !planted(Mutation::GrantsOutliveGeneration)) {
             let delay = if planted(Mutation::LongLeaseForgotten) { 0 } else { longest };
-            let until = PartitionTime(self.time.0.saturating_add(delay.clamp(MIN_LOCK_DELAY_MS, MAX_LEASE_MS)));
+            let until =
+                PartitionTime(self.time.0.saturating_add(delay.clamp(MIN_LOCK_DELAY_MS, MAX_LEASE_MS)));
             let (level, version) = (self.level, self.latest());
             if level >= Level::SIX {
                 self.locks_mut().void(until);
@@ -79,7 +80,8 @@ mod tests {
     const FLOOR: Version = Version(1 << 50);
 
     fn apply(state: &mut StateMachine, time: u64, operation: Operation) -> Reply {
-        let reply = state.apply(state.applied + 1, Command { time: PartitionTime(time), origin: None, operation });
+        let reply =
+            state.apply(state.applied + 1, Command { time: PartitionTime(time), origin: None, operation });
         state.check_invariants().unwrap();
         assert_eq!(StateMachine::restore(&state.snapshot()).unwrap(), *state);
         reply
@@ -97,7 +99,9 @@ mod tests {
     /// A state in whose earlier generation a claim held `known`, and that claim's token.
     fn recovered(level: Level) -> (StateMachine, FencingToken) {
         let mut state = StateMachine::at(level);
-        let Reply::Granted { token } = apply(&mut state, 0, acquire("known", 1, false)) else { panic!("it is free") };
+        let Reply::Granted { token } = apply(&mut state, 0, acquire("known", 1, false)) else {
+            panic!("it is free")
+        };
         state.begin_generation(FLOOR, Some(40_000));
         (state, token)
     }
@@ -111,8 +115,14 @@ mod tests {
             let conditions = vec![("known".into(), Condition::Holding(token))];
             let part = Part { conditions, changes: vec![("key".into(), Change::Increment { by: 1 })] };
             let reply = apply(&mut state, 2, Operation::Transact { part });
-            assert!(matches!(reply, Reply::Transaction(Transacted::Aborted(Abort::Condition { .. }))), "{reply:?}");
-            assert!(matches!(apply(&mut state, 39_999, acquire("known", 2, false)), Reply::NotAcquired { .. }));
+            assert!(
+                matches!(reply, Reply::Transaction(Transacted::Aborted(Abort::Condition { .. }))),
+                "{reply:?}"
+            );
+            assert!(matches!(
+                apply(&mut state, 39_999, acquire("known", 2, false)),
+                Reply::NotAcquired { .. }
+            ));
             let reply = apply(&mut state, 40_000, acquire("known", 3, false));
             assert!(matches!(reply, Reply::Granted { token } if token.0 > FLOOR.0), "{reply:?}");
         }

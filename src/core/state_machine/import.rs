@@ -197,8 +197,13 @@ pub(super) fn check_items(items: &[Imported]) -> Result<(), LimitError> {
             }
             Imported::Piece { flat, .. } => at_most("element", flat.len(), MAX_PART_BYTES + PIECE_BYTES),
             Imported::Large { ttl_ms, .. } => check_ttl(*ttl_ms),
-            Imported::Generation { above, .. } if above.0 > MAX_VERSION_FLOOR => Err(LimitError::VersionFloor),
-            Imported::Fence { .. } | Imported::Forgotten { .. } | Imported::End { .. } | Imported::Generation { .. } => Ok(()),
+            Imported::Generation { above, .. } if above.0 > MAX_VERSION_FLOOR => {
+                Err(LimitError::VersionFloor)
+            }
+            Imported::Fence { .. }
+            | Imported::Forgotten { .. }
+            | Imported::End { .. }
+            | Imported::Generation { .. } => Ok(()),
         }
     })
 }
@@ -256,7 +261,9 @@ impl StateMachine {
                     Imported::Forgotten { token } => self.fences.forget(token),
                     // Only part 0 finds the partition without holders.
                     Imported::Generation { .. } if number > 0 => {}
-                    Imported::Generation { above, longest_lease_ms } => self.begin_generation(above, Some(longest_lease_ms)),
+                    Imported::Generation { above, longest_lease_ms } => {
+                        self.begin_generation(above, Some(longest_lease_ms));
+                    }
                     Imported::End { from } => state.next = after_end(from),
                 }
             }

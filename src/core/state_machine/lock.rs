@@ -302,7 +302,8 @@ impl LockTable {
     /// then, and all others are free at once.
     pub(super) fn void_without_delay(&mut self, until: PartitionTime, index: Version) {
         let empty = Self { last_token: self.last_token, ..Self::default() };
-        let holders = std::mem::replace(self, empty).claims.into_values().filter(|entry| entry.token.is_some());
+        let holders =
+            std::mem::replace(self, empty).claims.into_values().filter(|entry| entry.token.is_some());
         for entry in holders {
             self.last_token = FencingToken(index.0.max(self.last_token.0.saturating_add(1)));
             let claim = Claim { session: SessionId(u128::MAX), number: self.last_token.0 };
@@ -382,8 +383,9 @@ impl LockTable {
         let LockRequest { name, claim, mode, lease_ms, note } = request;
         let lock = self.by_name.get(&name);
         let waiters = lock.map_or(0, |lock| lock.waiters.len());
-        let is_free =
-            |lock: &LockQueue| self.next_waiter(lock, Bound::Unbounded, now).is_none() && self.admits(lock, mode);
+        let is_free = |lock: &LockQueue| {
+            self.next_waiter(lock, Bound::Unbounded, now).is_none() && self.admits(lock, mode)
+        };
         let at_once = self.delayed_until.is_none() && lock.is_none_or(is_free);
         if !at_once && !wait {
             let lock = lock.filter(|_| self.delayed_until.is_none());

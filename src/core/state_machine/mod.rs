@@ -832,7 +832,13 @@ impl StateMachine {
         let fenced = self.fences.iter().next_back().map(|(key, _)| key.database);
         let prepared = self.key_locks.iter().map(|(_, prepared)| prepared.level());
         let newer = (self.keys.sum(KeyMap::newer) > 0 || !self.staged.is_absent()).then_some(Level::TWO);
-        used.chain(fenced).map(Database::level).chain(prepared).chain(newer).chain(registered).max().unwrap_or_default()
+        used.chain(fenced)
+            .map(Database::level)
+            .chain(prepared)
+            .chain(newer)
+            .chain(registered)
+            .max()
+            .unwrap_or_default()
     }
 
     /// The whole state, encoded for [`StateMachine::restore`]. Equal states have equal snapshots. Takes a second per GiB:

@@ -322,6 +322,7 @@ impl Query {
             }
             Self::Contents
             | Self::HomeClock
+            | Self::LockDelay
             | Self::Keys { .. }
             | Self::KeysIn { .. }
             | Self::Sizes

@@ -176,7 +176,8 @@ async fn admit(
 }
 
 /// The handshake has succeeded, so the swarm has the ticket's first half.
-const UNKNOWN_TICKET: &str = "it has another secret, or doesn't know this ticket: after a restore without --tickets, get a new one";
+const UNKNOWN_TICKET: &str =
+    "it has another secret, or doesn't know this ticket: after a restore without --tickets, get a new one";
 
 impl NetState {
     /// The current rights of a peer. A member goes by its present access list; a client by the one with which it has
@@ -292,7 +293,9 @@ impl NetState {
                 (_, Verdict::OnlyClient) => {
                     self.refuse(connection, "this ticket is for clients, not for nodes");
                 }
-                (_, Verdict::WrongSecret) if self.us.role == Role::Client => self.refuse(connection, UNKNOWN_TICKET),
+                (_, Verdict::WrongSecret) if self.us.role == Role::Client => {
+                    self.refuse(connection, UNKNOWN_TICKET);
+                }
                 (Verdict::WrongSecret, _) | (_, Verdict::WrongSecret) => {
                     self.refuse(connection, "it has another secret");
                 }

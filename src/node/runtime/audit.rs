@@ -68,7 +68,9 @@ fn act(request: &Request, is_from_member: bool) -> Option<String> {
         Request::Node(NodeRequest::Finish(finish)) => format!("finish the upgrade to level {}", finish.level),
         // The node that has forwarded it knows the client.
         Request::Write { forwarded: true, .. } if is_from_member => return None,
-        Request::Write { partition: PartitionId(0), operation: Operation::EndLockDelay, .. } => "skip the lock delay".to_owned(),
+        Request::Write { partition: PartitionId(0), operation: Operation::EndLockDelay, .. } => {
+            "skip the lock delay".to_owned()
+        }
         // A restore begins with one of these two. A backup raises to 0.
         Request::Write { partition: PartitionId(0), operation: Operation::Import { items, .. }, .. }
             if matches!(items.last(), Some(Imported::Generation { .. })) =>

@@ -65,7 +65,9 @@ impl Earlier {
         for holder in &self.holders {
             match client.holding(holder.name, holder.token).put("late", "write").await {
                 Err(Error::NotHeld) => {}
-                other => return Err(Violation::new("earlier grants are void", format!("{holder:?}: {other:?}"))),
+                other => {
+                    return Err(Violation::new("earlier grants are void", format!("{holder:?}: {other:?}")));
+                }
             }
         }
         self.check_number(client.put("key", "value").await.map_err(failed)?.0)
@@ -79,7 +81,10 @@ impl Earlier {
         let token = client.claim(terms).await.map_err(failed)?.ok_or_else(|| failed("never granted"))?;
         let now = client.now();
         if let Some(holder) = self.holders.iter().find(|it| it.name == name && now < it.trusts_until) {
-            return Err(Violation::new("a lock has one holder", format!("granted at {now:?} beside {holder:?}")));
+            return Err(Violation::new(
+                "a lock has one holder",
+                format!("granted at {now:?} beside {holder:?}"),
+            ));
         }
         self.check_number(token.0)?;
         client.renew_claim(name.as_bytes(), claim).await.map_err(failed)?;
@@ -109,13 +114,17 @@ impl Simulation {
                 Break::RestartInMemory => {}
             }
             self.with_client(move |client| release(client, ann))?;
-            holders.iter_mut().for_each(|holder| holder.trusts_until = Timestamp::ZERO);
+            stop_trusting(&mut holders);
             let bob = self.world.rng.random();
             let taken = self.take_all(&earlier, &ALL, bob)?;
             earlier.highest = taken.highest;
             earlier.holders.extend(holders.into_iter().chain(taken.holders));
             if *event == Break::Recovery {
-                self.world.up().into_iter().filter(|node| *node != survivor).for_each(|node| self.world.crash(node, true));
+                self.world
+                    .up()
+                    .into_iter()
+                    .filter(|node| *node != survivor)
+                    .for_each(|node| self.world.crash(node, true));
                 self.world.heal();
                 self.recover()?;
             } else {
@@ -126,7 +135,7 @@ impl Simulation {
                 Break::Recovery => {}
                 Break::Restore => self.with_client(|client| restore(client, backup))?,
                 // A new swarm doesn't wait, so only their tokens protect from these.
-                Break::RestartInMemory => earlier.holders.iter_mut().for_each(|it| it.trusts_until = Timestamp::ZERO),
+                Break::RestartInMemory => stop_trusting(&mut earlier.holders),
             }
             self.world.count("generations begun");
         }
@@ -162,14 +171,22 @@ impl Simulation {
     }
 
     /// Checks the keys and takes these locks. Returns what is new.
-    fn take_all(&mut self, earlier: &Earlier, names: &'static [&'static str], owner: u64) -> Result<Earlier, Failure> {
+    fn take_all(
+        &mut self,
+        earlier: &Earlier,
+        names: &'static [&'static str],
+        owner: u64,
+    ) -> Result<Earlier, Failure> {
         let earlier = earlier.clone();
         self.with_client(move |client| async move {
             earlier.check_keys(&client).await?;
             let takes: Vec<_> = names.iter().map(|name| earlier.take(&client, name, owner)).collect();
             let holders = try_join_all(ALL_AT_ONCE, takes).await?;
             let version = earlier.check_keys(&client).await?;
-            Ok(Earlier { highest: holders.iter().map(|holder| holder.token.0).fold(version, u64::max), holders })
+            Ok(Earlier {
+                highest: holders.iter().map(|holder| holder.token.0).fold(version, u64::max),
+                holders,
+            })
         })
     }
 
@@ -182,9 +199,18 @@ impl Simulation {
     }
 }
 
+fn stop_trusting(holders: &mut [Holder]) {
+    for holder in holders {
+        holder.trusts_until = Timestamp::ZERO;
+    }
+}
+
 async fn release(client: Client, owner: u64) -> Result<(), Violation> {
     for name in KNOWN {
-        client.release_claim(name.into(), claim_of(name.as_bytes(), &owner.to_le_bytes())).await.map_err(failed)?;
+        client
+            .release_claim(name.into(), claim_of(name.as_bytes(), &owner.to_le_bytes()))
+            .await
+            .map_err(failed)?;
     }
     Ok(())
 }
@@ -225,6 +251,12 @@ mod tests {
     #[ignore = "slow"]
     fn numbers_rise_through_any_order_of_breaks() {
         finds(Mutation::MemoryCountsAnew, || holds(&[Break::RestartInMemory]));
-        holds(&[Break::RestartInMemory, Break::Restore, Break::Recovery, Break::Restore, Break::RestartInMemory]);
+        holds(&[
+            Break::RestartInMemory,
+            Break::Restore,
+            Break::Recovery,
+            Break::Restore,
+            Break::RestartInMemory,
+        ]);
     }
 }

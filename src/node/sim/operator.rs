@@ -59,7 +59,9 @@ impl Simulation {
     /// Ends the lock delay after a recovery, like an operator who knows that the holders are gone.
     pub(super) fn skip_lock_delay(&mut self) -> Result<(), Failure> {
         let client = self.library.client(&mut self.world);
-        let skip = async move { client.skip_lock_delay().await.map_err(|error| Violation::new(PROPERTY, error.to_string())) };
+        let skip = async move {
+            client.skip_lock_delay().await.map_err(|error| Violation::new(PROPERTY, error.to_string()))
+        };
         self.run_task(boxed(skip))
     }
 }

@@ -96,7 +96,9 @@ pub(super) enum Denied {
         "this needs the token: send the header `Authorization: Bearer TOKEN`; it is in the link that `roundtable` printed"
     )]
     Token,
-    #[error("this ticket is not valid: it is revoked, or not a client's, or the swarm was restored without --tickets; get a new one")]
+    #[error(
+        "this ticket is not valid: it is revoked, or not a client's, or the swarm was restored without --tickets; get a new one"
+    )]
     Ticket,
 }
 

@@ -17,7 +17,9 @@ use serde_json::Value;
 use super::connections::Connection;
 use super::request::Parameters;
 use super::response::{Answer, BodyJson, Problem, json_answer};
-use roundtable_client::client::{LOCK_DELAY, ClaimTerms, Client, DEFAULT_LEASE, Error, LockGrant, LockMode, claim_of};
+use roundtable_client::client::{
+    ClaimTerms, Client, DEFAULT_LEASE, Error, LOCK_DELAY, LockGrant, LockMode, claim_of,
+};
 use roundtable_client::report::json::lock_json;
 use roundtable_client::report::units::duration;
 use roundtable_core::id::FencingToken;
@@ -81,11 +83,15 @@ pub(super) async fn acquire(
 /// The answer to a request that has waited for a lock in vain. A wait ends early at [`MAX_WAIT`], or if its claim is
 /// released.
 fn taken(waited: Duration, wanted: Duration, delay: Duration) -> Problem {
-    let delay = if delay.is_zero() { String::new() } else { format!(" ({LOCK_DELAY}: {} more)", duration(delay)) };
+    let delay =
+        if delay.is_zero() { String::new() } else { format!(" ({LOCK_DELAY}: {} more)", duration(delay)) };
     if waited >= wanted {
         return Problem::new(StatusCode::CONFLICT, format!("the lock is taken{delay}"));
     }
-    let why = format!("the lock is still taken{delay}, and the wait was cut short after {}: ask again", duration(waited));
+    let why = format!(
+        "the lock is still taken{delay}, and the wait was cut short after {}: ask again",
+        duration(waited)
+    );
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, why)
 }
 

@@ -121,7 +121,8 @@ async fn guarded(
         _ if resource.as_ref().is_some_and(Resource::is_public) => None,
         Ok(()) => None,
         Err(Denied::Token) => {
-            let ticket = given_token(request.headers()).filter(|token| Bearer::may_be(token)).ok_or(Denied::Token)?;
+            let ticket =
+                given_token(request.headers()).filter(|token| Bearer::may_be(token)).ok_or(Denied::Token)?;
             Some(site.client.rpc().access().and_then(|list| Bearer::of(ticket, list)).ok_or(Denied::Ticket)?)
         }
         Err(denied) => return Err(denied.into()),

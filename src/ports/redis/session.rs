@@ -278,4 +278,3 @@ impl Drop for Session {
         lock(&self.shared.descriptions).remove(&self.id);
     }
 }
-

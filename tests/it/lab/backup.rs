@@ -81,3 +81,72 @@ fn an_interrupted_backup_does_not_replace_the_one_before() {
     assert_eq!(said.code, Some(0), "{said:?}");
     assert!(!partial.exists() && fs::metadata(&file).expect("a backup").len() > 0);
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_node_that_is_founded_from_a_backup_serves_all_of_it_or_nothing() {
+    let mut lab = Lab::this_machine();
+    lab.up_ready(0, &[]);
+    lab.fill_up();
+    let [file, directory] = ["all.rtb", "restored"].map(|name| lab.file(name).display().to_string());
+    assert_eq!(lab.cli(0, &["backup", &file]).code, Some(0));
+    lab.kill(0);
+
+    let flags = ["--data-dir", &directory, "--restore", &file];
+    lab.up(0, &flags);
+    lab.says(0, "restoring:");
+    lab.ready(0);
+    let count = |lab: &Lab| lab.cli(0, &["scan", "--count", "--timeout", "200ms"]);
+    let early = count(&lab);
+    assert!(early.code != Some(0) || early.out.trim() == VALUES.to_string(), "{early:?}");
+    lab.kill(0);
+
+    lab.up(0, &flags);
+    let all = within(LIMIT, "it serves", || Some(count(&lab)).filter(|said| said.code == Some(0)));
+    assert_eq!(all.out.trim(), VALUES.to_string());
+    lab.put(0, "later", "stays");
+    assert_eq!(lab.cli(0, &["backup", &format!("{file}.other")]).code, Some(0));
+    lab.kill(0);
+
+    let said = lab.cli(0, &["up", "--data-dir", &directory, "--restore", &format!("{file}.other")]);
+    assert!(said.code != Some(0) && said.err.contains(&directory), "{said:?}");
+    lab.up(0, &flags);
+    lab.says(0, "has restored that backup before");
+    assert_eq!(lab.get(0, "later"), "stays");
+}
+
+#[test]
+fn tickets_come_back_only_when_asked_for_and_locks_wait_unless_that_is_skipped() {
+    let mut lab = Lab::this_machine();
+    let (secret, file) =
+        (super::start::secret_file(&lab, "secret"), lab.file("all.rtb").display().to_string());
+    lab.up_ready(0, &["--secret-file", &secret]);
+    let listens = lab.says(0, " listens on ");
+    let port = listens.rsplit(':').next().expect("a port").trim();
+    lab.put(0, "key", "value");
+    let ticket = lab.cli(0, &["ticket", "--rights", "read", "--note", "shop"]).out;
+    let _holder = lab.begin("holder", &["lock", "--lease", "10m", "nightly", "--", "sleep", "600"]);
+    within(LIMIT, "the lock is held", || (lab.cli(0, &["locks", "nightly"]).code == Some(0)).then_some(()));
+    assert_eq!(lab.cli(0, &["backup", &file]).code, Some(0));
+
+    for flags in [&[][..], &["--tickets"]] {
+        lab.kill(0);
+        lab.up_ready(0, &["--secret-file", &secret, "--port", port]);
+        let said = lab.cli(0, &[&["restore", &file], flags].concat());
+        assert!(said.code == Some(0) && said.err.contains("locks wait for"), "{said:?}");
+        assert_eq!(said.out.contains("shop"), !flags.is_empty(), "{said:?}");
+        let mut get = lab.roundtable(0);
+        get.args(["get", "key", "--server", ticket.trim()]).env("XDG_RUNTIME_DIR", lab.file("elsewhere"));
+        get.env_remove("ROUNDTABLE_RUNTIME_DIR");
+        let read = Lab::said(get);
+        assert!(
+            if flags.is_empty() { read.err.contains("--tickets") } else { read.out.trim() == "value" },
+            "{read:?}"
+        );
+    }
+    let take = || lab.cli(0, &["lock", "--wait", "1s", "other", "--", "true"]);
+    let said = take();
+    assert!(said.code != Some(0) && said.err.contains("restore"), "{said:?}");
+    assert_eq!(lab.cli(0, &["recover", "--skip-lock-delay"]).code, Some(0));
+    assert_eq!(take().code, Some(0));
+}

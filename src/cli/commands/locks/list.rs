@@ -31,7 +31,8 @@ impl Command for Locks {
         let client = &session.client;
         if let Some(Key(name)) = self.name {
             let Some(lock) = client.lock_state(name.as_slice()).await? else {
-                let delay = delay(client, &name).await.map(|text| format!(", but {text}")).unwrap_or_default();
+                let delay =
+                    delay(client, &name).await.map(|text| format!(", but {text}")).unwrap_or_default();
                 return Err(Failure::new(Code::NotFound, format!("`{}` is free{delay}", printable(&name))));
             };
             explain(client, &name, &lock).await;

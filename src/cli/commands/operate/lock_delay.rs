@@ -23,7 +23,12 @@ impl LockDelay {
         if self.skip_lock_delay {
             client.skip_lock_delay().await.map_err(|error| {
                 let code = Failure::from(error.clone()).code;
-                Failure::new(code, format!("some locks may still wait: {error}; repeat `roundtable recover --skip-lock-delay`"))
+                Failure::new(
+                    code,
+                    format!(
+                        "some locks may still wait: {error}; repeat `roundtable recover --skip-lock-delay`"
+                    ),
+                )
             })?;
             note("locks are granted from now on");
             return Ok(Some(Duration::ZERO));
@@ -40,7 +45,9 @@ impl LockDelay {
                 "WARNING: until `roundtable upgrade finish`, this swarm may grant a lock whose earlier holder still runs: \
                  stop the holders",
             ),
-            Err(error) => note(&format!("locks wait for the leases of earlier holders; it is unknown how long: {error}")),
+            Err(error) => note(&format!(
+                "locks wait for the leases of earlier holders; it is unknown how long: {error}"
+            )),
         }
         Ok(delay.unwrap_or_default())
     }

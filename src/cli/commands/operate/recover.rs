@@ -201,7 +201,8 @@ mod tests {
 
     #[test]
     fn the_advice_names_the_flags_that_a_partition_without_a_copy_needs() {
-        let recover = Recover { partitions: Vec::new(), force: true, abandon_lost: false, locks: LockDelay::default() };
+        let recover =
+            Recover { partitions: Vec::new(), force: true, abandon_lost: false, locks: LockDelay::default() };
         let advice = |outage| recover.what_next(&[(PartitionId(0), outage)].into_iter().collect());
         assert!(advice(Outage::Lost { heir: None }).ends_with("--force --abandon-lost"));
         assert!(advice(Outage::Electing).ends_with("nothing can be recovered from here"));

@@ -65,7 +65,8 @@ impl Restore {
     }
 
     pub(crate) async fn open(&self) -> Result<File, Failure> {
-        let unreadable = |error: io::Error| Failure::other(format!("not restored: {}: {error}", self.file.display()));
+        let unreadable =
+            |error: io::Error| Failure::other(format!("not restored: {}: {error}", self.file.display()));
         File::open(&self.file).await.map_err(unreadable)
     }
 
@@ -100,11 +101,15 @@ impl Restore {
     }
 
     /// Restores the tickets if the user wants that, and returns them.
-    async fn settle_tickets(&self, summary: &RestoreSummary, client: &Client) -> Result<BTreeMap<TicketId, Grant>, Failure> {
+    async fn settle_tickets(
+        &self,
+        summary: &RestoreSummary,
+        client: &Client,
+    ) -> Result<BTreeMap<TicketId, Grant>, Failure> {
         if !self.tickets {
             if summary.tickets > 0 {
                 note(&format!(
-                    "the backup has {}, which this swarm refuses; `roundtable restore --tickets` with the same file changes that",
+                    "the backup has {}, which this swarm refuses; `roundtable restore FILE --tickets` with the same file changes that",
                     counted(summary.tickets, "ticket")
                 ));
             }
@@ -112,15 +117,26 @@ impl Restore {
         }
         let restored = client.restore_tickets(summary).await.map_err(|error| {
             let code = Failure::from(error.clone()).code;
-            Failure::new(code, format!("the data is restored, but maybe not the tickets: {error}; restore the same file again")).partly()
+            Failure::new(
+                code,
+                format!(
+                    "the data is restored, but maybe not the tickets: {error}; restore the same file again"
+                ),
+            )
+            .partly()
         })?;
         if summary.tickets == 0 {
             note("the backup has no valid ticket; only swarms of level 6 save theirs");
         } else if !restored.has_same_secret {
-            note("WARNING: this swarm has another secret than the lost one, so the tickets work only for HTTP and Redis");
+            note(
+                "WARNING: this swarm has another secret than the lost one, so the tickets work only for HTTP and Redis",
+            );
         }
         if !restored.unconfirmed.is_empty() {
-            note(&format!("{} will learn of the tickets later", counted(restored.unconfirmed.len(), "member")));
+            note(&format!(
+                "{} will learn of the tickets later",
+                counted(restored.unconfirmed.len(), "member")
+            ));
         }
         Ok(restored.tickets)
     }
@@ -131,7 +147,10 @@ impl Restored {
         let RestoreSummary { name, keys, before, kept, datasets, scripts, datasets_kept, .. } = &self.summary;
         let mut text = vec![format!("{} of the swarm `{name}`", counted(*keys, "key"))];
         if *before > 0 {
-            text.push(format!("{} of them by an earlier attempt (later changes stay)", units::count(*before)));
+            text.push(format!(
+                "{} of them by an earlier attempt (later changes stay)",
+                units::count(*before)
+            ));
         }
         if *kept > 0 {
             text.push(format!("{} skipped, because they were written meanwhile", units::count(*kept)));
@@ -145,7 +164,9 @@ impl Restored {
             return text;
         }
         let table = listed(&self.tickets).0.render(output);
-        format!("{text}\nthese tickets are valid again; `roundtable revoke` any that were revoked after the backup:\n{table}")
+        format!(
+            "{text}\nthese tickets are valid again; `roundtable revoke` any that were revoked after the backup:\n{table}"
+        )
     }
 
     pub(crate) fn json(&self) -> Value {

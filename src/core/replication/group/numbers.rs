@@ -55,8 +55,9 @@ impl Group {
         {
             return Err(Refusal::UnknownToken);
         }
-        let is_too_high =
-            |above: Version| above > self.machine.highest() && above.0 > cx.clock_floor.saturating_add(MAX_RAISE);
+        let is_too_high = |above: Version| {
+            above > self.machine.highest() && above.0 > cx.clock_floor.saturating_add(MAX_RAISE)
+        };
         match operation {
             Operation::RaiseVersions { above } if is_too_high(*above) => return Err(Refusal::TooFarAhead),
             // A token that no lock has issued fails later, at the check of its grant.

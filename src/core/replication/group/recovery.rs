@@ -342,11 +342,13 @@ impl Group {
 
     /// [`StateMachine::longest_lease_ms`], also of the entries that are not applied.
     pub(in crate::replication) fn longest_lease_ms(&self) -> u64 {
-        let entries = self.raw.store().unapplied().map(convert::from_core_entry).filter(|entry| !entry.config);
-        let leases = entries.filter_map(|entry| match codec::decode::<Command>(&entry.data).ok()?.operation {
-            Operation::Acquire { lease_ms, .. } | Operation::Contend { lease_ms, .. } => Some(lease_ms),
-            _ => None,
-        });
+        let entries =
+            self.raw.store().unapplied().map(convert::from_core_entry).filter(|entry| !entry.config);
+        let leases =
+            entries.filter_map(|entry| match codec::decode::<Command>(&entry.data).ok()?.operation {
+                Operation::Acquire { lease_ms, .. } | Operation::Contend { lease_ms, .. } => Some(lease_ms),
+                _ => None,
+            });
         leases.fold(self.machine.longest_lease_ms(), u64::max)
     }
 

@@ -19,7 +19,7 @@ use crate::state_machine::collection::Collection;
 use crate::state_machine::kv::{Databases, KeySlot};
 use crate::state_machine::lock::{Claim, ClaimEntry, Place};
 use crate::state_machine::transaction::TransactionId;
-use crate::state_machine::{Database, Half, MAX_SESSIONS, MAX_VERSION_FLOOR, Reply, StateMachine};
+use crate::state_machine::{Database, Half, Key, MAX_SESSIONS, MAX_VERSION_FLOOR, Reply, StateMachine};
 
 /// Longest record. Each has at most the data of one command, which is part of a message.
 const MAX_RECORD_BYTES: usize = 2 * crate::codec::MAX_MESSAGE_BYTES;
@@ -210,8 +210,8 @@ impl Restoring {
                 true
             }
             Record::FencedKey { key, value, version, expiry, token } => {
-                state.keys[Database::FIRST]
-                    .insert(key, KeySlot { expiry, token: Some(token), ..KeySlot::new(value, version) });
+                let slot = KeySlot { expiry, token: Some(token), ..KeySlot::new(value, version) };
+                state.keys[Database::FIRST].insert(key, slot);
                 state.fences.accepted(token);
                 true
             }
@@ -239,9 +239,7 @@ impl Restoring {
                 self.format >= FORMAT_OF_LEVEL_TWO && large.kind() == kind
             }
             Record::FenceIn { database, key, token } => {
-                self.fences_found += 1;
-                state.restore_token(&database.key(key), token);
-                self.format >= FORMAT_OF_LEVEL_TWO
+                self.add_fence(&database.key(key), token) && self.format >= FORMAT_OF_LEVEL_TWO
             }
             Record::Calendar(calendar) => {
                 state.calendar = calendar;
@@ -257,11 +255,7 @@ impl Restoring {
                 state.fences.forget(token);
                 true
             }
-            Record::Fence { key, token } => {
-                self.fences_found += 1;
-                state.restore_token(&key.into(), token);
-                true
-            }
+            Record::Fence { key, token } => self.add_fence(&key.into(), token),
             Record::LockDelay { until } => {
                 state.locks_mut().set_delay(until);
                 state.level >= Level::SIX
@@ -306,6 +300,12 @@ impl Restoring {
                 true
             }
         })
+    }
+
+    fn add_fence(&mut self, key: &Key, token: FencingToken) -> bool {
+        self.fences_found += 1;
+        self.state.restore_token(key, token);
+        true
     }
 
     fn add_to_half(&mut self, term: u64, bytes: &[u8]) -> Result<bool, DecodeError> {

@@ -327,7 +327,11 @@ impl Part {
     pub fn bytes(&self) -> usize {
         let condition = |condition: &Condition| match condition {
             Condition::Value(value) => value.len(),
-            Condition::Exists | Condition::Absent | Condition::Version(_) | Condition::Holding(_) | Condition::Fence(_) => 0,
+            Condition::Exists
+            | Condition::Absent
+            | Condition::Version(_)
+            | Condition::Holding(_)
+            | Condition::Fence(_) => 0,
         };
         self.conditions.iter().map(|(key, of)| key.name.len() + condition(of)).sum::<usize>()
             + self.changes.iter().map(|(key, to)| key.name.len() + to.bytes()).sum::<usize>()

@@ -267,7 +267,11 @@ impl StateMachine {
         for (key, change) in &part.changes {
             match change {
                 Change::Put { value, ttl_ms, token } => {
-                    self.set(key, KeySlot { token: fence.max(*token), ..KeySlot::new(value, version) }, *ttl_ms);
+                    self.set(
+                        key,
+                        KeySlot { token: fence.max(*token), ..KeySlot::new(value, version) },
+                        *ttl_ms,
+                    );
                 }
                 Change::PutKind { kind, value, ttl_ms, token } => {
                     let slot = KeySlot { kind: *kind, token: *token, ..KeySlot::new(value, version) };

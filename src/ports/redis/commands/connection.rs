@@ -56,7 +56,11 @@ fn reset(session: &mut Session, _: Arguments) -> Planned {
 fn log_in(session: &mut Session, user: &[u8], password: &[u8]) -> Result<(), Reply> {
     let wrong = || {
         let is_ticket = user == b"default" && Bearer::may_be(password);
-        let why = if is_ticket { " The ticket is revoked, or not a client's, or the swarm was restored without --tickets." } else { "" };
+        let why = if is_ticket {
+            " The ticket is revoked, or not a client's, or the swarm was restored without --tickets."
+        } else {
+            ""
+        };
         Reply::Error(format!("WRONGPASS invalid username-password pair or user is disabled.{why}"))
     };
     (user == b"default" && session.log_in(password)).then_some(()).ok_or_else(wrong)

@@ -98,6 +98,13 @@ async fn a_script_sees_what_it_wrote_and_needs_not_declare_its_keys() {
 }
 
 #[tokio::test]
+async fn a_token_of_sixteen_digits_stays_exact_as_a_number() {
+    let script = "local token = tonumber(ARGV[1]) redis.call('set', 'n', token) return {redis.call('get', 'n'), token}";
+    let command = format!("{} 4503599627370497", eval(script));
+    converse(&patient_client(), &[(&command, "*2|$16|4503599627370497|:4503599627370497")]).await;
+}
+
+#[tokio::test]
 async fn a_script_goes_on_when_it_has_read_a_key_that_it_did_not_declare() {
     // Beginning again for each key would take longer than the deadline.
     let script =

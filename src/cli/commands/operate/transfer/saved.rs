@@ -67,7 +67,10 @@ fn print_item(item: Imported, pieces: &mut Vec<(Kind, Vec<u8>)>, lines: &mut Lin
                 lines.print(&key, Shown { head: first.head.filter(|_| number == pieces.len()), ..piece })?;
             }
         }
-        Imported::Fence { .. } | Imported::Forgotten { .. } | Imported::End { .. } | Imported::Generation { .. } => {}
+        Imported::Fence { .. }
+        | Imported::Forgotten { .. }
+        | Imported::End { .. }
+        | Imported::Generation { .. } => {}
     }
     Ok(())
 }

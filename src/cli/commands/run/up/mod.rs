@@ -300,7 +300,7 @@ impl Command for Up {
         if self.background {
             return background::start(self, target, output).await;
         }
-        let ended = self.run_node(target, output).await;
+        let ended = Box::pin(self.run_node(target, output)).await;
         notify::status(ended.as_ref().map_or_else(|failure| &*failure.message, |()| "stopped"));
         ended
     }

@@ -20,10 +20,10 @@ use roundtable_node::Node;
 pub(super) struct FromBackup {
     /// Found a swarm from this backup, and let clients and nodes in when all of it is restored. A node that has done so
     /// just starts
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", env = "ROUNDTABLE_RESTORE", hide_env_values = true)]
     pub(super) restore: Option<PathBuf>,
     /// With --restore: make the backup's tickets valid again, even those that were revoked after it, and list them
-    #[arg(long, requires = "restore")]
+    #[arg(long, requires = "restore", env = "ROUNDTABLE_TICKETS", hide_env_values = true)]
     tickets: bool,
     /// The id of the backup, once the file is verified.
     #[arg(skip)]
@@ -42,17 +42,27 @@ impl Up {
         let Some(restore) = self.backup.command() else { return Ok(()) };
         let refused = |why: &str| Err(Failure::new(Code::Usage, format!("not restored: {why}")));
         if !self.join.is_empty() || self.expect.is_some() || self.weight == Some(0) {
-            return refused("--restore founds a swarm: leave --join, --expect and --weight 0 out, and let the other nodes join this one");
+            return refused(
+                "--restore founds a swarm: leave --join, --expect and --weight 0 out, and let the other nodes join this one",
+            );
         }
         if !running_here(target.runtime_dir.as_deref(), &target.swarm).is_empty() && self.is_new(target)? {
-            return refused("a node of this swarm runs on this machine; stop it first, or give --swarm with another name");
+            return refused(
+                "a node of this swarm runs on this machine; stop it first, or give --swarm with another name",
+            );
         }
         self.backup.id = Some(restore.identify().await?);
         Ok(())
     }
 
     /// Restores the backup, unless the node has it, and then lets others in.
-    pub(super) async fn restore(&self, node: &Node, target: &Target, signals: &mut Signals, output: Output) -> Result<(), Failure> {
+    pub(super) async fn restore(
+        &self,
+        node: &Node,
+        target: &Target,
+        signals: &mut Signals,
+        output: Output,
+    ) -> Result<(), Failure> {
         let Some(restore) = self.backup.command() else { return Ok(()) };
         if !node.is_restoring() {
             note("this node has restored that backup before, and continues with its data");
@@ -61,17 +71,23 @@ impl Up {
         note("restoring: clients and other nodes wait until that is complete");
         let restored = async {
             node.in_swarm().await;
-            restore.restore(restore.open().await?, &node.client().erased().with_deadline(target.timeout)).await
+            restore
+                .restore(restore.open().await?, &node.client().erased().with_deadline(target.timeout))
+                .await
         };
         let restored = tokio::select! {
             restored = Box::pin(restored) => restored,
             _ = signals.next() => Err(Failure::new(Code::Interrupted, "interrupted")),
         };
         let restored = restored.map_err(|failure| {
-            let message = format!("{}\nthe node has served nobody, and ends; the same command continues", failure.message);
+            let message = format!(
+                "{}\nthe node has served nobody, and ends; the same command continues",
+                failure.message
+            );
             Failure::new(failure.code, message)
         })?;
         node.end_restore()?;
-        Ok(output.answer(|| restored.text(output), || merged(restored.json(), json!({"event": "restored"})))?)
+        Ok(output
+            .answer(|| restored.text(output), || merged(restored.json(), json!({"event": "restored"})))?)
     }
 }

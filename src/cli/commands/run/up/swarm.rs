@@ -16,7 +16,7 @@ use crate::connect::known::{Known, Swarm};
 use crate::machine::state;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::note;
-use roundtable_client::connection::rendezvous::{RegisteredStage, Registration, running_here};
+use roundtable_client::connection::rendezvous::{RegisteredStage, Registration, Rendezvous};
 use roundtable_client::net::Secret;
 use roundtable_core::id::SwarmId;
 use roundtable_node::{DEFAULT_SWARM, Node};
@@ -116,8 +116,12 @@ impl Up {
 /// Waits until the registration of a member shows its swarm. Commands find the node only from then on.
 async fn registered(node: &Node, target: &Target) {
     let (id, until) = (node.id().to_string(), Instant::now() + REGISTER_LIMIT);
-    let is_behind = |it: &Registration| it.node == id && !matches!(it.stage, RegisteredStage::Member(_));
-    while running_here(target.runtime_dir.as_deref(), node.swarm_name()).iter().any(is_behind) && Instant::now() < until {
+    let Ok(rendezvous) = Rendezvous::open(target.runtime_dir.clone()) else { return };
+    let is_behind = || {
+        let nodes = rendezvous.nodes(node.swarm_name());
+        nodes.iter().any(|it| it.node == id && !matches!(it.stage, RegisteredStage::Member(_)))
+    };
+    while is_behind() && Instant::now() < until {
         sleep(REGISTER_POLL).await;
     }
 }
