@@ -38,8 +38,8 @@ for good, use `leave`. A node that runs with --in-memory can't stop, only leave.
 pub(crate) struct Stop {
     /// The node's name, or the end of its id; by default the only node on this machine
     node: Option<String>,
-    /// First wait until the swarm goes on without the node; several such commands take turns. After this time [default: 10m], exit with 5 and leave the
-    /// node running
+    /// First wait until the swarm goes on without the node; several such commands take turns. After this time
+    /// [default: 10m], exit with 5 and leave the node running
     #[arg(long, value_name = "TIME", num_args = 0..=1, require_equals = true, default_missing_value = "10m", value_parser = parse_duration)]
     when_safe: Option<Duration>,
 }

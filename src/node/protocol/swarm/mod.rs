@@ -352,7 +352,7 @@ impl JoinedSwarm {
             Message::Facts { swarm, facts } if swarm == self.id => self.hear_facts(from, facts, now),
             Message::Policy { swarm, policy } if swarm == self.id => self.hear_policy(&policy, now),
             Message::Profiles { swarm, profiles } if swarm == self.id => {
-                self.hear_profiles(from, profiles, now)
+                self.hear_profiles(from, profiles, now);
             }
             Message::PortClosed { swarm, node } if swarm == self.id => {
                 self.port_closed(from, node, now);

@@ -1,7 +1,7 @@
 //! The members' labels, and which members have stopped rather than crashed.
 //!
-//! A [`Profile`] holds for one run of a member (one incarnation), and travels just ahead of that member's host. So a node that knows the
-//! host knows the labels, and a restart ends the profile. A running member without labels has none, and costs nothing.
+//! A [`Profile`] holds for one incarnation of a member, and travels just ahead of that member's host. So a node that knows
+//! the host knows the labels, and a restart ends the profile. A running member without labels has none, and costs nothing.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
