@@ -117,12 +117,11 @@ fn a_node_that_is_founded_from_a_backup_serves_all_of_it_or_nothing() {
 
 #[test]
 fn tickets_come_back_only_when_asked_for_and_locks_wait_unless_that_is_skipped() {
-    let mut lab = Lab::this_machine();
+    // Here, each node gets the port that the ticket names.
+    let Some(mut lab) = Lab::machine_without_network() else { return };
     let (secret, file) =
         (super::start::secret_file(&lab, "secret"), lab.file("all.rtb").display().to_string());
     lab.up_ready(0, &["--secret-file", &secret]);
-    let listens = lab.says(0, " listens on ");
-    let port = listens.rsplit(':').next().expect("a port").trim();
     lab.put(0, "key", "value");
     let ticket = lab.cli(0, &["ticket", "--rights", "read", "--note", "shop"]).out;
     let _holder = lab.begin("holder", &["lock", "--lease", "10m", "nightly", "--", "sleep", "600"]);
@@ -131,7 +130,7 @@ fn tickets_come_back_only_when_asked_for_and_locks_wait_unless_that_is_skipped()
 
     for flags in [&[][..], &["--tickets"]] {
         lab.kill(0);
-        lab.up_ready(0, &["--secret-file", &secret, "--port", port]);
+        lab.up_ready(0, &["--secret-file", &secret]);
         let said = lab.cli(0, &[&["restore", &file], flags].concat());
         assert!(said.code == Some(0) && said.err.contains("locks wait for"), "{said:?}");
         assert_eq!(said.out.contains("shop"), !flags.is_empty(), "{said:?}");

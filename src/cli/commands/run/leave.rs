@@ -51,10 +51,11 @@ impl Command for Leave {
         let client = &session.client;
         let node = chosen(&session, self.node.as_deref(), "leave").await?;
         let soon = client.with_deadline(ANSWER_LIMIT);
-        // On the last node, the turn would count as data that is lost.
-        let hands_over = |view: SwarmView| view.holders().any(|it| it.node != node && !it.draining);
-        let turn = if soon.view().await.is_ok_and(hands_over) {
-            Turn::take_if_possible(&soon).await
+        // Two nodes settle a stop beside a leave by themselves, and on the last one the turn would count as data that is lost.
+        let has_many =
+            |view: SwarmView| view.holders().filter(|it| it.node != node && !it.draining).count() > 1;
+        let turn = if soon.view().await.is_ok_and(has_many) {
+            Turn::take_if_possible(client).await
         } else {
             Turn::none()
         };

@@ -68,6 +68,15 @@ fn of_three_safe_stops_at_once_only_one_happens() {
 }
 
 #[test]
+fn the_turn_of_a_leave_does_not_count_as_data() {
+    let mut lab = Lab::three_dbs();
+    for node in [2, 1, 0] {
+        lab.output_of(0, &["leave", &format!("db{node}")]);
+        lab.gone(node);
+    }
+}
+
+#[test]
 fn a_survivor_names_the_missing_nodes_and_they_set_newer_writes_aside_after_its_recovery() {
     let mut lab = Lab::three_dbs();
     lab.stop(0);

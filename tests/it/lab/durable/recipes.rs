@@ -157,13 +157,30 @@ fn the_cure_that_verify_advises_for_one_odd_node_of_five_keeps_the_swarm_serving
     import(&lab, "lost");
     // With later entries, db5 stores that those are committed.
     import(&lab, "later");
+    let terms = |lab: &Lab, node: usize| -> Vec<u64> {
+        let status = within(LIMIT, "it answers", || lab.json(node, &["status"]));
+        status["replicas"]
+            .as_array()
+            .expect("replicas")
+            .iter()
+            .map(|it| it["term"].as_u64().expect("a term"))
+            .collect()
+    };
+    let lost_term = terms(&lab, 4).into_iter().max();
     lab.kill_all();
     for node in 0..4 {
         std::fs::remove_dir_all(lab.data_dir(node)).expect("a directory");
         std::fs::rename(copy(&lab, node), lab.data_dir(node)).expect("its copy");
     }
-    lab.up_all_durable_with(0..4, &flags);
-    within(LIMIT, "the four serve", || lab.json(0, &["scan", "--count"]));
+    // Each restart raises the terms. Below that of db5, it could win an election.
+    loop {
+        lab.up_all_durable_with(0..4, &flags);
+        within(LIMIT, "the four serve", || lab.json(0, &["scan", "--count"]));
+        if (0..4).flat_map(|node| terms(&lab, node)).min() > lost_term {
+            break;
+        }
+        lab.kill_all();
+    }
     import(&lab, "kept");
     lab.up_durable_with(4, &flags);
     let advice =
