@@ -6,15 +6,13 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::connect::Client;
 use crate::output::render::note;
-use roundtable_client::client::{LockError, LockGuard};
+use roundtable_client::client::{Error, LockError, LockGuard};
 
 const LOCK: &str = "roundtable/maintenance";
-/// Longer than a stop, and than the lease of a command that was killed.
-const PATIENCE: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// What a command waits for while another has the turn.
@@ -33,14 +31,22 @@ impl Turn {
         Ok(Self(Some(client.lock(LOCK).try_acquire().await?)))
     }
 
-    /// Waits a while for other commands. `leave` and `remove` must also work in a swarm that grants no lock, and the
-    /// members carry them out only as far as quorums allow. So they go on without the turn if they must.
+    /// Waits for other commands. `leave` and `remove` must also work in a swarm that grants no lock, and the members
+    /// carry them out only as far as quorums allow. So they go on without the turn if they must.
     pub(crate) async fn take_if_possible(client: &Client) -> Self {
-        let (began, mut has_told) = (Instant::now(), false);
+        let mut has_told = false;
         loop {
             match Self::try_take(client).await {
-                Err(LockError::NotAcquired { ahead: 1.. }) if began.elapsed() < PATIENCE => {}
-                turn => return turn.unwrap_or_else(|_| Self::none()),
+                Ok(turn) => return turn,
+                Err(LockError::NotAcquired { ahead: 1.. }) => {}
+                // No other command gets the turn either.
+                Err(LockError::NotAcquired { ahead: 0 } | LockError::Store(Error::NoQuorum)) => {
+                    return Self::none();
+                }
+                Err(error) => {
+                    note(&format!("going on, although another node may stop or leave now (lock {error})"));
+                    return Self::none();
+                }
             }
             if !std::mem::replace(&mut has_told, true) {
                 note(&format!("waiting: {OTHERS_TURN}"));

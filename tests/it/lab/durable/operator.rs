@@ -68,6 +68,21 @@ fn of_three_safe_stops_at_once_only_one_happens() {
 }
 
 #[test]
+#[ignore = "long"]
+fn a_leave_waits_for_its_turn_however_long_that_takes() {
+    let mut lab = Lab::three_dbs();
+    let line = r#""$0" lock roundtable/maintenance -- sh -c 'sleep 40 && "$0" put turn over' "$0""#;
+    let mut turn = lab.start_script(0, "turn", line);
+    within(LIMIT, "the turn is taken", || lab.json(0, &["locks", "roundtable/maintenance"]));
+    let mut leave = lab.begin("leave", &["leave", "db2"]);
+    leave.says("waiting: another", LIMIT);
+    leave.says("db2", LIMIT);
+    assert_eq!(lab.cli(0, &["get", "turn"]).code, Some(0), "the leave began during the other turn");
+    assert!(turn.ended(LIMIT).success());
+    lab.gone(2);
+}
+
+#[test]
 fn the_turn_of_a_leave_does_not_count_as_data() {
     let mut lab = Lab::three_dbs();
     for node in [2, 1, 0] {
