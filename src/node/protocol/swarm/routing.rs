@@ -192,8 +192,6 @@ impl JoinedSwarm {
             return Err(Refusal::BadRequest(why));
         }
         self.driver.set_level(self.level());
-        self.absences.count_outages(now);
-        self.placement.mark_stale();
         let result = if empty {
             let term = self.leaders.get(partition).map_or(0, |(term, _)| term);
             self.driver.recover_empty(partition, term, now)
@@ -201,6 +199,8 @@ impl JoinedSwarm {
             self.driver.recover(partition, now)
         };
         result.map_err(|error| Refusal::BadRequest(error.to_string()))?;
+        self.absences.count_outages(now);
+        self.placement.mark_stale();
         roundtable_core::log::warn!(partition = %number, empty, "a new generation of the partition begins here");
         self.placement.reconcile_soon(now + STEP_INTERVAL);
         Ok(())
