@@ -30,14 +30,18 @@ enum Event {
     SwitchReboots,
     DiskRolledBack,
     SleeperWakes,
-    OnlyDialOut,
+    /// In a swarm that is large, or small.
+    OnlyDialOut {
+        is_large: bool,
+    },
     LighterZoneFails,
 }
 
 impl Simulation {
     pub(super) fn overlay(&mut self) -> Result<(), Failure> {
         use Event::{DiskRolledBack, LighterZoneFails, OnlyDialOut, SleeperWakes, SwitchReboots};
-        let events = [SwitchReboots, DiskRolledBack, SleeperWakes, OnlyDialOut, LighterZoneFails];
+        let dial_out = OnlyDialOut { is_large: self.world.rng.random() };
+        let events = [SwitchReboots, DiskRolledBack, SleeperWakes, dial_out, LighterZoneFails];
         let event = events[self.world.rng.random_range(0..events.len())];
         self.ride_out(event).map_err(|it| Failure { what: format!("{event:?}: {}", it.what), ..it })
     }
@@ -48,7 +52,7 @@ impl Simulation {
             Event::SwitchReboots => self.reboot_switch(),
             Event::DiskRolledBack => self.roll_back_disk(),
             Event::SleeperWakes => self.wake_sleeper(),
-            Event::OnlyDialOut => self.only_dial_out(),
+            Event::OnlyDialOut { is_large } => self.only_dial_out(if is_large { SMALL_SWARM + 1 } else { 9 }),
             Event::LighterZoneFails => self.lose_lighter_zone(),
         }?;
         self.await_true_lists()
@@ -122,11 +126,8 @@ impl Simulation {
         revival.map_or(Ok(()), |it| Err(Violation::new("old news revives nobody", format!("{it:?}")).into()))
     }
 
-    fn only_dial_out(&mut self) -> Result<(), Failure> {
-        let guests = self.with_guests(SMALL_SWARM + 1, true)?;
-        // While the swarm was small, they probed each other.
-        self.run_for(seconds(8))?;
-        self.world.events.clear();
+    fn only_dial_out(&mut self, count: usize) -> Result<(), Failure> {
+        let guests = self.with_guests(count, true)?;
         self.run_for(seconds(30))?;
         nobody_suspected::check(&self.world)?;
         if let Some(node) = guests.choose(&mut self.world.rng) {
@@ -251,7 +252,9 @@ mod tests {
     #[test]
     #[ignore = "slow"]
     fn members_that_only_dial_out_accuse_nobody_and_are_still_missed() {
-        holds_unless(Mutation::UnreachedAccused, Event::OnlyDialOut);
+        for is_large in [false, true] {
+            holds_unless(Mutation::UnreachedAccused, Event::OnlyDialOut { is_large });
+        }
     }
 
     #[test]

@@ -319,8 +319,11 @@ impl Membership {
         }
         self.notice_lateness(now);
         while let Some(timer) = self.take_due_timer(now) {
-            let result = self.foca.handle_timer(timer, &mut self.effects);
-            log_refused("timer", result);
+            match self.foca.handle_timer(timer, &mut self.effects) {
+                // See `probes_unreached`.
+                Err(foca::Error::IncompleteProbeCycle) => {}
+                result => log_refused("timer", result),
+            }
             // Timers set by this one must run after those that are already due.
             self.settle(&BTreeMap::new(), now);
         }
@@ -345,8 +348,8 @@ impl Membership {
                 self.notify_suspects(now);
             } else {
                 self.repeat_overdue_suspicions(now);
-                self.ask_witnesses(now);
             }
+            self.ask_witnesses(now);
         }
         if self.next_exchange <= now {
             self.next_exchange = now + self.config.exchange_period;
@@ -507,6 +510,9 @@ impl Membership {
             self.send(to, &Gossip::Swim(packet));
         }
         for (after, timer) in std::mem::take(&mut self.effects.timers) {
+            if self.probes_unreached(&timer) {
+                continue;
+            }
             if self.due(now, &timer) == Timestamp::NEVER {
                 // This timer won't fire now, so drop the earlier ones of its kind, or they would pile up.
                 self.timers.retain(|_, earlier| discriminant(earlier) != discriminant(&timer));

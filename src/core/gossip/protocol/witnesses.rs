@@ -5,14 +5,19 @@
 //! not accused. For a while, the two also stand in as each other's neighbours: they keep their link, watch it, and pass
 //! news on. So every member is watched by one that can reach it.
 //!
+//! In a small swarm, all members are neighbours. SWIM's indirect probes don't help there, because they go to random
+//! members, which may be out of reach too. So a probe of a member without a link counts for nothing.
+//!
 //! These messages belong to level 6.
 
 use std::time::Duration;
 
+use foca::Timer;
+
 use super::Membership;
 use super::sparse::LINK_LIMIT;
 use crate::gossip::MemberState;
-use crate::gossip::identity::Gossip;
+use crate::gossip::identity::{Gossip, Identity};
 use crate::id::NodeId;
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
@@ -48,18 +53,59 @@ impl Membership {
         self.sparse.as_ref().is_some_and(|sparse| sparse.witnesses.asked.is_some())
     }
 
+    fn has_witnesses(&self) -> bool {
+        self.level >= Level::SIX && !self.is_listening() && !planted(Mutation::UnreachedAccused)
+    }
+
+    /// Whether this timer would continue the probe of a member without a link. Without it, foca drops that probe.
+    pub(super) fn probes_unreached(&self, timer: &Timer<Identity>) -> bool {
+        matches!(timer, Timer::SendIndirectProbe { probed_id, .. } if !self.links.contains(&probed_id.node))
+            && self.has_witnesses()
+    }
+
     /// Asks about the neighbours without a link, if that is due.
     pub(super) fn ask_witnesses(&mut self, now: Timestamp) {
-        let may_ask =
-            self.level >= Level::SIX && !self.is_listening() && !planted(Mutation::UnreachedAccused);
-        let Some(sparse) = self.sparse.as_mut().filter(|_| may_ask) else { return };
+        if !self.has_witnesses() {
+            return;
+        }
+        let (unreached, witnesses) = match self.sparse {
+            Some(_) => (self.unreached_neighbours(now), self.listeners()),
+            None => (self.unreached_members(now), self.links.iter().copied().collect()),
+        };
+        if !unreached.is_empty() {
+            let question = Gossip::Unreached(unreached);
+            for witness in witnesses {
+                self.send(witness, &question);
+            }
+        }
+    }
+
+    /// In a small swarm: whom to ask about now. Each member without a link is accused unless a witness answers in time.
+    fn unreached_members(&mut self, now: Timestamp) -> Vec<NodeId> {
+        let unlinked: Vec<NodeId> = self.others_present().filter(|node| !self.links.contains(node)).collect();
+        self.lost.retain(|node, _| unlinked.contains(node));
+        let (mut unreached, mut is_due) = (Vec::new(), false);
+        for node in unlinked {
+            let left = self.lost.entry(node).or_insert(now + LINK_LIMIT).since(now);
+            // A link that has just broken is evidence, and a witness may not have noticed the end of its own yet.
+            if left > self.config.probe_rtt {
+                unreached.push(node);
+                is_due |= left + ASK_INTERVAL <= LINK_LIMIT;
+            }
+        }
+        if is_due { unreached } else { Vec::new() }
+    }
+
+    /// The same in a large swarm.
+    fn unreached_neighbours(&mut self, now: Timestamp) -> Vec<NodeId> {
+        let Some(sparse) = &mut self.sparse else { return Vec::new() };
         let state = |node: &NodeId| self.records.get(node).map(|record| record.member.state);
         sparse
             .witnesses
             .stand_ins
             .retain(|node, until| now < *until && state(node).is_some_and(MemberState::is_present));
         if sparse.witnesses.asked.is_some_and(|asked| now.since(asked) < ASK_INTERVAL) {
-            return;
+            return Vec::new();
         }
         let is_unreached = |(node, since): &(&NodeId, &Timestamp)| {
             !self.links.contains(node)
@@ -69,12 +115,7 @@ impl Membership {
         let unreached: Vec<NodeId> =
             sparse.neighbours.iter().filter(is_unreached).map(|(node, _)| *node).collect();
         sparse.witnesses.asked = (!unreached.is_empty()).then_some(now);
-        if !unreached.is_empty() {
-            let question = Gossip::Unreached(unreached);
-            for witness in self.listeners() {
-                self.send(witness, &question);
-            }
-        }
+        unreached
     }
 
     pub(super) fn bear_witness(&mut self, from: NodeId, mut unreached: Vec<NodeId>, now: Timestamp) {
@@ -87,6 +128,10 @@ impl Membership {
         self.stand_in(from, now);
         for (_, accuse_at) in self.lost.iter_mut().filter(|(node, _)| reached.contains(node)) {
             *accuse_at = (*accuse_at).max(now + LINK_LIMIT);
+        }
+        if self.sparse.is_none() {
+            // Gossip goes to random members, so a node with few links misses some of it.
+            self.compare(from, true);
         }
     }
 
