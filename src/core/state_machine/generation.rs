@@ -52,6 +52,12 @@ impl StateMachine {
         leases.fold(self.lock_delay_ms(self.time).max(of_half), u64::max)
     }
 
+    /// Whether the lock delay lasts.
+    #[doc(hidden)]
+    pub fn delays_locks(&self) -> bool {
+        self.locks.delayed_until().is_some()
+    }
+
     /// What is left of the lock delay at this time.
     pub(super) fn lock_delay_ms(&self, now: PartitionTime) -> u64 {
         self.locks.delayed_until().map_or(0, |until| until.0.saturating_sub(now.0))
@@ -59,7 +65,7 @@ impl StateMachine {
 
     /// Lets the lock delay end with the next command.
     pub(super) fn end_lock_delay(&mut self) -> Reply {
-        if self.locks.delayed_until().is_some() {
+        if self.delays_locks() {
             let now = self.time;
             self.locks_mut().set_delay(now);
         }

@@ -824,7 +824,8 @@ impl StateMachine {
     /// The level that a program needs to read an export.
     #[doc(hidden)]
     pub fn level_of_contents(&self) -> Level {
-        if self.locks.delayed_until().is_some() {
+        // Without the delay, the log that follows an export would grant other tokens.
+        if self.delays_locks() {
             return Level::SIX;
         }
         let registered = (self.registered() > 0).then_some(Level::THREE);

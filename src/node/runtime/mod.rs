@@ -465,9 +465,14 @@ impl Runtime {
         (arrived, level): (Timestamp, Level),
         now: Timestamp,
     ) {
-        if level < Level::THREE
-            && matches!(*request, Request::ExportAll { .. })
-            && let Some(refusal) = self.core.serving().and_then(|swarm| swarm.refusal_of_older_backup())
+        if level < Level::LATEST
+            && matches!(
+                *request,
+                Request::Export { .. }
+                    | Request::ExportAll { .. }
+                    | Request::Node(NodeRequest::ExportCopy(_))
+            )
+            && let Some(refusal) = self.core.serving().and_then(|swarm| swarm.refusal_of_older_backup(level))
         {
             return respond.send(Response::Refused(refusal));
         }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use super::JoinedSwarm;
 use roundtable_core::invariant::{Checked, ensure};
+use roundtable_core::level::Level;
 use roundtable_core::state_machine::{Frozen, StateMachine};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{ExportCopy, MAX_PIECE_BYTES, Refusal, ReplicaCopies};
@@ -177,11 +178,19 @@ impl JoinedSwarm {
         ReplicaCopies(self.driver.copies())
     }
 
-    /// A program of level 2 can't read an export with registered keys, and would report a timeout.
-    pub(crate) fn refusal_of_older_backup(&self) -> Option<Refusal> {
+    /// Why a program of this level can't read an export. It would report a timeout.
+    pub(crate) fn refusal_of_older_backup(&self, reader: Level) -> Option<Refusal> {
         let mut states = self.driver.replicas().filter_map(|partition| self.driver.state(partition));
-        let why = "the swarm has registered keys, which this program lacks: back it up with a newer program";
-        states.any(|state| state.registered() > 0).then(|| Refusal::BadRequest(why.to_owned()))
+        let why = states.find_map(|state| {
+            if reader < Level::THREE && state.registered() > 0 {
+                Some("the swarm has registered keys, which this program lacks: back it up with a newer program")
+            } else if reader < Level::SIX && state.delays_locks() {
+                Some("locks still wait after a recovery or restore: try again later, or back up with a newer program")
+            } else {
+                None
+            }
+        });
+        why.map(|why| Refusal::BadRequest(why.to_owned()))
     }
 
     /// Exports what a replica of this node holds, without asking any other.

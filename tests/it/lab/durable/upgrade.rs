@@ -376,3 +376,34 @@ fn blocks_move_apart_after_the_finish_and_old_clients_find_them() {
         assert!(old_cli(&lab, &["dataset", "get", name]) == text);
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_released_program_restores_and_is_told_why_its_backup_must_wait_for_the_lock_delay() {
+    let Some(old) = released("cc25e54b") else { return };
+    let mut lab = Lab::this_machine();
+    let file = lab.file("old.rtb").display().to_string();
+    let old_cli = |lab: &Lab, words: &[&str]| {
+        let mut command = lab.command(0, &old);
+        command.args(words);
+        Lab::said(command)
+    };
+    lab.up_ready(0, &["--partitions", "1"]);
+    lab.put(0, "key", "value");
+    // The lock delay lasts as long as this lease.
+    let backup = ["lock", "nightly", "--lease", "1h", "--", old.to_str().unwrap(), "backup", &file];
+    lab.output_of(0, &backup);
+    lab.kill(0);
+
+    lab.up_ready(0, &["--partitions", "1"]);
+    assert_eq!(old_cli(&lab, &["restore", &file]).code, Some(0));
+    assert_eq!(lab.get(0, "key"), "value");
+    lab.kill(0);
+
+    lab.up_ready(0, &["--partitions", "1"]);
+    lab.output_of(0, &["restore", &file]);
+    let early = old_cli(&lab, &["backup", &file]);
+    assert!(early.code == Some(1) && early.err.contains("locks still wait"), "{early:?}");
+    lab.output_of(0, &["recover", "--skip-lock-delay"]);
+    within(LIMIT, "it backs up", || (old_cli(&lab, &["backup", &file]).code == Some(0)).then_some(()));
+}
