@@ -11,7 +11,7 @@ use super::{LIMIT, Lab, within};
 
 impl Lab {
     /// The directory in which the nodes of a host keep their data.
-    fn home(&self, host: usize) -> PathBuf {
+    pub(super) fn home(&self, host: usize) -> PathBuf {
         self.hosts[host].state_dir.join("roundtable")
     }
 

@@ -12,6 +12,7 @@ mod many;
 mod one_of_three;
 mod operator;
 mod peers;
+mod procedures;
 mod recipes;
 mod recover;
 mod restart;

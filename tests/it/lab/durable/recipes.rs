@@ -7,7 +7,7 @@ const SMALL: [&str; 4] = ["--lan", "--open", "--partitions", "4"];
 
 impl Lab {
     /// Machines that are called `db1`, `db2` and so on. They replace no node by themselves.
-    fn named_machines(count: usize) -> Option<Self> {
+    pub(super) fn named_machines(count: usize) -> Option<Self> {
         let mut lab = Self::bridge(count)?;
         for node in 0..count {
             let (name, boot) = (format!("db{}", node + 1), lab.file(&format!("boot{node}")));
