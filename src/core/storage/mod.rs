@@ -11,7 +11,7 @@
 //!
 //! **Method.** All replicas share one log, in segments. A thread takes all waiting batches, writes them as one record
 //! and syncs once. Snapshots have their own files; large ones are written by another thread.
-//! `docs/storage.md` has the format, its assumptions and the measurements behind it.
+//! `docs/storage.md` has the format and its assumptions.
 //!
 //! This is the only module that touches the disk for data.
 

@@ -9,6 +9,15 @@
 //! 5. If the log exceeds 64 MiB and twice the size of the snapshots, it asks for new snapshots of the partitions that
 //!    need the oldest segment.
 //!
+//! **Invariants.**
+//!
+//! 1. A record is written when all records before it are on disk, as are the snapshot files that it names.
+//! 2. What was reported as written is on disk. What a valid record says was true when it was written.
+//! 3. Each sound segment begins with a summary.
+//! 4. Every entry of a sound replica above its snapshot is in a segment that is kept.
+//! 5. The last snapshot file that a kept record names for a replica exists.
+//! 6. A damaged replica is marked in every later summary until it is removed.
+//!
 //! **Large snapshots** would delay the writes of all other partitions, so another thread writes them. A batch refers to
 //! such a file only when it is synced.
 //!

@@ -1,7 +1,8 @@
 //! Admits clients' writes to the logs of all partitions that this node leads: see [`roundtable_core::overload`].
 //!
-//! **Rules.** A write that has waited for too long, or finds the queue full, is refused as overloaded and not applied. A
-//! retry of a write that waits or is under way adds no work: it gets the same response.
+//! **Rules.** A write is refused as overloaded, and not applied, if it finds the queue full, or has waited for half of
+//! the time after which its client would repeat it. A retry of a write that waits or is under way adds no work: it gets
+//! the same response.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

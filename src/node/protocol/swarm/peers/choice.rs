@@ -2,7 +2,8 @@
 //!
 //! A leader waits for a majority, so a voter is as good as the worst link that it needs for one: its *reach*. A leader
 //! hands over to the owner unless the owner's reach is worse than its own, and to another voter if that one's is much
-//! better. A leader also waits for its own disk, so that must not be much slower than those of a majority.
+//! better: much steadier, or twice as fast and 30 ms sooner. A leader also waits for its own disk. It hands over if its
+//! syncs took over three times as long as those of a majority, plus 60 ms, in five of its last 60 seconds with writes.
 //!
 //! **Leaders don't wander.** Voters are only compared with each other, so trouble that all of them have moves nothing.
 //! Giving the lead away takes far more evidence than keeping it, so the successor doesn't give it back. An older program

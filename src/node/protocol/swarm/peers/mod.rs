@@ -5,6 +5,11 @@
 //! other: a leader in the packet that it sends anyway, and of two followers the one with the lower id. A late answer is a
 //! *stall*. Each ping also names its sender's poor links, so a leader knows the links between its followers too. A node's
 //! disk is its link with itself.
+//!
+//! **Cost.** An idle leader and its follower exchange three packets every 400 ms: the heartbeats of all their partitions,
+//! the answers, and TCP's acknowledgement. Pings and repeated hellos travel in these, and the link needs no heartbeat of
+//! its own. Two followers exchange as many for their pings, so that a cut between them shows within 2 s. In a small
+//! swarm, members that are no fellows leave that to SWIM, until they use their link or suspect each other.
 
 mod choice;
 mod record;
