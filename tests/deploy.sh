@@ -36,7 +36,7 @@ pod() { yaml kubernetes.yaml "(lambda it: $1)(it['spec']['template']['spec']['co
 enter() {
     # shellcheck disable=SC2016 # for the inner shell
     inside=(ip netns exec "$P$1" sh -c 'mount --bind "$0" /etc/resolv.conf && exec "$@"' "$work/resolv.conf"
-        env -i HOME="$work" ROUNDTABLE_SECRET="$secret" ROUNDTABLE_RUNTIME_DIR="$work/run$1"
+        env -i HOME="$work/$kind$1" ROUNDTABLE_SECRET="$secret" ROUNDTABLE_RUNTIME_DIR="$work/run$1"
         ROUNDTABLE_DATA_DIR="$work/$kind$1/node")
 }
 on() { enter "$1" && "${inside[@]}" "$program" "${@:2}"; }
