@@ -204,6 +204,8 @@ pub enum Mutation {
     SlowDiskLeads,
     /// A member loses its place on the ring while the whole swarm stands still.
     OutageCountsAsAbsence,
+    /// A node that restarts during an outage counts an absence from the death that others report.
+    RestartCountsOutage,
     /// A member keeps the run of its start, even if others know of a later one.
     RunNotRefuted,
     /// Old news revives a member that is forgotten.

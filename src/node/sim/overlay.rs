@@ -27,7 +27,10 @@ const AGREED: Duration = seconds(70);
 
 #[derive(Debug, Clone, Copy)]
 enum Event {
-    SwitchReboots,
+    /// Perhaps with nodes on the same power strip.
+    SwitchReboots {
+        restarts: usize,
+    },
     DiskRolledBack,
     SleeperWakes,
     /// In a swarm that is large, or small.
@@ -41,7 +44,8 @@ impl Simulation {
     pub(super) fn overlay(&mut self) -> Result<(), Failure> {
         use Event::{DiskRolledBack, LighterZoneFails, OnlyDialOut, SleeperWakes, SwitchReboots};
         let dial_out = OnlyDialOut { is_large: self.world.rng.random() };
-        let events = [SwitchReboots, DiskRolledBack, SleeperWakes, dial_out, LighterZoneFails];
+        let reboot = SwitchReboots { restarts: self.world.rng.random_range(0..=3) };
+        let events = [reboot, DiskRolledBack, SleeperWakes, dial_out, LighterZoneFails];
         let event = events[self.world.rng.random_range(0..events.len())];
         self.ride_out(event).map_err(|it| Failure { what: format!("{event:?}: {}", it.what), ..it })
     }
@@ -49,7 +53,7 @@ impl Simulation {
     fn ride_out(&mut self, event: Event) -> Result<(), Failure> {
         (self.world.setting.replace_after, self.world.replicas) = (seconds(20), ReplicaCount::Three);
         match event {
-            Event::SwitchReboots => self.reboot_switch(),
+            Event::SwitchReboots { restarts } => self.reboot_switch(restarts),
             Event::DiskRolledBack => self.roll_back_disk(),
             Event::SleeperWakes => self.wake_sleeper(),
             Event::OnlyDialOut { is_large } => self.only_dial_out(if is_large { SMALL_SWARM + 1 } else { 9 }),
@@ -58,7 +62,7 @@ impl Simulation {
         self.await_true_lists()
     }
 
-    fn reboot_switch(&mut self) -> Result<(), Failure> {
+    fn reboot_switch(&mut self, restarts: usize) -> Result<(), Failure> {
         self.world.setting.partitions = 8;
         let nodes: Vec<_> = (0..7).map(|_| self.world.start(true, false)).collect();
         self.await_owners(CONVERGED)?;
@@ -68,6 +72,11 @@ impl Simulation {
         // Sometimes longer than gossip remembers the dead.
         let outage =
             if self.world.rng.random_bool(0.02) { seconds(3700) } else { self.world.ms(30_000, 45_000) };
+        for node in &nodes[..restarts] {
+            let pause = outage + self.world.ms(0, 2_000);
+            self.world.crash(*node, true);
+            self.world.restart_in(*node, pause);
+        }
         for back in 0..=nodes.len() {
             self.world.heal();
             for (one, other) in nodes[back..].iter().flat_map(|one| nodes.iter().map(move |it| (*one, *it))) {
@@ -234,7 +243,8 @@ mod tests {
     #[test]
     #[ignore = "slow"]
     fn a_switch_that_reboots_moves_no_replica() {
-        holds_unless(Mutation::OutageCountsAsAbsence, Event::SwitchReboots);
+        holds_unless(Mutation::OutageCountsAsAbsence, Event::SwitchReboots { restarts: 0 });
+        holds_unless(Mutation::RestartCountsOutage, Event::SwitchReboots { restarts: 3 });
     }
 
     #[test]

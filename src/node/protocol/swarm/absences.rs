@@ -43,13 +43,18 @@ impl Absences {
         self.of.insert(node, Absence { left: self.limit, due: now + self.limit });
     }
 
-    pub(super) fn note(&mut self, Change { member, before }: &Change, now: Timestamp) {
+    /// `votes` tells whether the member is a voter in a partition of this node.
+    fn note(&mut self, Change { member, before }: &Change, votes: bool, now: Timestamp) {
         if member.state != MemberState::Dead || member.weight == 0 {
             self.of.remove(&member.node);
         } else if *before != Some(MemberState::Dead) {
             // Nodes that join later don't hear of a death that gossip has forgotten.
             let due = member.since + self.limit.min(MembershipConfig::default().remember_departed);
-            self.of.insert(member.node, Absence { left: due.since(now), due });
+            // After a restart, this node can't tell how much of a death's age was an outage. So it goes by its own
+            // count, unless the swarm has replaced the member.
+            let own = self.of.get(&member.node).filter(|_| votes && !planted(Mutation::RestartCountsOutage));
+            let left = own.map_or(Duration::ZERO, |absence| absence.left).max(due.since(now));
+            self.of.insert(member.node, Absence { left, due });
         }
     }
 
@@ -90,6 +95,15 @@ impl Absences {
 }
 
 impl JoinedSwarm {
+    /// Begins or ends the absence of a member that gossip has news of.
+    pub(super) fn note_absence(&mut self, change: &Change, now: Timestamp) {
+        self.count_absences(now);
+        let member = &change.member;
+        let votes =
+            member.state == MemberState::Dead && self.groups().any(|it| it.voters.contains(&member.node));
+        self.absences.note(change, votes, now);
+    }
+
     /// See [`Absences::count`].
     pub(super) fn count_absences(&mut self, now: Timestamp) -> bool {
         let counts =

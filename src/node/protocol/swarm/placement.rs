@@ -226,8 +226,7 @@ impl JoinedSwarm {
 
     fn member_changed(&mut self, change: &Change, now: Timestamp) {
         let member = &change.member;
-        self.count_absences(now);
-        self.absences.note(change, now);
+        self.note_absence(change, now);
         self.successors.note(change, &self.members);
         self.members.note_presence(member);
         if change.before != Some(MemberState::Dead) {
