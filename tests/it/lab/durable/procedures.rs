@@ -148,6 +148,43 @@ fn directories_that_were_set_aside_are_a_swarm_again() {
 
 #[test]
 #[ignore = "long"]
+fn replicas_that_were_set_aside_are_a_swarm_again() {
+    let Some(mut lab) = Lab::five_of(5) else { return };
+    let (file, lines) = lab.lines(2);
+    lab.output_of(0, &["dataset", "put", "lines", &file]);
+    let swarm = |lab: &Lab| lab.script(0, "ls data0 | grep -xE '[0-9a-f]{32}'").trim().to_owned();
+    let restart_after = |lab: &mut Lab, steps: &str| {
+        lab.kill_all();
+        for node in FIVE {
+            lab.script(0, &format!("set -e; cd data{node}; {steps}"));
+        }
+        lab.up_all_durable_with(FIVE, &FLAGS);
+        lab.settled();
+    };
+    let switch = |from: &str, to: &str| {
+        format!(
+            "mv swarm node {from}; mv {to}.kept/swarm {to}.kept/node .
+             if [ -e {to}.kept/blocks ]; then mv {to}.kept/blocks blocks/{to}; fi
+             mv {to}.kept {to}"
+        )
+    };
+
+    // A node that crashes while it sets its swarm aside has got this far.
+    let first = swarm(&lab);
+    restart_after(&mut lab, &format!("mv swarm {first}"));
+    assert_eq!(lab.cli(0, &["get", "key1"]).code, Some(3));
+    lab.import_keys(0, "second");
+    let second = swarm(&lab);
+
+    restart_after(&mut lab, &switch(&second, &first));
+    lab.assert_keys(4, "key");
+    assert!(lab.output_of(4, &["dataset", "get", "lines"]) == lines);
+    restart_after(&mut lab, &switch(&first, &second));
+    lab.assert_keys(4, "second");
+}
+
+#[test]
+#[ignore = "long"]
 fn full_nodes_take_writes_again_after_deletes_with_another_node_and_with_a_higher_limit() {
     let Some(mut lab) = Lab::named_machines(6) else { return };
     let limited = |limit: &'static str| [&FLAGS[..], &["--memory-limit", limit]].concat();
