@@ -105,7 +105,7 @@ pub enum StartError {
     /// A backup is to be restored, but the data directory has a swarm.
     #[error(
         "not restored: {path} has the data of another swarm, and was not touched; give an empty --data-dir, or --new \
-         instead of --data-dir, which sets the usual directory aside"
+         instead of --data-dir; leave --new out of later starts, because it sets the usual directory aside each time"
     )]
     OtherData {
         /// The directory.

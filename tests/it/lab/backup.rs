@@ -7,6 +7,7 @@ use rustix::process::Signal;
 
 use super::process::Process;
 use super::{LIMIT, Lab, within};
+use crate::machine::has;
 
 /// Number and size of the values: a backup of them takes a while.
 const VALUES: usize = 64;
@@ -113,6 +114,23 @@ fn a_node_that_is_founded_from_a_backup_serves_all_of_it_or_nothing() {
     lab.up(0, &flags);
     lab.says(0, "has restored that backup before");
     assert_eq!(lab.get(0, "later"), "stays");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_client_that_connects_during_a_restore_is_answered_after_it() {
+    let Some(mut lab) = has("redis-cli").then(Lab::machine_without_network).flatten() else { return };
+    lab.up_ready(0, &[]);
+    lab.fill_up();
+    lab.put(0, "key", "value");
+    let file = lab.file("all.rtb").display().to_string();
+    assert_eq!(lab.cli(0, &["backup", &file]).code, Some(0));
+    lab.kill(0);
+
+    // The node chooses its directory and its port.
+    lab.up_with(0, &["--restore", &file, "--redis"]);
+    lab.says(0, "restoring:");
+    assert_eq!(lab.script(0, "redis-cli get key").trim(), "value");
 }
 
 #[test]

@@ -129,7 +129,8 @@ impl Restore {
             note("the backup has no valid ticket; only swarms of level 6 save theirs");
         } else if !restored.has_same_secret {
             note(
-                "WARNING: this swarm has another secret than the lost one, so the tickets work only for HTTP and Redis",
+                "WARNING: this swarm has another secret than the lost one, so the tickets work only for HTTP and Redis; \
+                 for other clients, restore into a new swarm that has the old secret (`--secret-file`)",
             );
         }
         if !restored.unconfirmed.is_empty() {

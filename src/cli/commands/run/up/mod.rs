@@ -330,12 +330,13 @@ impl Up {
             signals.ignore_hangup();
         }
         let (mut node, storage, mut place) = self.start(target, reach.clone(), &mut signals).await?;
-        self.restore(&node, target, &mut signals, output).await?;
-        // If the node is removed, it joins again as a new one.
-        self.backup.id = None;
         if let Some(home) = storage.path().filter(|home| expected.as_deref() != Some(home)) {
             ports = self.move_ports(ports, home, &place).await?;
         }
+        // Clients wait at the ports meanwhile, so those must not move afterwards.
+        self.restore(&node, target, &mut signals, output).await?;
+        // If the node is removed, it joins again as a new one.
+        self.backup.id = None;
         loop {
             let id = node.id();
             if self
