@@ -11,7 +11,7 @@ pub(super) mod background;
 mod ending;
 pub(super) mod error;
 pub(super) mod key_error;
-mod outage;
+pub(crate) mod outage;
 #[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
 pub mod testing;

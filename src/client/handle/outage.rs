@@ -16,6 +16,20 @@ const LATE: Duration = Duration::from_secs(1);
 /// A long deadline tells of a slow link: then it may be late by the deadline divided by this.
 const LATE_SHARE: u32 = 5;
 
+/// Tells the user once that a wait has met an outage.
+#[derive(Default)]
+pub(crate) struct OutageNotice {
+    is_given: bool,
+}
+
+impl OutageNotice {
+    pub(crate) fn give(&mut self, cause: &dyn std::fmt::Display) {
+        if !std::mem::replace(&mut self.is_given, true) {
+            warn!(%cause, "waiting until the swarm serves again");
+        }
+    }
+}
+
 impl Client {
     /// The end of a wait that begins now. `None`: there is no wait, and a request has its usual deadline.
     pub(crate) fn end_of(&self, wait: Duration) -> Option<Timestamp> {
@@ -39,13 +53,11 @@ impl Client {
         is_outage: fn(&E) -> bool,
         step: impl Fn(Self) -> Boxed<'a, Result<T, E>>,
     ) -> Result<T, E> {
-        let mut has_warned = false;
+        let mut notice = OutageNotice::default();
         loop {
             match step(self.ending_at(end)).await {
                 Err(cause) if is_outage(&cause) && end.is_some_and(|end| self.now() + PAUSE < end) => {
-                    if !std::mem::replace(&mut has_warned, true) {
-                        warn!(%cause, "waiting until the swarm serves again");
-                    }
+                    notice.give(&cause);
                 }
                 result => return result,
             }

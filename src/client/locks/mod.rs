@@ -39,6 +39,7 @@ pub use held::Held;
 pub use registration::{Registration, RegistrationBuilder};
 pub use semaphore::{RwLock, Semaphore};
 
+use crate::handle::outage::OutageNotice;
 use crate::handle::{Client, Error, Outcome, Via, ttl_ms, version};
 use crate::routing::any_rpc::AnyRpc;
 use crate::routing::call::{Action, Call, CallOutcome, unexpected};
@@ -390,7 +391,7 @@ impl LockSession {
 
     /// Waits until the claim holds the lock or has lost its position, at most until `until`.
     async fn wait(&self, until: Timestamp) -> ClaimState {
-        let mut trust = self.trust.clone();
+        let (mut trust, mut notice) = (self.trust.clone(), OutageNotice::default());
         loop {
             let remaining = until.since(self.client.now());
             if remaining.is_zero() {
@@ -422,7 +423,12 @@ impl LockSession {
                 | Err(Error::Closed | Error::Revoked) => return ClaimState::Gone,
                 // The partition replicates the queue, so a new leader knows the position while it is renewed.
                 Ok(_) => {}
-                Err(_) => tokio::time::sleep(WATCH_PAUSE.min(remaining)).await,
+                Err(cause) => {
+                    if matches!(cause, Error::NoQuorum | Error::Unreachable) {
+                        notice.give(&cause);
+                    }
+                    tokio::time::sleep(WATCH_PAUSE.min(remaining)).await;
+                }
             }
         }
     }

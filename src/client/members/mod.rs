@@ -19,6 +19,7 @@ use events::KnownMembers;
 use newest::NewestList;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
+use roundtable_core::log::warn;
 use roundtable_core::wire::{
     ListMembers, MemberInfo, MemberList, NodeResponse, Presence, Refusal, Response, Rpc,
 };
@@ -127,6 +128,16 @@ struct ListSource {
     last: Option<(NodeId, MemberList)>,
     attempts: usize,
     newest: NewestList,
+    /// Whether the last list had no majority of living members.
+    lacked_majority: bool,
+}
+
+fn count_of(list: &MemberList, presence: Presence) -> usize {
+    list.members.iter().filter(|it| it.presence == presence).count()
+}
+
+fn lacks_majority(list: &MemberList) -> bool {
+    count_of(list, Presence::Dead) >= count_of(list, Presence::Alive).max(1)
 }
 
 impl ListSource {
@@ -136,6 +147,9 @@ impl ListSource {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
         let list = self.next(client).await?;
+        if !std::mem::replace(&mut self.lacked_majority, lacks_majority(&list)) && self.lacked_majority {
+            warn!("the node that answers is cut off, or the members that it misses are down");
+        }
         Ok(self.newest.take(self.last.as_ref().map(|(node, _)| *node), list, client.now()))
     }
 
@@ -195,13 +209,10 @@ impl ListSource {
     /// A node that sees no majority, or doubts its list, may be cut off itself. Returns a member that it takes for
     /// dead, with the list of that member, if that is better. A node's own client reaches no more than the node does.
     async fn second_opinion(&mut self, client: &Client, list: &MemberList) -> Option<(NodeId, MemberList)> {
-        let count_of =
-            |list: &MemberList, presence| list.members.iter().filter(|it| it.presence == presence).count();
         let living = |list: &MemberList| count_of(list, Presence::Alive);
         let dead: Vec<_> = list.members.iter().filter(|it| it.presence == Presence::Dead).collect();
         let (rpc, (count, link_limit)) = (&client.shared.router.rpc, SECOND_OPINIONS);
-        let is_trusted =
-            |list: &MemberList| list.is_complete && count_of(list, Presence::Dead) < living(list);
+        let is_trusted = |list: &MemberList| list.is_complete && !lacks_majority(list);
         if dead.is_empty() || is_trusted(list) || rpc.home().is_some() {
             return None;
         }

@@ -45,7 +45,8 @@ fn a_watch_tells_a_stop_from_a_crash_and_outlasts_its_node_and_the_quorum() {
     web.says("returned n1 role=web [127.0.0.1]", LIMIT);
     lab.kill(1);
     web.says("died n1", LIMIT);
-    assert_eq!(web.output().lines().count(), 6, "{}", web.output());
+    let runs = web.output().lines().filter(|line| !line.contains("is cut off, or")).count();
+    assert_eq!(runs, 6, "{}", web.output());
 }
 
 /// Watches the members from a host, until the last event leaves just these hosts alive.

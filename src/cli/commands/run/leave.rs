@@ -1,5 +1,6 @@
 //! `leave`: moves a node's data to other nodes, then stops it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
@@ -11,7 +12,7 @@ use crate::connect::{Session, Target, connect};
 use crate::machine::service::End;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
-use crate::output::render::Output;
+use crate::output::render::{Output, note};
 use roundtable_client::client::Error;
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::may_stop::statuses;
@@ -63,7 +64,7 @@ impl Command for Leave {
         // From now on, `stop --when-safe` sees that the node is leaving.
         turn.end().await;
         let mut was_confirmed = asked?;
-        let mut before = None;
+        let (mut before, mut named) = (None, BTreeSet::new());
         loop {
             // The other members know at once when the node has left; after the last one of a swarm, no node is linked.
             match soon.view().await {
@@ -74,7 +75,7 @@ impl Command for Leave {
                              --in-memory, data that only it had is lost",
                         ));
                     }
-                    Some(member) if member.state != MemberState::Left => {}
+                    Some(member) if member.state != MemberState::Left => name_missing(&view, &mut named),
                     _ => break,
                 },
                 Err(Error::Unreachable | Error::TimedOut | Error::NotServing | Error::Overloaded) => {
@@ -134,6 +135,18 @@ impl Leave {
                 Err(Failure::new(Code::NoQuorum, without_quorum(&status, &view.members, &advice)))
             }
             Err(error) => Err(failure_of(session, node, error)),
+        }
+    }
+}
+
+/// Names each dead member that is still meant to hold replicas, once.
+fn name_missing(view: &SwarmView, named: &mut BTreeSet<NodeId>) {
+    for member in view.members.iter().filter(|it| it.on_ring && it.state == MemberState::Dead) {
+        if named.insert(member.node) {
+            note(&format!(
+                "{} is missing: replicas may wait until it is back, or until --replace-after has passed",
+                missing_text(member.node, &view.members)
+            ));
         }
     }
 }

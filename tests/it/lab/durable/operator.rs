@@ -83,6 +83,41 @@ fn a_leave_waits_for_its_turn_however_long_that_takes() {
 }
 
 #[test]
+fn a_leave_names_the_node_that_it_waits_for() {
+    let mut lab = Lab::three_dbs();
+    lab.kill(2);
+    let mut leave = lab.begin("leave", &["leave", "db1"]);
+    assert!(leave.says("is missing", LIMIT).contains("db2"));
+    lab.up_as_db(2);
+    assert!(leave.ended(LIMIT).success());
+    lab.gone(1);
+}
+
+#[test]
+fn a_queued_waiter_is_told_that_the_majority_is_gone() {
+    let mut lab = Lab::three_dbs();
+    let _holder = lab.begin("holder", &["lock", "nightly", "--", "sleep", "600"]);
+    within(LIMIT, "the lock is held", || lab.json(0, &["locks", "nightly"]));
+    let mut waiter = lab.begin("waiter", &["lock", "nightly", "--note", "second", "--", "true"]);
+    within(LIMIT, "it waits", || lab.cli(0, &["locks", "nightly"]).out.contains("second").then_some(()));
+    lab.kill(1);
+    lab.kill(2);
+    waiter.says("waiting until the swarm serves again", LIMIT);
+}
+
+#[test]
+fn members_and_its_watch_say_that_their_node_may_be_cut_off() {
+    let mut lab = Lab::three_dbs();
+    let mut watch = lab.begin("watch", &["members", "--watch"]);
+    watch.says("listed", LIMIT);
+    assert!(!watch.output().contains("cut off"));
+    lab.kill(1);
+    lab.kill(2);
+    watch.says("is cut off, or", LIMIT);
+    lab.members_show(0, "is cut off, or");
+}
+
+#[test]
 fn the_turn_of_a_leave_does_not_count_as_data() {
     let mut lab = Lab::three_dbs();
     for node in [2, 1, 0] {
