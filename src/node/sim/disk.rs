@@ -109,6 +109,13 @@ impl Disk {
         }
     }
 
+    /// The members were written long ago, so no crash loses them.
+    pub(super) fn sync_members(&mut self) {
+        if let Some(swarm) = &mut self.swarm {
+            swarm.members_before.clone_from(&swarm.members);
+        }
+    }
+
     /// Whether the disk accepts another batch.
     pub(super) fn can_accept(&self) -> bool {
         self.under_way.len() < QUEUED_BATCHES

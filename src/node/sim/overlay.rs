@@ -74,6 +74,9 @@ impl Simulation {
             if self.world.rng.random_bool(0.02) { seconds(3700) } else { self.world.ms(30_000, 45_000) };
         for node in &nodes[..restarts] {
             let pause = outage + self.world.ms(0, 2_000);
+            if let Some(Machine { disk: Some(disk), .. }) = self.world.machines.get_mut(node) {
+                disk.sync_members();
+            }
             self.world.crash(*node, true);
             self.world.restart_in(*node, pause);
         }
@@ -244,7 +247,10 @@ mod tests {
     #[ignore = "slow"]
     fn a_switch_that_reboots_moves_no_replica() {
         holds_unless(Mutation::OutageCountsAsAbsence, Event::SwitchReboots { restarts: 0 });
-        holds_unless(Mutation::RestartCountsOutage, Event::SwitchReboots { restarts: 3 });
+        // In only some runs, a node that restarts misses a member with which it shares no partition.
+        finds_in_seeds(Mutation::RestartCountsOutage, seeds(16), |seed| {
+            holds(Event::SwitchReboots { restarts: 3 }, seed);
+        });
     }
 
     #[test]

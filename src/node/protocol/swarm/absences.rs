@@ -2,6 +2,10 @@
 //!
 //! **Only the time in which the swarm works without it counts.** After a switch has rebooted, each member has missed all
 //! others, and they return one by one. None of them has lost anything.
+//!
+//! **A node that has restarted** can't tell how much of a death's age was an outage. If the member votes in one of its
+//! partitions, it goes by its own count. Otherwise the swarm has probably replaced the member, so it goes by that age.
+//! But its ring may then be wrong, and it adds no replica until the member has had time to return.
 
 use std::time::Duration;
 
@@ -12,12 +16,17 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 
+/// The time in which members find each other again after a long outage.
+const RECONNECTED: Duration = Duration::from_secs(30);
+
 /// The members with data that are dead, or were not heard from since this node's start.
 #[derive(Debug)]
 pub(super) struct Absences {
     /// `--replace-after`.
     limit: Duration,
     of: VecMap<NodeId, Absence>,
+    /// Members that may lose their place too early, and until when they could return from an outage.
+    doubts: VecMap<NodeId, Timestamp>,
     /// Up to when the time is counted; `None`: it stands still.
     counted: Option<Timestamp>,
 }
@@ -31,7 +40,7 @@ struct Absence {
 
 impl Absences {
     pub(super) fn new(limit: Duration) -> Self {
-        Self { limit, of: VecMap::new(), counted: None }
+        Self { limit, of: VecMap::new(), doubts: VecMap::new(), counted: None }
     }
 
     pub(super) fn limit(&self) -> Duration {
@@ -47,13 +56,16 @@ impl Absences {
     fn note(&mut self, Change { member, before }: &Change, votes: bool, now: Timestamp) {
         if member.state != MemberState::Dead || member.weight == 0 {
             self.of.remove(&member.node);
+            self.doubts.remove(&member.node);
         } else if *before != Some(MemberState::Dead) {
             // Nodes that join later don't hear of a death that gossip has forgotten.
             let due = member.since + self.limit.min(MembershipConfig::default().remember_departed);
-            // After a restart, this node can't tell how much of a death's age was an outage. So it goes by its own
-            // count, unless the swarm has replaced the member.
-            let own = self.of.get(&member.node).filter(|_| votes && !planted(Mutation::RestartCountsOutage));
-            let left = own.map_or(Duration::ZERO, |absence| absence.left).max(due.since(now));
+            let mut left = due.since(now);
+            match self.of.get(&member.node).filter(|_| !planted(Mutation::RestartCountsOutage)) {
+                Some(own) if votes => left = left.max(own.left),
+                Some(own) => _ = self.doubts.insert(member.node, now + own.left.min(RECONNECTED)),
+                None => {}
+            }
             self.of.insert(member.node, Absence { left, due });
         }
     }
@@ -61,6 +73,11 @@ impl Absences {
     /// Whether a missing member still has its place.
     pub(super) fn is_awaited(&self, node: NodeId) -> bool {
         self.of.get(&node).is_some_and(|absence| !absence.left.is_zero())
+    }
+
+    /// Whether the ring may lack a member that the others still await.
+    pub(super) fn has_doubts(&self, now: Timestamp) -> bool {
+        self.doubts.iter().any(|(node, until)| now < *until && !self.is_awaited(*node))
     }
 
     /// Whether a member has its place only because of an outage.
@@ -73,7 +90,7 @@ impl Absences {
         for absence in self.of.values_mut() {
             absence.left = absence.due.since(now);
         }
-        self.counted = None;
+        (self.doubts, self.counted) = (VecMap::new(), None);
     }
 
     /// When the next member loses its place, if the swarm goes on as now.

@@ -334,7 +334,9 @@ impl JoinedSwarm {
             unsettled |= step.is_some() || is_filling;
             let base = group.config;
             match step {
-                Some(PlacementStep::AddLearners(nodes)) if moving < MAX_MOVES => {
+                Some(PlacementStep::AddLearners(nodes))
+                    if moving < MAX_MOVES && !self.absences.has_doubts(now) =>
+                {
                     moving += 1;
                     self.change(partition, &replication::Change::AddLearners(nodes), base, now);
                 }
