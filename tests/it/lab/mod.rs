@@ -62,6 +62,7 @@ mod start;
 mod swarms;
 #[cfg(feature = "tls")]
 mod tls;
+mod turn;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -82,6 +83,7 @@ use super::skip::skip;
 use memory::MemoryGroup;
 use network::{Network, address};
 use process::Process;
+use turn::{Turn, turn};
 
 /// Time limit of every step, for a slow machine with other work; not a wait.
 const LIMIT: Duration = Duration::from_secs(300);
@@ -194,7 +196,7 @@ struct Lab {
     hosts: Vec<Host>,
     network: Option<Network>,
     directory: TempDir,
-    _turn: Option<File>,
+    _turn: Option<Turn>,
 }
 
 impl Lab {
@@ -229,7 +231,7 @@ impl Lab {
         Self::on(None, 1, turn())
     }
 
-    fn on(network: Option<Network>, hosts: usize, turn: Option<File>) -> Self {
+    fn on(network: Option<Network>, hosts: usize, turn: Option<Turn>) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let host = |host: usize| Host {
             namespace: network.as_ref().map(|network| network.host(host)),
@@ -626,15 +628,4 @@ struct Member {
 struct Members {
     swarm: String,
     members: BTreeMap<String, Member>,
-}
-
-/// With strict limits, one lab of this user runs at a time on this machine, whichever processes run its tests.
-fn turn() -> Option<File> {
-    setting("ROUNDTABLE_LAB_STRICT")?;
-    // One per user: a user cannot open another's file.
-    let user = rustix::process::geteuid().as_raw();
-    let path = std::env::temp_dir().join(format!("roundtable-lab-{user}.lock"));
-    let file = File::options().create(true).write(true).truncate(false).open(path).expect("a lock file");
-    file.lock().expect("a lock");
-    Some(file)
 }
