@@ -35,7 +35,7 @@ fn a_node_that_missed_a_growth_keeps_its_writes_and_locks_when_the_others_return
 
     lab.up_durable_with(2, &[&FLAGS[..], &["--redis-timeout", "60s"]].concat());
     lab.ready(2);
-    lab.output_of(0, &["recover", "--force"]);
+    lab.output_of(0, &["recover", "--force", "--skip-lock-delay"]);
     let line = lab.says(2, "Redis clients connect to");
     let address = line.rsplit(' ').next().expect("an address");
     // With so many keys, the old children are back before the recovered partitions have split.
