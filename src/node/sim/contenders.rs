@@ -14,7 +14,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::checker::locks::{LockRequest, Queue, Section};
+use super::checker::locks::{Away, LockRequest, Queue, Section};
 use super::invariants::Violation;
 use super::library::Seen;
 use super::rpc::SimulatedRpc;
@@ -40,6 +40,7 @@ pub(super) struct Contenders(Arc<Mutex<Results>>);
 #[derive(Debug, Default)]
 struct Results {
     sections: Vec<Section>,
+    away: Vec<Away>,
     completed: u64,
 }
 
@@ -73,6 +74,11 @@ impl Contenders {
         lock(&self.0).sections.clone()
     }
 
+    /// The times in which contenders could not renew their places, because they had not heard of them.
+    pub(super) fn away(&self) -> Vec<Away> {
+        lock(&self.0).away.clone()
+    }
+
     fn count<T, E>(&self, result: Result<T, E>) -> Result<T, E> {
         lock(&self.0).completed += u64::from(result.is_ok());
         result
@@ -100,6 +106,9 @@ impl Contender {
                 lock(&self.all.0).sections.push(section);
                 drop(self.all.count(guard.release().await));
             }
+            let unanswered = std::mem::take(&mut lock(&self.link.claims).unanswered);
+            let away = unanswered.into_iter().map(|[from, to]| Away { process: self.process, from, to });
+            lock(&self.all.0).away.extend(away);
             if let Some(violation) = lock(&self.link.claims).violation.take() {
                 return Err(violation);
             }
@@ -181,6 +190,10 @@ struct WatchedLink {
 struct Claims {
     /// The number of the last claim that was requested.
     latest: u64,
+    /// When that claim was first requested.
+    asks_since: Option<Timestamp>,
+    /// From when to when a claim was requested in vain, if its lease may have ended meanwhile.
+    unanswered: Vec<[Duration; 2]>,
     /// When each write was first sent, by its partition and sequence number. A retry may get the first attempt's answer.
     first_sent: BTreeMap<(PartitionId, u64), Timestamp>,
     /// For each claim that is not released: when the last acknowledged request that kept it was sent.
@@ -193,11 +206,21 @@ impl Claims {
     fn sending(&mut self, request: &Request, now: Timestamp) -> Timestamp {
         let Request::Write { partition, origin, operation, .. } = request else { return now };
         match operation {
-            Operation::Acquire { claim, .. } => self.latest = claim.number,
+            Operation::Acquire { claim, .. } => self.asking(claim.number, now),
             Operation::Release { claim, .. } => _ = self.kept.remove(&claim.number),
             _ => {}
         }
         *self.first_sent.entry((*partition, origin.sequence)).or_insert(now)
+    }
+
+    fn asking(&mut self, number: u64, now: Timestamp) {
+        if std::mem::replace(&mut self.latest, number) != number {
+            self.asks_since = None;
+        }
+        let since = *self.asks_since.get_or_insert(now);
+        if now.since(since) >= LEASE.mul_f64(TRUST) && !self.kept.contains_key(&number) {
+            self.unanswered.push([since, now].map(|time| time.since(Timestamp::ZERO)));
+        }
     }
 
     fn answered(&mut self, request: &Request, response: &Response, sent: Timestamp, now: Timestamp) {
@@ -248,4 +271,14 @@ impl Rpc for WatchedLink {
     }
 
     fn request_link(&self, _: NodeId, _: &[String]) {}
+}
+
+#[test]
+fn only_a_claim_without_an_answer_for_a_lease_may_lose_its_place() {
+    let (mut claims, at) = (Claims::default(), |seconds| Timestamp::ZERO + Duration::from_secs(seconds));
+    claims.kept.insert(1, at(0));
+    for (number, seconds) in [(1, 0), (1, 5), (2, 6), (2, 7), (2, 8)] {
+        claims.asking(number, at(seconds));
+    }
+    assert_eq!(claims.unanswered, [[6, 8].map(Duration::from_secs)]);
 }

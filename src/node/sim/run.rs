@@ -572,7 +572,7 @@ impl Simulation {
             let mut sections = self.contenders.sections();
             sections.retain(|section| section.request.lane == lane);
             let mut wrong = violations(&sections);
-            wrong.extend(fairness(&sections, &[]).found);
+            wrong.extend(fairness(&sections, &self.contenders.away()).found);
             if !wrong.is_empty() {
                 return Err(Violation::new("locks are exclusive and fair", wrong.join("\n")).into());
             }
