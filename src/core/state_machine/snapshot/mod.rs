@@ -10,6 +10,7 @@
 //! decoding allocates nothing, and building the state allocates in proportion to the bytes that are really there. The
 //! order of the records is fixed: equal states have equal snapshots.
 
+mod checksum;
 mod read;
 #[cfg(test)]
 mod tests;
@@ -50,11 +51,10 @@ const FORMAT_OF_LEVEL_THREE: u8 = 8;
 const FORMAT_OF_LEVEL_FOUR: u8 = 9;
 /// First byte of the snapshot of a partition of level 5, whatever it holds.
 const FORMAT_OF_LEVEL_FIVE: u8 = 10;
-/// First byte of the snapshot of a partition of level 6, whatever it holds.
+/// First byte of a snapshot of level 6 that ends with a SHA-1, like all lower formats. It is read, but not written.
 const FORMAT_OF_LEVEL_SIX: u8 = 11;
-/// The SHA-1 of everything before it. It detects damage, not forgery: a node that can send snapshots can write keys
-/// anyway.
-const CHECKSUM_BYTES: usize = 20;
+/// First byte of the snapshot of a partition of level 6, whatever it holds. It ends with an XXH3.
+const FORMAT_WITH_XXH3: u8 = 12;
 /// Bytes of a record's length, little endian.
 const LENGTH_BYTES: usize = 4;
 /// As the lease of a [`Record::ClaimEntry`]: its note encodes the real lease, a place and the real note. A backup needs the

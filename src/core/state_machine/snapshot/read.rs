@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use bincode::config;
-use sha1::{Digest, Sha1};
 
+use super::checksum::{CHECKSUM_BYTES, Checksum};
 use super::{
-    CHECKSUM_BYTES, FORMAT, FORMAT_OF_LEVEL_FIVE, FORMAT_OF_LEVEL_FOUR, FORMAT_OF_LEVEL_SIX,
-    FORMAT_OF_LEVEL_THREE, FORMAT_OF_LEVEL_TWO, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS,
-    FORMAT_WITH_TRANSACTIONS, LEASE_IN_NOTE, LENGTH_BYTES, Record, malformed,
+    FORMAT, FORMAT_OF_LEVEL_FIVE, FORMAT_OF_LEVEL_FOUR, FORMAT_OF_LEVEL_SIX, FORMAT_OF_LEVEL_THREE,
+    FORMAT_OF_LEVEL_TWO, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS, FORMAT_WITH_TRANSACTIONS, FORMAT_WITH_XXH3,
+    LEASE_IN_NOTE, LENGTH_BYTES, Record, malformed,
 };
 use crate::codec::{DecodeError, decode};
 use crate::dataset::Manifest;
@@ -44,7 +44,7 @@ pub struct Restoring {
     /// What arrived and is not read yet: the beginning of a record, and what may be the checksum.
     rest: Vec<u8>,
     /// The checksum of what was read.
-    hash: Sha1,
+    hash: Checksum,
     /// The half of a split, with its term.
     half: Option<Box<(u64, Self)>>,
     /// Whether this is the half of a split, which has no half of its own.
@@ -140,7 +140,7 @@ impl Restoring {
         if self.format == 0 {
             match records.split_first() {
                 None => return Ok(0),
-                Some((format @ FORMAT..=FORMAT_OF_LEVEL_SIX, rest)) => {
+                Some((format @ FORMAT..=FORMAT_WITH_XXH3, rest)) => {
                     (self.format, records) = (*format, rest);
                 }
                 Some(_) => return Err(malformed("unknown snapshot format")),
@@ -186,7 +186,7 @@ impl Restoring {
             return Err(malformed("snapshot has a version floor above the limit"));
         }
         let level = match self.format {
-            FORMAT_OF_LEVEL_SIX => Level::SIX,
+            FORMAT_OF_LEVEL_SIX | FORMAT_WITH_XXH3 => Level::SIX,
             FORMAT_OF_LEVEL_FIVE => Level::FIVE,
             FORMAT_OF_LEVEL_FOUR => Level::FOUR,
             FORMAT_OF_LEVEL_THREE => Level::THREE,

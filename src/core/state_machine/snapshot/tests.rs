@@ -1,6 +1,10 @@
 //! Snapshots in pieces. `state_machine::tests` has the properties of whole ones.
 
+use data_encoding::HEXLOWER;
+
+use super::checksum::{CHECKSUM_BYTES, Checksum};
 use super::*;
+use crate::level::Level;
 use crate::state_machine::{Command, Operation, StateMachine};
 
 fn put(number: u32, value: &[u8]) -> Operation {
@@ -86,4 +90,47 @@ fn a_snapshot_is_verified_without_its_keys() {
     verify(&snapshot[..20_000]).unwrap_err();
     snapshot[20_000] ^= 1;
     verify(&snapshot).unwrap_err();
+}
+
+#[test]
+fn checksums_are_those_of_the_reference_implementations_in_pieces_of_any_length() {
+    for (format, expected) in
+        [(11, "abfadab7a2ea48f65c11baa6d25cc3955f52a2de"), (12, "ab26fb1529252f008bcba9098d77c96400000000")]
+    {
+        let bytes: Vec<u8> = [format].into_iter().chain((0..=255).cycle().take(3000)).collect();
+        for length in [1, 255, 256, 1025, bytes.len()] {
+            let mut checksum = Checksum::of(&[]);
+            bytes.chunks(length).for_each(|piece| checksum.update(piece));
+            assert_eq!(HEXLOWER.encode(&checksum.finalize()), expected);
+        }
+    }
+}
+
+#[test]
+fn only_level_six_has_the_fast_checksum_and_both_find_each_changed_bit() {
+    for (level, format) in [(Level::FIVE, 10), (Level::SIX, 12)] {
+        let mut state = filled(10);
+        state.level = level;
+        let snapshot = state.snapshot();
+        assert_eq!(snapshot[0], format);
+        let mut restoring = Restoring::default();
+        snapshot.chunks(1).try_for_each(|piece| restoring.push(piece)).unwrap();
+        assert!(restoring.finish().unwrap() == state);
+        for bit in 0..8 * snapshot.len() {
+            let mut damaged = snapshot.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert!(read(&damaged).is_err(), "bit {bit} of format {format}");
+        }
+    }
+}
+
+#[test]
+fn a_snapshot_of_level_six_with_a_sha_1_is_read() {
+    let mut state = filled(10);
+    state.level = Level::SIX;
+    let mut snapshot = state.snapshot();
+    snapshot[0] = 11;
+    snapshot.truncate(snapshot.len() - CHECKSUM_BYTES);
+    snapshot.extend(Checksum::of(&snapshot).finalize());
+    assert!(read(&snapshot).unwrap() == state);
 }

@@ -5,11 +5,10 @@ use std::mem;
 use std::sync::Arc;
 use std::vec;
 
-use sha1::{Digest, Sha1};
-
+use super::checksum::Checksum;
 use super::{
-    FORMAT, FORMAT_OF_LEVEL_FIVE, FORMAT_OF_LEVEL_FOUR, FORMAT_OF_LEVEL_SIX, FORMAT_OF_LEVEL_THREE,
-    FORMAT_OF_LEVEL_TWO, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS, FORMAT_WITH_TRANSACTIONS, LEASE_IN_NOTE,
+    FORMAT, FORMAT_OF_LEVEL_FIVE, FORMAT_OF_LEVEL_FOUR, FORMAT_OF_LEVEL_THREE, FORMAT_OF_LEVEL_TWO,
+    FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS, FORMAT_WITH_TRANSACTIONS, FORMAT_WITH_XXH3, LEASE_IN_NOTE,
     LENGTH_BYTES, Record,
 };
 use crate::codec::{encode, encode_into};
@@ -57,7 +56,7 @@ pub struct Frozen {
     buffer: Vec<u8>,
     /// The checksum of everything encoded; `None`: it was added, so everything is encoded. Boxed, because the driver's
     /// outputs contain it.
-    hash: Option<Box<Sha1>>,
+    hash: Option<Box<Checksum>>,
 }
 
 impl Frozen {
@@ -74,14 +73,14 @@ impl Frozen {
     /// Adds a record before the keys.
     fn add(&mut self, record: &Record<'_>) {
         push(&mut self.buffer, record);
-        self.hash = Some(Box::new(Sha1::new_with_prefix(&self.buffer)));
+        self.hash = Some(Box::new(Checksum::of(&self.buffer)));
     }
 
     /// The contents of a state, without its depth and its half.
     pub(in crate::state_machine) fn new(state: &StateMachine, level: Level) -> Self {
         let mut buffer = Vec::new();
         buffer.push(match state.datasets.is_empty() {
-            _ if level >= Level::SIX => FORMAT_OF_LEVEL_SIX,
+            _ if level >= Level::SIX => FORMAT_WITH_XXH3,
             _ if level >= Level::FIVE => FORMAT_OF_LEVEL_FIVE,
             _ if level >= Level::FOUR => FORMAT_OF_LEVEL_FOUR,
             _ if level >= Level::THREE => FORMAT_OF_LEVEL_THREE,
@@ -108,7 +107,7 @@ impl Frozen {
         if state.calendar != left_out {
             push(&mut buffer, &Record::Calendar(state.calendar));
         }
-        let hash = Some(Box::new(Sha1::new_with_prefix(&buffer)));
+        let hash = Some(Box::new(Checksum::of(&buffer)));
         let shared =
             |(database, keys): (_, &KeyMap)| keys.share(&[]).into_iter().map(move |chunk| (database, chunk));
         let chunks = state.keys.each().flat_map(shared).collect::<Vec<_>>().into_iter();
