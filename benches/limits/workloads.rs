@@ -248,8 +248,8 @@ async fn answer(mut shard: Shard, pause: Duration) -> ShardResult {
     Ok(())
 }
 
-/// Serves pools of so many shards, each member with a client of its own, until all shards have owners and then for longer
-/// than a lease. Each pool must then answer.
+/// Serves pools of so many shards, each member with a client of its own, until all have joined and all shards have owners,
+/// and then for longer than a lease. Each pool must then answer.
 async fn serve(swarm: &Swarm, pools: usize, members: usize, shards: usize) -> Result {
     let (mut serving, errors) = (JoinSet::new(), Arc::new(std::sync::Mutex::new(None)));
     let client = swarm.client(0);
@@ -263,6 +263,15 @@ async fn serve(swarm: &Swarm, pools: usize, members: usize, shards: usize) -> Re
         );
         sleep(Duration::from_millis(2)).await;
     }
+    each(pools, async |pool| {
+        let pool = client.shards(pool.to_string());
+        while pool.members().await?.len() < members || pool.owners().await?.iter().flatten().count() < shards
+        {
+            sleep(Duration::from_millis(500)).await;
+        }
+        Ok(())
+    })
+    .await?;
     sleep(KEPT).await;
     each(pools, async |pool| {
         let pool = client.shards(pool.to_string());
