@@ -126,6 +126,10 @@ impl Command for Backup {
             if summary.tickets > 0 {
                 with = format!("{with}, {}", counted(summary.tickets, "ticket"));
             }
+            // The keys were counted in the snapshots. The logs that follow them may add and delete some.
+            if *whole_transactions {
+                with += ", plus any writes meanwhile";
+            }
             format!(
                 "{keys} of {} of the swarm `{name}`{with}: {bytes} in {took}, {without}",
                 counted(*partitions, "partition")
