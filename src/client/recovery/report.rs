@@ -53,6 +53,15 @@ impl Survey {
                 for node in &rest.missing {
                     lines.push(format!("  missing   {}", missing_text(*node, &self.members)));
                 }
+                let has_copy = |node: NodeId| rest.survivors.iter().any(|survivor| survivor.node == node);
+                for node in
+                    rest.voters.iter().filter(|node| !rest.missing.contains(node) && !has_copy(**node))
+                {
+                    lines.push(format!(
+                        "  no copy   {}: it answers, but its replica is unreadable or absent",
+                        name(*node)
+                    ));
+                }
                 for (rank, survivor) in rest.survivors.iter().enumerate() {
                     let (keys, bytes) = self.holds(survivor.node, partitions);
                     let mut line = format!(
@@ -200,8 +209,9 @@ struct SurvivorJson {
 /// What to know before using `--force`.
 const CONSEQUENCES: &str = "\
 First save what is left: `roundtable backup --stale FILE`
-Then try to bring the missing members back. A member returns as the same node, unless it ran --in-memory; with a
-majority of the voters each partition continues by itself, with all its data. If they are gone for good, --force
+Then try to bring the missing members back, if any. A member returns as the same node, unless it ran --in-memory;
+with a majority of the voters each partition continues by itself, with all its data.
+If the other copies are gone for good, --force
   - continues each partition with the copy that is kept;
   - deletes all other copies, also those of members that come back later, and rebuilds them;
   - raises versions and fencing tokens far above all that were issued, so that none is issued twice;

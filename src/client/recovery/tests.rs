@@ -177,6 +177,14 @@ fn of_two_voters_one_has_all_that_was_acknowledged() {
 }
 
 #[test]
+fn the_report_names_a_voter_that_answers_without_a_copy() {
+    let survey = survey(vec![(1, vec![replica(0, &[1, 2, 3], (50, 3))]), (2, vec![])]);
+    let text = survey.text(&find(&survey));
+    let is_named = |number| text.contains(&format!("no copy   {}", name(node(number))));
+    assert_eq!([1, 2, 3].map(is_named), [false, true, false], "{text}");
+}
+
+#[test]
 fn the_report_names_copies_missing_members_and_losses() {
     let survey = survey(vec![(1, vec![replica(0, &[1, 2, 3], (50, 3)), replica(1, &[1, 3, 2], (60, 3))])]);
     let findings = find(&survey);

@@ -182,8 +182,7 @@ impl WithoutQuorum {
         let names: Vec<String> = self.voters.iter().map(|node| name(*node)).collect();
         if self.damaged {
             return format!(
-                "  partitions {partitions}: damaged on this node's disk; rebuilt from the other replicas if they are a majority (voters {})",
-                names.join(", ")
+                "  partitions {partitions}: damaged on this node's disk; rebuilt from the other replicas if they are a majority, which `roundtable recover` checks"
             );
         }
         let missing: Vec<String> = self.missing.iter().map(|node| missing_text(*node, members)).collect();

@@ -90,7 +90,7 @@ impl Recover {
         let lost = findings.values().any(|condition| matches!(condition, Outage::Lost { .. }));
         let what = format!("{} cannot serve: nothing was changed", units::partitions(findings.len()));
         match (no_majority, lost) {
-            (true, _) if !self.force => format!("{what}; if the missing members are gone for good: --force"),
+            (true, _) if !self.force => format!("{what}; if the other copies are gone for good: --force"),
             (false, true) if !self.abandon_lost || !self.force => {
                 format!("{what}; if the missing are gone for good: --force --abandon-lost")
             }

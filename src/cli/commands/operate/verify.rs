@@ -56,7 +56,7 @@ impl Command for Verify {
         if !open.is_empty() {
             let message = format!(
                 "a voter gave no answer in these partitions: {}; try again when `roundtable members` shows every node \
-                 alive and steady",
+                 alive and steady, and `roundtable recover` finds nothing to recover",
                 units::ranges(&open)
             );
             return Err(Failure::new(Code::NoQuorum, message));
