@@ -7,7 +7,7 @@
 //!
 //! Each run is a process of its own, with three nodes on disk, their clients, and a bystander that puts and gets a key.
 //! CPU and memory are that process's. Bytes are those of the loopback interface, so keep it quiet, or make a network
-//! namespace. Only for Linux.
+//! namespace. It needs Linux and two idle cores: 4,096 members of pools keep both busy.
 
 #![expect(clippy::print_stdout, reason = "it writes its result to standard output")]
 
