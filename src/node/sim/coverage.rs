@@ -20,6 +20,14 @@ impl Coverage {
         self.count(|feature| feature.occurred_in(report));
     }
 
+    /// Counts all pairs with these features as if they had occurred.
+    #[cfg(test)]
+    pub(super) fn excuse(&mut self, features: &[Feature]) {
+        for pair in pairs().filter(|(a, b)| features.contains(a) || features.contains(b)) {
+            self.runs.entry(pair).or_default();
+        }
+    }
+
     fn count(&mut self, occurred: impl Fn(Feature) -> bool) {
         for pair in pairs().filter(|(a, b)| occurred(*a) && occurred(*b)) {
             *self.runs.entry(pair).or_default() += 1;
@@ -76,6 +84,7 @@ impl fmt::Display for Coverage {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sim::features::UPGRADES;
 
     #[test]
     fn a_pair_is_missing_until_one_run_has_both() {
@@ -99,12 +108,12 @@ mod tests {
     }
 
     #[test]
-    fn eight_forced_scenarios_have_every_possible_pair() {
+    fn two_forced_scenarios_for_each_upgrade_have_every_possible_pair() {
         let mut coverage = Coverage::default();
-        for seed in 0..8 {
+        for seed in 0..2 * UPGRADES.len() as u64 {
             let scenario = coverage.next_scenario(seed).unwrap();
             coverage.count(|feature| scenario.has(feature));
         }
-        assert_eq!(coverage.next_scenario(8), None);
+        assert_eq!(coverage.next_scenario(0), None);
     }
 }

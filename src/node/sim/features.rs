@@ -54,25 +54,17 @@ pub enum Feature {
     Rest,
     /// The swarm begins with the program of level 4, and is upgraded during the faults.
     UpgradeFromFour,
+    /// The swarm begins with the program of level 5, and is upgraded during the faults.
+    UpgradeFromFive,
 }
 
-/// The pairs that no run can have, with the reason. If a seed draws both, it keeps the first.
-const IMPOSSIBLE_PAIRS: [(Feature, Feature, &str); 7] = [
-    (Feature::TwoNodes, Feature::LargeSwarm, "a swarm begins with one number of nodes"),
-    (Feature::UpgradeFromOne, Feature::UpgradeFromTwo, "a swarm begins with one program"),
-    (Feature::UpgradeFromOne, Feature::UpgradeFromThree, "a swarm begins with one program"),
-    (Feature::UpgradeFromTwo, Feature::UpgradeFromThree, "a swarm begins with one program"),
-    (Feature::UpgradeFromOne, Feature::UpgradeFromFour, "a swarm begins with one program"),
-    (Feature::UpgradeFromTwo, Feature::UpgradeFromFour, "a swarm begins with one program"),
-    (Feature::UpgradeFromThree, Feature::UpgradeFromFour, "a swarm begins with one program"),
-];
-
-/// The upgrades, each with the level that it begins at.
-pub(super) const UPGRADES: [(Feature, Level); 4] = [
-    (Feature::UpgradeFromOne, Level::ONE),
-    (Feature::UpgradeFromTwo, Level::TWO),
-    (Feature::UpgradeFromThree, Level::THREE),
-    (Feature::UpgradeFromFour, Level::FOUR),
+/// The upgrade from each older level, the lowest first. A new level doesn't compile without one more.
+pub(super) const UPGRADES: [Feature; Level::LATEST.get() as usize - 1] = [
+    Feature::UpgradeFromOne,
+    Feature::UpgradeFromTwo,
+    Feature::UpgradeFromThree,
+    Feature::UpgradeFromFour,
+    Feature::UpgradeFromFive,
 ];
 
 struct Definition {
@@ -85,7 +77,7 @@ struct Definition {
 
 impl Feature {
     /// All features.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::TwoNodes,
         Self::LargeSwarm,
         Self::Machines,
@@ -102,6 +94,7 @@ impl Feature {
         Self::Shards,
         Self::Rest,
         Self::UpgradeFromFour,
+        Self::UpgradeFromFive,
     ];
 
     const fn definition(self) -> Definition {
@@ -114,6 +107,7 @@ impl Feature {
             Self::UpgradeFromTwo => ("upgrade-from-2", 6, "programs of level 2 replaced"),
             Self::UpgradeFromThree => ("upgrade-from-3", 5, "programs of level 3 replaced"),
             Self::UpgradeFromFour => ("upgrade-from-4", 5, "programs of level 4 replaced"),
+            Self::UpgradeFromFive => ("upgrade-from-5", 4, "programs of level 5 replaced"),
             Self::Growth => ("growth", 2, "splits"),
             Self::Removals => ("removals", 4, "removals"),
             Self::Visitors => ("visitors", 2, "visitors"),
@@ -143,8 +137,18 @@ impl Feature {
 
     /// Why no run can have both features; `None` if a run can.
     pub fn conflict_with(self, other: Self) -> Option<&'static str> {
-        let mut pairs = IMPOSSIBLE_PAIRS.into_iter();
-        pairs.find(|(a, b, _)| (*a, *b) == (self, other) || (*b, *a) == (self, other)).map(|(_, _, why)| why)
+        match (self.min(other), self.max(other)) {
+            (Self::TwoNodes, Self::LargeSwarm) => Some("a swarm begins with one number of nodes"),
+            (a, b) if a != b && UPGRADES.contains(&a) && UPGRADES.contains(&b) => {
+                Some("a swarm begins with one program")
+            }
+            _ => None,
+        }
+    }
+
+    /// The level that the swarm begins at, if this is an upgrade.
+    pub(super) fn upgrades_from(self) -> Option<Level> {
+        (1..).zip(UPGRADES).find(|(_, upgrade)| *upgrade == self).map(|(level, _)| Level(level))
     }
 
     fn is_drawn_by(self, seed: u64) -> bool {
@@ -179,33 +183,24 @@ impl FromStr for Feature {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Scenario {
     pub(super) seed: u64,
-    // Invariant: holds no pair of `IMPOSSIBLE_PAIRS`.
+    // Invariant: no two of them conflict.
     features: BTreeSet<Feature>,
 }
 
 impl Scenario {
-    /// The scenario with the features that the seed draws.
+    /// The scenario with the features that the seed draws. Of two that conflict, it keeps the first.
     pub fn of(seed: u64) -> Self {
-        let mut features: BTreeSet<_> = Feature::ALL.into_iter().filter(|it| it.is_drawn_by(seed)).collect();
-        for (first, second, _) in IMPOSSIBLE_PAIRS {
-            if features.contains(&first) {
-                features.remove(&second);
-            }
-        }
-        Self { seed, features }
+        let drawn: Vec<_> = Feature::ALL.into_iter().rev().filter(|it| it.is_drawn_by(seed)).collect();
+        Self { seed, features: BTreeSet::new() }.with(&drawn)
     }
 
     /// The scenario of this seed, with the features that a planted fault needs.
     #[cfg(any(test, feature = "mutations"))]
     pub fn for_finding(mutation: Mutation, seed: u64) -> Self {
-        // Large swarms, pools and rests take the most time. No planted fault needs level 3 or 4.
-        let quick = Self::of(seed).without(&[
-            Feature::LargeSwarm,
-            Feature::Shards,
-            Feature::Rest,
-            Feature::UpgradeFromThree,
-            Feature::UpgradeFromFour,
-        ]);
+        // Large swarms, pools and rests take the most time. No planted fault needs an upgrade from level 3 or later.
+        let quick = Self::of(seed)
+            .without(&[Feature::LargeSwarm, Feature::Shards, Feature::Rest])
+            .without(&UPGRADES[2..]);
         let plain = Self::of(seed).without(&Feature::ALL);
         match mutation {
             Mutation::IdleCloseIsBreak => quick.with(&[Feature::LargeSwarm]),
@@ -252,7 +247,7 @@ impl Scenario {
 
     /// The level of the old program, if the swarm begins with one.
     pub(super) fn upgrades_from(&self) -> Option<Level> {
-        UPGRADES.into_iter().find(|(feature, _)| self.has(*feature)).map(|(_, level)| level)
+        self.features().find_map(Feature::upgrades_from)
     }
 
     /// The features of the run.
@@ -346,13 +341,20 @@ mod tests {
 
     #[test]
     fn a_forced_feature_replaces_those_that_it_conflicts_with() {
-        for (first, second, _) in IMPOSSIBLE_PAIRS {
+        let pairs = Feature::ALL.into_iter().flat_map(|first| Feature::ALL.map(|second| (first, second)));
+        for (first, second) in pairs.filter(|(first, second)| first.conflict_with(*second).is_some()) {
             for scenario in (0..200).map(Scenario::of) {
                 assert!(!(scenario.has(first) && scenario.has(second)), "{scenario}");
                 let forced = scenario.with(&[second]);
                 assert!(forced.has(second) && !forced.has(first), "{forced}");
             }
         }
+    }
+
+    #[test]
+    fn seeds_draw_an_upgrade_from_every_older_level() {
+        let drawn: BTreeSet<_> = (0..100).filter_map(|seed| Scenario::of(seed).upgrades_from()).collect();
+        assert_eq!(drawn, (1..Level::LATEST.get()).map(Level).collect());
     }
 
     #[test]

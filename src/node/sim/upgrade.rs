@@ -38,7 +38,7 @@ impl World {
             self.count("programs put back");
             self.replace(node, self.released);
         } else if let Some(older) = self.older().into_iter().find(|node| nodes.contains(node)) {
-            if let Some((upgrade, _)) = UPGRADES.into_iter().find(|(_, from)| *from == self.released) {
+            if let Some(upgrade) = UPGRADES.into_iter().find(|it| it.upgrades_from() == Some(self.released)) {
                 self.count(upgrade.evidence());
             }
             self.replace(older, Level::LATEST);

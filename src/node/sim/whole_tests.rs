@@ -2,11 +2,12 @@
 
 use std::io::Write as _;
 
+use super::features::UPGRADES;
 use super::{Coverage, Feature, Options, Report, Scenario};
 use roundtable_core::mutation::{Mutation, search};
 use roundtable_core::seeds::seeds;
 
-/// The most runs that may force features until every pair has occurred. Eight do if every forced feature occurs.
+/// The most runs that may force features until every pair has occurred. Two for each upgrade do if every forced feature occurs.
 const MAX_FORCED_RUNS: u64 = 24;
 
 /// Runs a scenario with few operations, and checks that it violates nothing.
@@ -70,8 +71,20 @@ fn the_same_seed_gives_the_same_run() {
 
 #[test]
 #[ignore = "slow"]
+fn every_pair_of_features_occurs_with_upgrades_from_the_lowest_and_the_highest_level() {
+    let [_, between @ .., _] = UPGRADES;
+    run_all_pairs_except(&between);
+}
+
+#[test]
+#[ignore = "long"]
 fn every_possible_pair_of_features_occurs_and_violates_nothing() {
+    run_all_pairs_except(&[]);
+}
+
+fn run_all_pairs_except(excused: &[Feature]) {
     let (mut coverage, drawn) = (Coverage::default(), seeds(1));
+    coverage.excuse(excused);
     for seed in drawn.clone() {
         coverage.add(&run(&Scenario::of(seed)));
     }
