@@ -1,4 +1,4 @@
-//! Command lines and variables of release 898ac0d. Help, completion and the manual show none of them.
+//! Command lines and variables of the preview. Help, completion and the manual show none of them.
 //!
 //! An old line is rewritten into today's words, and only if it is not valid as it is: no valid line changes its meaning.
 
@@ -12,13 +12,13 @@ use crate::connect::code::has_code;
 use crate::output::render::note;
 use roundtable_core::hidden::Hidden;
 
-/// The variable of `up --join`. In release 898ac0d, clients read it too.
+/// The variable of `up --join`. In the preview, clients read it too.
 const JOIN_VARIABLE: &str = "ROUNDTABLE_JOIN";
 
 /// A word of a command line, with the value that follows it if it is an option that has one.
 type Word<'a> = Vec<&'a std::ffi::OsStr>;
 
-/// Today's form of a command line of 898ac0d; `None` if it has no old words.
+/// Today's form of a command line of the preview; `None` if it has no old words.
 pub(super) fn rewritten(args: &[OsString], definition: &clap::Command) -> Option<Vec<OsString>> {
     let (program, rest) = args.split_first()?;
     let (options, verbatim) = rest.split_at(rest.iter().position(|arg| arg == "--").unwrap_or(rest.len()));

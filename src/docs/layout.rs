@@ -127,8 +127,9 @@ fn each_released_log_target_still_has_messages() {
     let modules = sources.filter(|file| logs(code_of(file))).map(|file| module_of(&file).join("::"));
     let targets: Vec<_> = modules.map(|module| LogTarget::of(&format!("roundtable_{module}"))).collect();
     let lists = [
-        include_str!("../../tests/released/afd3fe5c/log-targets.txt"),
-        include_str!("../../tests/released/cc25e54b/log-targets.txt"),
+        include_str!("../../tests/released/0.1.3/log-targets.txt"),
+        include_str!("../../tests/released/0.1.4/log-targets.txt"),
+        include_str!("../../tests/released/0.1.5/log-targets.txt"),
     ];
     for released in lists.into_iter().flat_map(str::lines) {
         let is_kept = targets.iter().any(|target| target.as_str().starts_with(released));

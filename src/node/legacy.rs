@@ -1,4 +1,4 @@
-//! Rust names of the preview (898ac0d), hidden from the documentation.
+//! Rust names of the preview, hidden from the documentation.
 
 use super::NodeEvent;
 

@@ -54,6 +54,7 @@ mod swarm;
 mod tables;
 #[cfg(feature = "wasm")]
 mod uploaded_programs;
+mod versions;
 #[cfg(feature = "wasm")]
 #[path = "../../src/client/wasm/written.rs"]
 mod written;

@@ -1,7 +1,7 @@
-//! Programs written for the released commits compile. The files in `tests/released` are their examples, and never change.
+//! Programs written for the releases compile. The files in `tests/released` are their examples, and never change.
 //! With the older ones, `interface.rs` uses every public path of its release, and all that was documented: see `.ci/interface`.
 //! `features.rs` adds the paths that need a feature.
-//! `embed` of 898ac0d is missing: the two releases disagree on the type of `Node::ready`.
+//! `embed` of the preview is missing: it disagrees with 0.1.0 on the type of `Node::ready`.
 
 #![allow(dead_code, deprecated, reason = "old programs, compiled and not run")]
 
@@ -17,95 +17,101 @@ use roundtable::id::FencingToken;
 use roundtable::node::{NodeEvent, Visitor, VisitorBuilder};
 
 #[rustfmt::skip]
-#[path = "../released/898ac0d/chat.rs"]
-mod chat_898ac0d;
+#[path = "../released/preview/chat.rs"]
+mod chat_preview;
 #[rustfmt::skip]
-#[path = "../released/898ac0d/sort_file.rs"]
-mod sort_file_898ac0d;
+#[path = "../released/preview/sort_file.rs"]
+mod sort_file_preview;
 #[rustfmt::skip]
-#[path = "../released/898ac0d/word_count.rs"]
-mod word_count_898ac0d;
+#[path = "../released/preview/word_count.rs"]
+mod word_count_preview;
 #[rustfmt::skip]
-#[path = "../released/e20d971/chat.rs"]
-mod chat_e20d971;
+#[path = "../released/0.1.0/chat.rs"]
+mod chat_0_1_0;
 #[rustfmt::skip]
-#[path = "../released/e20d971/embed.rs"]
-mod embed_e20d971;
+#[path = "../released/0.1.0/embed.rs"]
+mod embed_0_1_0;
 #[rustfmt::skip]
-#[path = "../released/e20d971/sort_file.rs"]
-mod sort_file_e20d971;
+#[path = "../released/0.1.0/sort_file.rs"]
+mod sort_file_0_1_0;
 #[rustfmt::skip]
-#[path = "../released/e20d971/word_count.rs"]
-mod word_count_e20d971;
+#[path = "../released/0.1.0/word_count.rs"]
+mod word_count_0_1_0;
 #[rustfmt::skip]
-#[path = "../released/abab7b5/chat.rs"]
-mod chat_abab7b5;
+#[path = "../released/0.1.1/chat.rs"]
+mod chat_0_1_1;
 #[rustfmt::skip]
-#[path = "../released/abab7b5/embed.rs"]
-mod embed_abab7b5;
+#[path = "../released/0.1.1/embed.rs"]
+mod embed_0_1_1;
 #[rustfmt::skip]
-#[path = "../released/abab7b5/interface.rs"]
-mod interface_abab7b5;
+#[path = "../released/0.1.1/interface.rs"]
+mod interface_0_1_1;
 #[rustfmt::skip]
-#[path = "../released/abab7b5/sort_file.rs"]
-mod sort_file_abab7b5;
+#[path = "../released/0.1.1/sort_file.rs"]
+mod sort_file_0_1_1;
 #[rustfmt::skip]
-#[path = "../released/abab7b5/word_count.rs"]
-mod word_count_abab7b5;
+#[path = "../released/0.1.1/word_count.rs"]
+mod word_count_0_1_1;
 #[rustfmt::skip]
-#[path = "../released/acdeed99/chat.rs"]
-mod chat_acdeed99;
+#[path = "../released/0.1.2/chat.rs"]
+mod chat_0_1_2;
 #[rustfmt::skip]
-#[path = "../released/acdeed99/config.rs"]
-mod config_acdeed99;
+#[path = "../released/0.1.2/config.rs"]
+mod config_0_1_2;
 #[rustfmt::skip]
-#[path = "../released/acdeed99/embed.rs"]
-mod embed_acdeed99;
+#[path = "../released/0.1.2/embed.rs"]
+mod embed_0_1_2;
 #[rustfmt::skip]
-#[path = "../released/acdeed99/features.rs"]
-mod features_acdeed99;
+#[path = "../released/0.1.2/features.rs"]
+mod features_0_1_2;
 #[rustfmt::skip]
-#[path = "../released/acdeed99/interface.rs"]
-mod interface_acdeed99;
+#[path = "../released/0.1.2/interface.rs"]
+mod interface_0_1_2;
 #[rustfmt::skip]
-#[path = "../released/acdeed99/queue.rs"]
-mod queue_acdeed99;
+#[path = "../released/0.1.2/queue.rs"]
+mod queue_0_1_2;
 #[rustfmt::skip]
-#[path = "../released/acdeed99/registry.rs"]
-mod registry_acdeed99;
+#[path = "../released/0.1.2/registry.rs"]
+mod registry_0_1_2;
 #[rustfmt::skip]
-#[path = "../released/acdeed99/sort_file.rs"]
-mod sort_file_acdeed99;
+#[path = "../released/0.1.2/sort_file.rs"]
+mod sort_file_0_1_2;
 #[rustfmt::skip]
-#[path = "../released/acdeed99/word_count.rs"]
-mod word_count_acdeed99;
+#[path = "../released/0.1.2/word_count.rs"]
+mod word_count_0_1_2;
 #[rustfmt::skip]
-#[path = "../released/afd3fe5c/chat.rs"]
-mod chat_afd3fe5c;
+#[path = "../released/0.1.3/chat.rs"]
+mod chat_0_1_3;
 #[rustfmt::skip]
-#[path = "../released/afd3fe5c/embed.rs"]
-mod embed_afd3fe5c;
+#[path = "../released/0.1.3/embed.rs"]
+mod embed_0_1_3;
 #[rustfmt::skip]
-#[path = "../released/afd3fe5c/features.rs"]
-mod features_afd3fe5c;
+#[path = "../released/0.1.3/features.rs"]
+mod features_0_1_3;
 #[rustfmt::skip]
-#[path = "../released/afd3fe5c/interface.rs"]
-mod interface_afd3fe5c;
+#[path = "../released/0.1.3/interface.rs"]
+mod interface_0_1_3;
 #[rustfmt::skip]
-#[path = "../released/afd3fe5c/peer.rs"]
-mod peer_afd3fe5c;
+#[path = "../released/0.1.3/peer.rs"]
+mod peer_0_1_3;
 #[rustfmt::skip]
-#[path = "../released/afd3fe5c/shards.rs"]
-mod shards_afd3fe5c;
+#[path = "../released/0.1.3/shards.rs"]
+mod shards_0_1_3;
 #[rustfmt::skip]
-#[path = "../released/cc25e54b/chat.rs"]
-mod chat_cc25e54b;
+#[path = "../released/0.1.4/chat.rs"]
+mod chat_0_1_4;
 #[rustfmt::skip]
-#[path = "../released/cc25e54b/interface.rs"]
-mod interface_cc25e54b;
+#[path = "../released/0.1.4/interface.rs"]
+mod interface_0_1_4;
 #[rustfmt::skip]
-#[path = "../released/cc25e54b/shards.rs"]
-mod shards_cc25e54b;
+#[path = "../released/0.1.4/shards.rs"]
+mod shards_0_1_4;
+#[rustfmt::skip]
+#[path = "../released/0.1.5/chat.rs"]
+mod chat_0_1_5;
+#[rustfmt::skip]
+#[path = "../released/0.1.5/interface.rs"]
+mod interface_0_1_5;
 
 async fn ship(builder: VisitorBuilder) -> Result<Option<PlaceView>, Box<dyn std::error::Error>> {
     let visitor: Visitor = builder.connect().await?;

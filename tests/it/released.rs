@@ -18,21 +18,8 @@ use roundtable::wire::{GetPolicy, decode};
 use super::first_format::copy;
 use super::redis::{Redis, serve};
 use super::swarm::{client_of, machine, on, start};
+use super::versions::Release;
 
-const RELEASED: [&str; 6] = ["898ac0d", "e20d971", "abab7b5", "acdeed99", "afd3fe5c", "cc25e54b"];
-/// The folders with a data directory, each with its level and its number of partitions.
-const DIRECTORIES: [(&str, u8, usize); 10] = [
-    ("898ac0d", 1, 2),
-    ("e20d971", 1, 2),
-    ("abab7b5", 2, 2),
-    ("abab7b5/grown", 2, 4),
-    ("acdeed99", 3, 2),
-    ("acdeed99/grown", 3, 4),
-    ("afd3fe5c", 4, 2),
-    ("afd3fe5c/grown", 4, 4),
-    ("cc25e54b", 5, 2),
-    ("cc25e54b/grown", 5, 4),
-];
 /// How the entry of a collection begins.
 const ENVELOPE: [u8; 5] = [u8::MAX; 5];
 
@@ -43,17 +30,26 @@ enum Source {
     Backup,
 }
 
-fn level_of(commit: &str) -> u8 {
-    DIRECTORIES.iter().find(|(folder, ..)| *folder == commit).unwrap().1
+/// The folders with a data directory, each with its level and its number of partitions.
+fn directories() -> impl Iterator<Item = (String, u8, usize)> {
+    Release::all().flat_map(|Release { version, level }| {
+        // Growth came with level 2.
+        let grown = (level >= 2).then(|| (format!("{version}/grown"), level, 4));
+        std::iter::once((version.to_owned(), level, 2)).chain(grown)
+    })
 }
 
-fn fixture(commit: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/released").join(commit)
+fn level_of(folder: &str) -> u8 {
+    directories().find(|(name, ..)| name == folder).unwrap().1
 }
 
-/// The snapshot that a commit took of each partition at the end of its log, and the index there.
-fn snapshots(commit: &str) -> BTreeMap<PartitionId, (u64, Vec<u8>)> {
-    let paths = fs::read_dir(fixture(commit)).unwrap().map(|file| file.unwrap().path());
+fn fixture(folder: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/released").join(folder)
+}
+
+/// The snapshot that a release took of each partition at the end of its log, and the index there.
+fn snapshots(folder: &str) -> BTreeMap<PartitionId, (u64, Vec<u8>)> {
+    let paths = fs::read_dir(fixture(folder)).unwrap().map(|file| file.unwrap().path());
     let snapshot = |path: PathBuf| {
         let (partition, index) = path.file_name()?.to_str()?.strip_suffix(".state")?.split_once('-')?;
         Some((PartitionId(partition.parse().ok()?), (index.parse().ok()?, fs::read(&path).ok()?)))
@@ -75,10 +71,10 @@ fn replayed(dir: &Path, partition: PartitionId, last: u64) -> StateMachine {
     state
 }
 
-/// Checks that a node has the keys of a commit, with their kinds, times to live and fences.
-async fn assert_has_the_keys(node: &Node, commit: &str, source: Source) {
+/// Checks that a node has the keys of a release, with their kinds, times to live and fences.
+async fn assert_has_the_keys(node: &Node, folder: &str, source: Source) {
     let mut expected = BTreeMap::new();
-    for (_, snapshot) in snapshots(commit).into_values() {
+    for (_, snapshot) in snapshots(folder).into_values() {
         let all = Query::Scan { prefix: Vec::new(), after: Vec::new(), limit: 1000 };
         let Answer::Page { entries, .. } = StateMachine::restore(&snapshot).unwrap().query(&all) else {
             panic!()
@@ -87,9 +83,9 @@ async fn assert_has_the_keys(node: &Node, commit: &str, source: Source) {
     }
     let client = client_of(node);
     let mut found = BTreeMap::new();
-    if level_of(commit) >= 2 {
+    if level_of(folder) >= 2 {
         // Only Redis clients read collections, so a scan fails. Their answers also count the keys.
-        assert_has_the_collections_and_databases(node, commit, source).await;
+        assert_has_the_collections_and_databases(node, folder, source).await;
         expected.retain(|_, entry| !entry.value.starts_with(&ENVELOPE));
         for key in expected.keys() {
             found.extend(client.get(key.clone()).await.unwrap().map(|entry| (key.clone(), entry)));
@@ -101,21 +97,21 @@ async fn assert_has_the_keys(node: &Node, commit: &str, source: Source) {
         // A restore leaves registered keys out.
         expected.retain(|key, _| !key.starts_with(b"registered/"));
     }
-    assert!(found.keys().eq(expected.keys()), "{commit}: {found:?}");
+    assert!(found.keys().eq(expected.keys()), "{folder}: {found:?}");
     for ((key, found), expected) in found.iter().zip(expected.values()) {
         let shown =
             |entry: &roundtable::client::Entry| (entry.value.clone(), entry.kind, entry.ttl_ms.is_some());
-        assert_eq!(shown(found), shown(expected), "{commit}: {}", key.escape_ascii());
+        assert_eq!(shown(found), shown(expected), "{folder}: {}", key.escape_ascii());
     }
     let named = |prefix: &str| found.iter().find(|(key, _)| key.starts_with(prefix.as_bytes()));
-    let counter: &[u8] = if commit == "898ac0d" { b"9" } else { b"007" };
+    let counter: &[u8] = if folder == "preview" { b"9" } else { b"007" };
     assert_eq!(named("counter 007/").unwrap().1.value, counter);
     let late = client.put_fenced(named("fenced/").unwrap().0.clone(), "", FencingToken(19)).await;
     assert_eq!(late, Err(Error::Fenced { current: FencingToken(20) }));
 }
 
-/// Checks that a Redis client gets the answers that the commit gave.
-async fn assert_has_the_collections_and_databases(node: &Node, commit: &str, source: Source) {
+/// Checks that a Redis client gets the answers that the release gave.
+async fn assert_has_the_collections_and_databases(node: &Node, folder: &str, source: Source) {
     let server = serve(node).await;
     let mut redis = Redis::connect(&server.address().to_string()).await;
     redis.send(&(fs::read_to_string(fixture("reads.txt")).unwrap() + "QUIT\n")).await;
@@ -123,9 +119,9 @@ async fn assert_has_the_collections_and_databases(node: &Node, commit: &str, sou
     while let Some(line) = redis.line().await {
         answers += &(line + "\n");
     }
-    let file = if source == Source::Backup && level_of(commit) >= 3 { "restored.txt" } else { "answers.txt" };
-    let expected = fs::read_to_string(fixture(commit.trim_end_matches("/grown")).join(file)).unwrap();
-    assert_eq!(answers, expected, "{commit}");
+    let file = if source == Source::Backup && level_of(folder) >= 3 { "restored.txt" } else { "answers.txt" };
+    let expected = fs::read_to_string(fixture(folder.trim_end_matches("/grown")).join(file)).unwrap();
+    assert_eq!(answers, expected, "{folder}");
 }
 
 /// From level 3 on, the swarm keeps five replicas, and has removed a node.
@@ -142,18 +138,18 @@ fn assert_has_format(dir: &Path, level: u8) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_log_of_each_release_gives_the_whole_state_that_it_gave_then() {
-    for (commit, level, partitions) in DIRECTORIES {
-        assert_eq!(snapshots(commit).len(), partitions);
+    for (ref folder, level, partitions) in directories() {
+        assert_eq!(snapshots(folder).len(), partitions);
         let machine = machine();
         let dir = machine.path().join("data");
-        copy(&fixture(commit).join("data"), &dir);
+        copy(&fixture(folder).join("data"), &dir);
         // The second start finds what the first has left.
         for _ in 0..2 {
             start(on(&machine).data_dir(&dir)).await.stop().await;
-            for (partition, (last, snapshot)) in snapshots(commit) {
+            for (partition, (last, snapshot)) in snapshots(folder) {
                 let state = replayed(&dir, partition, last);
-                assert_eq!(state, StateMachine::restore(&snapshot).unwrap(), "{commit}, {partition:?}");
-                assert!(commit == "898ac0d" || state.snapshot() == snapshot, "{commit} can't read it");
+                assert_eq!(state, StateMachine::restore(&snapshot).unwrap(), "{folder}, {partition:?}");
+                assert!(folder == "preview" || state.snapshot() == snapshot, "{folder} can't read it");
             }
         }
         assert_has_format(&dir, level);
@@ -162,23 +158,36 @@ async fn the_log_of_each_release_gives_the_whole_state_that_it_gave_then() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_backup_of_each_release_is_restored_whole() {
-    for commit in RELEASED {
+    for Release { version: folder, .. } in Release::all() {
         let machine = machine();
         let node = start(on(&machine).partitions(3)).await;
-        let mut backup = Cursor::new(fs::read(fixture(commit).join("backup")).unwrap());
+        let mut backup = Cursor::new(fs::read(fixture(folder).join("backup")).unwrap());
         client_of(&node).restore(&mut backup, |_| {}).await.unwrap();
-        assert_has_the_keys(&node, commit, Source::Backup).await;
+        assert_has_the_keys(&node, folder, Source::Backup).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_tickets_in_the_backup_of_each_release_are_restored() {
+    for release in Release::all().filter(|release| release.level >= 6) {
+        let machine = machine();
+        let node = start(on(&machine).partitions(1)).await;
+        let client = client_of(&node);
+        let mut backup = Cursor::new(fs::read(fixture(release.version).join("backup-with-ticket")).unwrap());
+        let restored = client.restore(&mut backup, |_| {}).await.unwrap();
+        let tickets = client.restore_tickets(&restored).await.unwrap().tickets;
+        assert_eq!(tickets.values().map(|grant| &grant.note).collect::<Vec<_>>(), ["a note"]);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_directory_of_each_release_is_upgraded_and_keeps_its_keys() {
-    for (commit, level, partitions) in DIRECTORIES {
+    for (ref folder, level, partitions) in directories() {
         let machine = machine();
         let dir = machine.path().join("data");
-        copy(&fixture(commit).join("data"), &dir);
+        copy(&fixture(folder).join("data"), &dir);
         let node = start(on(&machine).data_dir(&dir)).await;
-        assert_has_the_keys(&node, commit, Source::Directory).await;
+        assert_has_the_keys(&node, folder, Source::Directory).await;
         let client = client_of(&node);
         for (key, entry) in client.scan("outside/").try_collect::<Vec<_>>().await.unwrap() {
             let next_day = FencingToken(1_700_086_400_000);
@@ -196,7 +205,7 @@ async fn the_directory_of_each_release_is_upgraded_and_keeps_its_keys() {
         let client = client_of(&node);
         assert_eq!(client.get("new").await.unwrap().unwrap().value, b"007");
         client.delete("new").await.unwrap();
-        assert_has_the_keys(&node, commit, Source::Directory).await;
+        assert_has_the_keys(&node, folder, Source::Directory).await;
         assert_has_the_policy(&node, level).await;
         assert!(client.upgrade_status().await.unwrap().is_finished());
         assert_eq!(client.view().await.unwrap().leaders.len(), partitions);

@@ -1,4 +1,4 @@
-//! JSON keys of release 898ac0d. The manual shows none of them.
+//! JSON keys of the preview. The manual shows none of them.
 
 use serde_json::Value;
 

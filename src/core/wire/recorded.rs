@@ -20,7 +20,7 @@ fn encoded<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) -> St
     data_encoding::HEXLOWER.encode(&bytes)
 }
 
-/// Each line of the file has a value as e20d971 encodes and prints it. Together they have the variants of every enum.
+/// Each line of the file has a value as 0.1.0 encodes and prints it. Together they have the variants of every enum.
 #[test]
 fn every_released_variant_keeps_its_encoding_and_its_level() {
     fn read<T: Serialize + DeserializeOwned + PartialEq + Debug>(hex: &str, printed: &str) -> T {
@@ -29,7 +29,7 @@ fn every_released_variant_keeps_its_encoding_and_its_level() {
         assert_eq!((format!("{value:?}").as_str(), encoded(&value).as_str()), (printed, hex));
         value
     }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/released/e20d971/wire.txt");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/released/0.1.0/wire.txt");
     for line in std::fs::read_to_string(path).unwrap().lines() {
         match line.splitn(3, ' ').collect::<Vec<_>>()[..] {
             ["request", hex, printed] => {

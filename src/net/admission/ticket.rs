@@ -49,7 +49,7 @@ struct Content {
 }
 
 impl Content {
-    /// Reads today's layout, or else that of release 898ac0d, whose tickets were all for members.
+    /// Reads today's layout, or else that of the preview, whose tickets were all for members.
     fn decode(bytes: &[u8]) -> Result<Self, codec::DecodeError> {
         codec::decode(bytes).or_else(|_| {
             let (name, secret, addresses) = codec::decode(bytes)?;

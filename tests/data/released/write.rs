@@ -3,7 +3,7 @@
 
 use std::io::Cursor;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,6 +25,9 @@ const LONG: Option<u64> = Some(100 * 365 * 24 * 3_600_000);
 /// Commands of a Redis client, one in each line.
 const WRITES: &str = include_str!("writes.txt");
 const READS: &str = include_str!("reads.txt");
+
+/// The clock of the first partition, after its restore has begun a generation.
+static HOME: OnceLock<HomeClock> = OnceLock::new();
 
 struct Deaf;
 
@@ -111,7 +114,8 @@ impl Writer {
 }
 
 fn id(random: u64) -> TransactionId {
-    TransactionId { expiry: PartitionTime(30_000), home: PartitionId(0), generation: 0, random }
+    let generation = HOME.get().unwrap().generation;
+    TransactionId { expiry: PartitionTime(30_000), home: PartitionId(0), generation, random }
 }
 
 /// `name/N`, with the first number that puts it into the partition.
@@ -154,6 +158,8 @@ async fn seals_and_imports(writer: &mut Writer) {
     let items = vec![Imported::End { from: SwarmId(2 << 64) }];
     let reply = writer.send(Operation::Import { backup: 9, number: 1, items }).await;
     assert!(matches!(reply, Reply::Imported { state } if state.continues(SwarmId(2 << 64))), "{reply:?}");
+    // The leader has added `Imported::Generation` to the first part.
+    assert_eq!(writer.send(Operation::EndLockDelay).await, Reply::Advanced);
 }
 
 async fn keys(writer: &mut Writer) {
@@ -285,6 +291,9 @@ async fn start_with_an_aged_transaction(to: &Path) -> (Node, Writer) {
     let mut writer = Writer::connect(&node, 0).await;
     // Only an empty partition accepts these.
     seals_and_imports(&mut writer).await;
+    let home = node.client().map().await.unwrap().place_of(&key("home"));
+    let Ok(Answer::HomeClock(clock)) = node.client().read_at(home, Query::HomeClock).await else { panic!() };
+    HOME.set(clock).unwrap();
     let lock = writer.stage(0, id(10), "aged", LONG).await;
     node.stop().await;
     tokio::time::sleep(Duration::from_secs(3)).await;
@@ -376,7 +385,9 @@ async fn contenders(writer: &mut Writer) {
     for is_held in [true, false] {
         let conditions = vec![(key("contended").into(), Condition::Holding(token))];
         let changes = vec![(key("under a lock").into(), Change::Increment { by: 1 })];
-        let reply = writer.send(Operation::Transact { part: Part { conditions, changes } }).await;
+        let mut part = Part { conditions, changes };
+        part.add_fence(token);
+        let reply = writer.send(Operation::Transact { part }).await;
         assert_eq!(matches!(reply, Reply::Transaction(Transacted::Committed { .. })), is_held, "{reply:?}");
         writer.send(Operation::Release { name: key("contended"), claim: claim(41) }).await;
     }
@@ -396,6 +407,17 @@ async fn restored(backup: Vec<u8>) -> String {
     node.ready().await;
     node.client().restore(&mut Cursor::new(backup), |_| {}).await.unwrap();
     redis(&node, READS).await
+}
+
+/// An open swarm has no tickets, so this is the backup of another.
+async fn backup_with_ticket() -> Vec<u8> {
+    let node = Node::builder().port(0).without_runtime_directory().secret(roundtable::net::Secret::random());
+    let node = node.partitions(1).start().await.unwrap();
+    node.ready().await;
+    node.client().issue_ticket(roundtable::access::Rights::Admin, "a note").await.unwrap();
+    let mut backup = Vec::new();
+    node.client().backup(&mut backup, |_| {}).await.unwrap();
+    backup
 }
 
 /// Sends commands to a node as a Redis client, and returns the answers.
@@ -466,6 +488,7 @@ async fn main() {
     node.client().backup(&mut backup, |_| {}).await.unwrap();
     std::fs::write(to.join("backup"), &backup).unwrap();
     std::fs::write(to.join("restored.txt"), restored(backup).await).unwrap();
+    std::fs::write(to.join("backup-with-ticket"), backup_with_ticket().await).unwrap();
     writer.to(1, open).await;
     writer.stage(1, id(13), "open", LONG).await;
     finish(node, &to).await;

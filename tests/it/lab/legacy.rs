@@ -1,4 +1,4 @@
-//! Scripts written for release 898ac0d, against a real node.
+//! Scripts written for the preview, against a real node.
 
 use super::Lab;
 

@@ -14,9 +14,9 @@ fn subscribe(lab: &Lab, program: &Path, name: &str) -> Process {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "long"]
 fn old_and_new_clients_hear_each_other_through_an_upgrade_from_level_3() {
-    let Some(old) = released("acdeed99") else { return };
+    let Some(old) = released("0.1.2") else { return };
     let Some(mut lab) = Lab::bridge(2) else { return };
     for node in 0..2 {
         lab.programs.insert(node, old.clone());

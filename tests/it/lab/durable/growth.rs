@@ -39,7 +39,7 @@ fn judge(lab: &Lab, history: &History, host: usize, join: &[String]) {
 #[test]
 #[ignore = "slow"]
 fn a_swarm_grows_under_new_and_released_clients_and_is_the_same_after_a_crash() {
-    let Some(old) = released("e20d971") else { return };
+    let Some(old) = released("0.1.0") else { return };
     let Some((mut lab, mut load)) = under_load("2") else { return };
     let mut bank = lab.load(lab.client_hosts()[1], &lab.addresses(), 2, Work::Bank);
     let old_command = |lab: &Lab, words: &[&str]| {

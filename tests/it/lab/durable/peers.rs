@@ -87,28 +87,36 @@ fn up_continues_with_its_data_beside_a_member_without_any() {
 
 #[test]
 #[ignore = "slow"]
-fn released_nodes_never_hear_of_a_member_without_data() {
-    for commit in ["e20d971", "abab7b5"] {
-        let Some((old, mut lab)) = super::upgrade::released(commit).zip(Lab::bridge(2)) else { return };
-        lab.programs.insert(0, old);
-        lab.up_durable_with(0, &SMALL);
-        lab.ready(0);
-        lab.up(1, &[&FLAGS[..], &["--weight", "0"]].concat());
-        lab.says(1, "holds no data");
-        lab.writes_and_reads(1, "through it");
-        assert_eq!(lab.members(0).expect("members").members.len(), 1, "{commit}");
+fn nodes_of_level_1_never_hear_of_a_member_without_data() {
+    never_hears_of_a_member_without_data("0.1.0");
+}
 
-        lab.stop(0);
-        lab.programs.clear();
-        lab.up_durable_with(0, &SMALL);
-        lab.ready(0);
-        within(LIMIT, "the upgrade is finished", || {
-            (lab.cli(0, &["upgrade", "finish"]).code == Some(0)).then_some(())
-        });
-        lab.members_show(0, "no data");
-        lab.kill(1);
-        lab.writes_and_reads(0, "without it");
-    }
+#[test]
+#[ignore = "long"]
+fn nodes_of_level_2_never_hear_of_a_member_without_data() {
+    never_hears_of_a_member_without_data("0.1.1");
+}
+
+fn never_hears_of_a_member_without_data(version: &str) {
+    let Some((old, mut lab)) = super::upgrade::released(version).zip(Lab::bridge(2)) else { return };
+    lab.programs.insert(0, old);
+    lab.up_durable_with(0, &SMALL);
+    lab.ready(0);
+    lab.up(1, &[&FLAGS[..], &["--weight", "0"]].concat());
+    lab.says(1, "holds no data");
+    lab.writes_and_reads(1, "through it");
+    assert_eq!(lab.members(0).expect("members").members.len(), 1);
+
+    lab.stop(0);
+    lab.programs.clear();
+    lab.up_durable_with(0, &SMALL);
+    lab.ready(0);
+    within(LIMIT, "the upgrade is finished", || {
+        (lab.cli(0, &["upgrade", "finish"]).code == Some(0)).then_some(())
+    });
+    lab.members_show(0, "no data");
+    lab.kill(1);
+    lab.writes_and_reads(0, "without it");
 }
 
 #[test]

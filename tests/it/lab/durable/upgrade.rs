@@ -11,8 +11,9 @@ use serde_json::json;
 use super::super::judge::History;
 use super::super::load::{Load, Work};
 use super::{FLAGS, LIMIT, Lab, now, setting, within};
-use crate::lab::{Said, measured};
+use crate::lab::{Said, measured, say};
 use crate::skip::skip;
+use crate::versions::Release;
 
 const NODES: usize = 3;
 /// Operations between one step and the next.
@@ -23,13 +24,13 @@ const PAUSE_LIMIT: Duration = Duration::from_millis(500);
 /// The level of the program under test.
 const NEW: u64 = Level::LATEST.get() as u64;
 
-/// The program of a released commit.
-pub(super) fn released(commit: &str) -> Option<PathBuf> {
+/// The program of a release. A slow test may ask only for the oldest or the newest.
+pub(super) fn released(version: &str) -> Option<PathBuf> {
     let directory = setting("ROUNDTABLE_RELEASED");
     if directory.is_none() {
         skip("ROUNDTABLE_RELEASED is not set; `.ci/released` builds the released programs");
     }
-    Some(Path::new(&directory?).join(commit).join("bin/roundtable"))
+    Some(Path::new(&directory?).join(version).join("bin/roundtable"))
 }
 
 /// Every file of a directory, with its contents.
@@ -53,8 +54,9 @@ struct Upgrade {
 }
 
 impl Upgrade {
-    fn begin(commit: &str) -> Option<Self> {
-        let old = released(commit)?;
+    fn begin(version: &str) -> Option<Self> {
+        let old = released(version)?;
+        say(&format!("an upgrade from {version}"));
         let mut lab = Lab::bridge(NODES + 1)?;
         for node in 0..NODES {
             lab.programs.insert(node, old.clone());
@@ -130,58 +132,25 @@ impl Upgrade {
 
 #[test]
 #[ignore = "slow"]
-fn from_level_1_nodes_are_replaced_put_back_replaced_and_finished_without_a_failed_operation() {
-    replace_put_back_replace_and_finish(
-        "e20d971",
-        1,
-        "it speaks protocol version 16, this program speaks version 15",
-    );
+fn from_the_oldest_release_nodes_are_replaced_put_back_and_finished_without_a_failed_operation() {
+    replace_put_back_replace_and_finish(Release::oldest());
 }
 
 #[test]
 #[ignore = "slow"]
-fn from_level_2_nodes_are_replaced_put_back_replaced_and_finished_without_a_failed_operation() {
-    replace_put_back_replace_and_finish(
-        "abab7b5",
-        2,
-        &format!("one has level 2, and the other's swarm is at level {NEW}"),
-    );
+fn from_the_newest_release_nodes_are_replaced_put_back_and_finished_without_a_failed_operation() {
+    replace_put_back_replace_and_finish(Release::newest());
 }
 
 #[test]
-#[ignore = "slow"]
-fn from_level_3_nodes_are_replaced_put_back_replaced_and_finished_without_a_failed_operation() {
-    replace_put_back_replace_and_finish(
-        "acdeed99",
-        3,
-        &format!("one has level 3, and the other's swarm is at level {NEW}"),
-    );
+#[ignore = "long"]
+fn from_each_other_release_nodes_are_replaced_put_back_and_finished_without_a_failed_operation() {
+    Release::between().for_each(replace_put_back_replace_and_finish);
 }
 
-#[test]
-#[ignore = "slow"]
-fn from_level_4_nodes_are_replaced_put_back_replaced_and_finished_without_a_failed_operation() {
-    replace_put_back_replace_and_finish(
-        "afd3fe5c",
-        4,
-        &format!("one has level 4, and the other's swarm is at level {NEW}"),
-    );
-}
-
-#[test]
-#[ignore = "slow"]
-fn from_level_5_nodes_are_replaced_put_back_replaced_and_finished_without_a_failed_operation() {
-    replace_put_back_replace_and_finish(
-        "cc25e54b",
-        5,
-        &format!("one has level 5, and the other's swarm is at level {NEW}"),
-    );
-}
-
-/// The program of this commit has this level. If that is lower than the new one, the finished swarm keeps the program
-/// out, and it says `refusal`.
-fn replace_put_back_replace_and_finish(commit: &str, level: u64, refusal: &str) {
-    let Some(mut upgrade) = Upgrade::begin(commit) else { return };
+fn replace_put_back_replace_and_finish(release: Release) {
+    let Some(mut upgrade) = Upgrade::begin(release.version) else { return };
+    let level = u64::from(release.level);
     let begin = now();
     upgrade.replace(0, false);
     upgrade.assert_levels(level, &[level, level, NEW]);
@@ -227,16 +196,20 @@ fn replace_put_back_replace_and_finish(commit: &str, level: u64, refusal: &str) 
     history.assert_no_error();
     measured("the longest operation in a rolling upgrade", history.slowest_since(begin).0, PAUSE_LIMIT);
     if level < NEW {
-        assert_is_kept_out(lab, old, level, refusal);
+        assert_is_kept_out(lab, old, level);
     }
 }
 
 /// Checks that the old program neither joins the finished swarm, nor uses one of its directories.
-fn assert_is_kept_out(mut lab: Lab, old: PathBuf, level: u64, refusal: &str) {
+fn assert_is_kept_out(mut lab: Lab, old: PathBuf, level: u64) {
+    let refusal = match level {
+        1 => "it speaks protocol version 16, this program speaks version 15".to_owned(),
+        _ => format!("one has level {level}, and the other's swarm is at level {NEW}"),
+    };
     lab.programs.insert(NODES, old.clone());
     let first = lab.addresses().remove(0);
     lab.up(NODES, &["--lan", "--open", "--join", &first]);
-    lab.says(NODES, refusal);
+    lab.says(NODES, &refusal);
     lab.says(0, "the versions of the two programs differ");
 
     lab.stop(2);
@@ -249,37 +222,26 @@ fn assert_is_kept_out(mut lab: Lab, old: PathBuf, level: u64, refusal: &str) {
 }
 
 #[test]
-#[ignore = "long"]
-fn from_level_1_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
-    upgrade_with_faults("e20d971", 1);
-}
-
-#[test]
-#[ignore = "long"]
-fn from_level_2_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
-    upgrade_with_faults("abab7b5", 2);
-}
-
-#[test]
-#[ignore = "long"]
-fn from_level_3_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
-    upgrade_with_faults("acdeed99", 3);
+#[ignore = "slow"]
+fn from_the_oldest_release_an_upgrade_survives_kills_snapshots_both_ways_and_a_crash_in_the_finish() {
+    upgrade_with_faults(Release::oldest());
 }
 
 #[test]
 #[ignore = "slow"]
-fn from_level_4_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
-    upgrade_with_faults("afd3fe5c", 4);
+fn from_the_newest_release_an_upgrade_survives_kills_snapshots_both_ways_and_a_crash_in_the_finish() {
+    upgrade_with_faults(Release::newest());
 }
 
 #[test]
-#[ignore = "slow"]
-fn from_level_5_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
-    upgrade_with_faults("cc25e54b", 5);
+#[ignore = "long"]
+fn from_each_other_release_an_upgrade_survives_kills_snapshots_both_ways_and_a_crash_in_the_finish() {
+    Release::between().for_each(upgrade_with_faults);
 }
 
-fn upgrade_with_faults(commit: &str, level: u64) {
-    let Some(mut upgrade) = Upgrade::begin(commit) else { return };
+fn upgrade_with_faults(release: Release) {
+    let Some(mut upgrade) = Upgrade::begin(release.version) else { return };
+    let level = u64::from(release.level);
     // A new node gets its replicas as snapshots: from old leaders, then from new ones, to an old program.
     upgrade.start(NODES, false);
     for node in 0..NODES {
@@ -320,7 +282,7 @@ fn upgrade_with_faults(commit: &str, level: u64) {
 #[test]
 #[ignore = "slow"]
 fn an_empty_swarm_of_the_new_program_dissolves_into_an_old_one() {
-    let Some(old) = released("e20d971") else { return };
+    let Some(old) = released("0.1.0") else { return };
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.cut(&[0], &[1]);
     lab.programs.insert(0, old.clone());
@@ -346,7 +308,7 @@ fn an_empty_swarm_of_the_new_program_dissolves_into_an_old_one() {
 #[test]
 #[ignore = "slow"]
 fn blocks_move_apart_after_the_finish_and_old_clients_find_them() {
-    let Some(old) = released("e20d971") else { return };
+    let Some(old) = released("0.1.0") else { return };
     let Some(mut lab) = Lab::bridge(6) else { return };
     let start = |lab: &mut Lab, node: usize| {
         lab.up_durable_with(node, &[&FLAGS[..], &["--zone", ["a", "b", "c"][node / 2]]].concat());
@@ -378,9 +340,9 @@ fn blocks_move_apart_after_the_finish_and_old_clients_find_them() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "long"]
 fn a_released_program_restores_and_is_told_why_its_backup_must_wait_for_the_lock_delay() {
-    let Some(old) = released("cc25e54b") else { return };
+    let Some(old) = released("0.1.4") else { return };
     let mut lab = Lab::this_machine();
     let file = lab.file("old.rtb").display().to_string();
     let old_cli = |lab: &Lab, words: &[&str]| {

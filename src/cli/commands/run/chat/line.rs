@@ -231,7 +231,7 @@ pub(super) fn parse_typed(line: &str, commands: &[&str]) -> Result<ChatInput, St
     parse(line)
 }
 
-/// The commands of release 898ac0d, which `/help` doesn't list.
+/// The commands of the preview, which `/help` doesn't list.
 fn legacy(name: &str, words: &[&str]) -> Option<Result<ChatInput, String>> {
     match (name, words) {
         ("cas", &[key, expected, value]) => {

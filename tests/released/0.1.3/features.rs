@@ -1,4 +1,4 @@
-//! The public paths that only a feature adds, beyond those of acdeed99. It never changes.
+//! The public paths that only a feature adds, beyond those of 0.1.2. It never changes.
 
 #![allow(unused_imports, reason = "that they resolve is the test")]
 
