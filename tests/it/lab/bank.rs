@@ -10,7 +10,7 @@ use roundtable::client::{Client, Error, TransactionError};
 use roundtable::net::Net;
 
 use super::faults::{Fault, seeded};
-use super::load::Work;
+use super::load::{Pace, Work};
 use super::{Lab, rounds};
 
 const ACCOUNTS: u32 = 20;
@@ -31,7 +31,13 @@ async fn open(client: &Client<Net>) {
 }
 
 /// Moves money until it is told to stop, and calls `moved` after each transfer. Looks at all accounts now and then.
-pub(super) async fn work(client: &Client<Net>, name: u32, stopped: &AtomicBool, mut moved: impl FnMut()) {
+pub(super) async fn work(
+    client: &Client<Net>,
+    name: u32,
+    stopped: &AtomicBool,
+    pace: &Pace,
+    mut moved: impl FnMut(),
+) {
     open(client).await;
     let mut rng = StdRng::seed_from_u64(u64::from(name));
     let own = format!("transfers/{name}");
@@ -50,6 +56,7 @@ pub(super) async fn work(client: &Client<Net>, name: u32, stopped: &AtomicBool, 
             Err(error) => panic!("a transfer failed: {error}"),
         }
         moved();
+        pace.pause().await;
     }
     assert_total(client).await;
     let done = client.increment(own, 0).await.expect("a number");

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
 use super::process::Process;
-use super::{LIMIT, Lab, now, within};
+use super::{LIMIT, Lab, is_strict, now, since, within};
 use crate::checker::{Op, Ret};
 
 /// The variable with the plan of a worker.
@@ -34,8 +34,12 @@ const DEADLINE: Duration = Duration::from_secs(60);
 const SHORT_DEADLINE: Duration = Duration::from_secs(15);
 /// Number of keys: enough for a few in each partition.
 pub(super) const KEYS: u32 = 160;
-/// Pause between two operations of a client: a steady load, not the machine's limit.
-const PACE: Duration = Duration::from_millis(4);
+/// Pause between two operations of a client while its test counts them, and always if the lab is strict.
+const FULL_PACE: Duration = Duration::from_millis(4);
+/// The full pace lasts this much longer, so that a fault right after the count meets it.
+const FULL_PACE_FOR: Duration = Duration::from_secs(1);
+/// The pause at other times, which leaves the processors to other tests.
+const EASY_PACE: Duration = Duration::from_millis(80);
 /// Size of the values that [`Work::Fill`] writes.
 pub(super) const FILLED_BYTES: usize = 100;
 /// Concurrent writes of [`Work::Fill`].
@@ -73,6 +77,7 @@ struct Plan {
     clients: usize,
     first_client: u32,
     patience: Patience,
+    is_strict: bool,
 }
 
 /// How long clients wait for a quorum.
@@ -171,6 +176,7 @@ impl Lab {
             clients,
             first_client: number * CLIENT_NUMBERS,
             patience,
+            is_strict: is_strict(),
         };
         let program = std::env::current_exe().expect("a program");
         let mut command = self.command(host, &program);
@@ -218,6 +224,7 @@ impl Load {
         history.seek(SeekFrom::End(0)).expect("a history");
         let mut count = 0;
         within(LIMIT, "the load goes on", || {
+            self.process.nudge();
             let has_ended = self.process.try_ended().is_some();
             let mut more = Vec::new();
             history.read_to_end(&mut more).expect("a history");
@@ -254,19 +261,37 @@ fn worker() {
     let Some(plan) = super::setting(PLAN) else { return };
     let plan: Plan = serde_json::from_str(&plan).expect("a plan");
     let stopped = Arc::new(AtomicBool::new(false));
+    let pace = Arc::new(Pace { is_strict: plan.is_strict, counted_at: Mutex::new(now()) });
     if matches!(plan.work, Work::Mixed | Work::Reads | Work::Bank) {
-        let stopped = Arc::clone(&stopped);
+        let (stopped, pace) = (Arc::clone(&stopped), Arc::clone(&pace));
         // It stops at the end of its input, and so when the test that started it ends.
         std::thread::spawn(move || {
-            drop(std::io::stdin().read_to_end(&mut Vec::new()));
+            for _ in std::io::stdin().lines().map_while(Result::ok) {
+                *pace.counted_at.lock().unwrap() = now();
+            }
             stopped.store(true, Ordering::Relaxed);
         });
     }
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    runtime.block_on(work(&plan, &stopped));
+    runtime.block_on(work(&plan, &stopped, pace));
 }
 
-async fn work(plan: &Plan, stopped: &Arc<AtomicBool>) {
+/// How fast the clients of a worker go.
+#[derive(Debug)]
+pub(super) struct Pace {
+    is_strict: bool,
+    /// When the test last looked for more operations. It tells the worker by a line of input.
+    counted_at: Mutex<Duration>,
+}
+
+impl Pace {
+    pub(super) async fn pause(&self) {
+        let is_full = self.is_strict || since(*self.counted_at.lock().unwrap()) < FULL_PACE_FOR;
+        tokio::time::sleep(if is_full { FULL_PACE } else { EASY_PACE }).await;
+    }
+}
+
+async fn work(plan: &Plan, stopped: &Arc<AtomicBool>, pace: Arc<Pace>) {
     let connection = Connection::builder()
         .runtime_directory(&plan.runtime_dir)
         .join(&plan.join)
@@ -281,6 +306,7 @@ async fn work(plan: &Plan, stopped: &Arc<AtomicBool>) {
         next_value: AtomicU64::new(0),
         next_key: AtomicU32::new(0),
         stopped: Arc::clone(stopped),
+        pace,
     });
     let clients = if plan.work == Work::WriteEachOnce { KEYS as usize } else { plan.clients };
     let mut tasks = JoinSet::new();
@@ -312,6 +338,7 @@ struct Shared {
     next_value: AtomicU64,
     next_key: AtomicU32,
     stopped: Arc<AtomicBool>,
+    pace: Arc<Pace>,
 }
 
 /// One client.
@@ -338,7 +365,7 @@ impl Worker {
                     }
                     let op = if work == Work::Reads { Op::Get } else { self.draw(key) };
                     self.perform(key, op, false).await;
-                    tokio::time::sleep(PACE).await;
+                    self.shared.pace.pause().await;
                 }
             }
             Work::WriteEachOnce | Work::ReadEachOnce | Work::ReadEachOnceStale => loop {
@@ -358,7 +385,8 @@ impl Worker {
                     let mut log = self.shared.log.lock().unwrap_or_else(PoisonError::into_inner);
                     log.write_all(b"\n").expect("the progress is written");
                 };
-                super::bank::work(&self.client, self.number, &self.shared.stopped, moved).await;
+                super::bank::work(&self.client, self.number, &self.shared.stopped, &self.shared.pace, moved)
+                    .await;
             }
             Work::Fill(keys) => loop {
                 let key = self.shared.next_key.fetch_add(1, Ordering::Relaxed);

@@ -93,6 +93,11 @@ impl Process {
         input.write_all(text.as_bytes()).expect("it reads");
     }
 
+    /// Writes an empty line to its standard input, unless it has ended.
+    pub(super) fn nudge(&mut self) {
+        drop(self.child.stdin.as_mut().expect("it is open").write_all(b"\n"));
+    }
+
     /// Closes its standard input.
     pub(super) fn close_input(&mut self) {
         drop(self.child.stdin.take());
