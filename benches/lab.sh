@@ -6,4 +6,4 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 program=${ROUNDTABLE_BIN:-$(.ci/dist)}
-ROUNDTABLE_LAB_BIN=$program ROUNDTABLE_LAB_STRICT=1 cargo test --locked --test it -- --include-ignored "${1:-lab::}"
+ROUNDTABLE_LAB_BIN=$program ROUNDTABLE_LAB_STRICT=1 cargo test --locked --test it -- --include-ignored --nocapture "${1:-lab::}"

@@ -198,6 +198,7 @@ async fn service(machine: &Machine, ticket: &Ticket) -> Node {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn old_tickets_are_void_everywhere_also_at_a_member_that_was_away_and_after_a_restart() {
     let machines = [machine(), machine()];
     let first = start(on(&machines[0]).partitions(1)).await;

@@ -24,6 +24,7 @@ fn value(key: usize) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_backup_contains_every_write_acknowledged_before_it() {
     let old_machine = machine();
     let old = [

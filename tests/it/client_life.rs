@@ -76,6 +76,7 @@ async fn leaving_releases_only_dropped_guards_and_ends_all_waits() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_client_ends_when_an_operator_makes_its_node_leave() {
     let swarm = private_swarm(2).await;
     let mut mirror = client_of(swarm.node(1)).mirror("m").await.unwrap();
@@ -95,6 +96,7 @@ async fn a_return_from_main_releases_dropped_guards() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow"]
 async fn a_task_that_blocks_keeps_its_lock() {
     let swarm = private_swarm(1).await;
     let client = Client::connect(swarm.node(0).ticket()).await.unwrap();

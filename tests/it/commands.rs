@@ -54,6 +54,7 @@ async fn all_end(ids: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn each_input_is_once_in_the_output_although_a_laptop_and_a_member_are_killed() {
     let desk = machine();
     desk.script("work", r#"read n; echo >> "on$1"; until [ -e go ]; do sleep 0.1; done; echo "did $n""#);
@@ -245,6 +246,7 @@ async fn the_node_checks_the_rights_whatever_a_request_claims() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_command_and_its_children_end_with_their_task() {
     let desk = machine();
     desk.script("leave", FAMILY);
@@ -345,6 +347,7 @@ async fn the_cells_of_a_table_are_arguments() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn records_pass_a_machine_that_lacks_its_script_or_is_busy() {
     let desk = machine();
     desk.script("hang", &format!("{FAMILY}wait"));

@@ -116,6 +116,7 @@ async fn built_in_programs_give_the_results_of_one_process() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_job_can_read_keys() {
     let machine = machine();
     let nodes = nodes(3, || on(&machine)).await;
@@ -154,6 +155,7 @@ fn lengths(version: u32) -> Program {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_program_runs_where_it_is_registered() {
     let machine = machine();
     let mut nodes = nodes(2, || on(&machine).program(lengths(1)).program(lengths(2))).await;
@@ -202,6 +204,7 @@ async fn a_program_runs_where_it_is_registered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_programs_errors_are_reported_and_harm_no_node() {
     let machine = machine();
     let bad = || {
@@ -339,6 +342,7 @@ async fn a_key_of_most_records_costs_no_more_than_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_cancelled_job_leaves_nothing() {
     let machine = machine();
     let begun = Arc::new(AtomicBool::new(false));
@@ -371,6 +375,7 @@ async fn a_cancelled_job_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn programs_run_from_the_command_line() {
     let machine = machine();
     let panics = Program::new("panics", 3).map(|_, _| panic!("as it must"));

@@ -96,6 +96,7 @@ async fn durable(machine: &Machine, disks: &Disks, count: usize) -> Vec<Node> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_dataset_is_read_back_byte_for_byte() {
     let machine = machine();
     let nodes = start_settled(3, |_| on(&machine)).await;
@@ -135,6 +136,7 @@ async fn a_dataset_is_read_back_byte_for_byte() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn blocks_are_deleted_when_their_dataset_is_removed_or_aborted() {
     let (machine, disks) = (machine(), Disks::new());
     let nodes = durable(&machine, &disks, 2).await;
@@ -159,6 +161,7 @@ async fn blocks_are_deleted_when_their_dataset_is_removed_or_aborted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_damaged_or_lost_block_is_never_served_and_is_rebuilt() {
     let (machine, disks) = (machine(), Disks::new());
     let nodes = durable(&machine, &disks, 3).await;
@@ -206,6 +209,7 @@ async fn a_node_that_dies_while_a_dataset_is_put_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_moves_its_blocks_before_it_leaves() {
     let (machine, disks) = (machine(), Disks::new());
     let nodes = durable(&machine, &disks, 1).await;

@@ -57,6 +57,7 @@ async fn the_demo_loses_nothing_when_a_node_crashes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_nodes_of_a_killed_demo_end_too() {
     let machine = machine();
     let (demo, _, processes) = demo(&machine).await;

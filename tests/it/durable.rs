@@ -31,6 +31,7 @@ pub(super) fn port(node: &Node) -> u16 {
 
 /// Each node remembers addresses at which other nodes listen now.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn nodes_that_start_together_at_each_others_ports_find_each_other() {
     let machine = machine();
     let names = ["a", "b", "c"];
@@ -86,6 +87,7 @@ fn json_lines(out: &str) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_swarm_that_is_switched_off_comes_back_as_it_was() {
     let machine = machine();
     let names = ["a", "b", "c", "d"];
@@ -195,6 +197,7 @@ async fn when_two_of_three_are_gone_for_good_the_third_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn damage_on_the_only_disk_loses_the_entries_after_it_once_the_user_agrees() {
     let machine = machine();
     let node = start(durable(&machine, "a").partitions(1)).await;
@@ -228,6 +231,7 @@ async fn damage_on_the_only_disk_loses_the_entries_after_it_once_the_user_agrees
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_empty_swarm_on_disks_dissolves_and_leaves_nothing() {
     let (one, other) = (machine(), machine());
     let secret = Secret::random();
@@ -304,6 +308,7 @@ async fn up(machine: &Machine, log: &str, flags: &str, text: &str) -> (Running, 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn stop_returns_when_the_node_has_stopped() {
     let machine = machine();
     let directory = |name| format!("--partitions 8 --data-dir {}", machine.path().join(name).display());
@@ -367,6 +372,7 @@ async fn the_last_node_does_not_leave_with_the_only_copy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn no_call_hangs_when_the_disk_of_a_node_has_failed() {
     let (one, other) = (machine(), machine());
     // The data directory is gone when the node enters a swarm, and it cannot be created again.

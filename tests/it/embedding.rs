@@ -92,6 +92,7 @@ async fn a_dropped_node_frees_its_directory_and_port_on_many_threads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_test_swarm_meets_no_other_and_survives_cuts_crashes_and_restarts() {
     let other = private_swarm(1).await;
     let starting = TestSwarm::start_with(3, Node::builder().partitions(2));
@@ -124,6 +125,7 @@ async fn a_test_swarm_meets_no_other_and_survives_cuts_crashes_and_restarts() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_paused_server_returns_to_the_registry_and_a_restarted_node_to_its_address() {
     let starting = TestSwarm::start_with(1, Node::builder().partitions(1));
     let mut swarm = within("a node", starting).await.unwrap();

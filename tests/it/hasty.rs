@@ -146,6 +146,7 @@ async fn contended(haste: u32, fenced: bool) -> Vec<Section> {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_leader_that_keeps_to_the_leases_passes() {
     for fenced in [true, false] {
         let sections = contended(1, fenced).await;

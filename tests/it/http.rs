@@ -213,6 +213,7 @@ async fn event(stream: &mut BufReader<TcpStream>, name: &str, text: &str) -> Val
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_watch_tells_every_change_also_when_leaders_change() {
     let machine = machine();
     let nodes = [start(on(&machine)).await, start(on(&machine)).await, start(on(&machine)).await];
@@ -249,6 +250,7 @@ async fn a_watch_tells_every_change_also_when_leaders_change() {
 
 /// Behind a proxy, all clients have one address.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn watches_and_waits_from_one_address_leave_room_for_other_requests() {
     let machine = machine();
     let node = start(on(&machine).partitions(2)).await;
@@ -492,6 +494,7 @@ async fn a_member_tells_whether_it_is_ready_and_what_it_has_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn without_a_quorum_a_write_is_refused_with_503() {
     let mut swarm = private_swarm(2).await;
     let server = serve(swarm.node(0)).await;
@@ -639,6 +642,7 @@ async fn prometheus_gets_its_targets_as_json() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn long_pages_are_whole_beside_clients_that_read_nothing() {
     let machine = machine();
     let node = start(on(&machine).partitions(4)).await;

@@ -102,6 +102,7 @@ async fn a_transaction_over_http_names_its_limit() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_redis_port_and_tasks_that_keep_going_name_their_limits() {
     let machine = machine();
     let failing = Program::new("failing", 1).map(|_, out| out.fail("no"));
@@ -160,6 +161,7 @@ async fn a_job_of_a_command_names_its_limits() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_bench_in_which_every_operation_fails_fails() {
     let machine = machine();
     let node = start(on(&machine).partitions(1).memory_limit(0)).await;

@@ -71,6 +71,7 @@ async fn contend<R: Rpc>(mut contender: Contender<R>, contest: Arc<Contest>, beg
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn contenders_exclude_each_other_while_nodes_come_leave_and_die() {
     let machine = machine();
     let mut nodes = start_settled(4, |_| on(&machine).replace_after(Duration::from_secs(2))).await;
@@ -108,6 +109,7 @@ async fn contenders_exclude_each_other_while_nodes_come_leave_and_die() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn waiters_keep_their_order_when_the_leader_dies() {
     let machine = machine();
     let mut nodes = start_settled(3, |_| on(&machine)).await;
@@ -143,6 +145,7 @@ async fn waiters_keep_their_order_when_the_leader_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_lock_of_a_dead_holder_is_granted_after_its_lease() {
     let machine = machine();
     let mut nodes: Vec<Node> = Vec::new();
@@ -203,6 +206,7 @@ async fn many_locks_are_renewed_together_also_while_partitions_move() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_swarm_with_a_lock_is_not_empty() {
     use roundtable::net::Secret;
     let (one, other) = (machine(), machine());

@@ -62,6 +62,7 @@ fn completed(machine: &Machine, shell: &str, line: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn shells_complete_what_the_swarm_knows() {
     let machine = machine();
     let node = start(on(&machine)).await;

@@ -1,6 +1,7 @@
 //! Tests of whole clusters, linked into one program, and the instruments that judge them.
 
 #![allow(clippy::unwrap_used, reason = "in tests a panic is the report")]
+#![allow(clippy::print_stderr, reason = "the harness captures it")]
 
 mod access;
 mod backup;

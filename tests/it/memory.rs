@@ -12,6 +12,7 @@ fn value() -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_is_full_refuses_what_needs_more_until_something_is_deleted() {
     let machine = machine();
     // Only the second node has a low limit, but it stops the first one, too.

@@ -2,7 +2,7 @@
 
 use std::ffi::OsStr;
 use std::fs;
-use std::io::Write as _;
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -26,6 +26,17 @@ pub(super) fn isolated(program: impl AsRef<OsStr>, state_dir: &Path) -> Command 
     // A busy machine must not decide a test. A test that expects a command to give up says after how long.
     command.env("ROUNDTABLE_TIMEOUT", "60s").env("XDG_STATE_HOME", state_dir).stdin(Stdio::null());
     command
+}
+
+/// An output for a process, which appears only if its test fails. The harness captures what the threads of a test print.
+pub(super) fn captured() -> Stdio {
+    let (reader, writer) = std::io::pipe().unwrap();
+    std::thread::spawn(move || {
+        for line in BufReader::new(reader).split(b'\n').map_while(Result::ok) {
+            eprintln!("{}", String::from_utf8_lossy(&line));
+        }
+    });
+    writer.into()
 }
 
 /// Runs a command to its end, and returns its exit code, standard output and standard error.
@@ -78,7 +89,7 @@ impl Machine {
     /// Any program, such as a shell, in this directory.
     pub(super) fn program(&self, program: &str) -> Command {
         let mut command = isolated(program, &self.path().join("state"));
-        command.current_dir(self.path());
+        command.current_dir(self.path()).stderr(captured());
         command
     }
 

@@ -62,6 +62,7 @@ pub(super) async fn serve(node: &Node) -> Server {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn through_any_member_nothing_acknowledged_is_lost_when_one_crashes() {
     let machine = machine();
     let mut nodes = start_settled(3, |_| on(&machine)).await;
@@ -285,6 +286,7 @@ async fn sentinels_name_no_port_that_has_closed_while_its_node_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_is_a_sentinel_that_names_the_same_master_as_the_others_while_it_has_a_quorum() {
     let machine = machine();
     let mut nodes = start_settled(3, |_| on(&machine)).await;

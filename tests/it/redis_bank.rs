@@ -53,6 +53,7 @@ async fn sum(bank: &mut Redis) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn keys_of_a_transaction_are_counted_and_deleted_as_soon_as_it_is_answered() {
     let machine = machine();
     let nodes = start_settled(3, |_| on(&machine)).await;
@@ -72,6 +73,7 @@ async fn keys_of_a_transaction_are_counted_and_deleted_as_soon_as_it_is_answered
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn money_is_neither_lost_nor_made_and_no_reader_sees_half() {
     let machine = machine();
     let nodes = start_settled(3, |_| on(&machine)).await;

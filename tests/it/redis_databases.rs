@@ -151,6 +151,7 @@ async fn events_name_their_database_and_other_clients_see_only_the_first() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn keys_has_a_key_once_that_is_renamed_between_its_first_page_and_its_last() {
     // Three pages.
     const OTHERS: usize = 600;

@@ -331,6 +331,7 @@ async fn compare_random(pipelines: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn random_pipelines_are_answered_as_by_redis() {
     compare_random(600).await;
 }

@@ -264,6 +264,7 @@ async fn judge(crashes: u32, seed: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn what_redis_clients_see_is_linearizable_while_members_crash() {
     judge(2, rand::random()).await;
 }

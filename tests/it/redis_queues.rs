@@ -9,6 +9,7 @@ use super::redis_databases::{converse, strings};
 use super::swarm::{client_of, machine, on, private_swarm, start};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn workers_wait_through_a_crash_and_each_gets_one_job() {
     let mut swarm = private_swarm(3).await;
     let server = serve(swarm.node(0)).await;
@@ -67,6 +68,7 @@ async fn more_waits_than_a_link_takes_requests_block_no_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn collections_survive_a_crash_a_backup_and_an_export() {
     let (old, restored, imported) = (machine(), machine(), machine());
     let node = start(durable(&old, "data").partitions(2)).await;

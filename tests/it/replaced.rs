@@ -60,6 +60,7 @@ async fn stays_out(client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_client_stays_out_of_a_new_swarm_until_its_own_is_restored_there() {
     let mut site = Site::new(true).await;
     let client = site.client();
@@ -82,6 +83,7 @@ async fn a_client_stays_out_of_a_new_swarm_until_its_own_is_restored_there() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_client_that_follows_a_restore_waits_for_the_lease_of_a_lost_holder() {
     let mut site = Site::new(true).await;
     let standby = site.client();

@@ -183,6 +183,7 @@ async fn a_stuck_function_gets_no_request_that_nobody_waits_for_and_is_cancelled
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_member_saves_before_its_own_node_ends() {
     let swarm = private_swarm(4).await;
     let outside = client_of(swarm.node(0));

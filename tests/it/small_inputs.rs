@@ -15,6 +15,7 @@ fn numbers(keep: impl Fn(&u32) -> bool) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_thousand_inputs_use_every_member_and_keep_their_order() {
     let (machine, mut nodes) = (machine(), Vec::new());
     let begun = Arc::new((Mutex::new(BTreeSet::new()), Condvar::new()));

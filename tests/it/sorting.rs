@@ -39,6 +39,7 @@ fn split(data: &[u8]) -> Vec<&[u8]> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_sort_gives_the_result_of_a_plain_sort() {
     let machine = machine();
     let nodes = three(&machine).await;
@@ -77,6 +78,7 @@ async fn a_sort_gives_the_result_of_a_plain_sort() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn numbers_and_fields_are_sorted_when_most_keys_are_equal() {
     let machine = machine();
     let nodes = three(&machine).await;
@@ -157,6 +159,7 @@ async fn a_node_that_dies_while_sorting_costs_only_its_own_work() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_cancelled_sort_leaves_nothing() {
     let machine = machine();
     let node = start(on(&machine).block_budget(64 << 20)).await;

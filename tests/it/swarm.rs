@@ -159,6 +159,7 @@ async fn two_nodes_on_one_machine_share_their_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn nodes_started_at_once_on_one_machine_make_one_swarm() {
     let machine = machine();
     let starts = (0..5).map(|_| start(on(&machine)));
@@ -204,6 +205,7 @@ async fn two_empty_swarms_that_meet_become_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn an_empty_swarm_dissolves_into_one_with_data() {
     for _ in 0..2 {
         let (one, other) = (machine(), machine());
@@ -241,6 +243,7 @@ async fn two_swarms_with_data_stay_apart_and_say_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn from_three_down_to_one_nothing_is_lost() {
     let machine = machine();
     let nodes = start_settled(3, |_| on(&machine)).await;

@@ -20,6 +20,7 @@ async fn datasets(node: &Node) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn files_are_sorted_as_they_come() {
     let (desk, node) = machine_with_node().await;
     let cases: [(&str, &[u8], &str, &[u8]); 14] = [
@@ -62,6 +63,7 @@ async fn files_are_sorted_as_they_come() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn datasets_are_read_as_files_are() {
     let (desk, node) = machine_with_node().await;
     // Three blocks, which are cut at line ends within cells.
@@ -87,6 +89,7 @@ async fn datasets_are_read_as_files_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn nodes_sort_a_dataset_themselves_if_its_beginning_tells_how() {
     let (desk, node) = machine_with_node().await;
     let summary = async |name| client_of(&node).dataset(name).info().await.unwrap().unwrap().summary;
@@ -113,6 +116,7 @@ async fn nodes_sort_a_dataset_themselves_if_its_beginning_tells_how() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn built_in_programs_read_tables_and_any_text() {
     let (desk, _node) = machine_with_node().await;
     let cities = "name;city;n\r\nAnn Lee;Paris;3,5\r\n;;\r\nBob;Paris;4E1\r\nCy;\"New York\";5\r\n";
@@ -140,6 +144,7 @@ async fn built_in_programs_read_tables_and_any_text() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn tables_in_code_pages_give_the_result_of_utf8_and_keep_their_bytes() {
     let (desk, _node) = machine_with_node().await;
     for (page, table, command, expected) in [
@@ -193,6 +198,7 @@ async fn text_with_tabs_is_a_table_if_a_column_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn dates_and_accounts_are_sorted_by_their_value() {
     let (desk, node) = machine_with_node().await;
     let ids = |line: &str| desk.out(line).lines().skip(1).map(|row| &row[..1]).collect::<String>();

@@ -159,7 +159,10 @@ pub(crate) fn quote(text: &str) {
 /// Writes one line to standard error; ignores a closed stream.
 pub(crate) fn write_error_line(text: &str) {
     let line = format!("{text}\n");
-    if !outlet::queue(Stream::Err, line.as_bytes()) {
+    #[allow(clippy::print_stderr, reason = "the harness of unit tests captures only the macro")]
+    if cfg!(test) {
+        eprint!("{line}");
+    } else if !outlet::queue(Stream::Err, line.as_bytes()) {
         let _ = io::stderr().write_all(line.as_bytes());
     }
 }

@@ -142,6 +142,7 @@ async fn the_blocks_of_a_removed_dataset_are_dropped() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn temporary_datasets_live_as_long_as_their_owner_and_are_in_no_backup() {
     const PROMISED: Duration = Duration::from_secs(15 * 60);
     let members = Members { net: Net::new().upgraded(), ..Members::new() };

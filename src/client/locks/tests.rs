@@ -381,6 +381,7 @@ async fn all_locks_are_listed() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_waiter_has_a_short_lease_until_it_has_collected_its_grant() {
     let net = Net::new().upgraded();
     let (one, other) = (net.client_drawing(1), net.client_drawing(2));

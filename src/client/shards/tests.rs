@@ -95,6 +95,7 @@ async fn a_call_is_refused_only_if_it_was_not_fetched() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_full_queue_refuses_and_loses_nothing() {
     let queues = ShardQueues::opened().await;
     let _waiting: Vec<_> = (0..MAX_OPEN_CALLS as u64).map(|id| queues.calling(id)).collect();

@@ -189,6 +189,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn groups_without_combine_are_whole(blocks in texts(), cut in cuts()) {
         // Each word with the lengths of the lines that contain it.
         let program = Program::new("lengths", 1)

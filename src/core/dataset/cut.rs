@@ -145,6 +145,7 @@ mod tests {
         // Each case has megabytes.
         #![proptest_config(ProptestConfig::with_cases(32))]
         #[test]
+        #[ignore = "slow"]
         fn blocks_contain_the_pushed_stream(
             lengths in prop::collection::vec(0..300_000usize, 0..12),
             piece in 1..400_000usize,

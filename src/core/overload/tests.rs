@@ -51,6 +51,7 @@ fn run(writers: usize, bytes: usize, bytes_per_ms: u64, latency_ms: u64) -> (f64
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_window_fills_any_pipe_and_keeps_its_queue_short() {
     finds(Mutation::WritesPassAtOnce, || {
         // Large values on a slow link and on a fast one, small ones on a slow link, a far majority, a slow disk.

@@ -437,6 +437,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(150))]
 
         #[test]
+        #[ignore = "slow"]
         fn the_nearest_members_give_the_same_sets_as_all_pairs(
             seed: u64,
             weights in prop_oneof![

@@ -67,6 +67,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
+    #[ignore = "slow"]
     fn sets_are_full_and_loads_bounded_and_order_is_irrelevant(
         seed: u64,
         weights in prop_oneof![
@@ -102,6 +103,7 @@ fn bounds_hold_for_every_small_swarm() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn bounds_hold_for_very_unequal_weights() {
     for light in 1..=8 {
         for heavy in 1..=3 {

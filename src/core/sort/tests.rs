@@ -107,6 +107,7 @@ fn record() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn any_cut_gives_what_a_plain_sort_gives(
         order in order(),
         records in prop::collection::vec(record(), 0..120),

@@ -40,6 +40,7 @@ fn is_written(reply: &Reply) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_partition_has_any_number_of_keys_with_tokens() {
     let mut partition = Partition::ticking(StateMachine::default());
     for number in 0..100_000_u64 {

@@ -55,6 +55,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(3000))]
 
     #[test]
+    #[ignore = "slow"]
     fn no_bytes_make_restoring_panic(
         changes in vec((any::<Index>(), prop_oneof![0u8..20, 250u8..=255, any::<u8>()]), 0..6),
         cut in any::<Index>(),

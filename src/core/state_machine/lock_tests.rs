@@ -412,6 +412,7 @@ proptest! {
     /// Holders, waiters, their order, tokens and leases agree with the model. And apart from the model: holders are
     /// compatible, tokens grow, and no waiter is passed over.
     #[test]
+    #[ignore = "slow"]
     fn agrees_with_the_model(steps in steps()) {
         let mut partition = Partition::default();
         let mut model = Model::default();

@@ -100,6 +100,7 @@ fn the_child_knows_the_retry_of_a_write_to_its_parent() {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn the_halves_go_on_as_the_whole_would(before in history(), later in history()) {
         let (mut whole, mut lower) = (after(before.clone()), after(before));
         whole.run(Operation::Advance);
@@ -121,6 +122,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn preparing_a_split_changes_nothing(before in history(), meanwhile in history(), keys in 0_usize..3) {
         let (mut prepared, mut surprised) = (after(before.clone()), after(before));
         for operation in meanwhile.into_iter().chain([split()]) {

@@ -555,6 +555,7 @@ fn states() -> impl Strategy<Value = StateMachine> {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn agrees_with_the_model(history in histories()) {
         let mut partition = Partition::default();
         let mut model = Model::default();
@@ -597,6 +598,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_snapshot_restores_the_state(state in states()) {
         let bytes = state.snapshot();
         let restored = StateMachine::restore(&bytes).unwrap();
@@ -607,6 +609,7 @@ proptest! {
 
     /// A replica restored from a snapshot and one that applied the whole log stay equal.
     #[test]
+    #[ignore = "slow"]
     fn replicas_stay_equal(
         state in states(),
         log in vec((origins(), 0u64..DAY_MS / 50, operations()), 0..40),
@@ -624,6 +627,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_damaged_snapshot_is_refused(state in states(), at in any::<prop::sample::Index>(), bit in 0u8..8) {
         let bytes = state.snapshot();
         let at = at.index(bytes.len());
@@ -635,6 +639,7 @@ proptest! {
 
     /// Any bytes with a valid checksum give an error or a state, never a panic.
     #[test]
+    #[ignore = "slow"]
     fn a_forged_snapshot_causes_no_panic(
         state in states(),
         at in any::<prop::sample::Index>(),

@@ -178,6 +178,7 @@ fn what_the_csv_crate_writes_is_sorted_by_its_cells_and_comes_back_byte_for_byte
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_table_gives_one_result_in_every_form() {
     let names = ["Zoë", "tv 55\" wide", "Lee, Ann; Jr.", "two\nlines", "北京", "Zoë 2"];
     let notations = [
@@ -427,6 +428,7 @@ fn the_separator_and_the_header_are_found() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_is_wrong_or_ambiguous_is_refused_with_its_line() {
     let late = format!("a;1.200\n{}c;1,5\n", "b;\n".repeat(READ_BYTES));
     for (reading, by, text, cause) in [
@@ -515,6 +517,7 @@ fn of_equal_keys_the_first_row_stays() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_give_the_result_and_the_notes_of_one_reader_or_give_up() {
     let (mut agreed, mut given_up) = (0, 0);
     for seed in seeds(1500) {

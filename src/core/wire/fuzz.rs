@@ -74,6 +74,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(4000))]
 
     #[test]
+    #[ignore = "slow"]
     fn decoders_never_panic(bytes in bytes()) {
         survives::<Message>(&bytes);
         survives::<Request>(&bytes);

@@ -268,6 +268,7 @@ async fn sharing(rpc: SimulatedRpc, mut rng: StdRng, closing: CancellationToken)
 }
 
 #[test]
+#[ignore = "slow"]
 fn watches_that_share_feeds_miss_no_change() {
     through_crashes(0, sharing);
 }

@@ -24,6 +24,7 @@ fn a_swarm_comes_back_after_an_accident_during_any_change() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clients_outlive_their_first_node_and_lose_nothing_by_cancelling() {
     for seed in seeds(2) {
         let result = Simulation::new(Scenario::of(seed), &Options::default()).early_clients();

@@ -1,7 +1,5 @@
 //! Whole runs of the simulator.
 
-use std::io::Write as _;
-
 use super::features::UPGRADES;
 use super::{Coverage, Feature, Options, Report, Scenario};
 use roundtable_core::mutation::{Mutation, search};
@@ -104,7 +102,7 @@ fn a_queue_loses_no_job() {
     }
 }
 
-/// The seed to try first. An outdated one only costs time.
+/// The seed to try first. An outdated one only costs time, and `--nocapture` shows it.
 fn likely_finder(mutation: Mutation) -> Option<u64> {
     Some(match mutation {
         Mutation::CommitForgottenEarly
@@ -128,6 +126,7 @@ fn likely_finder(mutation: Mutation) -> Option<u64> {
 /// `ROUNDTABLE_MUTATION` names one of them.
 #[test]
 #[ignore = "slow"]
+#[allow(clippy::print_stderr, reason = "the harness captures it")]
 fn planted_faults_are_found() {
     let only = std::env::var("ROUNDTABLE_MUTATION").ok();
     let is_wanted = |mutation: &Mutation| only.as_ref().is_none_or(|only| format!("{mutation:?}") == *only);
@@ -142,9 +141,7 @@ fn planted_faults_are_found() {
                 Scenario::for_finding(mutation, seed).simulate(&Options::default()).failure.is_some()
             });
             if seed != likely_finder(mutation).unwrap_or(0) {
-                // Past the capture of the test harness.
-                writeln!(std::io::stderr(), "likely_finder is outdated: seed {seed} finds {mutation:?}")
-                    .unwrap();
+                eprintln!("likely_finder is outdated: seed {seed} finds {mutation:?}");
             }
         }
     };

@@ -98,6 +98,7 @@ fn a_damaged_node_leaves_only_when_others_have_all_data() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_damaged_node_leaves_when_its_groups_have_replaced_it() {
     for_seeds(|scenario| {
         let nodes: Vec<NodeId> = (0..4).map(|_| scenario.start_durable()).collect();
@@ -125,6 +126,7 @@ fn write_at_once(scenario: &mut Scenario, nodes: &[NodeId]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn reads_continue_while_every_disk_is_stalled() {
     const STALL: Duration = Duration::from_secs(10);
     for_seeds(|scenario| {

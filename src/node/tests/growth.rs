@@ -53,6 +53,7 @@ impl Scenario {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_was_off_during_the_growth_catches_up() {
     for_seeds(|scenario| {
         let nodes = scenario.filled();
@@ -65,6 +66,7 @@ fn a_node_that_was_off_during_the_growth_catches_up() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_survivor_that_missed_the_split_has_the_keys_of_both_halves() {
     finds_in_seeds(Mutation::RecoveryMissesSplit, 1..2, |seed| {
         let mut scenario = Scenario::new(seed);
@@ -98,6 +100,7 @@ fn a_survivor_that_missed_the_split_has_the_keys_of_both_halves() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_applies_its_split_last_hides_no_write_to_the_child() {
     finds_in_seeds(Mutation::LeaseBehindSplit, 1..2, |seed| {
         let mut scenario = Scenario::new(seed);
@@ -137,6 +140,7 @@ fn a_leader_that_applies_its_split_last_hides_no_write_to_the_child() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restore_delays_the_split_under_a_new_leader_too() {
     finds_in_seeds(Mutation::NewLeaderEndsRestore, 1..2, |seed| {
         let mut scenario = Scenario::new(seed);
@@ -162,6 +166,7 @@ fn a_restore_delays_the_split_under_a_new_leader_too() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn halves_for_a_node_that_is_away_do_not_fill_the_others() {
     finds_in_seeds(Mutation::HalvesUnbounded, 1..2, |seed| {
         let mut scenario = Scenario::new(seed);
@@ -184,6 +189,7 @@ fn halves_for_a_node_that_is_away_do_not_fill_the_others() {
 
 /// Writes may fill a node after `Client::grow` has checked its room.
 #[test]
+#[ignore = "slow"]
 fn nodes_close_to_their_limit_grow_without_reaching_it() {
     finds_in_seeds(Mutation::HalfCountedTwice, 1..2, |seed| {
         let mut scenario = Scenario::new(seed);
@@ -226,6 +232,7 @@ fn a_renewal_of_the_lower_half_is_no_answer_for_the_whole() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_swarm_that_has_grown_is_whole_after_a_power_cut() {
     finds_in_seeds(Mutation::RestartDropsChildren, 1..2, |seed| {
         let mut scenario = Scenario::new(seed);

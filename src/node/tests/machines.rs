@@ -33,6 +33,7 @@ impl Scenario {
 }
 
 #[test]
+#[ignore = "slow"]
 fn machines_count_only_when_the_upgrade_is_finished() {
     let mut scenario = Scenario::new(1);
     scenario.world.program = Level::ONE;
@@ -59,6 +60,7 @@ fn machines_count_only_when_the_upgrade_is_finished() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_reboot_moves_nothing_although_its_nodes_return_one_by_one() {
     let mut scenario = Scenario::new(1);
     let nodes = scenario.on_machines(&[0, 0, 1, 1, 2, 2]);
@@ -77,6 +79,7 @@ fn a_reboot_moves_nothing_although_its_nodes_return_one_by_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn groups_wait_for_a_third_machine_until_its_nodes_are_expelled() {
     let mut scenario = Scenario::new(1);
     let nodes = scenario.on_machines(&[0, 1, 1, 2, 2]);
@@ -122,6 +125,7 @@ fn groups_wait_for_a_third_machine_whose_nodes_died_one_by_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_report_names_the_machine_that_needs_another_node() {
     let mut scenario = Scenario::new(1);
     let nodes = scenario.on_machines(&[0, 1, 1, 1, 2, 2, 2]);

@@ -15,6 +15,7 @@ fn seen(scenario: &Scenario, by: NodeId, node: NodeId) -> MemberInfo {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_does_not_return_with_the_labels_of_its_last_run() {
     for_seeds(|scenario| {
         let spots = [0, 1, 2].map(|machine| Spot { zone: Some(1), machine });

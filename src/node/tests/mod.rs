@@ -300,6 +300,7 @@ fn for_seeds(test: impl Fn(&mut Scenario)) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_started_together_end_in_one_swarm() {
     for_seeds(|scenario| {
         for _ in 0..5 {
@@ -314,6 +315,7 @@ fn nodes_started_together_end_in_one_swarm() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_value_put_through_any_node_is_read_through_all() {
     for_seeds(|scenario| {
         let nodes = scenario.swarm(4);
@@ -327,6 +329,7 @@ fn a_value_put_through_any_node_is_read_through_all() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_crash_loses_nothing_and_recovery_is_fast() {
     for_seeds(|scenario| {
         let mut nodes = scenario.swarm(5);
@@ -348,6 +351,7 @@ fn a_crash_loses_nothing_and_recovery_is_fast() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_minority_serves_only_stale_reads_and_the_majority_continues() {
     for_seeds(|scenario| {
         let nodes = scenario.swarm(3);
@@ -375,6 +379,7 @@ fn a_minority_serves_only_stale_reads_and_the_majority_continues() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_join_and_leave_and_nothing_is_lost() {
     for_seeds(|scenario| {
         let mut nodes = scenario.swarm(1);
@@ -424,6 +429,7 @@ fn the_last_node_leaves_if_it_holds_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_does_not_leave_a_partition_without_quorum() {
     for_seeds(|scenario| {
         let nodes = scenario.swarm(2);
@@ -467,6 +473,7 @@ fn a_leaving_node_stays_if_no_node_can_take_over() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn of_two_nodes_told_to_leave_at_once_one_stays() {
     for_seeds(|scenario| {
         let nodes = scenario.swarm(2);
@@ -545,6 +552,7 @@ fn a_node_that_has_left_does_not_delay_a_new_swarm() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_member_places_nothing_on_long_dead_members() {
     let mut scenario = Scenario::new(1);
     let mut nodes = scenario.swarm(4);

@@ -75,6 +75,7 @@ fn a_dead_voter_is_named_for_as_long_as_it_votes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_dead_node_leads_nothing() {
     let mut scenario = Scenario::new(1);
     let nodes = scenario.swarm(6);

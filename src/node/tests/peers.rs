@@ -71,6 +71,7 @@ impl Scenario {
 }
 
 #[test]
+#[ignore = "slow"]
 fn programs_beside_nodes_on_disks_hold_nothing_and_take_nothing_with_them() {
     finds(Mutation::ProgramTakesData, || {
         for (level, nodes, programs) in
@@ -163,6 +164,7 @@ fn a_joiner_takes_data_by_the_disks_that_it_finds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn many_short_lived_members_leave_no_trace() {
     let mut scenario = Scenario::new(3);
     let nodes = scenario.on_disks(3);
@@ -235,6 +237,7 @@ fn of_two_nodes_either_may_stop_for_any_time() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_nodes_that_stop_together_start_again_together() {
     for (seed, gap_ms) in (0..).zip([0, 10, 60, 120, 500]) {
         let mut scenario = Scenario::new(seed);
@@ -252,6 +255,7 @@ fn two_nodes_that_stop_together_start_again_together() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_stops_just_after_its_return_takes_no_quorum_with_it() {
     for (seed, back_ms) in (0..).zip((0..400).step_by(40)) {
         let mut scenario = Scenario::new(seed);

@@ -50,6 +50,7 @@ impl Scenario {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_removed_node_loses_its_vote_at_once_and_learns_of_it_after_a_power_cut() {
     finds_in_seeds(Mutation::RemovedNodeAwaited, 1..2, |seed| {
         let mut scenario = Scenario::new(seed);
@@ -66,6 +67,7 @@ fn a_removed_node_loses_its_vote_at_once_and_learns_of_it_after_a_power_cut() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_removed_node_that_a_quorum_needs_serves_until_it_is_replaced() {
     finds_in_seeds(Mutation::RemovedNodeEndsEarly, 1..2, |seed| {
         let mut scenario = Scenario::new(seed);

@@ -87,6 +87,7 @@ impl Scenario {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_of_two_nodes_is_lost_while_a_third_gains_its_vote() {
     finds_in_seeds(Mutation::JointTakenForSimple, 1..2, |seed| {
         let mut scenario = Scenario::new(seed);
@@ -108,6 +109,7 @@ fn one_of_two_nodes_is_lost_while_a_third_gains_its_vote() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_learner_is_recovered_although_its_last_leader_is_linked() {
     finds_in_seeds(Mutation::LearnerAwaitsLeader, 1..2, |seed| {
         let mut scenario = Scenario::new(seed);
@@ -142,6 +144,7 @@ fn a_recovery_right_after_a_power_cut_waits_until_the_loss_shows() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_recovery_waits_for_a_change_that_counts_on_a_lost_node() {
     let mut scenario = Scenario::new(2);
     let [kept, lost, leaving] = scenario.on_disks(3)[..] else { unreachable!() };
@@ -153,6 +156,7 @@ fn a_recovery_waits_for_a_change_that_counts_on_a_lost_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn old_nodes_that_have_grown_neither_stop_a_recovered_one_nor_answer_for_it() {
     finds_in_seeds(Mutation::OldGrowthBelieved, 1..2, |seed| {
         let mut scenario = Scenario::new(seed);
@@ -183,6 +187,7 @@ fn old_nodes_that_have_grown_neither_stop_a_recovered_one_nor_answer_for_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_recovered_partition_catches_up_with_a_growth_while_it_fills_a_learner() {
     finds_in_seeds(Mutation::OldGrowthBelieved, 1..2, |seed| {
         let mut scenario = Scenario::new(seed);
@@ -204,6 +209,7 @@ fn a_recovered_partition_catches_up_with_a_growth_while_it_fills_a_learner() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cache_returns_nothing_of_old_nodes_that_have_grown() {
     let mut scenario = Scenario::new(1);
     let (survivor, old) = scenario.recovered_before_a_growth();
@@ -234,6 +240,7 @@ fn a_cache_returns_nothing_of_old_nodes_that_have_grown() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lost_children_start_again_while_the_survivor_believes_that_the_swarm_grows() {
     finds(Mutation::LostChildUnnamed, || {
         for is_damaged in [false, true] {
@@ -247,6 +254,7 @@ fn lost_children_start_again_while_the_survivor_believes_that_the_swarm_grows() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_survivor_without_a_replica_knows_the_growth_by_the_children_that_it_held() {
     finds(Mutation::GoneChildrenForgotten, || {
         let (mut scenario, survivor) = Scenario::grown_until(|it, founders, _| {

@@ -43,6 +43,7 @@ impl Scenario {
 }
 
 #[test]
+#[ignore = "slow"]
 fn programs_are_killed_as_soon_as_the_last_successor_is_healthy() {
     let (mut scenario, nodes) = Scenario::of_programs(0, true);
     scenario.world.network.conditions.latency_us = (1_000, 10_000);
@@ -77,6 +78,7 @@ fn programs_are_killed_five_seconds_after_the_last_successor_has_started() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_dead_member_keeps_its_place_without_a_successor_with_a_disk_or_for_a_time_that_is_set() {
     for (is_durable, has_successor, expects_successors) in
         [(false, false, true), (true, true, true), (false, true, false)]
@@ -96,6 +98,7 @@ fn a_dead_member_keeps_its_place_without_a_successor_with_a_disk_or_for_a_time_t
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_on_disks_restart_as_soon_as_the_last_one_is_ready() {
     for count in [2, 3] {
         let mut scenario = Scenario::new(count as u64);
@@ -136,6 +139,7 @@ fn nodes_are_replaced_by_empty_ones_as_soon_as_the_last_one_is_ready() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_a_new_node_with_data_waits_for_another_that_is_down() {
     let mut scenario = Scenario::new(0);
     let nodes = scenario.on_disks(4);

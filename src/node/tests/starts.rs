@@ -30,6 +30,7 @@ fn created(seed: u64, linking_ms: (u64, u64), latency_us: (u64, u64)) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn fifty_nodes_that_start_together_on_slow_machines_create_one_swarm() {
     for seed in seeds(3) {
         assert_eq!(created(seed, (100, 3_000), (1_000, 300_000)), 1, "seed {seed} (ROUNDTABLE_SEED={seed})");

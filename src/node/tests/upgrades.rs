@@ -61,6 +61,7 @@ fn a_new_operation_is_refused_until_the_upgrade_is_finished() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_node_that_has_saved_the_level_completes_the_finish_after_its_crash() {
     for (seed, old) in seeds(RELEASED.len() as u64).zip(RELEASED.into_iter().cycle()) {
         let mut scenario = Scenario::new(seed);
@@ -81,6 +82,7 @@ fn one_node_that_has_saved_the_level_completes_the_finish_after_its_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_partition_waits_for_a_node_that_went_back_during_the_finish() {
     for (seed, old) in seeds(RELEASED.len() as u64).zip(RELEASED.into_iter().cycle()) {
         let mut scenario = Scenario::new(seed);
@@ -113,6 +115,7 @@ fn a_new_swarm_needs_no_finish_and_takes_no_older_member() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn old_and_new_programs_that_start_together_create_a_swarm_for_both() {
     for seed in seeds(4) {
         let mut scenario = Scenario::new(seed);

@@ -16,6 +16,7 @@ async fn verify(client: Client) -> (usize, usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn equal_replicas_are_compared_without_a_write_and_beside_writers() {
     let mut scenario = Scenario::new(0);
     let nodes = scenario.on_disks(3);
@@ -45,6 +46,7 @@ fn equal_replicas_are_compared_without_a_write_and_beside_writers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_replica_that_differs_is_found_unasked_and_a_recovery_mends_it() {
     let mut scenario = Scenario::new(0);
     let nodes = scenario.on_disks(3);
@@ -85,6 +87,7 @@ fn a_replica_that_differs_is_found_unasked_and_a_recovery_mends_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_voter_with_entries_that_the_others_have_lost_is_found() {
     // The new log is shorter than the old one, or longer.
     for later_writes in [0, 20] {

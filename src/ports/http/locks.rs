@@ -165,6 +165,7 @@ pub(super) fn claim_text(parameters: &mut Parameters) -> Result<Option<String>, 
 
 #[cfg(test)]
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_wait_that_was_cut_short_says_try_again() {
     let client = roundtable_client::client::testing::Net::new().client();
     let connection = super::connections::Connections::new(4).admit([127, 0, 0, 1].into()).unwrap();

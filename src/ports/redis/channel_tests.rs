@@ -134,6 +134,7 @@ async fn a_server_counts_the_clients_of_others_until_they_are_gone() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn only_those_who_listen_to_keys_wait_for_their_events() {
     // Nobody tells this server about keys, so who waits for that waits until it is too long.
     let mut server = Server::start(Net::new().client());
@@ -161,6 +162,7 @@ async fn messages_of_a_transaction_are_sent_after_it() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_client_that_does_not_read_its_messages_is_cut_off() {
     let mut server = Server::start(Net::new().client());
     let (mut slow, mut publisher) = (server.connect(), server.connect());

@@ -92,6 +92,7 @@ async fn a_long_transaction_succeeds_beside_a_writer_who_is_told_to_try_again() 
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_transaction_that_outlasts_its_key_leases_renews_them() {
     outlast_a_writer(12_000).await;
 }

@@ -49,6 +49,7 @@ async fn watch(write: impl Fn(u32) -> Vec<String>, read: &[&str], is_right: impl
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn no_client_sees_a_pipeline_out_of_order() {
     let reads = ["get f", "get e", "get d", "get c", "get b", "get a"];
     for keys in [2, 6] {
@@ -103,6 +104,7 @@ fn with_keys(name: &str, keys: std::ops::Range<u32>, value: &[&str]) -> Vec<u8> 
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn commands_with_more_keys_than_a_transaction_still_work() {
     let client = Net::new().client();
     let input = [

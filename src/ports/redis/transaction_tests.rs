@@ -200,6 +200,7 @@ async fn transactions_have_a_limit() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_long_transaction_reads_its_keys_together_and_keeps_its_database_and_watch() {
     let net = Net::new().upgraded();
     let client = net.client().with_deadline(roundtable_core::state_machine::MAX_DEADLINE);

@@ -23,6 +23,7 @@ impl Lab {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rotation_and_expulsion_under_load_lose_nothing() {
     let Some(mut lab) = Lab::bridge(NODES) else { return };
     lab.up_ready(0, &["--lan", "--partitions", "4", "--replace-after", "1s"]);

@@ -54,6 +54,7 @@ fn multiaddresses(hosts: usize) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn machines_with_many_bridges_are_reached_and_shown_at_their_real_address() {
     let Some(mut lab) = Lab::bridge(3) else { return };
     let secret = secret_file(&lab, "secret");
@@ -73,6 +74,7 @@ fn machines_with_many_bridges_are_reached_and_shown_at_their_real_address() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn machines_with_ipv6_only_find_each_other() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     for node in 0..2 {
@@ -138,6 +140,7 @@ fn nodes_with_one_command_line_and_one_name_create_one_swarm() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_is_typed_wrong_gets_the_next_step() {
     let Some(mut lab) = Lab::bridge(1) else { return };
     std::fs::write(lab.file("hosts"), "").expect("a file");
@@ -156,6 +159,7 @@ fn what_is_typed_wrong_gets_the_next_step() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_use_the_swarm_that_was_joined_beside_an_own_node() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.up(0, &["--lan", "--no-mdns"]);
@@ -190,6 +194,7 @@ fn a_login_outlasts_all_nodes_of_its_day() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_login_follows_its_swarm_to_another_address() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.up(0, &["--lan", "--secret-file", &secret_file(&lab, "secret")]);

@@ -134,6 +134,7 @@ fn a_client_that_connects_during_a_restore_is_answered_after_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn tickets_come_back_only_when_asked_for_and_locks_wait_unless_that_is_skipped() {
     // Here, each node gets the port that the ticket names.
     let Some(mut lab) = Lab::machine_without_network() else { return };
@@ -154,6 +155,10 @@ fn tickets_come_back_only_when_asked_for_and_locks_wait_unless_that_is_skipped()
         assert_eq!(said.out.contains("shop"), !flags.is_empty(), "{said:?}");
         let mut get = lab.roundtable(0);
         get.args(["get", "key", "--server", ticket.trim()]).env("XDG_RUNTIME_DIR", lab.file("elsewhere"));
+        if flags.is_empty() {
+            // A ticket that the swarm doesn't know is tried until the timeout.
+            get.env("ROUNDTABLE_TIMEOUT", "10s");
+        }
         get.env_remove("ROUNDTABLE_RUNTIME_DIR");
         let read = Lab::said(get);
         assert!(

@@ -69,6 +69,7 @@ fn what_is_typed_arrives_as_typed_or_fails_the_script() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_scan_leaves_out_the_chat_and_others_cannot_control_the_terminal() {
     let lab = one_node();
     lab.put(0, "before", "1");
@@ -157,6 +158,7 @@ fn a_person_watches_keys_changes_rooms_and_sends_no_command_by_mistake() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn without_a_quorum_the_chat_and_other_commands_say_what_did_not_happen() {
     let mut lab = Lab::this_machine();
     lab.up_all(0..2, &["--partitions", "1"]);

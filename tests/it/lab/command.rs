@@ -156,6 +156,7 @@ fn runs(process: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_command_and_its_children_end_before_the_next_holder_if_lock_is_killed_or_stopped() {
     let lab = one_node();
     for signal in ["KILL", "STOP"] {

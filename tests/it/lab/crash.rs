@@ -14,6 +14,7 @@ const WRITERS: usize = 16;
 const SOME: usize = 2_000;
 
 #[test]
+#[ignore = "slow"]
 fn a_killed_node_is_a_pause_and_nothing_else() {
     let Some(mut lab) = Lab::open_swarm(NODES, NODES) else { return };
     let mut slowest = Duration::ZERO;

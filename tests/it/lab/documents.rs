@@ -146,6 +146,7 @@ fn status_has_the_fields_that_the_monitoring_chapter_names() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_examples_of_the_usage_chapter_work() {
     let mut lab = Lab::this_machine();
     lab.up_all(0..3, &[]);

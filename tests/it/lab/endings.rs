@@ -137,6 +137,7 @@ fn row<T: Send>(cells: impl IntoIterator<Item = T>, check: impl Fn(T) + Sync) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_server_behind_a_wrapper_saves_and_is_gone_before_anything_is_released() {
     let lab = lab();
     for command in [
@@ -219,6 +220,7 @@ fn no_signal_reaches_a_stranger_with_the_id_of_a_command_that_has_exited() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn half_an_input_becomes_no_result() {
     let lab = lab();
     for command in [
@@ -256,6 +258,7 @@ const WRITERS: [(&str, &str); 7] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn a_command_that_is_ended_while_it_writes_fails_and_leaves_no_temporary_dataset() {
     let lab = lab();
     for (command, _) in &WRITERS[..5] {
@@ -296,6 +299,7 @@ fn each_writer(lab: &Lab, before: &str, script: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn standard_output_gets_only_the_data_and_links_and_pipes_stay() {
     let script = "ln -s /proc/self/fd/1 alias; write alias >got; [ -L alias ]; whole
         write /dev/stdout | cat >got; whole
@@ -306,6 +310,7 @@ fn standard_output_gets_only_the_data_and_links_and_pipes_stay() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_protected_file_and_one_on_a_full_disk_stay_as_they_are() {
     if !Command::new("unshare").args(["--mount", "true"]).output().is_ok_and(|it| it.status.success()) {
         return skip("no file system can be mounted here");

@@ -118,6 +118,7 @@ fn a_client_logs_in_once_and_needs_no_flag() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn guesses_get_nothing_and_keep_nobody_out() {
     guessed(100);
 }
@@ -188,6 +189,7 @@ fn guesser() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_node_tells_of_a_swarm_of_the_same_name_and_asks_at_a_terminal() {
     let Some(mut lab) = Lab::bridge(3) else { return };
     // A node that is back in its swarm tells of it, too.
@@ -209,6 +211,7 @@ fn a_new_node_tells_of_a_swarm_of_the_same_name_and_asks_at_a_terminal() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_node_joins_an_open_swarm_at_a_terminal() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.up_ready(0, &["--lan", "--open"]);

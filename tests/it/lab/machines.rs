@@ -38,6 +38,7 @@ impl Lab {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_installation_creates_no_swarm_beside_the_data_of_the_old_one() {
     let Some(mut lab) = Lab::machine_without_network() else { return };
     if !Path::new("/etc/machine-id").exists() {
@@ -98,6 +99,7 @@ fn nodes_with_and_without_data_return_to_their_own_directories() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_login_to_another_team_takes_no_writes_while_the_own_node_is_stopped() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     let mut swarms = Vec::new();
@@ -225,6 +227,7 @@ fn nodes_that_start_before_a_network_with_only_ipv6_find_each_other() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_on_loopback_warns_that_the_other_machines_of_its_swarm_cannot_reach_it() {
     let Some(lab) = Lab::open_swarm(2, 2) else { return };
     let second = lab.begin("second", &["up", "--in-memory"]);
@@ -232,6 +235,7 @@ fn a_node_on_loopback_warns_that_the_other_machines_of_its_swarm_cannot_reach_it
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_waits_for_the_address_of_its_tunnel() {
     let Some(mut lab) = Lab::bridge(1) else { return };
     for flags in [&["--listen", "10.8.0.1:7400", "--partitions", "1"][..], &[]] {
@@ -284,6 +288,7 @@ fn an_idle_node_writes_nothing_and_sends_little() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_of_several_codes_lets_one_machine_in() {
     let Some(lab) = Lab::open_swarm(1, 1) else { return };
     let mut invite = lab.roundtable(0);

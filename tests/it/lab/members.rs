@@ -5,6 +5,7 @@ use super::process::Process;
 use super::{LIMIT, Lab, within};
 
 #[test]
+#[ignore = "slow"]
 fn a_watch_tells_a_stop_from_a_crash_and_outlasts_its_node_and_the_quorum() {
     let mut lab = Lab::this_machine();
     let up = |lab: &mut Lab, node: usize, labels: &str, format: &str| {
@@ -67,6 +68,7 @@ fn watch_hosts(lab: &Lab, host: usize, options: &[&str]) -> impl Fn(&[usize]) + 
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_client_leaves_a_node_that_is_cut_off_from_the_others() {
     let Some(mut lab) = Lab::bridge(3) else { return };
     lab.up_all(0..3, &["--lan", "--open", "--partitions", "1"]);
@@ -85,6 +87,7 @@ fn a_client_leaves_a_node_that_is_cut_off_from_the_others() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_loopback_address_of_another_machine_is_no_host() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.up_ready(0, &["--lan", "--open", "--partitions", "1"]);

@@ -71,6 +71,7 @@ impl Lab {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_node_is_killed_for_memory_and_deletes_free_it() {
     let mut lab = Lab::this_machine();
     for node in 0..NODES {

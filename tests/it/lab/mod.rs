@@ -67,7 +67,6 @@ mod turn;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::Write as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -134,10 +133,9 @@ fn is_strict() -> bool {
     setting("ROUNDTABLE_LAB_STRICT").is_some()
 }
 
-/// Prints a result, past the capture of the test harness.
+/// Prints a result. The harness shows it if the test fails, or with `--nocapture`.
 fn say(text: &str) {
-    // Ignore a closed standard error.
-    let _ = writeln!(std::io::stderr().lock(), "lab: {text}");
+    eprintln!("lab: {text}");
 }
 
 fn setting(name: &str) -> Option<String> {

@@ -35,6 +35,7 @@ fn info_has_the_memory_limit_and_counts_the_traffic() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_full_of_clients_says_so_and_answers_on_its_machine() {
     let Some(mut lab) = lab_with_clients() else { return };
     // That is room for 16 clients, and a reserve of 2.

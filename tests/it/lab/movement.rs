@@ -69,6 +69,7 @@ fn three_nodes_leave_down_to_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_swarm_with_more_nodes_than_replicas_settles() {
     let mut lab = Lab::this_machine();
     for node in 0..4 {

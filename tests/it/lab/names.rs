@@ -3,6 +3,7 @@
 use super::{LIMIT, Lab, within};
 
 #[test]
+#[ignore = "slow"]
 fn a_node_is_shown_and_chosen_by_its_name() {
     let mut lab = Lab::this_machine();
     lab.up_ready(0, &["--partitions", "2", "--name", "kitchen"]);

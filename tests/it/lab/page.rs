@@ -31,6 +31,7 @@ impl Browser {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_page_shows_a_crash_and_finds_a_key() {
     let mut lab = Lab::this_machine();
     let Some(mut browser) = Browser::start(&lab.file("browser")) else { return };

@@ -237,6 +237,7 @@ fn machine_after(typed: &str) -> Option<(Lab, Systemd)> {
 const GET: &str = "roundtable get greeting --timeout 60s";
 
 #[test]
+#[ignore = "slow"]
 fn a_boot_waits_for_the_disk_and_a_node_that_has_left_stays_down() {
     let Some((lab, systemd)) =
         machine_after("roundtable service install --partitions 1 --data-dir disk/data")
@@ -317,6 +318,7 @@ fn a_released_unit_starts_and_can_be_amended() {
 
 /// The package's unit only sets variables.
 #[test]
+#[ignore = "slow"]
 fn a_service_in_memory_tells_systemd_how_it_is_and_creates_only_one_swarm() {
     let Some(lab) = Lab::machine_without_network() else { return };
     fs::create_dir(lab.file("service")).unwrap();

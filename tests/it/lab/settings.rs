@@ -65,6 +65,7 @@ fn a_variable_that_makes_no_sense_is_refused_by_its_name() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn variables_take_effect_with_the_unit_of_the_service() {
     let Some(mut lab) = Lab::machine_without_network() else { return };
     let unit = include_str!("../../../examples/deploy/roundtable.service");

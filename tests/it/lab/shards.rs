@@ -45,6 +45,7 @@ impl Lab {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_command_runs_once_for_each_shard_and_saves_before_the_next_begins() {
     let lab = one_node();
     assert_eq!(lab.cli(0, &["shards", "carts"]).code, Some(3));

@@ -30,6 +30,7 @@ fn started_at_once(nodes: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn twelve_nodes_started_at_once_on_this_machine_create_one_swarm() {
     started_at_once(12);
 }
@@ -43,6 +44,7 @@ fn fifty_nodes_started_at_once_on_this_machine_create_one_swarm() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_beside_one_that_hangs_waits_for_it_and_creates_no_second_swarm() {
     let mut lab = Lab::this_machine();
     lab.up_ready(0, &[]);
@@ -100,6 +102,7 @@ fn a_shared_secret_and_multicast_dns_are_enough() {
 
 /// Handshakes take longer than a node looks for others.
 #[test]
+#[ignore = "slow"]
 fn two_nodes_started_at_once_on_a_slow_network_create_one_swarm() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.network().stall_handshakes();
@@ -159,6 +162,7 @@ fn a_machine_that_gets_another_address_is_joined_there() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn another_secret_is_refused_and_both_sides_say_so() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     let (ours, theirs) = (secret_file(&lab, "ours"), secret_file(&lab, "theirs"));

@@ -76,6 +76,7 @@ fn the_only_swarm_needs_no_name_and_stays_current_beside_a_second_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_crash_leads_no_command_into_another_swarm_of_the_same_name() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.up_small(0, &["--lan", "--no-mdns"]);
@@ -122,6 +123,7 @@ fn a_node_with_the_name_of_a_login_advises_to_join() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_inherit_the_swarm_unless_they_name_another() {
     let mut lab = Lab::with_staging();
     lab.script(
@@ -187,6 +189,7 @@ fn advice_can_be_pasted_and_shows_no_secret() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_bare_start_keeps_weight_and_zone() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.up_small(0, &["--lan", "--no-mdns", "--weight", "7", "--zone", "a"]);
@@ -210,6 +213,7 @@ fn a_bare_start_keeps_weight_and_zone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn advice_names_the_swarm_of_its_node_whichever_is_current() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.up_small(0, &["--lan", "--no-mdns", "--swarm", "staging"]);
@@ -263,6 +267,7 @@ fn members_are_sorted_and_fit_a_terminal() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_code_that_finds_nobody_advises_an_address_and_goes_on() {
     let Some(lab) = Lab::bridge(1) else { return };
     let mut login = lab.begin("login", &["login", "4-violin-harbor"]);

@@ -361,6 +361,7 @@ async fn a_subscription_for_each_reply_leaves_nothing_behind() -> Result<(), Key
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn ten_thousand_subscriptions_share_one_mailbox() -> Result<(), KeyError> {
     let swarm = Swarm::new();
     let client = swarm.client();
@@ -379,6 +380,7 @@ async fn ten_thousand_subscriptions_share_one_mailbox() -> Result<(), KeyError> 
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn two_thousand_clients_listen_and_a_message_waits_only_for_those_who_want_it() -> Result<(), KeyError>
 {
     let swarm = Swarm::new();

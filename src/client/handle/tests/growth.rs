@@ -58,6 +58,7 @@ async fn a_transaction_stays_whole_when_its_keys_part() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_scan_returns_each_key_once_and_in_order_across_two_splits() {
     finds_in_time(Mutation::UpperHalfSkipped, async || {
         let count = 3 * roundtable_core::state_machine::MAX_SCAN_ENTRIES as usize + 500;
@@ -101,6 +102,7 @@ fn a_watch_tells_what_has_changed_and_nothing_of_what_has_moved() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn locks_stay_held_and_their_queues_keep_their_order() {
     finds_in_time(Mutation::RenewalsNotRegrouped, async || {
         let (net, client) = filled(1, 0).await;

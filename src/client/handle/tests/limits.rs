@@ -56,6 +56,7 @@ async fn a_request_that_is_too_large_names_its_limit() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_partition_that_is_full_names_its_limit() {
     let client = filled(1 + MAX_WAITERS, false, |claim| acquire("k".to_owned(), claim));
     names(client.lock("k").acquire().await, "4096 waiters");

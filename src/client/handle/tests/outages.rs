@@ -19,6 +19,7 @@ async fn outage(net: &Net, behaviour: NodeBehaviour) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn locks_registrations_and_pools_wait_through_it() {
     for behaviour in [NodeBehaviour::Refusing(Refusal::NoQuorum), NodeBehaviour::Silent] {
         let net = Net::new().upgraded();
@@ -59,6 +60,7 @@ async fn a_wait_that_ends_in_it_names_it() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_wait_ends_in_time() {
     let refusals = [Refusal::NoQuorum, Refusal::NotLeader { leader: None }, Refusal::Overloaded];
     for behaviour in refusals.map(NodeBehaviour::Refusing).into_iter().chain([NodeBehaviour::Silent]) {

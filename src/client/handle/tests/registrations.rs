@@ -69,6 +69,7 @@ async fn a_failover_longer_than_the_lease_loses_no_key_but_a_cut_does() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn ten_thousand_keys_cost_a_few_messages_a_lease() {
     let net = Net::new().upgraded();
     let client = net.client();

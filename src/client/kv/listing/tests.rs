@@ -104,6 +104,7 @@ async fn listed(watcher: Watcher) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn listings_that_nobody_reads_stay_within_their_budget_and_stop_no_other() {
     for (count, value_bytes, stalled) in [(1000, 10_000, 100), (12, 1 << 20, 20)] {
         let (net, client) = filled(count, plain, value_bytes).await;

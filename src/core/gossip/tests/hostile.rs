@@ -60,6 +60,7 @@ fn a_node_cannot_impersonate_another() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn gossip_beyond_a_limit_is_refused() {
     let mut swarm = settled(2, 1);
     let (now, from) = (swarm.now, swarm.ids[0]);

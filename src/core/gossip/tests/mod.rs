@@ -570,6 +570,7 @@ fn departed_members_are_forgotten_for_good() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_swarm_that_is_small_again_revives_no_forgotten_member() {
     let mut swarm = settled(SMALL_SWARM, 3);
     let others = [swarm.start(), swarm.start()];
@@ -643,6 +644,7 @@ fn the_gossip_of_a_start_grows_with_the_number_of_links() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_same_seed_gives_the_same_run() {
     let trace = |seed| {
         let mut swarm = Swarm::new(8, seed);

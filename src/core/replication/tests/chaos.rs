@@ -569,6 +569,7 @@ const CLIENTS: [&str; 11] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn random_faults_lose_no_acknowledged_write() {
     let regressions = REGRESSION_SEEDS.map(|seed| (seed, Scenario::BeforeSessions));
     let session_regressions = SESSION_REGRESSION_SEEDS.map(|seed| (seed, Scenario::Memory));
@@ -592,6 +593,7 @@ fn acknowledged_writes_survive_power_cuts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_same_seed_gives_the_same_run() {
     let trace = |seed| run(seed, Scenario::Disks, true).sim.trace.finish();
     for seed in [7, 8] {

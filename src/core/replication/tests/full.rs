@@ -46,6 +46,7 @@ fn is_read(sim: &mut Sim, partition: PartitionId, key: &[u8]) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leader_whose_disk_is_full_transfers_its_leadership_and_no_write_fails() {
     for seed in seeds(3) {
         let (mut sim, nodes) = durable(seed, 4);

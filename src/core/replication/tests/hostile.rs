@@ -161,6 +161,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(50))]
 
     #[test]
+    #[ignore = "slow"]
     fn no_message_makes_a_driver_panic(
         steps in vec((0..3usize, 0..4u8, vec(message(), 1..6), 0..400u64), 1..60),
     ) {

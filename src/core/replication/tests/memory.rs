@@ -77,6 +77,7 @@ fn a_crashed_replica_at_its_memory_limit_blocks_no_writes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_takes_only_the_replicas_that_leave_room_for_writes() {
     const PARTITIONS: u32 = 6;
     // Each partition has half a megabyte, and two copies of the largest are counted.

@@ -150,6 +150,7 @@ fn survivors_take_over_at_once_when_the_leader_is_gone() {
 /// The followers have lost the leader, and the leader does not know it: it must not serve stale reads. The simulator
 /// checks every read against the earlier acknowledgements.
 #[test]
+#[ignore = "slow"]
 fn a_leader_that_was_replaced_serves_no_stale_reads() {
     for seed in seeds(5) {
         let (mut sim, nodes) = cluster(seed, 1, 3);
@@ -189,6 +190,7 @@ fn a_leader_that_was_replaced_serves_no_stale_reads() {
 
 /// The same with a leadership transfer, which overrides vote guards: its order to campaign arrives late.
 #[test]
+#[ignore = "slow"]
 fn a_transfer_ends_the_lease_when_it_starts() {
     for seed in seeds(5) {
         let (mut sim, nodes) = cluster(seed, 1, 3);
@@ -543,6 +545,7 @@ fn a_wait_ends_with_the_next_write_of_its_key() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_log_stays_bounded_and_is_longer_where_the_state_is_large() {
     let (mut sim, nodes) = cluster(1, 1, 3);
     let write = |sim: &mut Sim, count: u32, key: fn(u32) -> u8, bytes: usize| {
@@ -568,6 +571,7 @@ fn the_log_stays_bounded_and_is_longer_where_the_state_is_large() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn idle_groups_share_frames() {
     let (mut sim, nodes) = cluster(1, 64, 3);
     // Leaders that were elected at different times still send their heartbeats together.

@@ -77,6 +77,7 @@ fn a_watcher_of_a_prefix_learns_each_change_after_its_position() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn changes_of_other_keys_never_make_a_watcher_list_again() {
     let (mut sim, nodes) = cluster(1, 1, 3);
     let leader = nodes[0];

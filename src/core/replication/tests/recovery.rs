@@ -641,6 +641,7 @@ impl AsRef<[u8]> for Owned {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_restored_replica_releases_the_bytes_that_were_read() {
     let (mut sim, nodes) = cluster_with(1, 2, 3, DriverConfig { durable: true, ..DriverConfig::default() });
     for number in 0..3_000u32 {

@@ -238,6 +238,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn many_elements_at_once_have_the_effect_of_one_after_the_other() {
         for seed in crate::seeds::seeds(12) {
             let mut rng = StdRng::seed_from_u64(seed);

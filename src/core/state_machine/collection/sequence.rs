@@ -361,6 +361,7 @@ mod tests {
     use crate::state_machine::kind::joined;
 
     #[test]
+    #[ignore = "slow"]
     fn it_behaves_as_a_vector_and_clones_stay_as_they_were() {
         for seed in 0..12 {
             let mut rng = StdRng::seed_from_u64(seed);

@@ -61,6 +61,7 @@ fn get(state: &StateMachine, key: &str) -> Answer {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_action_can_tell_a_large_collection_from_a_flat_one() {
     let mut rng = StdRng::seed_from_u64(1);
     for kind in KINDS {

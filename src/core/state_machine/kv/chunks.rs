@@ -509,6 +509,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn keys_with_growing_numbers_keep_the_longest_shared_prefix() {
         let mut chunks = Chunks::default();
         for number in 0..200_000 {

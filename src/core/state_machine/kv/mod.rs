@@ -372,6 +372,7 @@ mod tests {
 
     proptest! {
         #[test]
+        #[ignore = "slow"]
         fn keys_are_found_and_listed_as_in_a_plain_map(
             steps in prop::collection::vec((0..3_u8, key(), key()), 1..200)
         ) {

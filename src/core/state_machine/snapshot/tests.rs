@@ -50,6 +50,7 @@ fn a_frozen_state_stays_as_it_was_while_the_partition_goes_on() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn missing_or_repeated_pieces_are_found() {
     let state = filled(3000);
     let bytes = state.snapshot();

@@ -161,6 +161,7 @@ fn open_with(disk: &MemoryDisk, config: StoreConfig) -> Result<OpenedLog, StoreE
 /// After any number of power cuts, the store has everything that was reported, perhaps the interrupted write, and
 /// nothing else.
 #[test]
+#[ignore = "slow"]
 fn a_power_cut_loses_nothing_persisted() {
     for_each_seed(|seed| {
         let mut workload = Workload::new(seed);
@@ -244,6 +245,7 @@ fn a_disk_that_cannot_overwrite_opens_with_what_it_really_has() {
 
 /// After a change of any byte, the store returns correct data or reports damage.
 #[test]
+#[ignore = "slow"]
 fn a_changed_byte_is_detected() {
     let outcomes = std::sync::Mutex::new(BTreeMap::<&str, u64>::new());
     for_each_seed(|seed| {

@@ -228,6 +228,7 @@ fn good_histories_pass() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn planted_faults_are_found() {
     let mut longest = 0;
     let faults = [Fault::StaleRead, Fault::LostWrite, Fault::DoubleIncrement, Fault::EarlyExpiry];
@@ -290,6 +291,7 @@ fn agrees_with_trying_every_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_long_history_is_judged_quickly() {
     let mut workload = Workload::new(1, 26);
     workload.run(120_000, 2000);

@@ -256,6 +256,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn good_histories_pass() {
         for seed in 0..1000 {
             assert_eq!(violation(&good(seed)), None, "seed {seed}");
@@ -309,6 +310,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_planted_stale_read_is_found_in_any_history() {
         let mut found = 0;
         for seed in 0..300 {

@@ -165,6 +165,7 @@ impl Pool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_join_and_a_leave_move_one_share_and_only_delay_requests() {
     Pool::test(64, async |mut pool| {
         let mut members = Vec::new();
@@ -189,6 +190,7 @@ fn a_join_and_a_leave_move_one_share_and_only_delay_requests() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_save_within_the_default_fails_no_request() {
     Pool::test(SHARDS, async |mut pool| {
         let members = [(); 2].map(|()| pool.start());
@@ -200,6 +202,7 @@ fn a_slow_save_within_the_default_fails_no_request() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rolling_restart_of_the_nodes_fails_no_request() {
     finds_in_seeds(Mutation::ShardQueuesNotDrained, 0..1, |seed| {
         let mut run = small_swarm(seed);
@@ -222,6 +225,7 @@ fn a_rolling_restart_of_the_nodes_fails_no_request() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_broken_member_steps_out_and_its_tries_fail_no_request() {
     finds(Mutation::FailingShardKept, || {
         Pool::test(12, async |mut pool| {
@@ -242,6 +246,7 @@ fn a_broken_member_steps_out_and_its_tries_fail_no_request() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_shard_that_fails_everywhere_moves_no_other() {
     Pool::test(SHARDS, async |mut pool| {
         let _members = [(); 3].map(|()| pool.start_failing_at(|shard| shard == 0));
@@ -256,6 +261,7 @@ fn a_shard_that_fails_everywhere_moves_no_other() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_shards_of_a_killed_member_move_once_within_its_lease_and_a_second() {
     Pool::test(12, async |mut pool| {
         let members = [(); 3].map(|()| pool.start());

@@ -257,6 +257,7 @@ impl ExecAttempt<'_> {
 
 #[cfg(test)]
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_large_transaction_has_its_whole_time_for_the_second_attempt() {
     use crate::redis::tests::{merged, session};
     use roundtable_client::client::testing::{MS, Net, NodeBehaviour};

@@ -206,6 +206,7 @@ fn one_full_disk_of_three_stops_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_node_on_a_full_disk_says_what_it_needs() {
     let Some(mut lab) = Lab::bridge(1) else { return };
     let Some(disk) = SmallDisk::mount(&lab.data_dir(0), DISK_MEBIBYTES) else { return };

@@ -39,6 +39,7 @@ impl Lab {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_swarm_that_was_stopped_is_there_tomorrow() {
     let mut lab = Lab::this_machine();
     // Nodes that start at the same time take different directories.
@@ -161,6 +162,7 @@ fn new_sets_old_directories_aside_and_deletes_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_with_data_joins_another_swarm_and_returns_to_it() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.up_with(0, &["--lan", "--no-mdns"]);

@@ -21,6 +21,7 @@ impl Lab {
 }
 
 #[test]
+#[ignore = "slow"]
 fn stop_waits_until_it_is_safe_or_says_that_the_node_is_needed() {
     let mut lab = Lab::three_dbs();
     within(LIMIT, "the replicas are equal", || lab.json(0, &["verify"]).filter(|it| it["equal"] == 4));
@@ -45,6 +46,7 @@ fn stop_waits_until_it_is_safe_or_says_that_the_node_is_needed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn of_three_safe_stops_at_once_only_one_happens() {
     let mut lab = Lab::three_dbs();
     // Each command finds its node free to stop, and then waits for the turn.
@@ -83,6 +85,7 @@ fn a_leave_waits_for_its_turn_however_long_that_takes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_leave_names_the_node_that_it_waits_for() {
     let mut lab = Lab::three_dbs();
     lab.kill(2);
@@ -94,6 +97,7 @@ fn a_leave_names_the_node_that_it_waits_for() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_queued_waiter_is_told_that_the_majority_is_gone() {
     let mut lab = Lab::three_dbs();
     let _holder = lab.begin("holder", &["lock", "nightly", "--", "sleep", "600"]);
@@ -106,6 +110,7 @@ fn a_queued_waiter_is_told_that_the_majority_is_gone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn members_and_its_watch_say_that_their_node_may_be_cut_off() {
     let mut lab = Lab::three_dbs();
     let mut watch = lab.begin("watch", &["members", "--watch"]);
@@ -118,6 +123,7 @@ fn members_and_its_watch_say_that_their_node_may_be_cut_off() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_turn_of_a_leave_does_not_count_as_data() {
     let mut lab = Lab::three_dbs();
     for node in [2, 1, 0] {
@@ -127,6 +133,7 @@ fn the_turn_of_a_leave_does_not_count_as_data() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_survivor_names_the_missing_nodes_and_they_set_newer_writes_aside_after_its_recovery() {
     let mut lab = Lab::three_dbs();
     lab.stop(0);

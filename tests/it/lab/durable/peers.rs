@@ -14,6 +14,7 @@ impl Lab {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_of_two_machines_goes_on_after_a_stop_and_says_what_helps_after_a_crash() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.up_all_durable_with(0..2, &SMALL);
@@ -46,6 +47,7 @@ fn one_of_two_machines_goes_on_after_a_stop_and_says_what_helps_after_a_crash() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_without_data_serves_and_runs_jobs_and_may_be_killed() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     // It starts first, and must not create the swarm.

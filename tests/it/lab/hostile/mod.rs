@@ -54,6 +54,7 @@ fn oversized_input_is_refused_and_changes_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn wrong_addresses_tickets_secrets_and_flags_are_reported() {
     let (lab, port) = serving();
     let nobody = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port");
@@ -87,6 +88,7 @@ fn a_port_in_use_is_reported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_flood_of_silent_strangers_keeps_neither_members_nor_clients_out() {
     let (mut lab, port) = serving();
     let ends = AtomicBool::new(false);

@@ -218,6 +218,7 @@ fn strangers_do_not_get_in_by_replaying_an_introduction() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_that_breaks_the_framing_is_cut_off_and_named() {
     let mut siege = Siege::begin();
     let four_gib = u32::MAX.to_le_bytes().to_vec();

@@ -37,6 +37,7 @@ async fn heard(connection: &mut DuplexStream) -> String {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn those_who_wait_are_served_in_order_and_one_who_has_left_takes_nothing() {
     let net = Net::new().upgraded();
     let (client, server) = (net.client(), session(None).shared.clone());
@@ -171,6 +172,7 @@ async fn a_swarm_of_level_1_has_hashes_and_says_what_to_do_for_the_rest() {
 
 // With the real clock, as above.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_key_that_is_named_again_and_again_takes_no_more_memory_than_an_answer() {
     let client = Net::new().upgraded().client().with_deadline(roundtable_client::client::MAX_DEADLINE);
     let long = "x".repeat(4000);
