@@ -214,6 +214,18 @@ pub enum Mutation {
     UnreachedAccused,
     /// The lighter of two zones gets majorities.
     LighterZoneNeeded,
+    /// A queued write goes on only while its caller polls it.
+    CallerDrivesQueuedWrite,
+    /// A queued write is refused long before its deadline.
+    QueuedWriteGivesUpEarly,
+    /// A queued write goes to the node that led its partition when it began to wait.
+    QueuedWriteKeepsLeader,
+    /// Only a write that is alone can show a window that its path has become slower.
+    LatencyTakenForQueue,
+    /// A listing asks for all that its memory allows, and each page must arrive within one deadline.
+    ListingIgnoresTime,
+    /// A watch lists one page at a time.
+    WatchListsPageByPage,
 }
 
 /// Whether this fault is planted on this thread.

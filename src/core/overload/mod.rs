@@ -16,6 +16,7 @@
 //!
 //! A leader has one such queue before all its logs, and a client has one for each node. Time is an argument.
 
+mod batch;
 #[cfg(test)]
 mod tests;
 mod window;
@@ -32,6 +33,7 @@ use crate::state_machine::Operation;
 use crate::time::Timestamp;
 use crate::vec_map::VecMap;
 use crate::wire::{Refusal, Response};
+pub use batch::{BatchStart, BatchWindow};
 use window::Window;
 
 /// What a write costs beside its bytes: its entry, its messages and its answer.
@@ -63,8 +65,12 @@ pub struct Demand {
 
 impl Demand {
     pub fn new(client: u128, partition: PartitionId, operation: &Operation) -> Self {
-        let cost = WRITE_BYTES + encoded_bytes(operation) + operation.held_bytes();
-        Self { client, keeps_promise: operation.keeps_promise(), partition, cost }
+        Self { client, keeps_promise: operation.keeps_promise(), partition, cost: Self::cost_of(operation) }
+    }
+
+    /// The bytes that an operation counts as.
+    pub fn cost_of(operation: &Operation) -> usize {
+        WRITE_BYTES + encoded_bytes(operation) + operation.held_bytes()
     }
 
     /// The bytes that the write counts as.
@@ -114,6 +120,13 @@ pub struct Pass {
     since: Timestamp,
     /// So little was under way that the write can't have waited for others.
     is_alone: bool,
+}
+
+impl Pass {
+    /// When the write passed.
+    pub fn since(&self) -> Timestamp {
+        self.since
+    }
 }
 
 /// How a write has ended.
@@ -192,6 +205,16 @@ impl<T> WriteQueue<T> {
         self.passes == 0 && self.lanes.is_empty()
     }
 
+    /// The cost of the writes that wait.
+    pub fn waiting_bytes(&self) -> usize {
+        self.waiting_bytes
+    }
+
+    /// Some writes need this round trip, however fast the others are.
+    pub fn set_distance(&mut self, round_trip: Duration) {
+        self.window.set_distance(round_trip);
+    }
+
     /// Lets a write pass if it need not wait.
     pub fn try_pass(&mut self, demand: &Demand, now: Timestamp) -> Option<Pass> {
         self.window.forget_unused(self.under_way(), !self.lanes.is_empty(), now);
@@ -220,6 +243,7 @@ impl<T> WriteQueue<T> {
 
     /// The next waiting write that may pass now.
     pub fn pop(&mut self, now: Timestamp) -> Option<(Pass, T)> {
+        self.window.end_overdue_probe(now);
         let firsts = || self.lanes.values().filter_map(|lane| lane.keys().next());
         let next = *firsts().filter(|place| self.has_room(place.lane)).min()?;
         self.turn = firsts().map(|place| place.turn).min()?.max(self.turn);
@@ -237,6 +261,11 @@ impl<T> WriteQueue<T> {
         if self.waiting_bytes <= self.limits.waiting_bytes {
             return None;
         }
+        self.withdraw_last()
+    }
+
+    /// Takes out the write that would be last.
+    pub fn withdraw_last(&mut self) -> Option<T> {
         self.withdraw(*self.lanes.values().filter_map(|lane| lane.keys().next_back()).max()?)
     }
 
@@ -250,6 +279,7 @@ impl<T> WriteQueue<T> {
         match end {
             WriteEnd::Applied => {
                 self.window.note_time(now.since(since), is_alone);
+                self.window.probe(since, !self.lanes.is_empty(), now);
                 self.window.adapt(cost, now.since(since), !self.lanes.is_empty());
             }
             WriteEnd::Overloaded => self.window.shrink(cost),

@@ -69,6 +69,30 @@ fn the_window_fills_any_pipe_and_keeps_its_queue_short() {
 }
 
 #[test]
+fn a_window_widens_when_its_path_gets_longer_under_load() {
+    let passes_after = |latency_ms| {
+        let (mut queue, mut now) = (WriteQueue::new(LIMITS), NOW);
+        let pass = queue.try_pass(&put(1, 0, 100), now).unwrap();
+        queue.finish(pass, WriteEnd::Applied, now);
+        let mut count = 0;
+        for _ in 0..8 {
+            for partition in (0..8).cycle().take(200) {
+                queue.push(put(1, partition, 20_000), ());
+            }
+            let passes: Vec<_> = std::iter::from_fn(|| queue.pop(now)).collect();
+            (count, now) = (passes.len(), now + Duration::from_millis(latency_ms));
+            for (pass, ()) in passes {
+                queue.finish(pass, WriteEnd::Applied, now);
+            }
+        }
+        count
+    };
+    for latency_ms in [100, 120, 300, 600] {
+        finds(Mutation::LatencyTakenForQueue, || assert!(passes_after(latency_ms) > 100, "{latency_ms} ms"));
+    }
+}
+
+#[test]
 fn promises_go_first_and_then_the_client_that_asks_for_less() {
     finds(Mutation::WritesWaitInOneLine, || {
         let mut queue = WriteQueue::new(LIMITS);

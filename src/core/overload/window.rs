@@ -3,9 +3,14 @@
 //! As in `pace`, the window grows while writes finish sooner than a target, and shrinks while they take longer. A slow disk
 //! or a far majority is no queue, so the target includes the time of a write that is alone. It includes it twice, because a
 //! write may have to wait for the sync or the round trip before its own.
+//!
+//! Under load no write is alone. If the path gets slower then, the window shrinks until it is narrow, and writes are still
+//! slow. So it *probes*, as BBR does: it lets nearly all writes drain, and times the next. That one is fast on a slow link, and
+//! slow on a long path.
 
 use std::time::Duration;
 
+use crate::mutation::{Mutation, planted};
 use crate::time::Timestamp;
 
 /// The narrowest window, and the first: some 350 small writes. Two copies of it take 50 ms at 40 Mbit/s.
@@ -14,6 +19,12 @@ const MIN_BYTES: usize = 128 * 1024;
 const MAX_BYTES: usize = 8 * 1024 * 1024;
 /// A longer time of a lone write counts as this, so that the target stays below the timeout of a client's attempt.
 const MAX_ALONE: Duration = Duration::from_millis(300);
+/// A wider window doesn't probe: it may share a queue with other nodes, and their targets would drive each other up.
+const NARROW_BYTES: usize = 4 * MIN_BYTES;
+/// The window during a probe.
+const PROBE_BYTES: usize = MIN_BYTES / 4;
+/// The least time between two probes.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// After this time without a waiting write, the window is cut down to its use: the swarm may be slower by now.
 const UNUSED: Duration = Duration::from_secs(2);
 
@@ -25,16 +36,39 @@ pub(super) struct Window {
     target: Duration,
     /// The time of a write that waits for no other.
     alone: Duration,
+    /// The round trip to the farthest majority, if the owner knows it.
+    distance: Duration,
+    /// The shortest time of a write from the last probe on.
+    latency: Duration,
+    probe: Probe,
     needed_at: Timestamp,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Probe {
+    NotBefore(Timestamp),
+    /// It gives up at `until`, because the writes of a partition without a quorum never drain.
+    Running {
+        since: Timestamp,
+        until: Timestamp,
+    },
 }
 
 impl Window {
     pub(super) fn new(target: Duration) -> Self {
-        Self { bytes: MIN_BYTES, target, alone: MAX_ALONE, needed_at: Timestamp::ZERO }
+        Self {
+            bytes: MIN_BYTES,
+            target,
+            alone: MAX_ALONE,
+            distance: Duration::ZERO,
+            latency: Duration::ZERO,
+            probe: Probe::NotBefore(Timestamp::ZERO),
+            needed_at: Timestamp::ZERO,
+        }
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        if let Probe::Running { .. } = self.probe { PROBE_BYTES } else { self.bytes }
     }
 
     pub(super) fn forget_unused(&mut self, under_way: usize, is_needed: bool, now: Timestamp) {
@@ -53,18 +87,61 @@ impl Window {
         } else if is_alone {
             self.alone = (self.alone * 7 + took.min(MAX_ALONE)) / 8;
         }
+        self.latency = self.latency.min(took);
+    }
+
+    /// A write that passed at this time has finished. That may begin a probe, or end one.
+    pub(super) fn probe(&mut self, passed: Timestamp, is_needed: bool, now: Timestamp) {
+        let took = now.since(passed);
+        match self.probe {
+            Probe::Running { since, .. } if passed >= since => {
+                (self.latency, self.probe) = (took, Probe::NotBefore(now + PROBE_INTERVAL));
+            }
+            Probe::NotBefore(due) if is_needed && now >= due && self.needs_probe(took) => {
+                self.probe = Probe::Running { since: now, until: now + 3 * took.min(2 * MAX_ALONE) };
+            }
+            _ => {}
+        }
+    }
+
+    /// Whether writes of this time keep the window narrow, and a probe could change that.
+    fn needs_probe(&self, took: Duration) -> bool {
+        let target = self.whole_target();
+        self.bytes <= NARROW_BYTES
+            && took > target * 3 / 4
+            && target < self.target + 2 * MAX_ALONE
+            && !planted(Mutation::LatencyTakenForQueue)
+    }
+
+    pub(super) fn end_overdue_probe(&mut self, now: Timestamp) {
+        if matches!(self.probe, Probe::Running { until, .. } if now > until) {
+            self.probe = Probe::NotBefore(now + PROBE_INTERVAL);
+        }
+    }
+
+    pub(super) fn set_distance(&mut self, round_trip: Duration) {
+        self.distance = round_trip;
+    }
+
+    /// How long a write should take, with its own time.
+    fn whole_target(&self) -> Duration {
+        let known = self.target + 2 * self.alone.max(self.distance);
+        // A probe may have met the queue of another node, so it gets no time for a queue on top.
+        known.max(self.latency * 5 / 2).min(self.target + 2 * MAX_ALONE)
     }
 
     /// A write of this cost has taken so long. The window grows only while it `is_needed`: other writes wait.
     pub(super) fn adapt(&mut self, cost: usize, took: Duration, is_needed: bool) {
-        let target = self.target + 2 * self.alone;
+        let target = self.whole_target();
+        // Without any queue, the window doubles with each round trip.
+        let span = target.saturating_sub(self.latency.max(self.alone)).max(self.target);
         let share = |part: Duration| {
-            usize::try_from(cost as u128 * part.as_micros() / target.as_micros()).unwrap_or(cost)
+            usize::try_from(cost as u128 * part.as_micros() / span.as_micros()).unwrap_or(cost)
         };
         if took > target {
             self.shrink(share(took.saturating_sub(target)).min(cost));
         } else if is_needed {
-            self.bytes = (self.bytes + share(target.saturating_sub(took))).min(MAX_BYTES);
+            self.bytes = (self.bytes + share(target.saturating_sub(took)).min(cost)).min(MAX_BYTES);
         }
     }
 

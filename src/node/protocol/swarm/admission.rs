@@ -142,6 +142,11 @@ impl WriteAdmission {
         overdue().or_else(|| Some(self.queue.overflow()?.0))
     }
 
+    /// See [`WriteQueue::set_distance`].
+    pub(super) fn set_distance(&mut self, round_trip: Duration) {
+        self.queue.set_distance(round_trip);
+    }
+
     pub(super) fn next_due(&self) -> Timestamp {
         self.due.first().map_or(Timestamp::NEVER, |(until, _)| *until)
     }

@@ -446,6 +446,7 @@ impl JoinedSwarm {
             }
             self.place_again(now);
             self.peers.set_groups(self.driver.replicas().filter_map(|id| self.driver.group(id)));
+            self.admission.set_distance(self.peers.farthest_majority());
             self.reconcile(now);
             self.choose_links();
             self.links.watch(&self.members, &mut self.peers, &mut self.outputs);

@@ -60,6 +60,7 @@ pub(super) struct Peers {
     /// The sum of the configurations of this node's groups, and the heartbeats since it has changed.
     configs: u64,
     settled_beats: usize,
+    farthest_majority: Duration,
     /// What this node tells its fellows. It judges by this too, so that all judge alike.
     poor_links: PoorLinks,
     /// Whether a link has become unsteady or steady since [`Peers::take_change`].
@@ -100,6 +101,7 @@ impl Peers {
             fellows: VecMap::new(),
             configs: 0,
             settled_beats: 0,
+            farthest_majority: Duration::ZERO,
             poor_links: Vec::new(),
             has_changed: false,
             drained_at: Timestamp::ZERO,
@@ -205,7 +207,12 @@ impl Peers {
     pub(super) fn set_groups(&mut self, groups: impl Iterator<Item = GroupStatus>) {
         let mut roles: VecMap<NodeId, (bool, bool)> = VecMap::new();
         let before = std::mem::take(&mut self.configs);
+        self.farthest_majority = Duration::ZERO;
         for group in groups {
+            if group.leader == Some(self.me) {
+                self.farthest_majority =
+                    self.farthest_majority.max(self.round_trip_to_majority(&group.voters));
+            }
             self.configs = self.configs.wrapping_add(group.config);
             for node in group.voters.iter().chain(&group.outgoing).chain(&group.learners) {
                 let (follows, leads) = roles.entry(*node).or_default();
@@ -227,6 +234,19 @@ impl Peers {
             (false, _) => RARE_PINGS,
         };
         self.fellows = roles.into_iter().map(|(node, role)| (node, interval(node, role))).collect();
+    }
+
+    /// The longest round trip that a commit of this node needs, as of [`Peers::set_groups`].
+    pub(super) fn farthest_majority(&self) -> Duration {
+        self.farthest_majority
+    }
+
+    /// Zero if this node is a majority by itself, or reaches none.
+    fn round_trip_to_majority(&self, voters: &[NodeId]) -> Duration {
+        let others = voters.iter().filter_map(|node| self.records.get(node)?.round_trip());
+        let mut round_trips: Vec<_> = others.chain([Duration::ZERO]).collect();
+        round_trips.sort_unstable();
+        round_trips.get(voters.len() / 2).copied().unwrap_or_default()
     }
 
     /// This node has sent or received these messages.
