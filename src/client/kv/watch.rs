@@ -291,7 +291,10 @@ impl Watcher {
         let reader = part.reader.clone().filter(|_| unlisted.is_none());
         let turn = OptionFuture::from(reader.clone().map(|it| async move { it.turn().await }));
         self.parts.insert(place, part);
-        let (lister, partitions) = (Arc::clone(&self.lister), self.parts.len());
+        let lister = Arc::clone(&self.lister);
+        // Any partition may need a first page at any time. Only those that are behind share the room for further pages.
+        let partitions =
+            if unlisted.as_ref().is_some_and(Rest::is_asked) { self.behind.len() } else { self.parts.len() };
         let request = async move {
             match unlisted {
                 // If the one key exists, it is the first with that prefix.

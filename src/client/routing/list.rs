@@ -19,7 +19,7 @@ impl Client {
         query: fn(Vec<u8>) -> Query,
         read: ReadPage<T>,
     ) -> impl Stream<Item = Result<(Vec<u8>, T), Error>> + Send + use<T> {
-        let client = self.clone();
+        let client = self.for_bulk();
         stream::once(async move {
             let places: Vec<_> = client.known_view().await?.places().collect();
             let page = move |place, after: Vec<u8>| {

@@ -22,32 +22,38 @@ const OWN_BYTES: usize = 16 * 1024;
 #[doc(hidden)]
 pub struct ListBudget {
     free: Arc<Semaphore>,
-    /// The pages that one watch may have at a time.
-    turns: usize,
 }
 
 /// For one listing.
 impl Default for ListBudget {
     fn default() -> Self {
-        Self { free: Arc::new(Semaphore::new(ALONE_BYTES)), turns: 32 }
+        Self { free: Arc::new(Semaphore::new(ALONE_BYTES)) }
     }
 }
 
 impl ListBudget {
     /// For all clients of a port.
     pub fn of_port() -> Self {
-        Self { free: Arc::new(Semaphore::new(PORT_BYTES)), turns: 1 }
+        Self { free: Arc::new(Semaphore::new(PORT_BYTES)) }
     }
 
-    pub(super) fn turns(&self) -> usize {
-        self.turns
+    /// The bytes that one listing may read ahead into.
+    pub(super) fn spare(&self) -> usize {
+        self.free.available_permits().saturating_sub(RESERVE_BYTES) / 4
+    }
+
+    /// As [`ListBudget::try_reserve`], for a further page of a listing that has one: it only reads ahead, and all its bytes count.
+    pub(super) fn try_read_ahead(&self, needed: usize, wanted: usize) -> Option<Room> {
+        let bytes = Some(wanted.max(needed).min(self.spare())).filter(|bytes| *bytes >= needed)?;
+        let permit = Arc::clone(&self.free).try_acquire_many_owned(u32::try_from(bytes).ok()?).ok()?;
+        Some(Room { permit, uncounted: 0, turn: None })
     }
 
     /// At least `needed` bytes, and up to `wanted`. `None`: so many are not free.
     pub(super) fn try_reserve(&self, needed: usize, wanted: usize) -> Option<Room> {
-        let bytes = wanted.min(self.free.available_permits().saturating_sub(RESERVE_BYTES) / 4).max(needed);
+        let bytes = wanted.min(self.spare()).max(needed);
         let permit = Arc::clone(&self.free).try_acquire_many_owned(counted(bytes)).ok()?;
-        Some(Room { permit, turn: None })
+        Some(Room { permit, uncounted: OWN_BYTES, turn: None })
     }
 
     /// As [`ListBudget::try_reserve`], but waits.
@@ -56,7 +62,7 @@ impl ListBudget {
             return room;
         }
         let permit = Arc::clone(&self.free).acquire_many_owned(counted(needed.min(PORT_BYTES))).await;
-        Room { permit: permit.expect("nobody closes it"), turn: None }
+        Room { permit: permit.expect("nobody closes it"), uncounted: OWN_BYTES, turn: None }
     }
 
     #[cfg(test)]
@@ -73,6 +79,8 @@ fn counted(bytes: usize) -> u32 {
 #[derive(Debug)]
 pub(crate) struct Room {
     permit: OwnedSemaphorePermit,
+    /// Its bytes beside those of the permit.
+    uncounted: usize,
     turn: Option<OwnedSemaphorePermit>,
 }
 
@@ -84,7 +92,7 @@ impl Room {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        OWN_BYTES + self.permit.num_permits()
+        self.uncounted + self.permit.num_permits()
     }
 
     /// Gives back the bytes of an entry, if they are worth it.
@@ -96,6 +104,6 @@ impl Room {
 
     /// Gives back all but so many bytes.
     pub(super) fn shrink(&mut self, bytes: usize) {
-        drop(self.permit.split(self.permit.num_permits().saturating_sub(counted(bytes) as usize)));
+        drop(self.permit.split(self.bytes().saturating_sub(bytes.max(self.uncounted))));
     }
 }

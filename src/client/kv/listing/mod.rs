@@ -6,14 +6,17 @@
 //! **Method.** The caller says how large a page may be, and the page names the key that follows it, with its size. So a
 //! listing knows where each partition goes on without holding any of its keys. The memory for pages comes from a
 //! [`ListBudget`], which all listings of a port share. `sorted` merges the pages; a watch takes them as they come.
+//!
+//! **Time.** The pages on their way fit a [`BatchWindow`], so a slow link gets small ones. The deadline counts from the last
+//! page that has arrived.
 
 mod budget;
 mod sorted;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::Semaphore;
 
@@ -25,7 +28,11 @@ pub(crate) use sorted::sorted;
 use crate::handle::{Client, Error};
 use crate::routing::call::unexpected;
 use crate::routing::map::{self, PartitionRef};
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::overload::BatchWindow;
 use roundtable_core::state_machine::{Answer, Entry, MAX_SCAN_BYTES, PageSize, Query};
+use roundtable_core::sync::lock;
+use roundtable_core::time::Timestamp;
 
 /// The first pages of all partitions together, for a caller that takes them as they come. They need no budget, and most
 /// prefixes have no more.
@@ -45,7 +52,7 @@ pub(crate) struct Rest {
 }
 
 impl Rest {
-    fn is_asked(&self) -> bool {
+    pub(crate) fn is_asked(&self) -> bool {
         !self.next.is_empty()
     }
 
@@ -78,6 +85,34 @@ fn bytes_of((key, entry): &(Vec<u8>, Entry)) -> usize {
     PageSize::of_entry(key, entry.value.len())
 }
 
+/// How fast the pages of a listing arrive.
+#[derive(Debug, Default)]
+struct Progress {
+    window: BatchWindow,
+    // Invariant: the sum of the bytes of all `AskedPage`s.
+    asked_bytes: usize,
+    last_page_at: Timestamp,
+}
+
+/// A page on its way, until this is dropped.
+struct AskedPage<'a> {
+    progress: &'a Mutex<Progress>,
+    bytes: usize,
+}
+
+impl<'a> AskedPage<'a> {
+    fn new(progress: &'a Mutex<Progress>, bytes: usize) -> Self {
+        lock(progress).asked_bytes += bytes;
+        Self { progress, bytes }
+    }
+}
+
+impl Drop for AskedPage<'_> {
+    fn drop(&mut self) {
+        lock(self.progress).asked_bytes -= self.bytes;
+    }
+}
+
 /// Reads the pages of one listing.
 #[derive(Debug)]
 pub(crate) struct Lister {
@@ -85,20 +120,32 @@ pub(crate) struct Lister {
     prefix: Vec<u8>,
     with_values: bool,
     budget: ListBudget,
-    /// One for each page of [`Lister::next_page`] that is on its way or held.
-    turns: Arc<Semaphore>,
+    /// Held by the one page of [`Lister::next_page`] that may wait for the budget. Others only read ahead.
+    turn: Arc<Semaphore>,
+    progress: Mutex<Progress>,
     /// A node has refused [`Query::List`].
     meets_released: AtomicBool,
 }
 
 impl Lister {
     pub(crate) fn new(client: &Client, prefix: Vec<u8>, with_values: bool, budget: ListBudget) -> Self {
-        let (client, turns) =
-            (client.of_all_kinds().telling_unfinished(), Semaphore::new(budget.turns()).into());
-        Self { client, prefix, with_values, budget, turns, meets_released: AtomicBool::new(false) }
+        Self {
+            client: client.of_all_kinds().telling_unfinished(),
+            prefix,
+            with_values,
+            budget,
+            turn: Semaphore::new(1).into(),
+            progress: Mutex::default(),
+            meets_released: AtomicBool::new(false),
+        }
     }
 
-    /// The next page of one of so many partitions, as large as the budget allows.
+    /// The bytes of pages that may be on their way.
+    fn window(&self) -> usize {
+        if planted(Mutation::ListingIgnoresTime) { usize::MAX } else { lock(&self.progress).window.bytes() }
+    }
+
+    /// The next page of one of so many partitions, as large as the budget and the window allow.
     pub(crate) async fn next_page(
         &self,
         place: PartitionRef,
@@ -108,26 +155,75 @@ impl Lister {
         if !rest.is_asked() {
             return self.page(place, rest, PageSize::new(usize::MAX, FIRST_PAGES_BYTES / partitions)).await;
         }
-        let turn = Arc::clone(&self.turns).acquire_owned().await.ok();
-        let mut room = self.budget.reserve(rest.needed(), MAX_SCAN_BYTES).await.with_turn(turn);
+        let mut room = self.reserve(rest.needed(), partitions).await;
+        let _asked = AskedPage::new(&self.progress, room.bytes());
         let page = self.page(place, rest, PageSize::new(usize::MAX, room.bytes())).await?;
         room.shrink(page.entries.iter().map(bytes_of).sum());
         Ok(Page { room: Some(room), ..page })
     }
 
+    /// Room for a page of one of so many partitions, which share the window.
+    async fn reserve(&self, needed: usize, partitions: usize) -> Room {
+        let wanted = || (self.window().min(self.budget.spare()) / partitions).min(MAX_SCAN_BYTES);
+        let read_ahead = || {
+            let asked = lock(&self.progress).asked_bytes;
+            let fits = asked + needed <= self.window() && !planted(Mutation::WatchListsPageByPage);
+            fits.then(|| self.budget.try_read_ahead(needed, wanted()))?
+        };
+        if let Some(room) = read_ahead() {
+            return room;
+        }
+        let turn = Arc::clone(&self.turn).acquire_owned().await.ok();
+        match read_ahead() {
+            Some(room) => room,
+            None => self.budget.reserve(needed, wanted()).await.with_turn(turn),
+        }
+    }
+
     /// The next page of a partition. Fails with [`Error::Split`] if that is split.
     pub(crate) async fn page(&self, place: PartitionRef, rest: &Rest, size: PageSize) -> Result<Page, Error> {
+        if planted(Mutation::ListingIgnoresTime) {
+            return self.request_page(&self.client, place, rest, size).await;
+        }
+        let (start, mut client) =
+            (lock(&self.progress).window.begin(self.client.now()), self.client.for_bulk());
+        loop {
+            let result = self.request_page(&client, place, rest, size).await;
+            let (mut progress, now) = (lock(&self.progress), client.now());
+            let left = (progress.last_page_at + self.client.deadline()).since(now);
+            match result {
+                Ok(page) => {
+                    progress.window.finish(start, page.entries.iter().map(bytes_of).sum(), now);
+                    progress.last_page_at = now;
+                    return Ok(page);
+                }
+                // Other pages have had the link meanwhile.
+                Err(Error::TimedOut) if left > self.client.deadline() / 10 => {
+                    client = client.with_deadline(left)
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    async fn request_page(
+        &self,
+        client: &Client,
+        place: PartitionRef,
+        rest: &Rest,
+        size: PageSize,
+    ) -> Result<Page, Error> {
         if self.meets_released.load(Ordering::Relaxed) {
-            return self.page_of_released(place, rest, size).await;
+            return self.page_of_released(client, place, rest, size).await;
         }
         let (prefix, after, with_values) = (self.prefix.clone(), rest.after.clone(), self.with_values);
         let (entries, next) =
-            match self.client.read_at(place, Query::List { prefix, after, size, with_values }).await {
+            match client.read_at(place, Query::List { prefix, after, size, with_values }).await {
                 Ok(Answer::Listed { entries, next }) => (entries, next),
                 Ok(_) => return Err(unexpected()),
                 Err(Error::Unfinished) => {
                     self.meets_released.store(true, Ordering::Relaxed);
-                    return self.page_of_released(place, rest, size).await;
+                    return self.page_of_released(client, place, rest, size).await;
                 }
                 Err(error) => return Err(error),
             };
@@ -152,13 +248,14 @@ impl Lister {
     /// Before level 6, a node limits a page only by its number of entries, always sends values, and doesn't name the next key.
     async fn page_of_released(
         &self,
+        client: &Client,
         place: PartitionRef,
         rest: &Rest,
         size: PageSize,
     ) -> Result<Page, Error> {
         let each = if rest.next_bytes == 0 { GUESSED_BYTES } else { rest.next_bytes };
         let limit = PageSize::new(size.bytes as usize / each, 0).entries.min(size.entries).max(1);
-        let (entries, more) = self.client.page_of(place, &self.prefix, &rest.after, limit).await?;
+        let (entries, more) = client.page_of(place, &self.prefix, &rest.after, limit).await?;
         let rest = entries.last().filter(|_| more).map(|(last, _)| Rest {
             after: last.clone(),
             next: [last, &[0][..]].concat(),

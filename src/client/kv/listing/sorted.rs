@@ -2,8 +2,7 @@
 //!
 //! The listing returns the least key that it holds, unless a partition may have a lower one. Then it fetches a *round*:
 //! that partition's next page, and those of all others that run low. The partitions share a *window*: the bytes that the
-//! budget grants, and twice the keys that the caller still wants. If the caller hasn't said how many, the window starts
-//! small and grows with each round.
+//! budget grants and the link carries in time, and twice the keys that the caller still wants.
 
 use std::cmp::Ordering;
 use std::collections::binary_heap::PeekMut;
@@ -20,10 +19,6 @@ use roundtable_core::future::try_join_all;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::{Entry, PageSize, Query};
 
-/// The first window of a caller that hasn't said how many keys it wants.
-const FIRST_WINDOW_BYTES: usize = 128 * 1024;
-/// After a round that has brought keys, the next one is so many times as large.
-const WINDOW_GROWTH: usize = 16;
 /// What a partition may send in the first round if its share is less than one key. A small key then saves a round.
 const SMALL_PAGE_BYTES: usize = 512;
 /// Partitions that a round asks at the same time.
@@ -35,7 +30,7 @@ const CONCURRENT_PAGES: usize = 64;
 pub struct ListOptions {
     /// Only the keys after this one.
     pub after: Vec<u8>,
-    /// It takes so many keys, or all; `None`: it may stop at any time.
+    /// It takes at most so many keys.
     pub limit: Option<usize>,
     /// It needs no values, and ignores those that come.
     pub names_only: bool,
@@ -109,8 +104,6 @@ struct Merge {
     last: Vec<u8>,
     /// Keys that the caller still wants.
     left: usize,
-    /// The most bytes of the next window.
-    window: usize,
     room: Option<Room>,
     /// The partition that the last round was for.
     awaited: Option<PartitionRef>,
@@ -127,7 +120,6 @@ impl Merge {
             client,
             last: after,
             left: limit.unwrap_or(usize::MAX),
-            window: limit.map_or(FIRST_WINDOW_BYTES, |_| usize::MAX),
             room: None,
             awaited: None,
         })
@@ -173,9 +165,6 @@ impl Merge {
         let held = self.parts.iter().map(Part::held_bytes).sum();
         room.shrink(held);
         self.room = Some(room);
-        if held > 0 {
-            self.window = self.window.saturating_mul(WINDOW_GROWTH);
-        }
         Ok(())
     }
 
@@ -184,11 +173,13 @@ impl Merge {
         self.room = None;
         let needed = parts[0].rest.as_ref().map_or(0, Rest::needed);
         let held: usize = parts.iter().map(Part::held_bytes).sum();
-        if let Some(room) = self.lister.budget.try_reserve(held + needed, self.window) {
+        if let Some(room) =
+            self.lister.budget.try_reserve(held + needed, self.lister.window().saturating_add(held))
+        {
             return room;
         }
         parts.iter_mut().for_each(Part::forget);
-        self.lister.budget.reserve(needed, self.window).await
+        self.lister.budget.reserve(needed, self.lister.window()).await
     }
 
     /// The page that each part gets in this round. They are in the order of their least keys.

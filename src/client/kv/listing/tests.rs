@@ -67,11 +67,13 @@ async fn a_page_moves_at_most_three_times_its_bytes_and_a_little_for_each_partit
 #[tokio::test(start_paused = true)]
 async fn a_scan_begins_small_names_need_no_values_and_all_keys_need_few_rounds() {
     let (net, _) = filled(4000, plain, 4000).await;
-    assert!(cost(&net, ListOptions::default(), 1, plain).await.0 < 150_000);
+    for options in [first(usize::MAX), ListOptions::default()] {
+        assert!(cost(&net, options, 1, plain).await.0 < 150_000);
+    }
     assert!(cost(&net, ListOptions { names_only: true, ..first(4000) }, 4000, plain).await.0 < 20 * 4000);
-    for (options, most_rounds) in [(first(usize::MAX), 3), (ListOptions::default(), 5)] {
+    for options in [first(usize::MAX), ListOptions::default()] {
         let (bytes, rounds) = cost(&net, options, 4000, plain).await;
-        assert!(bytes < 4000 * 4100 && rounds <= most_rounds, "{bytes} bytes in {rounds} rounds");
+        assert!(bytes < 4000 * 4100 && rounds <= 5, "{bytes} bytes in {rounds} rounds");
     }
 }
 
