@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use crate::handle::Client;
 use crate::routing::map::{Map, PartitionRef};
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
-use roundtable_core::id::NodeId;
-use roundtable_core::state_machine::{Answer, Key, Query};
+use roundtable_core::future::join_all;
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::state_machine::{Answer, Entry, Key, Query, Stamp};
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MAX_GLANCED, Request, Response, Rpc};
 
@@ -17,6 +17,21 @@ const TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Queries to partitions that are sent at the same time.
 const PARALLEL: usize = 256;
+
+/// A leader, and the numbers of its keys in a batch.
+type LedKeys = (NodeId, Vec<usize>);
+
+/// Whether a stamp shows a key as it was read.
+fn confirms(stamp: Option<&Answer>, read: Option<&Answer>) -> bool {
+    let (Some(Answer::Stamps { stamps, .. }), Some(Answer::Entry(entry))) = (stamp, read) else {
+        return false;
+    };
+    match stamps[..] {
+        [Stamp::At(version)] => entry.as_ref().is_some_and(|entry| entry.version == version),
+        [_] => entry.is_none(),
+        _ => false,
+    }
+}
 
 impl Client {
     /// For each key, what [`Request::Glance`] answers.
@@ -28,27 +43,82 @@ impl Client {
         if keys.len() > MAX_GLANCED {
             return if with_values { self.read_by_partition(&view, keys).await } else { answers };
         }
-        let timeout = TIMEOUT.min(self.deadline());
+        for (number, answer) in self.glance(view.swarm, keys, &self.by_leader(&view, keys), with_values).await
+        {
+            answers[number] = answer;
+        }
+        answers
+    }
+
+    /// The entries that these keys had at one moment. `None`: a key has changed meanwhile, or a leader can't answer at once.
+    ///
+    /// One node answers for all its keys at one moment: the client's own, or the only leader. The other keys are read before
+    /// that, and confirmed after it, as in `transactions::stamps`.
+    #[doc(hidden)]
+    pub async fn read_at_one_moment(&self, keys: &[&Key]) -> Option<Vec<Option<Entry>>> {
+        let view = self.shared.router.cached().filter(|_| keys.len() <= MAX_GLANCED)?;
+        let mut others = self.by_leader(&view, keys);
+        let (home, is_alone) = (self.rpc().home(), others.len() == 1);
+        let middle: Vec<_> = others.extract_if(.., |(leader, _)| is_alone || Some(*leader) == home).collect();
+        let glance = |groups, with_values| self.glance(view.swarm, keys, groups, with_values);
+
+        let before = glance(&others, true).await;
+        let is_absent = |(_, answer): &(_, _)| matches!(answer, Some(Answer::Entry(None)));
+        let first_stamps =
+            if before.iter().any(is_absent) { Some(glance(&others, false).await) } else { None };
+        let at_the_moment = glance(&middle, true).await;
+        if before.iter().chain(&at_the_moment).filter(|(_, answer)| answer.is_some()).count() < keys.len() {
+            return None;
+        }
+        let stamps = glance(&others, false).await;
+        let is_confirmed = stamps.len() == before.len()
+            && first_stamps.is_none_or(|first| first == stamps)
+            && before
+                .iter()
+                .zip(&stamps)
+                .all(|((_, read), (_, stamp))| confirms(stamp.as_ref(), read.as_ref()));
+
+        let mut entries = vec![None; keys.len()];
+        for (number, answer) in before.into_iter().chain(at_the_moment) {
+            let Answer::Entry(entry) = answer? else { return None };
+            entries[number] = entry;
+        }
+        is_confirmed.then_some(entries)
+    }
+
+    /// Leaves out invalid keys, and those without a known leader.
+    fn by_leader(&self, view: &Map, keys: &[&Key]) -> Vec<LedKeys> {
         let mut by_leader = VecMap::<NodeId, Vec<usize>>::new();
         for (number, key) in keys.iter().enumerate().filter(|(_, key)| key.check().is_ok()) {
-            if let Some(leader) = router.leader(view.place_of(&key.name).span.id()) {
+            if let Some(leader) = self.shared.router.leader(view.place_of(&key.name).span.id()) {
                 by_leader.entry(leader).or_default().push(number);
             }
         }
-        let swarm = view.swarm;
-        let ask = |(leader, numbers): (NodeId, Vec<usize>)| async move {
+        by_leader.into_iter().collect()
+    }
+
+    /// Asks the leaders at the same time. Returns the answers of those that respond, in order, with the numbers of their keys.
+    async fn glance(
+        &self,
+        swarm: SwarmId,
+        keys: &[&Key],
+        groups: &[LedKeys],
+        with_values: bool,
+    ) -> Vec<(usize, Option<Answer>)> {
+        let ask = |at: usize| async move {
+            let (leader, numbers) = &groups[at];
             let keys = numbers.iter().map(|number| keys[*number].clone()).collect();
             let request = Request::Glance { swarm, keys, with_values };
             self.check_rights(&request).ok()?;
-            let Ok(Response::Glances(found)) = self.rpc().call(leader, request, timeout).await else {
-                return None;
-            };
-            Some(numbers.into_iter().zip(found))
+            match self.rpc().call(*leader, request, TIMEOUT.min(self.deadline())).await {
+                Ok(Response::Glances(found)) => Some(found),
+                _ => None,
+            }
         };
-        for (number, answer) in
-            join_all(ALL_AT_ONCE, by_leader.into_iter().map(ask)).await.into_iter().flatten().flatten()
-        {
-            answers[number] = answer;
+        let responses = futures::future::join_all((0..groups.len()).map(ask)).await;
+        let mut answers = Vec::with_capacity(responses.iter().flatten().map(Vec::len).sum());
+        for ((_, numbers), found) in groups.iter().zip(responses) {
+            answers.extend(numbers.iter().copied().zip(found.unwrap_or_default()));
         }
         answers
     }
@@ -78,5 +148,39 @@ impl Client {
             }
         }
         answers
+    }
+}
+
+#[cfg(test)]
+#[tokio::test(start_paused = true)]
+async fn a_read_at_one_moment_fails_if_a_key_of_another_node_changes_around_that_moment() {
+    use crate::handle::testing::{MS, Net, NodeBehaviour, node};
+
+    let net = Net::of(SwarmId(7), 2).upgraded();
+    net.lead(1, 2);
+    net.behaviour(2, NodeBehaviour::Forwarding);
+    net.world().home = Some(node(1));
+    let client = net.client();
+    let view = client.known_view().await.unwrap();
+    let [near, far] =
+        [0, 1].map(|id| (1..=255).map(|it| vec![it]).find(|it| view.place_of(it).span.id().0 == id).unwrap());
+    let keys = [&Key::from(near), &Key::from(far.clone())];
+    for exists in [false, true] {
+        let entries = client.read_at_one_moment(&keys).await.unwrap();
+        assert_eq!([entries[0].is_some(), entries[1].is_some()], [false, exists]);
+        // Each request takes a millisecond, so this is applied between two requests to the far node.
+        let change = async {
+            if exists {
+                tokio::time::sleep(MS).await;
+                client.put(far.clone(), "new").await.unwrap();
+            } else {
+                tokio::time::sleep(2 * MS).await;
+                let (_, deleted) =
+                    futures::join!(client.put(far.clone(), "passing"), client.delete(far.clone()));
+                assert_eq!(deleted, Ok(true));
+            }
+        };
+        assert_eq!(tokio::join!(client.read_at_one_moment(&keys), change).0, None);
+        client.put(far.clone(), "old").await.unwrap();
     }
 }

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{BufMut as _, BytesMut};
+use futures::FutureExt as _;
 use futures::future::OptionFuture;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
@@ -21,7 +22,7 @@ use super::failure::ExecFailure;
 use super::plan::Plan;
 use super::reply::{Protocol, Reply};
 use super::request::{Next, Parser};
-use super::server::{ServerState, Subscriber};
+use super::server::{BatchRoom, ServerState, Subscriber};
 use super::session::Session;
 use roundtable_client::client::{Bearer, Client};
 use roundtable_core::time::Clock;
@@ -31,6 +32,8 @@ use roundtable_core::wire::Rpc as _;
 const MAX_PIPELINE: usize = 256;
 /// A batch takes no more commands once the replies that planning has produced take this many bytes.
 const MAX_KNOWN_BYTES: usize = 64 * 1024;
+/// A batch reads no further once it has this many commands that read keys: all their answers must fit its memory.
+const MAX_READING_COMMANDS: usize = 32;
 /// Space for what arrives next; grows with what is already there.
 const READ_BYTES: usize = 4 * 1024;
 /// Most space for the next piece of a long argument.
@@ -64,7 +67,15 @@ pub(super) async fn serve(
     let (reader, writer) = tokio::io::split(stream);
     let (server, memory) = (Arc::clone(&session.shared), session.shared.budget.share());
     let (mut parser, mut batch) = (Parser::new(server.budget.share()), Batch::default());
-    let input = Input { reader, bytes: BytesMut::new(), memory, ended: false, most_ahead: 0, server };
+    let input = Input {
+        reader,
+        bytes: BytesMut::new(),
+        memory,
+        ended: false,
+        has_more: false,
+        most_ahead: 0,
+        server: Arc::clone(&server),
+    };
     let mut socket = BufferedSocket { input, writer, output: Vec::new() };
     let (mut stopped, mut lacks_memory_since) = (pin!(stop.cancelled()), None);
     let client = client.for_new_caller();
@@ -72,7 +83,9 @@ pub(super) async fn serve(
     session.tickets = client.rpc().access();
     while !session.ends && !session.bearer.as_ref().is_some_and(Bearer::is_revoked) {
         let client = client.on_behalf_of(session.bearer.as_ref());
-        let Some(wait) = batch.fill(&mut parser, &mut socket.input.bytes, &mut session).await else {
+        let mut room = server.batch_sizes.room();
+        let Some(wait) = batch.fill(&mut parser, &mut socket.input, &mut session, &mut room, &client).await
+        else {
             roundtable_core::log::warn!(peer = %session.peer, "closed a Redis connection that spoke HTTP: a web page may be attacking this machine");
             return Ok(());
         };
@@ -91,6 +104,7 @@ pub(super) async fn serve(
             session.end_selecting();
             socket.write_messages(&mut session).await?;
         }
+        room.finish(|| client.now());
         match wait {
             Wait::Command(plan) => {
                 let store = PipelineStore::new(&client, &session.shared);
@@ -162,12 +176,20 @@ enum Wait {
 }
 
 impl Batch {
+    /// Whether the batch has writes that further commands could share a commit with.
+    fn gains_by_more(&self) -> bool {
+        let reading = self.plans.iter().filter(|plan| plan.only_reads()).count();
+        reading < self.plans.len().min(MAX_READING_COMMANDS)
+    }
+
     /// Takes the commands that have arrived completely. `None`: the connection must be closed at once.
     async fn fill(
         &mut self,
         parser: &mut Parser,
-        input: &mut BytesMut,
+        input: &mut Input<impl AsyncRead + Unpin>,
         session: &mut Session,
+        room: &mut BatchRoom<'_>,
+        client: &Client,
     ) -> Option<Wait> {
         session.now = Clock.now();
         // A batch runs with the rights that its client had before it.
@@ -182,7 +204,11 @@ impl Batch {
             && !matches!(self.plans.last(), Some(Plan::Scripts(_)))
         {
             let first = self.next.take().map(|words| Ok(Next::Command(words)));
-            let plan = match first.unwrap_or_else(|| parser.next(input, session.is_trusted())) {
+            let plan = match first.unwrap_or_else(|| parser.next(&mut input.bytes, session.is_trusted())) {
+                Ok(Next::Incomplete) if input.has_more && self.gains_by_more() && room.may_grow() => {
+                    room.grow(input.read_arrived(parser.expected()), client.now());
+                    continue;
+                }
                 Ok(Next::Incomplete) => break,
                 Ok(Next::NeedsMemory) => return Some(Wait::Memory),
                 Ok(Next::Command(words)) if commands::is_named(&words, &HTTP) => return None,
@@ -306,6 +332,8 @@ struct Input<S> {
     memory: Share,
     /// Nothing more will come.
     ended: bool,
+    /// The last read has filled its space, so more may have arrived.
+    has_more: bool,
     /// Bytes to read before the client has taken its answers.
     most_ahead: usize,
     server: Arc<ServerState>,
@@ -324,8 +352,19 @@ impl<S: AsyncRead + Unpin> Input<S> {
         self.memory.resize(self.memory.bytes().max(needed));
         let read = self.reader.read_buf(&mut (&mut self.bytes).limit(space)).await?;
         self.server.counters.input_bytes.fetch_add(read as u64, Ordering::Relaxed);
-        self.ended = read == 0;
+        (self.ended, self.has_more) = (read == 0, read == space);
         Ok(())
+    }
+
+    /// [`Input::read`] without waiting. Returns the number of new bytes.
+    fn read_arrived(&mut self, expected: usize) -> usize {
+        let before = self.bytes.len();
+        self.has_more = false;
+        // Tokio would otherwise hide the input from a task that has read often.
+        let read = tokio::task::unconstrained(self.read(expected)).now_or_never();
+        // The commands that came before an error still run.
+        self.ended |= matches!(read, Some(Err(_)));
+        self.bytes.len() - before
     }
 
     /// Returns when the client disconnects. Meanwhile, buffers what the client sends, up to the limit for reading

@@ -83,6 +83,31 @@ async fn a_pipeline_is_answered_in_order_and_its_commands_travel_together() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_pipeline_of_documents_shares_its_commits() {
+    let client = Net::new().upgraded().client();
+    let sets = (0..500).map(|key| format!("set k{key} {}\n", "x".repeat(2000))).collect::<Vec<_>>().concat();
+    let start = Instant::now();
+    assert_eq!(answers(&client, None, sets.as_bytes()).await, "+OK\n".repeat(500));
+    // A request takes a millisecond.
+    assert!(start.elapsed() < 15 * MS, "{:?}", start.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn gets_of_one_leader_need_one_request_and_other_kinds_keep_their_error() {
+    let net = Net::new().upgraded();
+    let client = net.client();
+    answers(&client, None, b"set a 1\nset b 2\nrpush list x\n").await;
+    let before = net.asked();
+    assert_eq!(
+        answers(&client, None, b"get a\nget none\nget b\nget a\n").await,
+        "$1\n1\n$-1\n$1\n2\n$1\n1\n"
+    );
+    assert_eq!(net.asked() - before, 1);
+    let said = answers(&client, None, b"get a\nget none\nget b\nget list\n").await;
+    assert!(said.starts_with("$1\n1\n$-1\n$1\n2\n-WRONGTYPE"), "{said}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn commands_about_all_keys_miss_none_while_the_swarm_grows() {
     let net = Net::of(roundtable_core::id::SwarmId(7), 2).upgraded();
     let client = net.client();

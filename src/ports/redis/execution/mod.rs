@@ -7,6 +7,7 @@
 mod attempt;
 mod blocking;
 mod dispatch;
+mod gets;
 mod group_commit;
 mod keyspace;
 mod limits;

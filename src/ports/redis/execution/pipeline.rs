@@ -58,6 +58,10 @@ impl PipelineStore<'_> {
                 }
                 continue;
             }
+            if let Some(replies) = Box::pin(self.run_gets(&group)).await {
+                replies.into_iter().for_each(answer);
+                continue;
+            }
             match Box::pin(self.transact(&Arc::new(RedisTransaction::merged(group.clone())))).await {
                 Ok(replies) => replies.into_iter().flatten().for_each(answer),
                 Err(failure) if failure.is_of_the_swarm() => {

@@ -1,5 +1,6 @@
 //! What all connections of a server share.
 
+mod batch_sizes;
 mod channels;
 mod commit_queue;
 mod failover;
@@ -19,6 +20,7 @@ use tokio::sync::Semaphore;
 
 use super::budget::{Budget, Reads};
 use super::scripts::Scripts;
+pub(super) use batch_sizes::{BatchRoom, BatchSizes};
 pub(super) use channels::{Channels, SWITCH_MASTER, Subscriber};
 pub(super) use commit_queue::{CommitQueues, Deadline, Dequeued, QueueHead, QueuedCommit};
 pub(super) use failover::{Failover, ip_of, reachable};
@@ -102,6 +104,9 @@ pub(super) struct ServerState {
     pub(super) reads: Reads,
     pub(super) queues: CommitQueues,
     pub(super) lone_pipelines: Semaphore,
+    pub(super) batch_sizes: BatchSizes,
+    /// Until this time, pipelines of `GET` run as transactions.
+    pub(super) gets_paused_until: Mutex<Timestamp>,
     pub(super) channels: Arc<Channels>,
     pub(super) publish_order: PublishOrder,
     pub(super) scripts: Scripts,
@@ -132,6 +137,8 @@ impl ServerState {
             budget,
             queues: CommitQueues::default(),
             lone_pipelines: Semaphore::new(MAX_LONE_PIPELINES),
+            batch_sizes: BatchSizes::default(),
+            gets_paused_until: Mutex::default(),
             publish_order: PublishOrder::default(),
             scripts: Scripts::default(),
             has_databases: AtomicBool::new(false),

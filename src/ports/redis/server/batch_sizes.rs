@@ -1,0 +1,69 @@
+//! How much of their pipelines the connections of a server may run at a time.
+//!
+//! The commands of a batch share their commit, and their deadline. So batches should be large, but all together no larger than
+//! what the swarm commits in time. A batch always has one read of its socket; further ones need room in a common window.
+
+use std::sync::Mutex;
+
+use roundtable_core::overload::{BatchStart, BatchWindow};
+use roundtable_core::sync::lock;
+use roundtable_core::time::Timestamp;
+
+/// The most further bytes of one batch.
+const MAX_BATCH_BYTES: usize = 1024 * 1024;
+/// The same for all batches together, however fast the swarm has been.
+const MAX_BYTES: usize = 4 * MAX_BATCH_BYTES;
+
+/// The window of a server.
+#[derive(Debug, Default)]
+pub(in crate::redis) struct BatchSizes(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    window: BatchWindow,
+    // Invariant: the sum of the bytes of all `BatchRoom`s.
+    used: usize,
+}
+
+/// One batch's part of the window, until it is dropped.
+pub(in crate::redis) struct BatchRoom<'a> {
+    sizes: &'a BatchSizes,
+    bytes: usize,
+    start: Option<BatchStart>,
+}
+
+impl BatchSizes {
+    pub(in crate::redis) fn room(&self) -> BatchRoom<'_> {
+        BatchRoom { sizes: self, bytes: 0, start: None }
+    }
+}
+
+impl BatchRoom<'_> {
+    /// Whether the batch may read on. It may have as much as is still free, so one that is stuck leaves room for others.
+    pub(in crate::redis) fn may_grow(&self) -> bool {
+        let state = lock(&self.sizes.0);
+        self.bytes < MAX_BATCH_BYTES && state.used + self.bytes < state.window.bytes().min(MAX_BYTES)
+    }
+
+    pub(in crate::redis) fn grow(&mut self, bytes: usize, now: Timestamp) {
+        let mut state = lock(&self.sizes.0);
+        self.start.get_or_insert_with(|| state.window.begin(now));
+        state.used += bytes;
+        self.bytes += bytes;
+    }
+
+    /// The batch is answered.
+    pub(in crate::redis) fn finish(self, now: impl FnOnce() -> Timestamp) {
+        if let Some(start) = self.start {
+            lock(&self.sizes.0).window.finish(start, self.bytes, now());
+        }
+    }
+}
+
+impl Drop for BatchRoom<'_> {
+    fn drop(&mut self) {
+        if self.bytes > 0 {
+            lock(&self.sizes.0).used -= self.bytes;
+        }
+    }
+}
