@@ -276,7 +276,7 @@ impl Node {
 
     /// A client of the node's swarm. This is as cheap as a clone: all share one session.
     pub fn client(&self) -> Client<NodeRpc> {
-        self.client.clone()
+        self.client.for_new_caller()
     }
 
     /// Events of the node and its swarm. The first listener receives all events since the start, others only new

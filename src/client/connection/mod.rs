@@ -298,7 +298,7 @@ impl Connection {
 
     /// A client of the swarm. This is as cheap as a clone: all share one session.
     pub fn client(&self) -> Client<Net> {
-        self.client.clone()
+        self.client.for_new_caller()
     }
 
     /// A node that the connection is currently linked with, if any.

@@ -2,7 +2,7 @@
 
 use roundtable_core::access::Rights;
 use roundtable_core::id::{FencingToken, Version};
-use roundtable_core::state_machine::{LimitError, MAX_SESSIONS};
+use roundtable_core::state_machine::LimitError;
 
 /// Why an operation failed. [`Error::outcome`] says whether it may have been applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -43,10 +43,8 @@ pub enum Error {
     #[error("no quorum: no majority of the key's replicas can be reached")]
     NoQuorum,
     /// The swarm had no room for the request until the deadline: it gets more work than it can do, or the partition's table
-    /// of recent writers is full. Not applied.
-    #[error(
-        "overloaded: the swarm gets more requests than it can take; a partition also takes only {MAX_SESSIONS} clients in 3 minutes"
-    )]
+    /// of recent writers is full, which the client logs. Not applied.
+    #[error("overloaded: the swarm gets more requests than it can take")]
     Overloaded,
     /// The disk of the node that leads the key's partition is full. Not applied; reads still work.
     #[error("storage full: the disk of the node that leads this key's partition is full")]
@@ -74,7 +72,7 @@ pub enum Error {
     /// A write was sent, and no answer came before the deadline: it may have been applied, or may still be.
     #[error("unknown: no answer came in time, the change may have been applied")]
     Unknown,
-    /// A read was sent, and no answer came before the deadline.
+    /// No answer came before the deadline: to a read, or to the writes that this write waited for. Not applied.
     #[error("no answer came in time")]
     TimedOut,
     /// The swarm dissolved into another during the read: read again.

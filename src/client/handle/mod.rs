@@ -23,7 +23,7 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -37,15 +37,15 @@ use crate::routing::any_rpc::AnyRpc;
 use crate::routing::map::{Map, PartitionRef};
 use crate::{locks, shards, transactions};
 use roundtable_core::access::Rights;
-use roundtable_core::future::boxed;
+use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::{NodeId, SessionId, SwarmId, Version};
 use roundtable_core::level::UNFINISHED;
 use roundtable_core::ring::Growth;
 use roundtable_core::state_machine::{Answer, MAX_DEADLINE, Operation, Query, Reply};
 
-use crate::routing::call::{Action, Call, ask, unexpected};
+use crate::routing::call::{Action, Call, Lanes, ask, unexpected};
+use crate::routing::driven::driven;
 use crate::routing::router::Router;
-use crate::routing::send_windows::SendWindows;
 use crate::routing::session::Session;
 use background::Background;
 use roundtable_core::sync::lock;
@@ -82,7 +82,9 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 /// # Overload
 ///
 /// Start as many writes at once as you like. The client sends them as fast as the swarm answers, and renewals and releases
-/// first. A write whose turn doesn't come within its deadline fails with [`Error::Overloaded`], and is not applied.
+/// first. A write whose turn doesn't come within its deadline fails with [`Error::Overloaded`], and is not applied. Each
+/// `client()` of a node or a connection has its own turns, which its clones share. A write that you stop polling holds up
+/// no other.
 ///
 /// # Blocking
 ///
@@ -111,7 +113,9 @@ type SubscribersSlot = Mutex<Option<Arc<dyn Any + Send + Sync>>>;
 pub(crate) struct ClientState {
     pub(crate) router: Router,
     pub(crate) session: Arc<Session>,
-    pub(crate) windows: SendWindows,
+    pub(crate) lanes: Lanes,
+    /// What the client has logged, once, about a partition with too many clients.
+    pub(crate) sessions_warning: OnceLock<String>,
     pub(crate) clock: Clock,
     pub(crate) background: Background,
     pub(crate) ending: ending::Ending,
@@ -128,8 +132,8 @@ impl ClientState {
         let keeper = Arc::default();
         Arc::new(Self {
             session: Arc::new(Session::new(SessionId(rng.random()))),
-            // Each write that waits is in the memory of its caller.
-            windows: SendWindows::new(Arc::clone(&clock), usize::MAX),
+            lanes: Lanes::new(Arc::clone(&clock), SessionId(rng.random())),
+            sessions_warning: OnceLock::new(),
             background: Background::new(&rpc),
             ending: ending::Ending::default(),
             router: Router::new(rpc, Arc::clone(&clock), rng, Arc::clone(&keeper)),
@@ -145,6 +149,12 @@ impl ClientState {
 
     pub(crate) fn now(&self) -> Timestamp {
         (self.clock)()
+    }
+
+    /// [`Router::refresh`] in a task, because other calls wait for it.
+    pub(crate) fn refresh_view(self: &Arc<Self>) -> Boxed<'static, Option<Arc<Map>>> {
+        let shared = Arc::clone(self);
+        boxed(async { driven(boxed(async move { shared.router.refresh().await })).await.flatten() })
     }
 }
 
@@ -163,9 +173,9 @@ pub(crate) struct CallOptions {
     pub(crate) turn: u32,
     /// The holder has key leases, so others wait for its write.
     pub(crate) holds_keys: bool,
-    /// The connection of the Redis or HTTP client that this client works for: each has its own turns in a send window.
+    /// Identifies one `client()` with its clones, or one connection of a port. Each has its own turns in a send window.
     pub(crate) caller: u64,
-    /// The writes are part of a long transfer, which should slow down rather than fail: see [`Client::for_bulk`].
+    /// The requests are part of a long transfer, which should slow down rather than fail: see [`Client::for_bulk`].
     pub(crate) is_bulk: bool,
     /// The rights of the Redis or HTTP client that this client works for.
     pub(crate) rights: Rights,
@@ -247,8 +257,8 @@ impl<R: Rpc> Client<R> {
         self.with(|options| options.timeout = wait)
     }
 
-    /// A clone for a long transfer. The time for which overload holds a write back doesn't count towards its deadline, up to
-    /// [`MAX_DEADLINE`].
+    /// A clone for a long transfer. The time for which overload holds a write back doesn't count towards its deadline, nor does
+    /// the time in which a large answer is on its way. Both end at [`MAX_DEADLINE`].
     #[doc(hidden)]
     #[must_use]
     pub fn for_bulk(&self) -> Self {
@@ -258,10 +268,10 @@ impl<R: Rpc> Client<R> {
     /// Calls `note` for each write that this client or a clone refuses as overloaded, without sending it.
     #[doc(hidden)]
     pub fn note_refusals(&self, note: impl Fn() + Send + Sync + 'static) {
-        self.shared.windows.on_refusal.get_or_init(|| Box::new(note));
+        self.shared.lanes.windows.on_refusal.get_or_init(|| Box::new(note));
     }
 
-    /// A clone for one connection of a port, which takes turns with the others.
+    /// A clone whose writes take turns with those of the others.
     #[doc(hidden)]
     #[must_use]
     pub fn for_new_caller(&self) -> Self {
@@ -299,7 +309,7 @@ impl<R: Rpc> Client<R> {
         let router = &self.shared.router;
         let map = router.note(Map::new(view, growth).ok_or_else(unexpected)?);
         if router.cached().is_none_or(|known| known.swarm != map.swarm) {
-            boxed(router.refresh()).await;
+            self.shared.refresh_view().await;
         }
         if router.own.is_replaced() { Err(Error::OtherSwarm) } else { Ok(map) }
     }

@@ -5,6 +5,7 @@
 
 pub(super) mod any_rpc;
 pub(super) mod call;
+pub(super) mod driven;
 pub(super) mod list;
 pub(super) mod map;
 pub(super) mod own_swarm;

@@ -1,18 +1,19 @@
 //! Sends writes to a node only as fast as it answers them: see [`roundtable_core::overload`].
 //!
 //! The others wait in this process. There they use no link, other callers can overtake them, and they are certainly not
-//! applied. A node queues what it forwards in the same way. Each connection of a port has its own turns here; at the
-//! leader, a port is one client. Waits for a change count apart from work, on links and in nodes.
+//! applied. A node queues what it forwards in the same way. Each `client()` and each connection of a port has its own turns
+//! here; at the leader, they are one client. Waits for a change count apart from work, on links and in nodes.
 
 use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::handle::Clock;
+use crate::handle::{Clock, Error};
 use roundtable_core::id::NodeId;
 use roundtable_core::overload::{Demand, Pass, Place, QueueLimits, WriteEnd, WriteQueue};
 use roundtable_core::sync::lock;
+use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Response, RpcError};
 
@@ -24,7 +25,38 @@ const MAX_WRITES: usize = 3072;
 /// With so many queues, a new one replaces those that are idle.
 const MAX_IDLE_QUEUES: usize = 256;
 
-type Queue = WriteQueue<oneshot::Sender<Pass>>;
+/// The writes to one node.
+struct Queue {
+    writes: WriteQueue<oneshot::Sender<Pass>>,
+    answers: AnswerTimes,
+}
+
+/// How long a node takes to answer, by rounds. The answer to a write that was sent in one round begins the next.
+#[derive(Debug, Default, Clone, Copy)]
+struct AnswerTimes {
+    round_began: Timestamp,
+    /// The longest time in this round, and in the two before it.
+    longest: [Duration; 3],
+    /// The last write that ended got no answer.
+    is_silent: bool,
+}
+
+impl AnswerTimes {
+    fn note(&mut self, sent: Timestamp, now: Timestamp) {
+        let [this, last, _] = self.longest;
+        if sent >= self.round_began {
+            (self.round_began, self.longest) = (now, [now.since(sent), this, last]);
+        } else {
+            self.longest[0] = this.max(now.since(sent));
+        }
+    }
+
+    /// The median of the rounds, so that one pause doesn't count.
+    fn usual(mut self) -> Duration {
+        self.longest.sort_unstable();
+        self.longest[1]
+    }
+}
 
 /// The writes of one sender, by the node that they go to.
 #[doc(hidden)]
@@ -45,43 +77,67 @@ pub struct SendPermit<'a> {
     waiting: Option<(Place, oneshot::Receiver<Pass>)>,
     pass: Option<Pass>,
     end: WriteEnd,
+    is_lost: bool,
 }
 
 impl SendWindows {
-    /// If more than `waiting_bytes` wait for one node, the last in line is refused.
+    /// If more than `waiting_bytes` wait for all nodes together, the last of the longest line is refused.
     pub fn new(clock: Clock, waiting_bytes: usize) -> Self {
         let limits = QueueLimits { target: TARGET, writes: MAX_WRITES, waiting_bytes };
         Self { queues: Mutex::default(), limits, clock, on_refusal: OnceLock::new() }
     }
 
-    /// Waits at most for `limit` until a write may be sent. `None`: it is refused as overloaded.
-    pub async fn enter(&self, to: NodeId, demand: Demand, limit: Duration) -> Option<SendPermit<'_>> {
+    /// Waits at most for `limit` until a write may be sent.
+    ///
+    /// A write that is sent too late for its answer would have an unknown outcome. So it is refused if its turn comes with less
+    /// time left than answers have lately needed. `max_margin` always counts as enough.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`] if the node has stopped answering, and otherwise [`Error::Overloaded`].
+    pub async fn enter(
+        &self,
+        to: NodeId,
+        demand: Demand,
+        limit: Duration,
+        max_margin: Duration,
+    ) -> Result<SendPermit<'_>, Error> {
         let mut permit = self.join(to, demand);
-        if let Some((_, passed)) = &mut permit.waiting {
-            // Boxed: every write would otherwise copy the space of the timer.
-            let Ok(Ok(pass)) = Box::pin(tokio::time::timeout(limit, passed)).await else {
-                self.on_refusal.get().inspect(|note| note());
-                return None;
-            };
+        let Some((_, passed)) = &mut permit.waiting else { return Ok(permit) };
+        let until = (self.clock)() + limit;
+        if let Ok(Ok(pass)) = tokio::time::timeout(limit, passed).await {
             (permit.pass, permit.waiting) = (Some(pass), None);
         }
-        Some(permit)
+        let answers = lock(&self.queues).get(&to).map(|queue| queue.answers).unwrap_or_default();
+        if permit.pass.is_some() && until.since((self.clock)()) >= max_margin.min(answers.usual() * 3 / 2) {
+            return Ok(permit);
+        }
+        if answers.is_silent {
+            return Err(Error::TimedOut);
+        }
+        self.on_refusal.get().inspect(|note| note());
+        Err(Error::Overloaded)
     }
 
     fn join(&self, to: NodeId, demand: Demand) -> SendPermit<'_> {
         let mut queues = lock(&self.queues);
         if queues.len() >= MAX_IDLE_QUEUES && !queues.contains_key(&to) {
-            queues.retain(|_, queue| !queue.is_idle());
+            queues.retain(|_, queue| !queue.writes.is_idle());
         }
-        let queue = queues.entry(to).or_insert_with(|| Queue::new(self.limits));
+        let new = || Queue { writes: WriteQueue::new(self.limits), answers: AnswerTimes::default() };
+        let queue = &mut queues.entry(to).or_insert_with(new).writes;
         let pass = queue.try_pass(&demand, (self.clock)());
         let waiting = pass.is_none().then(|| {
             let (sender, passed) = oneshot::channel();
-            let place = queue.push(demand, sender);
-            while queue.overflow().is_some() {}
-            (place, passed)
+            (queue.push(demand, sender), passed)
         });
-        SendPermit { windows: self, to, waiting, pass, end: WriteEnd::Other }
+        while waiting.is_some()
+            && queues.values().map(|queue| queue.writes.waiting_bytes()).sum::<usize>()
+                > self.limits.waiting_bytes
+            && let Some(longest) = queues.values_mut().max_by_key(|queue| queue.writes.waiting_bytes())
+        {
+            longest.writes.withdraw_last();
+        }
+        SendPermit { windows: self, to, waiting, pass, end: WriteEnd::Other, is_lost: false }
     }
 }
 
@@ -94,6 +150,7 @@ impl std::fmt::Debug for SendWindows {
 impl SendPermit<'_> {
     /// The write has got this answer.
     pub fn finish(mut self, answer: &Result<Response, RpcError>) {
+        self.is_lost = matches!(answer, Err(RpcError::Lost(_)) | Ok(Response::Unknown));
         self.end = match answer {
             Ok(response) => WriteEnd::of(response),
             Err(RpcError::Lost(_)) => WriteEnd::Overloaded,
@@ -105,13 +162,19 @@ impl SendPermit<'_> {
 impl Drop for SendPermit<'_> {
     fn drop(&mut self) {
         let mut queues = lock(&self.windows.queues);
-        let Some(queue) = queues.get_mut(&self.to) else { return };
+        let Some(Queue { writes: queue, answers }) = queues.get_mut(&self.to) else { return };
         if let Some((place, passed)) = &mut self.waiting {
             queue.withdraw(*place);
             self.pass = passed.try_recv().ok();
         }
         let now = (self.windows.clock)();
         if let Some(pass) = self.pass.take() {
+            if self.end == WriteEnd::Applied {
+                answers.note(pass.since(), now);
+            }
+            if self.is_lost || self.end != WriteEnd::Other {
+                answers.is_silent = self.is_lost;
+            }
             queue.finish(pass, self.end, now);
         }
         while let Some((pass, sender)) = queue.pop(now) {
@@ -130,13 +193,18 @@ mod tests {
     use crate::report::testing::node;
     use roundtable_core::id::PartitionId;
     use roundtable_core::state_machine::Operation;
-    use roundtable_core::time::Timestamp;
 
     #[tokio::test(start_paused = true)]
     async fn a_wait_that_ends_in_any_way_leaves_the_window_to_others() {
         let windows = SendWindows::new(Arc::new(|| Timestamp::ZERO), 3 << 20);
         let put = Operation::Put { key: vec![1], value: vec![0; 1_000_000], ttl_ms: None };
-        let enter = |to| Box::pin(windows.enter(node(to), Demand::new(0, PartitionId(0), &put), TARGET));
+        let enter = |to| {
+            Box::pin(
+                windows
+                    .enter(node(to), Demand::new(0, PartitionId(0), &put), TARGET, Duration::ZERO)
+                    .map(Result::ok),
+            )
+        };
         let first = enter(1).await.unwrap();
         assert!(enter(2).await.is_some(), "each node has its own window");
         assert!(enter(1).await.is_none(), "the wait has a limit");
@@ -146,6 +214,6 @@ mod tests {
         let [passed, withdrawn, last] = waits;
         drop((first, withdrawn, passed));
         drop(last.now_or_never().unwrap().unwrap());
-        assert!(lock(&windows.queues).values().all(Queue::is_idle));
+        assert!(lock(&windows.queues).values().all(|queue| queue.writes.is_idle()));
     }
 }

@@ -30,15 +30,14 @@ const BULK_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct Forwarder {
     work: JoinSet<()>,
     waits: JoinSet<()>,
-    /// One window for all leaders, so that one limit bounds the writes that wait.
-    window: Arc<SendWindows>,
+    windows: Arc<SendWindows>,
     refusals: Arc<Refusals>,
 }
 
 impl Forwarder {
     pub(super) fn new(refusals: Arc<Refusals>) -> Self {
-        let window = Arc::new(SendWindows::new(Arc::new(|| Clock.now()), MAX_WAITING_BYTES));
-        Self { work: JoinSet::new(), waits: JoinSet::new(), window, refusals }
+        let windows = Arc::new(SendWindows::new(Arc::new(|| Clock.now()), MAX_WAITING_BYTES));
+        Self { work: JoinSet::new(), waits: JoinSet::new(), windows, refusals }
     }
 
     /// Frees the tasks that have ended.
@@ -66,11 +65,11 @@ impl Forwarder {
             return self.refusals.refuse(respond);
         }
         let timeout = FORWARD_TIMEOUT + Duration::from_millis(u64::from(asked));
-        let (net, window, refusals) = (net.clone(), Arc::clone(&self.window), Arc::clone(&self.refusals));
+        let (net, windows, refusals) = (net.clone(), Arc::clone(&self.windows), Arc::clone(&self.refusals));
         tasks.spawn(boxed(async move {
             let mut permit = None;
             if let Some(demand) = demand {
-                permit = window.enter(net.node_id(), demand, demand.patience()).await;
+                permit = windows.enter(to, demand, demand.patience(), Duration::ZERO).await.ok();
                 if permit.is_none() {
                     return refusals.refuse(respond);
                 }
@@ -82,11 +81,15 @@ impl Forwarder {
             if let Some(permit) = permit {
                 permit.finish(&answer);
             }
-            respond.send(match answer {
+            let response = match answer {
                 Ok(response) => response,
                 Err(RpcError::Lost(_)) if demand.is_some() => Response::Unknown,
+                // The leader is there, and its link is full or slow. To name no leader would be read as "no quorum".
+                Err(RpcError::NotSent(_)) if net.is_linked(to) => return refusals.refuse(respond),
+                Err(RpcError::Lost(_)) if net.is_linked(to) => return,
                 Err(_) => Response::Refused(Refusal::NotLeader { leader: None }),
-            });
+            };
+            respond.send(response);
         }));
     }
 }

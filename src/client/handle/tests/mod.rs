@@ -4,6 +4,7 @@ mod collections;
 mod collections_in_transactions;
 mod growth;
 mod limits;
+mod load;
 mod outages;
 mod refusals;
 mod registrations;

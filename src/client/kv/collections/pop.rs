@@ -8,6 +8,8 @@ use std::time::Duration;
 use super::KeyHandle;
 use crate::handle::{Error, KeyError, Outcome, failure};
 use crate::routing::call::{self, Call, CallOutcome, UnansweredWrite};
+use crate::routing::driven::driven;
+use roundtable_core::future::boxed;
 use roundtable_core::log::warn;
 use roundtable_core::state_machine::collection::Action;
 use roundtable_core::state_machine::{Edits, MAX_DEADLINE, Operation, Reply, joined, strings};
@@ -28,15 +30,30 @@ impl Drop for Pop<'_> {
         if !self.is_answered
             && let Some(pop) = self.call.take_unanswered()
         {
-            let (mut list, reverse) = (self.list.clone(), self.reverse);
-            self.list.client.clean_up(async move |client| {
-                list.client = client.with_deadline(MAX_DEADLINE);
-                if let Err(error) = list.undo(pop, reverse).await {
-                    warn!(%error, "an element that no caller has received may be missing from its list");
-                }
-            });
+            self.list.put_back_later(self.reverse, Taken::Unknown(Box::new(pop)));
         }
     }
+}
+
+/// An element on its way to the caller.
+struct Popped {
+    list: KeyHandle,
+    reverse: bool,
+    element: Option<Vec<u8>>,
+}
+
+impl Drop for Popped {
+    fn drop(&mut self) {
+        if let Some(element) = self.element.take() {
+            self.list.put_back_later(self.reverse, Taken::Element(element));
+        }
+    }
+}
+
+/// What a pop has taken that no caller receives.
+enum Taken {
+    Element(Vec<u8>),
+    Unknown(Box<UnansweredWrite>),
 }
 
 impl KeyHandle {
@@ -45,10 +62,17 @@ impl KeyHandle {
         if self.attempt.is_some() {
             return self.pop(reverse).await;
         }
+        let list = self.clone();
+        let pop = boxed(async move { Ok(Popped { element: list.send_pop(reverse).await?, list, reverse }) });
+        let mut popped = driven(pop).await.unwrap_or_else(|| Err(self.failed(Error::Unknown)))?;
+        Ok(popped.element.take())
+    }
+
+    async fn send_pop(&self, reverse: bool) -> Result<Option<Vec<u8>>, KeyError> {
         let edits = Edits::of(self.kind, Action::Take { reverse, count: 1 });
         let operation = Operation::Edit { key: self.key.clone(), edits };
         operation.check().map_err(|limit| self.failed(Error::Limit(limit)))?;
-        let call = Call::new(&self.client, call::Action::Write(operation));
+        let call = Call::new(&self.client, call::Action::Write(operation)).in_task();
         let mut pop = Pop { list: self, reverse, call, is_answered: false };
         let reply = pop.call.run().await.and_then(CallOutcome::reply);
         pop.is_answered = reply.is_ok();
@@ -62,8 +86,22 @@ impl KeyHandle {
         }
     }
 
-    async fn undo(&self, pop: UnansweredWrite, reverse: bool) -> Result<(), KeyError> {
-        let elements = &match self.popped(pop.finish(&self.client).await) {
+    fn put_back_later(&self, reverse: bool, taken: Taken) {
+        let mut list = self.clone();
+        self.client.clean_up(async move |client| {
+            list.client = client.with_deadline(MAX_DEADLINE);
+            if let Err(error) = list.put_back(reverse, taken).await {
+                warn!(%error, "an element that no caller has received may be missing from its list");
+            }
+        });
+    }
+
+    async fn put_back(&self, reverse: bool, taken: Taken) -> Result<(), KeyError> {
+        let popped = match taken {
+            Taken::Element(element) => Ok(Some(element)),
+            Taken::Unknown(pop) => self.popped(pop.finish(&self.client).await),
+        };
+        let elements = &match popped {
             Ok(Some(element)) => joined([element]),
             Err(error) if error.outcome() == Outcome::MayBeApplied => return Err(error),
             _ => return Ok(()),

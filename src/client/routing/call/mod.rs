@@ -5,8 +5,7 @@
 //! without quorum for longer than a failover takes. The error then says whether the write may have been applied: once
 //! the answer to one attempt is lost, no later refusal can rule that out.
 //!
-//! A write first waits for room in the send window of its node. It gives up while an answer could still have come in time,
-//! so overload ends in a definite refusal.
+//! Under load, a write first waits for its turn: see `admission`.
 //!
 //! Every attempt names its swarm, and nodes of other swarms refuse it. If the swarm has dissolved, a write that may
 //! have been applied there ends as unknown; any other goes to the next swarm.
@@ -14,6 +13,9 @@
 //! A retry goes where the first attempt went, even after a split: only that partition knows its number. If it refuses
 //! with [`Refusal::Split`], the write was not applied, and gets a new number in the half that has its key.
 
+mod admission;
+
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::Either;
@@ -22,17 +24,19 @@ use rand::RngExt;
 use super::map::{Map, PartitionRef};
 use super::renewal_outbox::RenewalOutbox;
 use super::router::{Asked, NextNode};
-use super::send_windows::SendPermit;
 use super::session::InFlight;
 use crate::handle::error::Error;
 use crate::handle::{CallOptions, Client, ClientState};
+use admission::Lane;
+pub(crate) use admission::Lanes;
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
+use roundtable_core::log::warn;
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::overload::Demand;
-use roundtable_core::pace::allowance;
 use roundtable_core::state_machine::Entry;
-use roundtable_core::state_machine::{Answer, MAX_DEADLINE, Operation, Query, Reply, Transacted, Watch};
+use roundtable_core::state_machine::{
+    Answer, MAX_DEADLINE, MAX_SESSIONS, Operation, Query, Reply, Transacted, Watch,
+};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Listed, MAX_WAIT_MS, Refusal, Request, Response, Rpc, RpcError};
@@ -151,6 +155,16 @@ pub fn unexpected() -> Error {
     Error::Refused("the node sent an unexpected answer".to_owned())
 }
 
+/// Logs a cause that [`Error::Overloaded`] doesn't name, and returns the text.
+fn warn_of_sessions() -> String {
+    let text = format!(
+        "a partition refuses writes as overloaded, because its table of recent clients or transactions is full. It takes \
+         {MAX_SESSIONS} clients in 3 minutes, so keep one client for many writes"
+    );
+    warn!("{text}");
+    text
+}
+
 /// The next step after an attempt.
 enum NextStep {
     Done(CallOutcome),
@@ -173,7 +187,7 @@ pub(crate) struct UnansweredWrite {
 impl UnansweredWrite {
     /// Repeats the write with its number, for as long as its partition is sure to recognise that.
     pub(crate) async fn finish(self, client: &Client) -> Result<Reply, Error> {
-        let mut call = Call::new(client, Action::Write(self.operation));
+        let mut call = Call::new(client, Action::Write(self.operation)).in_task();
         (call.in_flight, call.maybe_applied) = (Some(self.in_flight), true);
         (call.began, call.deadline) = (self.began, self.began + MAX_DEADLINE);
         call.run().await?.reply()
@@ -183,7 +197,7 @@ impl UnansweredWrite {
 /// The state of one operation.
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Call<'a> {
-    client: &'a ClientState,
+    client: &'a Arc<ClientState>,
     options: &'a CallOptions,
     action: Action,
     began: Timestamp,
@@ -206,6 +220,9 @@ pub(crate) struct Call<'a> {
     /// The last definite failure, reported at the deadline.
     last: Error,
     in_flight: Option<InFlight>,
+    lane: Lane<'a>,
+    /// A task of the client polls the call, so other writes may wait for it.
+    is_in_task: bool,
     /// A write was sent and not answered.
     maybe_applied: bool,
     /// Only overload has held the call up since its deadline was set.
@@ -241,6 +258,8 @@ impl<'a> Call<'a> {
             held_at: now,
             last: Error::Unreachable,
             in_flight: None,
+            lane: Lane::Undecided,
+            is_in_task: false,
             maybe_applied: false,
             has_met_load: true,
             is_sending: false,
@@ -255,6 +274,11 @@ impl<'a> Call<'a> {
         Self { outbox: Some(outbox), attempt_timeout, ..self }
     }
 
+    /// For a caller that polls the call until its end, as a task does.
+    pub(crate) fn in_task(self) -> Self {
+        Self { is_in_task: true, ..self }
+    }
+
     /// Waits at most this long for the answer to the first attempt.
     pub(crate) fn retrying_after(self, limit: Duration) -> Self {
         Self { attempt_timeout: limit.min(ATTEMPT_TIMEOUT), ..self }
@@ -265,7 +289,7 @@ impl<'a> Call<'a> {
         Self { whole: Some(place), ..self }
     }
 
-    /// Takes the write out of a call that has no reply. `None`: it was not applied.
+    /// Takes the write out of a call [in a task](Self::in_task) that has no reply. `None`: it was not applied.
     pub(crate) fn take_unanswered(&mut self) -> Option<UnansweredWrite> {
         let Action::Write(operation) = &self.action else { return None };
         let in_flight = self.in_flight.take().filter(|_| self.maybe_applied || self.is_sending)?;
@@ -388,7 +412,10 @@ impl<'a> Call<'a> {
         let known = match router.trusted() {
             Some(view) if !self.refresh_view => Some(view),
             // Bounded by the deadline, however many calls request a view.
-            _ => Box::pin(tokio::time::timeout(self.remaining(), router.refresh())).await.ok().flatten(),
+            _ => Box::pin(tokio::time::timeout(self.remaining(), self.client.refresh_view()))
+                .await
+                .ok()
+                .flatten(),
         };
         self.refresh_view = false;
         let Some(view) = known else { return NextStep::Pause };
@@ -412,14 +439,23 @@ impl<'a> Call<'a> {
                 return NextStep::Pause;
             }
         };
-        // A write takes its number only now: a partition remembers few, and a renewal may need one.
-        let permit = match self.take_turn(node, place).await {
-            Ok(permit) => permit,
-            Err(error) => return NextStep::Fail(error),
-        };
-        if let Err(next) = self.number(place).await {
-            return next;
+        if self.in_flight.as_ref().is_some_and(|number| number.place() != place) {
+            if self.maybe_applied {
+                // The swarm that would recognise the retry is gone.
+                return NextStep::Fail(Error::Unknown);
+            }
+            self.in_flight = None;
         }
+        let permit = if self.goes_direct(place) {
+            None
+        } else if self.is_in_task {
+            match Box::pin(self.await_admission(node, place)).await {
+                Ok(permit) => Some(permit),
+                Err(next) => return next,
+            }
+        } else {
+            return self.finish_in_task().await.map_or_else(NextStep::Fail, NextStep::Done);
+        };
         let remaining = self.remaining();
         if remaining.is_zero() {
             return NextStep::Pause;
@@ -523,63 +559,13 @@ impl<'a> Call<'a> {
     ) -> Result<impl Future<Output = Result<Response, RpcError>> + use<'a>, Error> {
         let (request, timeout) = self.request(place, remaining);
         self.options.check_rights(&request)?;
+        let is_page = self.options.is_bulk && !self.action.is_write();
+        let limit = if is_page { MAX_DEADLINE } else { remaining.max(timeout) };
         // Only the first attempt is shared: a stuck one holds up the others' answers.
         Ok(match self.outbox.take() {
             Some(outbox) => Either::Left(Box::pin(outbox.call(node, request, timeout))),
-            None => Either::Right(self.client.router.rpc.call_patiently(
-                node,
-                request,
-                timeout,
-                remaining.max(timeout),
-            )),
+            None => Either::Right(self.client.router.rpc.call_patiently(node, request, timeout, limit)),
         })
-    }
-
-    /// Waits until a write may be sent to a node. `None`: it is a shared renewal, or no write, and needs no turn.
-    async fn take_turn(
-        &mut self,
-        node: NodeId,
-        place: PartitionRef,
-    ) -> Result<Option<SendPermit<'a>>, Error> {
-        let Some(operation) = self.action.operation().filter(|_| self.outbox.is_none()) else {
-            return Ok(None);
-        };
-        let mut demand = Demand::new(self.options.caller.into(), place.span.id(), operation);
-        // Later writes to its partition may be waiting for the number of a retry.
-        demand.keeps_promise |= self.options.holds_keys || self.in_flight.is_some();
-        let (asked_at, latest) = (self.client.now(), self.began + MAX_DEADLINE);
-        let left = if self.options.is_bulk { latest } else { self.deadline }.since(asked_at);
-        let limit = left.saturating_sub((left / 2).min(ATTEMPT_TIMEOUT + allowance(demand.cost())));
-        let permit = self.client.windows.enter(node, demand, limit).await.ok_or(Error::Overloaded)?;
-        if self.options.is_bulk && std::mem::take(&mut self.has_met_load) {
-            self.deadline = latest.min(self.client.now() + self.options.deadline + allowance(demand.cost()));
-        }
-        Ok(Some(permit))
-    }
-
-    /// Gives a write its sequence number for a partition.
-    async fn number(&mut self, place: PartitionRef) -> Result<(), NextStep> {
-        if !matches!(self.action, Action::Write(_)) {
-            return Ok(());
-        }
-        match &self.in_flight {
-            Some(in_flight) if in_flight.place() == place => return Ok(()),
-            // The swarm that would recognise the retry is gone.
-            Some(_) if self.maybe_applied => return Err(NextStep::Fail(Error::Unknown)),
-            _ => {}
-        }
-        // Settle the old number first, or `begin` could wait for it.
-        self.in_flight = None;
-        let session = &self.client.session;
-        self.in_flight = match session.try_begin(place) {
-            None => Box::pin(session.begin(place, self.remaining())).await,
-            begun => begun,
-        };
-        if self.in_flight.is_none() {
-            self.last = Error::Overloaded;
-            return Err(NextStep::Pause);
-        }
-        Ok(())
     }
 
     fn request(&self, place: PartitionRef, remaining: Duration) -> (Request, Duration) {
@@ -606,7 +592,7 @@ impl<'a> Call<'a> {
             (Action::AskNode { request, .. }, _) => (Request::clone(request), timeout),
             (Action::WritePartition { operation, .. } | Action::Commit { operation, .. }, _) => {
                 debug_assert!(operation.is_idempotent());
-                let (origin, operation) = (self.client.session.unnumbered(), operation.clone());
+                let (origin, operation) = (self.session().unnumbered(), operation.clone());
                 (Request::Write { swarm, partition, origin, turn, operation, forwarded }, timeout)
             }
             (Action::Ask { query } | Action::Scan { query, .. }, _) => (read(query.clone()), timeout),
@@ -665,7 +651,7 @@ impl<'a> Call<'a> {
             }
             Err(RpcError::Lost(_)) => {
                 self.asked.silent.insert(node);
-                self.attempt_timeout *= 2;
+                self.attempt_timeout = (self.attempt_timeout * 2).min(MAX_DEADLINE);
                 self.lost(node, partition);
                 NextStep::Hop
             }
@@ -680,6 +666,7 @@ impl<'a> Call<'a> {
                 NextStep::Pause
             }
             Reply::TooManySessions => {
+                self.client.sessions_warning.get_or_init(warn_of_sessions);
                 self.last = Error::Overloaded;
                 self.reset_no_quorum();
                 NextStep::Pause

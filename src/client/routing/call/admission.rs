@@ -1,0 +1,168 @@
+//! Decides when a write may be sent, and gives it its sequence number.
+//!
+//! **Problem.** Under load, writes wait for each other: for room in a send window, and for sequence numbers. But a caller may
+//! stop polling a write that holds either, and a task for every write would slow all of them down.
+//!
+//! **Method.** A write takes one of two lanes, each with its own session:
+//!
+//! - A small write goes *direct*, in its caller's future, if the lane has room and a number at once. Nothing ever waits for
+//!   this lane, so a future that isn't polled can at most send others to the second.
+//! - Any other write is *queued* in the send window of its node. It runs in a task, which frees its room and its number as soon
+//!   as the answer arrives.
+
+use std::marker::PhantomData;
+use std::mem::{replace, take};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use super::{ATTEMPT_TIMEOUT, Action, Call, CallOutcome, NextStep};
+use crate::handle::{Client, Clock, Error};
+use crate::routing::driven::driven;
+use crate::routing::map::PartitionRef;
+use crate::routing::send_windows::{SendPermit, SendWindows};
+use crate::routing::session::Session;
+use roundtable_core::future::{Boxed, boxed};
+use roundtable_core::id::{NodeId, SessionId};
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::overload::Demand;
+use roundtable_core::pace::allowance;
+use roundtable_core::state_machine::{MAX_DEADLINE, Query};
+
+/// The highest cost of a direct write.
+const MAX_DIRECT_COST: usize = 4 * 1024;
+/// The cost of all direct writes of a client: some 170 small ones, or 130 ms at 4 Mbit/s.
+const DIRECT_BYTES: usize = 64 * 1024;
+
+/// What the writes of a client share.
+#[derive(Debug)]
+pub(crate) struct Lanes {
+    // Invariant: the sum of the costs of all `DirectShare`s, at most DIRECT_BYTES.
+    direct_bytes: AtomicUsize,
+    /// Numbers the queued writes. The client's own session numbers the direct ones.
+    queued_session: Arc<Session>,
+    pub(crate) windows: SendWindows,
+}
+
+impl Lanes {
+    pub(crate) fn new(clock: Clock, queued_session: SessionId) -> Self {
+        Self {
+            direct_bytes: AtomicUsize::new(0),
+            queued_session: Arc::new(Session::new(queued_session)),
+            // Each write that waits is in the memory of its caller.
+            windows: SendWindows::new(clock, usize::MAX),
+        }
+    }
+
+    fn try_direct(&self, cost: usize) -> Option<DirectShare<'_>> {
+        let add = |used| Some(used + cost).filter(|sum| cost <= MAX_DIRECT_COST && *sum <= DIRECT_BYTES);
+        self.direct_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
+        Some(DirectShare { used: &self.direct_bytes, cost })
+    }
+}
+
+/// A write's part of the direct lane, until it is dropped.
+pub(super) struct DirectShare<'a> {
+    used: &'a AtomicUsize,
+    cost: usize,
+}
+
+impl Drop for DirectShare<'_> {
+    fn drop(&mut self) {
+        self.used.fetch_sub(self.cost, Ordering::Relaxed);
+    }
+}
+
+/// The lane of a write.
+pub(super) enum Lane<'a> {
+    Undecided,
+    Direct(#[expect(dead_code, reason = "given back when dropped")] DirectShare<'a>),
+    Queued,
+}
+
+impl<'a> Call<'a> {
+    /// The session that numbers the write.
+    pub(super) fn session(&self) -> &'a Arc<Session> {
+        match self.lane {
+            Lane::Queued => &self.client.lanes.queued_session,
+            Lane::Undecided | Lane::Direct(_) => &self.client.session,
+        }
+    }
+
+    /// Whether the request may be sent at once. If not, the call is queued from now on.
+    pub(super) fn goes_direct(&mut self, place: PartitionRef) -> bool {
+        let Some(operation) = self.action.operation() else { return true };
+        if let Lane::Undecided = self.lane {
+            // Renewals share their messages, and never wait for room.
+            let cost = if self.outbox.is_some() { 0 } else { Demand::cost_of(operation) };
+            let share = self.client.lanes.try_direct(cost).filter(|_| !self.options.is_bulk);
+            self.lane = share.map_or(Lane::Queued, Lane::Direct);
+        }
+        if matches!(self.lane, Lane::Direct(_)) && self.try_number(place) {
+            return true;
+        }
+        self.lane = Lane::Queued;
+        false
+    }
+
+    /// Moves a write that has no number yet to a task, and waits for its result.
+    pub(super) fn finish_in_task(&mut self) -> Boxed<'static, Result<CallOutcome, Error>> {
+        debug_assert!(self.in_flight.is_none() && !self.maybe_applied);
+        let client: Client =
+            Client { shared: Arc::clone(self.client), options: self.options.clone(), rpc: PhantomData };
+        // This call is over, so any action can stand in.
+        let action = replace(&mut self.action, Action::Ask { query: Query::HomeClock });
+        let Self { began, deadline, whole, attempt_timeout, .. } = *self;
+        let write = boxed(async move {
+            let call = Call::new(&client, action).in_task();
+            Call { began, deadline, whole, attempt_timeout, lane: Lane::Queued, ..call }.run().await
+        });
+        boxed(async { driven(write).await.unwrap_or(Err(Error::Unknown)) })
+    }
+
+    /// Waits until a queued write may be sent to a node.
+    pub(super) async fn await_admission(
+        &mut self,
+        node: NodeId,
+        place: PartitionRef,
+    ) -> Result<SendPermit<'a>, NextStep> {
+        let (router, partition) = (&self.client.router, place.span.id());
+        let leader = router.leader(partition);
+        let permit = self.await_room(node, place).await.map_err(NextStep::Fail)?;
+        let has_moved = router.leader(partition).is_some_and(|now| now != node && Some(now) != leader);
+        if has_moved && !planted(Mutation::QueuedWriteKeepsLeader) {
+            return Err(NextStep::Move);
+        }
+        // A write takes its number only now, because a partition remembers few.
+        if !self.try_number(place) {
+            let number = self.session().begin(place, self.remaining()).await;
+            self.in_flight = Some(number.ok_or(NextStep::Fail(Error::Overloaded))?);
+        }
+        Ok(permit)
+    }
+
+    async fn await_room(&mut self, node: NodeId, place: PartitionRef) -> Result<SendPermit<'a>, Error> {
+        let operation = self.action.operation().expect("only writes are queued");
+        let mut demand = Demand::new(self.options.caller.into(), place.span.id(), operation);
+        // Later writes to its partition may be waiting for the number of a retry.
+        demand.keeps_promise |= self.options.holds_keys || self.in_flight.is_some();
+        let latest = self.began + MAX_DEADLINE;
+        let left = if self.options.is_bulk { latest } else { self.deadline }.since(self.client.now());
+        let max_margin = (left / 2).min(ATTEMPT_TIMEOUT + allowance(demand.cost()));
+        let limit =
+            if planted(Mutation::QueuedWriteGivesUpEarly) { left.saturating_sub(max_margin) } else { left };
+        let permit = self.client.lanes.windows.enter(node, demand, limit, max_margin).await?;
+        if self.options.is_bulk && take(&mut self.has_met_load) {
+            self.deadline = latest.min(self.client.now() + self.options.deadline + allowance(demand.cost()));
+        }
+        Ok(permit)
+    }
+
+    /// Gives a write its sequence number, unless it has one or needs none. `false`: its lane has none free.
+    fn try_number(&mut self, place: PartitionRef) -> bool {
+        if !matches!(self.action, Action::Write(_)) || self.in_flight.is_some() {
+            return true;
+        }
+        self.in_flight = self.session().try_begin(place);
+        self.in_flight.is_some()
+    }
+}
