@@ -25,6 +25,7 @@
 //! - `half_there`: members lose packets, stutter or are far, and the others must serve as fast as without them;
 //! - `overlay`: a switch reboots, a disk is rolled back, a laptop wakes, and all lists must come to equal the truth;
 //! - `overload`: a greedy client writes more than network or disk can take, and the others must not suffer;
+//! - `within_capacity`: clients ask for half of that while the conditions change, and nothing may be refused;
 //! - `early_clients`: programs start before the swarm grows, stay quiet, and cancel their calls;
 //! - `accidents`: nodes are destroyed in the middle of a change; `operator` runs the real `recover`;
 //! - `library` runs the real client, over the links of `rpc`. Its programs are `clients` (keys), `contenders` and
@@ -79,6 +80,7 @@ mod upgrade;
 mod visitors;
 #[cfg(test)]
 mod whole_tests;
+mod within_capacity;
 mod workers;
 pub(super) mod world;
 

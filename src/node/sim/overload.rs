@@ -153,7 +153,9 @@ async fn write_modestly(client: &Client, until: Timestamp) -> Result<Duration, V
     let mut slowest = Duration::ZERO;
     for number in (0..).take_while(|_| client.now() < until) {
         let began = client.now();
-        client.put(format!("modest{number}"), "1").await.map_err(unserved)?;
+        // The smaller go direct, and the larger through the send window.
+        let value = vec![0; [1, 5000][number % 2]];
+        client.put(format!("modest{number}"), value).await.map_err(unserved)?;
         slowest = slowest.max(client.now().since(began));
         sleep(FAST).await;
     }

@@ -255,6 +255,7 @@ impl Simulation {
             self.apart("accidents", Self::accident)?;
             self.apart("early clients", Self::early_clients)?;
             self.apart("overload", Self::overload)?;
+            self.apart("within capacity", Self::within_capacity)?;
             self.apart("generations", Self::generations)?;
             self.apart("overlay", Self::overlay)?;
         }
