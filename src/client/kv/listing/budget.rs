@@ -5,6 +5,7 @@
 //! listing waits only if its next entry is larger than what is free, and holds nothing meanwhile.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -46,14 +47,14 @@ impl ListBudget {
     pub(super) fn try_read_ahead(&self, needed: usize, wanted: usize) -> Option<Room> {
         let bytes = Some(wanted.max(needed).min(self.spare())).filter(|bytes| *bytes >= needed)?;
         let permit = Arc::clone(&self.free).try_acquire_many_owned(u32::try_from(bytes).ok()?).ok()?;
-        Some(Room { permit, uncounted: 0, turn: None })
+        Some(Room { permit, uncounted: 0, turn: None, tallied: None })
     }
 
     /// At least `needed` bytes, and up to `wanted`. `None`: so many are not free.
     pub(super) fn try_reserve(&self, needed: usize, wanted: usize) -> Option<Room> {
         let bytes = wanted.min(self.spare()).max(needed);
         let permit = Arc::clone(&self.free).try_acquire_many_owned(counted(bytes)).ok()?;
-        Some(Room { permit, uncounted: OWN_BYTES, turn: None })
+        Some(Room { permit, uncounted: OWN_BYTES, turn: None, tallied: None })
     }
 
     /// As [`ListBudget::try_reserve`], but waits.
@@ -62,7 +63,7 @@ impl ListBudget {
             return room;
         }
         let permit = Arc::clone(&self.free).acquire_many_owned(counted(needed.min(PORT_BYTES))).await;
-        Room { permit: permit.expect("nobody closes it"), uncounted: OWN_BYTES, turn: None }
+        Room { permit: permit.expect("nobody closes it"), uncounted: OWN_BYTES, turn: None, tallied: None }
     }
 
     #[cfg(test)]
@@ -75,6 +76,16 @@ fn counted(bytes: usize) -> u32 {
     u32::try_from(bytes.saturating_sub(OWN_BYTES)).unwrap_or(u32::MAX)
 }
 
+/// The bytes that the rooms of one listing were given, until they are dropped.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Tally(Arc<AtomicUsize>);
+
+impl Tally {
+    pub(super) fn bytes(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
 /// Bytes of a budget, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Room {
@@ -82,9 +93,24 @@ pub(crate) struct Room {
     /// Its bytes beside those of the permit.
     uncounted: usize,
     turn: Option<OwnedSemaphorePermit>,
+    tallied: Option<(Tally, usize)>,
+}
+
+impl Drop for Room {
+    fn drop(&mut self) {
+        if let Some((tally, bytes)) = &self.tallied {
+            tally.0.fetch_sub(*bytes, Ordering::Relaxed);
+        }
+    }
 }
 
 impl Room {
+    pub(super) fn counted_in(mut self, tally: &Tally) -> Self {
+        tally.0.fetch_add(self.bytes(), Ordering::Relaxed);
+        self.tallied = Some((tally.clone(), self.bytes()));
+        self
+    }
+
     /// Keeps a turn as long as the bytes.
     pub(super) fn with_turn(mut self, turn: Option<OwnedSemaphorePermit>) -> Self {
         self.turn = turn;

@@ -22,6 +22,7 @@ use tokio::sync::Semaphore;
 
 pub use budget::ListBudget;
 pub(crate) use budget::Room;
+use budget::Tally;
 pub use sorted::ListOptions;
 pub(crate) use sorted::sorted;
 
@@ -89,28 +90,7 @@ fn bytes_of((key, entry): &(Vec<u8>, Entry)) -> usize {
 #[derive(Debug, Default)]
 struct Progress {
     window: BatchWindow,
-    // Invariant: the sum of the bytes of all `AskedPage`s.
-    asked_bytes: usize,
     last_page_at: Timestamp,
-}
-
-/// A page on its way, until this is dropped.
-struct AskedPage<'a> {
-    progress: &'a Mutex<Progress>,
-    bytes: usize,
-}
-
-impl<'a> AskedPage<'a> {
-    fn new(progress: &'a Mutex<Progress>, bytes: usize) -> Self {
-        lock(progress).asked_bytes += bytes;
-        Self { progress, bytes }
-    }
-}
-
-impl Drop for AskedPage<'_> {
-    fn drop(&mut self) {
-        lock(self.progress).asked_bytes -= self.bytes;
-    }
 }
 
 /// Reads the pages of one listing.
@@ -122,6 +102,8 @@ pub(crate) struct Lister {
     budget: ListBudget,
     /// Held by the one page of [`Lister::next_page`] that may wait for the budget. Others only read ahead.
     turn: Arc<Semaphore>,
+    /// The bytes of those pages, on their way or held.
+    tally: Tally,
     progress: Mutex<Progress>,
     /// A node has refused [`Query::List`].
     meets_released: AtomicBool,
@@ -135,6 +117,7 @@ impl Lister {
             with_values,
             budget,
             turn: Semaphore::new(1).into(),
+            tally: Tally::default(),
             progress: Mutex::default(),
             meets_released: AtomicBool::new(false),
         }
@@ -155,8 +138,7 @@ impl Lister {
         if !rest.is_asked() {
             return self.page(place, rest, PageSize::new(usize::MAX, FIRST_PAGES_BYTES / partitions)).await;
         }
-        let mut room = self.reserve(rest.needed(), partitions).await;
-        let _asked = AskedPage::new(&self.progress, room.bytes());
+        let mut room = self.reserve(rest.needed(), partitions).await.counted_in(&self.tally);
         let page = self.page(place, rest, PageSize::new(usize::MAX, room.bytes())).await?;
         room.shrink(page.entries.iter().map(bytes_of).sum());
         Ok(Page { room: Some(room), ..page })
@@ -164,10 +146,10 @@ impl Lister {
 
     /// Room for a page of one of so many partitions, which share the window.
     async fn reserve(&self, needed: usize, partitions: usize) -> Room {
-        let wanted = || (self.window().min(self.budget.spare()) / partitions).min(MAX_SCAN_BYTES);
+        let limit = || self.window().min(self.budget.spare());
+        let wanted = || (limit() / partitions).min(MAX_SCAN_BYTES);
         let read_ahead = || {
-            let asked = lock(&self.progress).asked_bytes;
-            let fits = asked + needed <= self.window() && !planted(Mutation::WatchListsPageByPage);
+            let fits = self.tally.bytes() + needed <= limit() && !planted(Mutation::WatchListsPageByPage);
             fits.then(|| self.budget.try_read_ahead(needed, wanted()))?
         };
         if let Some(room) = read_ahead() {

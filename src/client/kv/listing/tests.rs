@@ -146,3 +146,14 @@ async fn listings_of_large_values_take_turns() {
         .await
         .expect("they wait for each other");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_watch_holds_at_most_a_quarter_of_its_port() {
+    let ((_net, client), budget) = (filled(60, plain, 400_000).await, ListBudget::of_port());
+    let mut watch = Watcher::new(client, b"key".into(), false).within(budget.clone()).into_any_changes();
+    for _ in 0..30 {
+        watch.try_next().await.unwrap();
+        tokio::time::sleep(10 * MS).await;
+        assert!(budget.used_of_port() <= 4 << 20, "{}", budget.used_of_port());
+    }
+}

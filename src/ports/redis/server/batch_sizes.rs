@@ -4,6 +4,7 @@
 //! what the swarm commits in time. A batch always has one read of its socket; further ones need room in a common window.
 
 use std::sync::Mutex;
+use std::time::Duration;
 
 use roundtable_core::overload::{BatchStart, BatchWindow};
 use roundtable_core::sync::lock;
@@ -13,6 +14,8 @@ use roundtable_core::time::Timestamp;
 const MAX_BATCH_BYTES: usize = 1024 * 1024;
 /// The same for all batches together, however fast the swarm has been.
 const MAX_BYTES: usize = 4 * MAX_BATCH_BYTES;
+/// After this time without use, the window starts small again: the swarm may be slower by now.
+const UNUSED: Duration = Duration::from_secs(2);
 
 /// The window of a server.
 #[derive(Debug, Default)]
@@ -23,6 +26,7 @@ struct State {
     window: BatchWindow,
     // Invariant: the sum of the bytes of all `BatchRoom`s.
     used: usize,
+    used_at: Timestamp,
 }
 
 /// One batch's part of the window, until it is dropped.
@@ -47,6 +51,9 @@ impl BatchRoom<'_> {
 
     pub(in crate::redis) fn grow(&mut self, bytes: usize, now: Timestamp) {
         let mut state = lock(&self.sizes.0);
+        if now.since(std::mem::replace(&mut state.used_at, now)) >= UNUSED && state.used == 0 {
+            state.window = BatchWindow::default();
+        }
         self.start.get_or_insert_with(|| state.window.begin(now));
         state.used += bytes;
         self.bytes += bytes;
@@ -66,4 +73,21 @@ impl Drop for BatchRoom<'_> {
             lock(&self.sizes.0).used -= self.bytes;
         }
     }
+}
+
+#[cfg(test)]
+#[test]
+fn batches_grow_while_they_are_fast_and_start_small_after_a_rest() {
+    let sizes = BatchSizes::default();
+    let kib_at = |ms| {
+        let (mut room, now) = (sizes.room(), Timestamp::ZERO + Duration::from_millis(ms));
+        while room.may_grow() {
+            room.grow(4096, now);
+        }
+        assert!(sizes.room().may_grow(), "another batch has room");
+        let kib = room.bytes / 1024;
+        room.finish(|| now + Duration::from_millis(10));
+        kib
+    };
+    assert_eq!([0, 10, 20, 30, 5000].map(kib_at), [64, 512, 1024, 1024, 64]);
 }
