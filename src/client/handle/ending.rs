@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::{Client, Error};
+use crate::routing::call::{Action, Call};
 use roundtable_core::state_machine::Operation;
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{Rpc, SwarmView};
@@ -123,7 +124,7 @@ struct PendingRelease {
 impl PendingRelease {
     async fn send(mut self, release: Operation) {
         // If this fails, the lease ends by itself.
-        if let Err(error) = self.client.write(release).await {
+        if let Err(error) = Call::new(&self.client, Action::Write(release)).in_task().run().await {
             roundtable_core::log::debug!(%error, "a lock or a registered key was not released");
         }
         if let Some(number) = self.number.take() {

@@ -243,7 +243,8 @@ impl<R: Rpc> Client<R> {
         client
     }
 
-    /// A clone whose operations take at most `deadline`, capped at [`MAX_DEADLINE`].
+    /// A clone whose operations take at most `deadline`, capped at [`MAX_DEADLINE`]. For a listing, it counts from the
+    /// last page, and a page that a node has begun to send may take up to [`MAX_DEADLINE`].
     #[must_use]
     pub fn with_deadline(&self, deadline: Duration) -> Self {
         self.with(|options| (options.deadline, options.is_deadline_firm) = (deadline.min(MAX_DEADLINE), true))

@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::handle::{Clock, Error};
 use roundtable_core::id::NodeId;
+use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::overload::{Demand, Pass, Place, QueueLimits, WriteEnd, WriteQueue};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
@@ -89,33 +90,27 @@ impl SendWindows {
 
     /// Waits at most for `limit` until a write may be sent.
     ///
-    /// A write that is sent too late for its answer would have an unknown outcome. So it is refused if its turn comes with less
-    /// time left than answers have lately needed. `max_margin` always counts as enough.
-    ///
     /// # Errors
     /// [`Error::TimedOut`] if the node has stopped answering, and otherwise [`Error::Overloaded`].
-    pub async fn enter(
-        &self,
-        to: NodeId,
-        demand: Demand,
-        limit: Duration,
-        max_margin: Duration,
-    ) -> Result<SendPermit<'_>, Error> {
+    pub async fn enter(&self, to: NodeId, demand: Demand, limit: Duration) -> Result<SendPermit<'_>, Error> {
         let mut permit = self.join(to, demand);
         let Some((_, passed)) = &mut permit.waiting else { return Ok(permit) };
-        let until = (self.clock)() + limit;
-        if let Ok(Ok(pass)) = tokio::time::timeout(limit, passed).await {
-            (permit.pass, permit.waiting) = (Some(pass), None);
-        }
-        let answers = lock(&self.queues).get(&to).map(|queue| queue.answers).unwrap_or_default();
-        if permit.pass.is_some() && until.since((self.clock)()) >= max_margin.min(answers.usual() * 3 / 2) {
-            return Ok(permit);
-        }
-        if answers.is_silent {
-            return Err(Error::TimedOut);
+        let Ok(Ok(pass)) = tokio::time::timeout(limit, passed).await else { return Err(self.refuse(to)) };
+        (permit.pass, permit.waiting) = (Some(pass), None);
+        Ok(permit)
+    }
+
+    fn answers(&self, of: NodeId) -> AnswerTimes {
+        lock(&self.queues).get(&of).map(|queue| queue.answers).unwrap_or_default()
+    }
+
+    /// The error of a write that won't be sent.
+    fn refuse(&self, to: NodeId) -> Error {
+        if self.answers(to).is_silent {
+            return Error::TimedOut;
         }
         self.on_refusal.get().inspect(|note| note());
-        Err(Error::Overloaded)
+        Error::Overloaded
     }
 
     fn join(&self, to: NodeId, demand: Demand) -> SendPermit<'_> {
@@ -148,6 +143,16 @@ impl std::fmt::Debug for SendWindows {
 }
 
 impl SendPermit<'_> {
+    /// Refuses the write, unless its node has lately answered well within this time.
+    pub(crate) fn check_time(&self, left: Duration) -> Result<(), Error> {
+        let answers = self.windows.answers(self.to);
+        if answers.is_silent || left <= answers.usual() * 3 / 2 || planted(Mutation::QueuedWriteGivesUpEarly)
+        {
+            return Err(self.windows.refuse(self.to));
+        }
+        Ok(())
+    }
+
     /// The write has got this answer.
     pub fn finish(mut self, answer: &Result<Response, RpcError>) {
         self.is_lost = matches!(answer, Err(RpcError::Lost(_)) | Ok(Response::Unknown));
@@ -199,11 +204,7 @@ mod tests {
         let windows = SendWindows::new(Arc::new(|| Timestamp::ZERO), 3 << 20);
         let put = Operation::Put { key: vec![1], value: vec![0; 1_000_000], ttl_ms: None };
         let enter = |to| {
-            Box::pin(
-                windows
-                    .enter(node(to), Demand::new(0, PartitionId(0), &put), TARGET, Duration::ZERO)
-                    .map(Result::ok),
-            )
+            Box::pin(windows.enter(node(to), Demand::new(0, PartitionId(0), &put), TARGET).map(Result::ok))
         };
         let first = enter(1).await.unwrap();
         assert!(enter(2).await.is_some(), "each node has its own window");

@@ -69,7 +69,7 @@ impl Forwarder {
         tasks.spawn(boxed(async move {
             let mut permit = None;
             if let Some(demand) = demand {
-                permit = windows.enter(to, demand, demand.patience(), Duration::ZERO).await.ok();
+                permit = windows.enter(to, demand, demand.patience()).await.ok();
                 if permit.is_none() {
                     return refusals.refuse(respond);
                 }

@@ -92,3 +92,39 @@ async fn writes_that_wait_for_a_silent_node_are_not_told_of_an_overload() {
     assert!(results.iter().all(|it| matches!(it, Err(Error::TimedOut | Error::Unknown))), "{results:?}");
     assert!(results.iter().filter(|it| **it == Err(Error::TimedOut)).count() > 50, "{results:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_steady_stream_to_a_silent_node_is_mostly_not_sent() {
+    let (net, client) = connected().await;
+    burst(&client, 50).await;
+    net.stuck(0);
+    let put = async |number: u32| {
+        sleep(number * 20 * MS).await;
+        client.put("key", vec![0; 20_000]).await
+    };
+    let unknown =
+        join_all((0..500).map(put)).await.into_iter().filter(|it| *it == Err(Error::Unknown)).count();
+    assert!(unknown < 150, "{unknown} of 500");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_copy_of_a_cancelled_write_does_not_overwrite_the_next_of_any_size() {
+    for (cancelled, next) in [(100_000, 1), (1, 100_000)] {
+        let (net, client) = connected().await;
+        net.world().faults.extend([Fault::Delay, Fault::Silence]);
+        let is_delayed = async {
+            while net.world().delayed.is_empty() {
+                sleep(MS).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = is_delayed => {}
+            result = client.put("key", vec![0; cancelled]) => panic!("{result:?}"),
+        }
+        let late = net.world().delayed.remove(0);
+        client.put("key", vec![0; next]).await.unwrap();
+        net.call(node(1), late, 100 * MS).await.unwrap();
+        assert_eq!(client.get("key").await.unwrap().unwrap().value.len(), next);
+    }
+}

@@ -3,12 +3,15 @@
 //! **Problem.** Under load, writes wait for each other: for room in a send window, and for sequence numbers. But a caller may
 //! stop polling a write that holds either, and a task for every write would slow all of them down.
 //!
-//! **Method.** A write takes one of two lanes, each with its own session:
+//! **Method.** A write takes one of two lanes:
 //!
 //! - A small write goes *direct*, in its caller's future, if the lane has room and a number at once. Nothing ever waits for
 //!   this lane, so a future that isn't polled can at most send others to the second.
 //! - Any other write is *queued* in the send window of its node. It runs in a task, which frees its room and its number as soon
 //!   as the answer arrives.
+//!
+//! Both lanes take their numbers from the client's session, so that a write voids a late copy of one that was cancelled before
+//! it. Only if that session has no number free, a queued write waits for one of a *spare* session, which no direct write uses.
 
 use std::marker::PhantomData;
 use std::mem::{replace, take};
@@ -38,16 +41,15 @@ const DIRECT_BYTES: usize = 64 * 1024;
 pub(crate) struct Lanes {
     // Invariant: the sum of the costs of all `DirectShare`s, at most DIRECT_BYTES.
     direct_bytes: AtomicUsize,
-    /// Numbers the queued writes. The client's own session numbers the direct ones.
-    queued_session: Arc<Session>,
+    spare_session: Arc<Session>,
     pub(crate) windows: SendWindows,
 }
 
 impl Lanes {
-    pub(crate) fn new(clock: Clock, queued_session: SessionId) -> Self {
+    pub(crate) fn new(clock: Clock, spare_session: SessionId) -> Self {
         Self {
             direct_bytes: AtomicUsize::new(0),
-            queued_session: Arc::new(Session::new(queued_session)),
+            spare_session: Arc::new(Session::new(spare_session)),
             // Each write that waits is in the memory of its caller.
             windows: SendWindows::new(clock, usize::MAX),
         }
@@ -80,14 +82,6 @@ pub(super) enum Lane<'a> {
 }
 
 impl<'a> Call<'a> {
-    /// The session that numbers the write.
-    pub(super) fn session(&self) -> &'a Arc<Session> {
-        match self.lane {
-            Lane::Queued => &self.client.lanes.queued_session,
-            Lane::Undecided | Lane::Direct(_) => &self.client.session,
-        }
-    }
-
     /// Whether the request may be sent at once. If not, the call is queued from now on.
     pub(super) fn goes_direct(&mut self, place: PartitionRef) -> bool {
         let Some(operation) = self.action.operation() else { return true };
@@ -127,42 +121,41 @@ impl<'a> Call<'a> {
     ) -> Result<SendPermit<'a>, NextStep> {
         let (router, partition) = (&self.client.router, place.span.id());
         let leader = router.leader(partition);
-        let permit = self.await_room(node, place).await.map_err(NextStep::Fail)?;
+        let operation = self.action.operation().expect("only writes are queued");
+        let mut demand = Demand::new(self.options.caller.into(), partition, operation);
+        // Later writes to its partition may be waiting for the number of a retry.
+        demand.keeps_promise |= self.options.holds_keys || self.in_flight.is_some();
+        let (latest, transfer) = (self.began + MAX_DEADLINE, allowance(demand.cost()));
+        let until = if self.options.is_bulk { latest } else { self.deadline };
+        let limit = until.since(self.client.now());
+        let permit = self.client.lanes.windows.enter(node, demand, limit).await.map_err(NextStep::Fail)?;
+
         let has_moved = router.leader(partition).is_some_and(|now| now != node && Some(now) != leader);
         if has_moved && !planted(Mutation::QueuedWriteKeepsLeader) {
             return Err(NextStep::Move);
         }
+        // Sent too late for its answer, the write would have an unknown outcome instead of a definite refusal.
+        let left = until.since(self.client.now());
+        if left < (limit / 2).min(ATTEMPT_TIMEOUT + transfer) {
+            permit.check_time(left.saturating_sub(transfer)).map_err(NextStep::Fail)?;
+        }
+        if self.options.is_bulk && take(&mut self.has_met_load) {
+            self.deadline = latest.min(self.client.now() + self.options.deadline + transfer);
+        }
         // A write takes its number only now, because a partition remembers few.
         if !self.try_number(place) {
-            let number = self.session().begin(place, self.remaining()).await;
+            let number = self.client.lanes.spare_session.begin(place, self.remaining()).await;
             self.in_flight = Some(number.ok_or(NextStep::Fail(Error::Overloaded))?);
         }
         Ok(permit)
     }
 
-    async fn await_room(&mut self, node: NodeId, place: PartitionRef) -> Result<SendPermit<'a>, Error> {
-        let operation = self.action.operation().expect("only writes are queued");
-        let mut demand = Demand::new(self.options.caller.into(), place.span.id(), operation);
-        // Later writes to its partition may be waiting for the number of a retry.
-        demand.keeps_promise |= self.options.holds_keys || self.in_flight.is_some();
-        let latest = self.began + MAX_DEADLINE;
-        let left = if self.options.is_bulk { latest } else { self.deadline }.since(self.client.now());
-        let max_margin = (left / 2).min(ATTEMPT_TIMEOUT + allowance(demand.cost()));
-        let limit =
-            if planted(Mutation::QueuedWriteGivesUpEarly) { left.saturating_sub(max_margin) } else { left };
-        let permit = self.client.lanes.windows.enter(node, demand, limit, max_margin).await?;
-        if self.options.is_bulk && take(&mut self.has_met_load) {
-            self.deadline = latest.min(self.client.now() + self.options.deadline + allowance(demand.cost()));
-        }
-        Ok(permit)
-    }
-
-    /// Gives a write its sequence number, unless it has one or needs none. `false`: its lane has none free.
+    /// Gives a write its sequence number, unless it has one or needs none. `false`: the session has none free.
     fn try_number(&mut self, place: PartitionRef) -> bool {
         if !matches!(self.action, Action::Write(_)) || self.in_flight.is_some() {
             return true;
         }
-        self.in_flight = self.session().try_begin(place);
+        self.in_flight = self.client.session.try_begin(place);
         self.in_flight.is_some()
     }
 }

@@ -592,7 +592,7 @@ impl<'a> Call<'a> {
             (Action::AskNode { request, .. }, _) => (Request::clone(request), timeout),
             (Action::WritePartition { operation, .. } | Action::Commit { operation, .. }, _) => {
                 debug_assert!(operation.is_idempotent());
-                let (origin, operation) = (self.session().unnumbered(), operation.clone());
+                let (origin, operation) = (self.client.session.unnumbered(), operation.clone());
                 (Request::Write { swarm, partition, origin, turn, operation, forwarded }, timeout)
             }
             (Action::Ask { query } | Action::Scan { query, .. }, _) => (read(query.clone()), timeout),
