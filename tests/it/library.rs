@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use roundtable::{Client, Connection, Error, KeyError, KeyErrorKind, MAX_DEADLINE, Node, Rights};
 
-use super::swarm::{client_of, private_swarm, within};
+use super::swarm::{client_of, machine, on, private_swarm, start, within};
 
 #[tokio::test]
 async fn a_ticket_limits_all_of_them_and_its_end_stops_them() {
@@ -69,4 +69,26 @@ async fn a_node_may_look_for_its_swarm_for_ever() {
     client_of(&node).status(node.id()).await.unwrap();
     assert_eq!(node.swarm(), None);
     within("the node ends", node.leave()).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_client_does_not_wait_for_the_burst_of_another_of_its_node_or_connection() {
+    async fn overtakes(greedy: Client, modest: Client) {
+        let put = |client: Client| async move { client.put("key", vec![0; 20_000]).await.unwrap().0 };
+        let mut burst: Vec<_> = (0..2000).map(|_| Box::pin(put(greedy.clone()))).collect();
+        burst.push(Box::pin(put(modest)));
+        // Each write begins at its first poll, so the modest one is the last.
+        let mut versions = tokio::task::unconstrained(futures::future::join_all(burst)).await;
+        let own = versions.pop().unwrap();
+        let overtaken = versions.iter().filter(|version| **version > own).count();
+        assert!(overtaken > 100, "{overtaken}");
+    }
+    let machine = machine();
+    let node = start(on(&machine).partitions(1)).await;
+    let connection = Connection::builder().join([node.ticket()]).connect().await.unwrap();
+    client_of(&node).put("key", "").await.unwrap();
+    client_of(&connection).put("key", "").await.unwrap();
+    overtakes(client_of(&node).into(), client_of(&node).into()).await;
+    overtakes(client_of(&connection).into(), client_of(&connection).into()).await;
 }

@@ -1,9 +1,10 @@
-//! No machine fails, but one client writes far more than the network carries.
+//! No machine fails, but clients ask for far more than the network carries.
 
 use std::time::Duration;
 
 use super::faults::Fault;
 use super::{LIMIT, Lab, measured, now, since, within};
+use crate::skip::skip;
 
 const KBIT: u32 = 8_000;
 /// Longer than the lease of the locks.
@@ -79,4 +80,21 @@ fn status_and_metrics_show_an_overload_until_it_ends() {
     within(LIMIT, "writes wait", || (metric(&lab, "write_queue_delay_seconds_sum") > 0.1).then_some(()));
     drop(greedy);
     within(LIMIT, "the overload ends", || (is_overloaded(&lab) == Some(false)).then_some(()));
+}
+
+#[test]
+#[ignore = "slow"]
+fn readers_on_a_full_link_are_not_told_that_a_quorum_is_missing() {
+    let Some(mut lab) = Lab::bridge(3) else { return };
+    if lab.try_script(0, "command -v redis-cli").code != Some(0) {
+        return skip("there is no redis-cli here");
+    }
+    lab.up_all(0..3, &["--lan", "--open", "--partitions", "12", "--redis"]);
+    lab.settled();
+    lab.script(0, "for key in $(seq 0 19); do printf %0500000d 0 | \"$0\" put $key - || exit; done");
+    (0..3).for_each(|node| lab.network().slow_upload(node, KBIT, 50));
+    let said =
+        lab.script(0, "for n in $(seq 100); do redis-cli -r 3 get $((n % 20)) | cut -c -60 & done; wait");
+    assert!(said.contains("no answer came in time"), "the links were not full: {said}");
+    assert!(!said.contains("quorum"), "{said}");
 }
