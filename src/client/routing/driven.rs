@@ -36,6 +36,10 @@ pub(crate) async fn driven<T: Send + 'static>(mut work: Boxed<'static, T>) -> Op
     }
     let work = Arc::new(Mutex::new(Some(work)));
     let _cancel = CancelOnDrop(Arc::clone(&work));
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the handle owns the task, which belongs on its caller's runtime"
+    )]
     let task = AbortOnDropHandle::new(tokio::spawn(poll_fn(move |context| {
         lock(&work).as_mut().map_or(Poll::Pending, |work| work.poll_unpin(context))
     })));

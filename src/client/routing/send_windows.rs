@@ -78,7 +78,8 @@ pub struct SendPermit<'a> {
     waiting: Option<(Place, oneshot::Receiver<Pass>)>,
     pass: Option<Pass>,
     end: WriteEnd,
-    is_lost: bool,
+    /// `None`: the write was not sent, or cancelled.
+    is_answered: Option<bool>,
 }
 
 impl SendWindows {
@@ -119,7 +120,11 @@ impl SendWindows {
             queues.retain(|_, queue| !queue.writes.is_idle());
         }
         let new = || Queue { writes: WriteQueue::new(self.limits), answers: AnswerTimes::default() };
-        let queue = &mut queues.entry(to).or_insert_with(new).writes;
+        let Queue { writes: queue, answers } = queues.entry(to).or_insert_with(new);
+        if queue.is_idle() {
+            // The times of an earlier burst say nothing about this one.
+            *answers = AnswerTimes::default();
+        }
         let pass = queue.try_pass(&demand, (self.clock)());
         let waiting = pass.is_none().then(|| {
             let (sender, passed) = oneshot::channel();
@@ -132,7 +137,7 @@ impl SendWindows {
         {
             longest.writes.withdraw_last();
         }
-        SendPermit { windows: self, to, waiting, pass, end: WriteEnd::Other, is_lost: false }
+        SendPermit { windows: self, to, waiting, pass, end: WriteEnd::Other, is_answered: None }
     }
 }
 
@@ -143,11 +148,16 @@ impl std::fmt::Debug for SendWindows {
 }
 
 impl SendPermit<'_> {
-    /// Refuses the write, unless its node has lately answered well within this time.
-    pub(crate) fn check_time(&self, left: Duration) -> Result<(), Error> {
-        let answers = self.windows.answers(self.to);
-        if answers.is_silent || left <= answers.usual() * 3 / 2 || planted(Mutation::QueuedWriteGivesUpEarly)
-        {
+    /// Whether the last write to the node got no answer.
+    pub(crate) fn node_is_silent(&self) -> bool {
+        self.windows.answers(self.to).is_silent
+    }
+
+    /// Refuses the write, unless its node has lately answered well within the time that is `left`. It may be larger than those
+    /// writes, and need up to `transfer` more if they were slow.
+    pub(crate) fn check_time(&self, left: Duration, transfer: Duration) -> Result<(), Error> {
+        let usual = self.windows.answers(self.to).usual();
+        if left < usual * 3 / 2 + transfer.min(usual * 4) || planted(Mutation::QueuedWriteGivesUpEarly) {
             return Err(self.windows.refuse(self.to));
         }
         Ok(())
@@ -155,7 +165,7 @@ impl SendPermit<'_> {
 
     /// The write has got this answer.
     pub fn finish(mut self, answer: &Result<Response, RpcError>) {
-        self.is_lost = matches!(answer, Err(RpcError::Lost(_)) | Ok(Response::Unknown));
+        self.is_answered = (!matches!(answer, Err(RpcError::NotSent(_)))).then_some(answer.is_ok());
         self.end = match answer {
             Ok(response) => WriteEnd::of(response),
             Err(RpcError::Lost(_)) => WriteEnd::Overloaded,
@@ -177,8 +187,8 @@ impl Drop for SendPermit<'_> {
             if self.end == WriteEnd::Applied {
                 answers.note(pass.since(), now);
             }
-            if self.is_lost || self.end != WriteEnd::Other {
-                answers.is_silent = self.is_lost;
+            if let Some(is_answered) = self.is_answered {
+                answers.is_silent = !is_answered;
             }
             queue.finish(pass, self.end, now);
         }

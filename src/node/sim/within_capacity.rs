@@ -118,12 +118,16 @@ impl Simulation {
         self.end_programs()
     }
 
-    /// A burst arrives just as a node stops for two thirds of the deadline.
+    /// Three times, a burst arrives just as a node stops for two thirds of the deadline.
     fn write_into_a_pause(&mut self, value_bytes: usize) -> Result<(), Failure> {
         let client = self.start_three(6)?;
         let node = *self.world.up().choose(&mut self.world.rng).expect("there are three");
-        self.world.pause(node, DEADLINE * 2 / 3);
-        self.run_task(boxed(put_at_once(client, 2_000_000 / value_bytes, value_bytes))).map(drop)
+        for bytes in [1_000_000, 1_000_000, 2_000_000] {
+            self.world.pause(node, DEADLINE * 2 / 3);
+            self.run_task(boxed(put_at_once(client.clone(), bytes / value_bytes, value_bytes)))?;
+            self.run_for(2 * DEADLINE)?;
+        }
+        Ok(())
     }
 
     /// A loop over `buffer_unordered` writes in its body, and once rests there for longer than the deadline.
@@ -265,7 +269,7 @@ mod tests {
     fn distance_and_slow_disks_are_no_queue() {
         for slower in [Path { round_trip_ms: 150, ..LAN }, Path { sync_ms: 150, ..LAN }] {
             finds(Mutation::LatencyTakenForQueue, || {
-                simulation(0).write_steadily([LAN, slower], 50_000).unwrap()
+                simulation(0).write_steadily([LAN, slower], 50_000).unwrap();
             });
         }
     }

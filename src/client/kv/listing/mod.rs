@@ -181,7 +181,7 @@ impl Lister {
                 }
                 // Other pages have had the link meanwhile.
                 Err(Error::TimedOut) if left > self.client.deadline() / 10 => {
-                    client = client.with_deadline(left)
+                    client = client.with_deadline(left);
                 }
                 Err(error) => return Err(error),
             }

@@ -136,8 +136,14 @@ impl<'a> Call<'a> {
         }
         // Sent too late for its answer, the write would have an unknown outcome instead of a definite refusal.
         let left = until.since(self.client.now());
-        if left < (limit / 2).min(ATTEMPT_TIMEOUT + transfer) {
-            permit.check_time(left.saturating_sub(transfer)).map_err(NextStep::Fail)?;
+        let is_late = left < (until.since(self.began) / 2).min(ATTEMPT_TIMEOUT + transfer);
+        if is_late && !self.maybe_applied {
+            if permit.node_is_silent() {
+                // The node may wake up in time, or another may take over.
+                (self.last, self.refresh_view) = (Error::TimedOut, true);
+                return Err(NextStep::Pause);
+            }
+            permit.check_time(left, transfer).map_err(NextStep::Fail)?;
         }
         if self.options.is_bulk && take(&mut self.has_met_load) {
             self.deadline = latest.min(self.client.now() + self.options.deadline + transfer);
