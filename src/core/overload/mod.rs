@@ -215,6 +215,11 @@ impl<T> WriteQueue<T> {
         self.window.set_distance(round_trip);
     }
 
+    /// Without any queue, no write would take longer than this.
+    pub fn set_max_latency(&mut self, latency: Duration) {
+        self.window.set_max_latency(latency);
+    }
+
     /// Lets a write pass if it need not wait.
     pub fn try_pass(&mut self, demand: &Demand, now: Timestamp) -> Option<Pass> {
         self.window.forget_unused(self.under_way(), !self.lanes.is_empty(), now);

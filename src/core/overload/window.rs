@@ -40,6 +40,8 @@ pub(super) struct Window {
     distance: Duration,
     /// The shortest time of a write from the last probe on.
     latency: Duration,
+    /// The most of that time that distance and disks explain. The rest was the queue of another node.
+    max_latency: Duration,
     probe: Probe,
     needed_at: Timestamp,
 }
@@ -62,6 +64,7 @@ impl Window {
             alone: MAX_ALONE,
             distance: Duration::ZERO,
             latency: Duration::ZERO,
+            max_latency: Duration::MAX,
             probe: Probe::NotBefore(Timestamp::ZERO),
             needed_at: Timestamp::ZERO,
         }
@@ -123,18 +126,26 @@ impl Window {
         self.distance = round_trip;
     }
 
+    pub(super) fn set_max_latency(&mut self, latency: Duration) {
+        self.max_latency = latency;
+    }
+
+    fn latency(&self) -> Duration {
+        self.latency.min(self.max_latency)
+    }
+
     /// How long a write should take, with its own time.
     fn whole_target(&self) -> Duration {
         let known = self.target + 2 * self.alone.max(self.distance);
         // A probe may have met the queue of another node, so it gets no time for a queue on top.
-        known.max(self.latency * 5 / 2).min(self.target + 2 * MAX_ALONE)
+        known.max(self.latency() * 5 / 2).min(self.target + 2 * MAX_ALONE)
     }
 
     /// A write of this cost has taken so long. The window grows only while it `is_needed`: other writes wait.
     pub(super) fn adapt(&mut self, cost: usize, took: Duration, is_needed: bool) {
         let target = self.whole_target();
         // Without any queue, the window doubles with each round trip.
-        let span = target.saturating_sub(self.latency.max(self.alone)).max(self.target);
+        let span = target.saturating_sub(self.latency()).max(self.target);
         let share = |part: Duration| {
             usize::try_from(cost as u128 * part.as_micros() / span.as_micros()).unwrap_or(cost)
         };

@@ -246,6 +246,14 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
+    fn leaders_do_not_take_each_others_queues_for_distance() {
+        for seed in seeds(2) {
+            assert_eq!(simulation(seed).overload(), Ok(()), "ROUNDTABLE_SEED={seed}");
+        }
+    }
+
+    #[test]
     fn a_retry_joins_the_write_that_is_under_way() {
         finds(Mutation::RetryProposedAgain, || {
             let mut run = simulation(0);

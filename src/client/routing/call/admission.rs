@@ -12,6 +12,7 @@
 //!
 //! Both lanes take their numbers from the client's session, so that a write voids a late copy of one that was cancelled before
 //! it. Only if that session has no number free, a queued write waits for one of a *spare* session, which no direct write uses.
+//! A write voids none of the other session, just as it voids none while an older write is unsettled.
 
 use std::marker::PhantomData;
 use std::mem::{replace, take};

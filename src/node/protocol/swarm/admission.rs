@@ -147,6 +147,15 @@ impl WriteAdmission {
         self.queue.set_distance(round_trip);
     }
 
+    /// See [`WriteQueue::set_max_latency`].
+    pub(super) fn set_max_latency(&mut self, latency: Duration) {
+        self.queue.set_max_latency(latency);
+    }
+
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.due.is_empty()
+    }
+
     pub(super) fn next_due(&self) -> Timestamp {
         self.due.first().map_or(Timestamp::NEVER, |(until, _)| *until)
     }

@@ -620,6 +620,10 @@ impl JoinedSwarm {
         if let Some(output) = self.driver.poll_output() {
             return Some(output);
         }
+        if self.admission.has_waiting() {
+            self.peers.ping_fellows_soon();
+            self.admission.set_max_latency(self.peers.slowest_commit());
+        }
         let mut has_admitted = false;
         while let Some((request_id, request)) = self.admission.pop_admitted(now) {
             self.request(request_id, request, now);

@@ -61,6 +61,8 @@ pub(super) struct Peers {
     configs: u64,
     settled_beats: usize,
     farthest_majority: Duration,
+    /// The next heartbeat pings all fellows.
+    pings_soon: bool,
     /// What this node tells its fellows. It judges by this too, so that all judge alike.
     poor_links: PoorLinks,
     /// Whether a link has become unsteady or steady since [`Peers::take_change`].
@@ -81,6 +83,8 @@ struct Peer {
 #[derive(Debug, Default)]
 struct PeerLink {
     round_trips: RoundTrips,
+    /// As it was measured, also while a node was busy.
+    last_round_trip: Duration,
     pinged_at: Timestamp,
     /// Whether the peer has announced a stop.
     is_stopping: bool,
@@ -102,6 +106,7 @@ impl Peers {
             configs: 0,
             settled_beats: 0,
             farthest_majority: Duration::ZERO,
+            pings_soon: false,
             poor_links: Vec::new(),
             has_changed: false,
             drained_at: Timestamp::ZERO,
@@ -241,6 +246,21 @@ impl Peers {
         self.farthest_majority
     }
 
+    /// What the latest round trips and syncs would make a commit take, if it needed the slowest fellow.
+    pub(super) fn slowest_commit(&self) -> Duration {
+        let through = |node: &NodeId| {
+            // A fellow tells of its disk only after some seconds. Until then, it is taken to be like this node's.
+            let sync = Duration::from_millis(self.told(*node, *node)?.distance_ms.into());
+            Some(self.link(*node)?.last_round_trip + sync.max(self.syncs.latest()))
+        };
+        self.fellows.keys().filter_map(through).fold(self.syncs.latest(), Duration::max)
+    }
+
+    /// Writes wait, perhaps because a path has become longer.
+    pub(super) fn ping_fellows_soon(&mut self) {
+        self.pings_soon = true;
+    }
+
     /// Zero if this node is a majority by itself, or reaches none.
     fn round_trip_to_majority(&self, voters: &[NodeId]) -> Duration {
         let others = voters.iter().filter_map(|node| self.records.get(node)?.round_trip());
@@ -272,6 +292,7 @@ impl Peers {
         for node in self.linked().filter(|node| self.is_ping_due(*node, now)).collect::<Vec<_>>() {
             self.ping(node, now);
         }
+        self.pings_soon = false;
     }
 
     fn is_ping_due(&self, node: NodeId, now: Timestamp) -> bool {
@@ -282,6 +303,7 @@ impl Peers {
         };
         // A link that may cost either end the lead is measured with every heartbeat.
         since >= *interval
+            || self.pings_soon
             || trips.count() < SAMPLES
             || trips.latest() > Some(Duration::from_millis(FAR_MS.into()))
             || trips.longest() >= Some(STALL)
@@ -300,6 +322,7 @@ impl Peers {
         let (took, is_busy) = (now.since(sent), ping.is_busy || now < self.busy_until);
         let delay = took.saturating_sub(link.round_trips.shortest().unwrap_or(took));
         link.round_trips.note(took, is_busy);
+        link.last_round_trip = took;
         if is_stall(delay, is_busy) && self.fellows.contains_key(&from) && history.note_stall(sent, now) {
             if !history.is_unsteady(now) {
                 // A lossy link soon shows its next stall.

@@ -159,6 +159,11 @@ impl SyncTimes {
         self.0.drain(..oldest.min(self.0.len().saturating_sub(1)));
     }
 
+    /// The longest sync in the last second with syncs.
+    pub(super) fn latest(&self) -> Duration {
+        self.0.back().map(|(_, took)| *took).unwrap_or_default()
+    }
+
     pub(super) fn seconds(&self) -> usize {
         self.0.len()
     }
