@@ -38,8 +38,8 @@ struct AnswerTimes {
     round_began: Timestamp,
     /// The longest time in this round, and in the two before it.
     longest: [Duration; 3],
-    /// The last write that ended got no answer.
-    is_silent: bool,
+    /// Whether the last write that ended got an answer. `None`: none has ended yet.
+    is_answering: Option<bool>,
 }
 
 impl AnswerTimes {
@@ -92,7 +92,7 @@ impl SendWindows {
     /// Waits at most for `limit` until a write may be sent.
     ///
     /// # Errors
-    /// [`Error::TimedOut`] if the node has stopped answering, and otherwise [`Error::Overloaded`].
+    /// [`Error::TimedOut`] if the node doesn't answer, and otherwise [`Error::Overloaded`].
     pub async fn enter(&self, to: NodeId, demand: Demand, limit: Duration) -> Result<SendPermit<'_>, Error> {
         let mut permit = self.join(to, demand);
         let Some((_, passed)) = &mut permit.waiting else { return Ok(permit) };
@@ -107,7 +107,7 @@ impl SendWindows {
 
     /// The error of a write that won't be sent.
     fn refuse(&self, to: NodeId) -> Error {
-        if self.answers(to).is_silent {
+        if self.answers(to).is_answering != Some(true) {
             return Error::TimedOut;
         }
         self.on_refusal.get().inspect(|note| note());
@@ -150,7 +150,7 @@ impl std::fmt::Debug for SendWindows {
 impl SendPermit<'_> {
     /// Whether the last write to the node got no answer.
     pub(crate) fn node_is_silent(&self) -> bool {
-        self.windows.answers(self.to).is_silent
+        self.windows.answers(self.to).is_answering == Some(false)
     }
 
     /// Refuses the write, unless its node has lately answered well within the time that is `left`. It may be larger than those
@@ -187,9 +187,7 @@ impl Drop for SendPermit<'_> {
             if self.end == WriteEnd::Applied {
                 answers.note(pass.since(), now);
             }
-            if let Some(is_answered) = self.is_answered {
-                answers.is_silent = !is_answered;
-            }
+            answers.is_answering = self.is_answered.or(answers.is_answering);
             queue.finish(pass, self.end, now);
         }
         while let Some((pass, sender)) = queue.pop(now) {

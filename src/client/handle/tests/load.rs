@@ -80,7 +80,9 @@ fn waiting_writes_follow_a_new_leader() {
         let (net, client) = connected().await;
         net.behaviour(1, NodeBehaviour::Silent);
         net.lead(0, 2);
+        let began = Instant::now();
         assert!(burst(&client, 100).await.iter().all(Result::is_ok));
+        assert!(began.elapsed() < 3000 * MS, "{:?}", began.elapsed());
     });
 }
 
