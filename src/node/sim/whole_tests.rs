@@ -108,16 +108,16 @@ fn likely_finder(mutation: Mutation) -> Option<u64> {
         Mutation::CommitForgottenEarly
         | Mutation::EndedWaitReleases
         | Mutation::EntryBeforeFinish
-        | Mutation::DamageIgnored
         | Mutation::ReleasedAfterCommit
         | Mutation::StaleLease => 1,
         Mutation::AbortNotRecorded
-        | Mutation::EachAtItsOwnMoment
+        | Mutation::CutIgnoresCauses
         | Mutation::ReadsPassLocks
         | Mutation::StalledDiskStopsNode
         | Mutation::WriteBehindSplit => 2,
-        Mutation::WipedNodeVotes => 3,
-        Mutation::HomeIgnoresLocks => 5,
+        Mutation::WipedNodeVotes => 7,
+        Mutation::EachAtItsOwnMoment => 8,
+        Mutation::ConditionsNotLocked => 9,
         _ => return None,
     })
 }
