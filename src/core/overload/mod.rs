@@ -285,7 +285,8 @@ impl<T> WriteQueue<T> {
             WriteEnd::Applied => {
                 self.window.note_time(now.since(since), is_alone);
                 self.window.probe(since, !self.lanes.is_empty(), now);
-                self.window.adapt(cost, now.since(since), !self.lanes.is_empty());
+                let may_grow = !self.lanes.is_empty() && !self.window.was_drained(since);
+                self.window.adapt(cost, now.since(since), may_grow);
             }
             WriteEnd::Overloaded => self.window.shrink(cost),
             WriteEnd::Other => {}

@@ -43,6 +43,8 @@ pub(super) struct Window {
     /// The most of that time that distance and disks explain. The rest was the queue of another node.
     max_latency: Duration,
     probe: Probe,
+    /// The end of the last probe that found no longer path. Writes that passed until then were fast only because of it.
+    drained_at: Option<Timestamp>,
     needed_at: Timestamp,
 }
 
@@ -66,6 +68,7 @@ impl Window {
             latency: Duration::ZERO,
             max_latency: Duration::MAX,
             probe: Probe::NotBefore(Timestamp::ZERO),
+            drained_at: None,
             needed_at: Timestamp::ZERO,
         }
     }
@@ -98,7 +101,9 @@ impl Window {
         let took = now.since(passed);
         match self.probe {
             Probe::Running { since, .. } if passed >= since => {
+                let target = self.whole_target();
                 (self.latency, self.probe) = (took, Probe::NotBefore(now + PROBE_INTERVAL));
+                self.drained_at = (self.whole_target() <= target).then_some(now);
             }
             Probe::NotBefore(due) if is_needed && now >= due && self.needs_probe(took) => {
                 self.probe = Probe::Running { since: now, until: now + 3 * took.min(2 * MAX_ALONE) };
@@ -112,8 +117,13 @@ impl Window {
         let target = self.whole_target();
         self.bytes <= NARROW_BYTES
             && took > target * 3 / 4
-            && target < self.target + 2 * MAX_ALONE
+            && target < self.target_at(self.max_latency)
             && !planted(Mutation::LatencyTakenForQueue)
+    }
+
+    /// Whether a write that passed at this time had less than its usual queue before it.
+    pub(super) fn was_drained(&self, passed: Timestamp) -> bool {
+        Some(passed) <= self.drained_at
     }
 
     pub(super) fn end_overdue_probe(&mut self, now: Timestamp) {
@@ -136,13 +146,18 @@ impl Window {
 
     /// How long a write should take, with its own time.
     fn whole_target(&self) -> Duration {
-        let known = self.target + 2 * self.alone.max(self.distance);
-        // A probe may have met the queue of another node, so it gets no time for a queue on top.
-        known.max(self.latency() * 5 / 2).min(self.target + 2 * MAX_ALONE)
+        self.target_at(self.latency())
     }
 
-    /// A write of this cost has taken so long. The window grows only while it `is_needed`: other writes wait.
-    pub(super) fn adapt(&mut self, cost: usize, took: Duration, is_needed: bool) {
+    /// The whole target after a probe that found this latency.
+    fn target_at(&self, latency: Duration) -> Duration {
+        let known = self.target + 2 * self.alone.max(self.distance);
+        // A probe may have met the queue of another node, so it gets no time for a queue on top.
+        known.max(latency.saturating_mul(5) / 2).min(self.target + 2 * MAX_ALONE)
+    }
+
+    /// A write of this cost has taken so long.
+    pub(super) fn adapt(&mut self, cost: usize, took: Duration, may_grow: bool) {
         let target = self.whole_target();
         // Without any queue, the window doubles with each round trip.
         let span = target.saturating_sub(self.latency()).max(self.target);
@@ -151,7 +166,7 @@ impl Window {
         };
         if took > target {
             self.shrink(share(took.saturating_sub(target)).min(cost));
-        } else if is_needed {
+        } else if may_grow {
             self.bytes = (self.bytes + share(target.saturating_sub(took)).min(cost)).min(MAX_BYTES);
         }
     }
