@@ -57,7 +57,7 @@ pub enum Error {
     /// applied.
     #[error("conflict: until the deadline, transactions of other clients held the key")]
     Locked,
-    /// No node could be asked. Not applied.
+    /// No node could be asked, or a write waited for a silent node and was never sent. Not applied.
     #[error("unreachable: no node of the swarm answers")]
     Unreachable,
     /// Until the deadline, the swarm was dissolving into another or not yet created. Not applied.
@@ -72,7 +72,7 @@ pub enum Error {
     /// A write was sent, and no answer came before the deadline: it may have been applied, or may still be.
     #[error("unknown: no answer came in time, the change may have been applied")]
     Unknown,
-    /// No answer came before the deadline: to a read, or to the writes that this write waited for. Not applied.
+    /// A read was sent, and no answer came before the deadline.
     #[error("no answer came in time")]
     TimedOut,
     /// The swarm dissolved into another during the read: read again.

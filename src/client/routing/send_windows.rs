@@ -92,7 +92,7 @@ impl SendWindows {
     /// Waits at most for `limit` until a write may be sent.
     ///
     /// # Errors
-    /// [`Error::TimedOut`] if the node doesn't answer, and otherwise [`Error::Overloaded`].
+    /// [`Error::Unreachable`] if the node doesn't answer, and otherwise [`Error::Overloaded`].
     pub async fn enter(&self, to: NodeId, demand: Demand, limit: Duration) -> Result<SendPermit<'_>, Error> {
         let mut permit = self.join(to, demand);
         let Some((_, passed)) = &mut permit.waiting else { return Ok(permit) };
@@ -108,7 +108,7 @@ impl SendWindows {
     /// The error of a write that won't be sent.
     fn refuse(&self, to: NodeId) -> Error {
         if self.answers(to).is_answering != Some(true) {
-            return Error::TimedOut;
+            return Error::Unreachable;
         }
         self.on_refusal.get().inspect(|note| note());
         Error::Overloaded

@@ -91,8 +91,8 @@ async fn writes_that_wait_for_a_silent_node_are_not_told_of_an_overload() {
     let (net, client) = connected().await;
     net.stuck(0);
     let results = burst(&client, 100).await;
-    assert!(results.iter().all(|it| matches!(it, Err(Error::TimedOut | Error::Unknown))), "{results:?}");
-    assert!(results.iter().filter(|it| **it == Err(Error::TimedOut)).count() > 50, "{results:?}");
+    assert!(results.iter().all(|it| matches!(it, Err(Error::Unreachable | Error::Unknown))), "{results:?}");
+    assert!(results.iter().filter(|it| **it == Err(Error::Unreachable)).count() > 50, "{results:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -141,7 +141,7 @@ impl<'a> Call<'a> {
         if is_late && !self.maybe_applied {
             if permit.node_is_silent() {
                 // The node may wake up in time, or another may take over.
-                (self.last, self.refresh_view) = (Error::TimedOut, true);
+                (self.last, self.refresh_view) = (Error::Unreachable, true);
                 return Err(NextStep::Pause);
             }
             permit.check_time(left, transfer).map_err(NextStep::Fail)?;
