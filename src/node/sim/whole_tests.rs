@@ -54,7 +54,7 @@ fn nothing_is_violated_during_an_upgrade() {
 
 #[test]
 #[ignore = "slow"]
-fn the_same_seed_gives_the_same_run() {
+fn the_same_seed_gives_the_same_whole_run() {
     let options = Options { operations: 40, full_digest: true, ..Options::default() };
     // All that run the library's tasks, which tokio may wake in a random order.
     let features = [Feature::Growth, Feature::Stages, Feature::Queue, Feature::Registry, Feature::Shards];
