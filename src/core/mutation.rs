@@ -202,9 +202,9 @@ pub enum Mutation {
     MemoryCountsAnew,
     /// A node with a slow disk keeps the lead.
     SlowDiskLeads,
-    /// A member loses its place on the ring while the whole swarm stands still.
+    /// Replicas move at once after an outage.
     OutageCountsAsAbsence,
-    /// A node that restarts during an outage counts an absence from the death that others report.
+    /// After a power cut, nodes don't wait for the members that they knew before.
     RestartCountsOutage,
     /// A member keeps the run of its start, even if others know of a later one.
     RunNotRefuted,
@@ -226,6 +226,14 @@ pub enum Mutation {
     ListingIgnoresTime,
     /// A watch lists one page at a time.
     WatchListsPageByPage,
+    /// A node counts the age of a death from its own start.
+    RestartRenewsDeath,
+    /// A node remembers a member that was replaced, and waits for it after a restart.
+    ReplacedMemberAwaited,
+    /// Leaders with different rings hand a group back and forth at once.
+    LeadersDispute,
+    /// A group shrinks to voters that have not answered since a member began to leave.
+    HungVoterTrusted,
 }
 
 /// Whether this fault is planted on this thread.

@@ -112,7 +112,8 @@ impl Repair {
         for (block, name) in damaged {
             self.heal(&placement, block, name).await;
         }
-        if self.blocks.store().count() == 0 {
+        let is_delayed = self.blocks.delays_moves() && !placement.is_draining(self.me);
+        if self.blocks.store().count() == 0 || is_delayed {
             return;
         }
         let counted = known.datasets.values().filter(|dataset| dataset.sealed).map(|dataset| dataset.count);

@@ -44,6 +44,7 @@ pub struct Blocks {
     /// Notified when the repair task should check the blocks.
     look: Notify,
     leaving: AtomicBool,
+    delays_moves: AtomicBool,
     /// The queue of the task that fetches blocks which older clients ask for here, though other nodes store them.
     fetcher: OnceLock<mpsc::Sender<Wanted>>,
 }
@@ -59,6 +60,7 @@ impl Blocks {
             given_up: Mutex::default(),
             look: Notify::new(),
             leaving: AtomicBool::new(false),
+            delays_moves: AtomicBool::new(false),
             fetcher: OnceLock::new(),
         })
     }
@@ -79,6 +81,16 @@ impl Blocks {
     /// Sets whether the node is leaving and so accepts no more blocks.
     pub(crate) fn set_leaving(&self, leaving: bool) {
         self.leaving.store(leaving, Ordering::Relaxed);
+    }
+
+    /// Sets whether blocks stay where they are, because the ring lacks members that are likely to return.
+    #[doc(hidden)]
+    pub fn set_delays_moves(&self, delays: bool) {
+        self.delays_moves.store(delays, Ordering::Relaxed);
+    }
+
+    pub(crate) fn delays_moves(&self) -> bool {
+        self.delays_moves.load(Ordering::Relaxed)
     }
 
     /// Waits until a check of the blocks is requested.

@@ -21,7 +21,7 @@ use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::log::warn;
 use roundtable_core::wire::{
-    ListMembers, MemberInfo, MemberList, NodeResponse, Presence, Refusal, Response, Rpc,
+    ListMembers, Listed as _, MemberInfo, MemberList, NodeResponse, Presence, Refusal, Response, Rpc, View,
 };
 
 /// Time for a node to answer, beyond its wait for a change.
@@ -75,7 +75,7 @@ impl Members {
     /// The list, then its changes. Changes between two reads of the stream may appear as one.
     ///
     /// The stream shows what one node sees: if that node is cut off, the others die. A connection goes on through another
-    /// node when it loses its own, or when that sees no majority and another sees more. The stream yields an error after
+    /// node when it loses its own, or when that is cut off and another sees more. The stream yields an error after
     /// each deadline without an answer, and ends only after [`Error::Closed`].
     pub fn watch(self) -> MemberEvents {
         let start = (self, ListSource::default(), KnownMembers::default());
@@ -128,16 +128,21 @@ struct ListSource {
     last: Option<(NodeId, MemberList)>,
     attempts: usize,
     newest: NewestList,
-    /// Whether the last list had no majority of living members.
-    lacked_majority: bool,
+    /// Whether that node was cut off then.
+    is_cut_off: bool,
 }
 
 fn count_of(list: &MemberList, presence: Presence) -> usize {
     list.members.iter().filter(|it| it.presence == presence).count()
 }
 
-fn lacks_majority(list: &MemberList) -> bool {
-    count_of(list, Presence::Dead) >= count_of(list, Presence::Alive).max(1)
+/// Asks the node that has sent a list whether it is cut off.
+async fn is_cut_off(client: &Client, node: Option<NodeId>, list: &MemberList) -> bool {
+    let Some(node) = node.filter(|_| count_of(list, Presence::Dead) > 0) else { return false };
+    let response = client.shared.router.rpc.call(node, View.into(), ANSWER_LIMIT).await;
+    let has_stopped =
+        |node| list.members.iter().any(|it| it.node == node && it.presence == Presence::Stopped);
+    response.ok().and_then(View::answer_in).is_some_and(|view| view.is_cut_off(has_stopped))
 }
 
 impl ListSource {
@@ -146,8 +151,9 @@ impl ListSource {
         if self.newest.has_doubts() {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
+        let was_cut_off = self.is_cut_off;
         let list = self.next(client).await?;
-        if !std::mem::replace(&mut self.lacked_majority, lacks_majority(&list)) && self.lacked_majority {
+        if self.is_cut_off && !was_cut_off {
             warn!("the node that answers is cut off, or the members that it misses are down");
         }
         Ok(self.newest.take(self.last.as_ref().map(|(node, _)| *node), list, client.now()))
@@ -172,6 +178,7 @@ impl ListSource {
             };
             let error = match response {
                 Some(Response::Node(NodeResponse::ListMembers(list))) => {
+                    self.is_cut_off = is_cut_off(client, node, &list).await;
                     let (node, list) = match self.second_opinion(client, &list).await {
                         Some((other, list)) => (Some(other), list),
                         None => (node, list),
@@ -206,14 +213,14 @@ impl ListSource {
         }
     }
 
-    /// A node that sees no majority, or doubts its list, may be cut off itself. Returns a member that it takes for
+    /// A node that is cut off, or doubts its list, may be wrong. Returns a member that it takes for
     /// dead, with the list of that member, if that is better. A node's own client reaches no more than the node does.
     async fn second_opinion(&mut self, client: &Client, list: &MemberList) -> Option<(NodeId, MemberList)> {
         let living = |list: &MemberList| count_of(list, Presence::Alive);
         let dead: Vec<_> = list.members.iter().filter(|it| it.presence == Presence::Dead).collect();
         let (rpc, (count, link_limit)) = (&client.shared.router.rpc, SECOND_OPINIONS);
-        let is_trusted = |list: &MemberList| list.is_complete && !lacks_majority(list);
-        if dead.is_empty() || is_trusted(list) || rpc.home().is_some() {
+        let is_trusted = list.is_complete && !self.is_cut_off;
+        if dead.is_empty() || is_trusted || rpc.home().is_some() {
             return None;
         }
         self.attempts += count;
@@ -232,7 +239,10 @@ impl ListSource {
             }
         };
         let lists = join_all(ALL_AT_ONCE, (0..count.min(dead.len())).map(ask)).await.into_iter().flatten();
-        let rank = |list: &MemberList| (is_trusted(list), living(list));
-        lists.max_by_key(|(_, other)| rank(other)).filter(|(_, other)| rank(other) > rank(list))
+        let rank = |list: &MemberList| (list.is_complete, living(list));
+        let (node, better) =
+            lists.max_by_key(|(_, other)| rank(other)).filter(|(_, other)| rank(other) > rank(list))?;
+        self.is_cut_off = is_cut_off(client, Some(node), &better).await;
+        Some((node, better))
     }
 }

@@ -510,6 +510,7 @@ impl Runtime {
     fn carry_out(&mut self) -> Result<(), String> {
         let now = self.clock.now();
         self.core.note_blocks(self.rpc.blocks.store().count());
+        self.rpc.blocks.set_delays_moves(self.core.delays_moves());
         self.core.note_untried(|known| self.net.has_untried() || self.net.linked().len() > known);
         while let Some(output) = self.core.poll_output(now) {
             match output {

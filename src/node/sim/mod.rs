@@ -35,6 +35,7 @@
 //! - `invariants`: one property per file; `checker`: whether operations were linearizable, transactions strictly
 //!   serializable, locks exclusive and fair, and a set and a queue lost nothing.
 
+mod absences;
 mod accidents;
 mod backups;
 mod caches;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
+use super::absences::Absence;
 use super::invariants::{Violation, nobody_suspected};
 use super::machine::{Machine, Size, Spot};
 use super::run::{CONVERGED, Failure, Simulation};
@@ -30,7 +31,10 @@ enum Event {
     /// Perhaps with nodes on the same power strip.
     SwitchReboots {
         restarts: usize,
+        /// So many nodes have a switch of their own.
+        survivors: usize,
     },
+    Absence(Absence),
     DiskRolledBack,
     SleeperWakes,
     /// In a swarm that is large, or small.
@@ -44,8 +48,10 @@ impl Simulation {
     pub(super) fn overlay(&mut self) -> Result<(), Failure> {
         use Event::{DiskRolledBack, LighterZoneFails, OnlyDialOut, SleeperWakes, SwitchReboots};
         let dial_out = OnlyDialOut { is_large: self.world.rng.random() };
-        let reboot = SwitchReboots { restarts: self.world.rng.random_range(0..=3) };
-        let events = [reboot, DiskRolledBack, SleeperWakes, dial_out, LighterZoneFails];
+        let rng = &mut self.world.rng;
+        let reboot = SwitchReboots { restarts: rng.random_range(0..=3), survivors: rng.random_range(0..=2) };
+        let absence = Event::Absence(Absence::ALL[rng.random_range(0..Absence::ALL.len())]);
+        let events = [reboot, absence, DiskRolledBack, SleeperWakes, dial_out, LighterZoneFails];
         let event = events[self.world.rng.random_range(0..events.len())];
         self.ride_out(event).map_err(|it| Failure { what: format!("{event:?}: {}", it.what), ..it })
     }
@@ -53,7 +59,8 @@ impl Simulation {
     fn ride_out(&mut self, event: Event) -> Result<(), Failure> {
         (self.world.setting.replace_after, self.world.replicas) = (seconds(20), ReplicaCount::Three);
         match event {
-            Event::SwitchReboots { restarts } => self.reboot_switch(restarts),
+            Event::SwitchReboots { restarts, survivors } => self.reboot_switch(restarts, survivors),
+            Event::Absence(absence) => self.miss_member(absence),
             Event::DiskRolledBack => self.roll_back_disk(),
             Event::SleeperWakes => self.wake_sleeper(),
             Event::OnlyDialOut { is_large } => self.only_dial_out(if is_large { SMALL_SWARM + 1 } else { 9 }),
@@ -62,7 +69,7 @@ impl Simulation {
         self.await_true_lists()
     }
 
-    fn reboot_switch(&mut self, restarts: usize) -> Result<(), Failure> {
+    fn reboot_switch(&mut self, restarts: usize, survivors: usize) -> Result<(), Failure> {
         self.world.setting.partitions = 8;
         let nodes: Vec<_> = (0..7).map(|_| self.world.start(true, false)).collect();
         self.await_owners(CONVERGED)?;
@@ -80,16 +87,23 @@ impl Simulation {
             self.world.crash(*node, true);
             self.world.restart_in(*node, pause);
         }
-        for back in 0..=nodes.len() {
+        for back in survivors..=nodes.len() {
             self.world.heal();
             for (one, other) in nodes[back..].iter().flat_map(|one| nodes.iter().map(move |it| (*one, *it))) {
                 self.world.block(one, other);
                 self.world.block(other, one);
             }
-            self.run_for(if back == 0 { outage } else { seconds(1) })?;
+            self.run_for(if back == survivors { outage } else { seconds(1) })?;
         }
         self.settle(CONVERGED)?;
-        let changed: Vec<_> = self.configs().symmetric_difference(&before).copied().collect();
+        self.check_unmoved(&before)
+    }
+
+    pub(super) fn check_unmoved(
+        &mut self,
+        before: &BTreeSet<(NodeId, PartitionId, u64)>,
+    ) -> Result<(), Failure> {
+        let changed: Vec<_> = self.configs().symmetric_difference(before).copied().collect();
         if !changed.is_empty() {
             return Err(
                 Violation::new("no replica moves if all are back in time", format!("{changed:?}")).into()
@@ -180,7 +194,7 @@ impl Simulation {
         Ok(guests)
     }
 
-    fn end(&mut self, node: NodeId) {
+    pub(super) fn end(&mut self, node: NodeId) {
         self.world.crash(node, false);
         if let Some(machine) = self.world.machines.get_mut(&node) {
             machine.is_gone = true;
@@ -188,7 +202,7 @@ impl Simulation {
     }
 
     /// The configuration of each replica.
-    fn configs(&mut self) -> BTreeSet<(NodeId, PartitionId, u64)> {
+    pub(super) fn configs(&mut self) -> BTreeSet<(NodeId, PartitionId, u64)> {
         let (mut configs, ids) = (BTreeSet::new(), self.world.ids());
         for (node, machine) in &mut self.world.machines {
             let Some(swarm) = machine.core.as_mut().and_then(Core::serving) else { continue };
@@ -246,11 +260,36 @@ mod tests {
     #[test]
     #[ignore = "slow"]
     fn a_switch_that_reboots_moves_no_replica() {
-        holds_unless(Mutation::OutageCountsAsAbsence, Event::SwitchReboots { restarts: 0 });
+        for survivors in [0, 2] {
+            holds_unless(Mutation::OutageCountsAsAbsence, Event::SwitchReboots { restarts: 0, survivors });
+        }
         // In only some runs, a node that restarts misses a member with which it shares no partition.
-        finds_in_seeds(Mutation::RestartCountsOutage, seeds(16), |seed| {
-            holds(Event::SwitchReboots { restarts: 3 }, seed);
-        });
+        seeds(16).for_each(|seed| holds(Event::SwitchReboots { restarts: 3, survivors: 0 }, seed));
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_dead_member_leaves_all_rings_in_time_and_for_good_whoever_restarts() {
+        holds_unless(Mutation::RestartRenewsDeath, Event::Absence(Absence::DiesAmongRestarts));
+        holds_unless(Mutation::ReplacedMemberAwaited, Event::Absence(Absence::DiesAmongRestarts));
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_member_that_boots_late_keeps_its_replicas() {
+        holds_unless(Mutation::RestartCountsOutage, Event::Absence(Absence::BootsLate));
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn nodes_that_disagree_on_a_death_do_not_fight_over_groups() {
+        holds_unless(Mutation::LeadersDispute, Event::Absence(Absence::AwaitedBySome));
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_leave_does_not_rest_on_a_node_that_has_just_hung() {
+        holds_unless(Mutation::HungVoterTrusted, Event::Absence(Absence::HangsBesideLeave));
     }
 
     #[test]

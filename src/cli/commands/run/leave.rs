@@ -141,7 +141,8 @@ impl Leave {
 
 /// Names each dead member that is still meant to hold replicas, once.
 fn name_missing(view: &SwarmView, named: &mut BTreeSet<NodeId>) {
-    for member in view.members.iter().filter(|it| it.on_ring && it.state == MemberState::Dead) {
+    let dead = view.members.iter().filter(|it| it.state == MemberState::Dead);
+    for member in dead.filter(|it| it.on_ring || it.since_ms.is_none()) {
         if named.insert(member.node) {
             note(&format!(
                 "{} is missing: replicas may wait until it is back, or until --replace-after has passed",

@@ -439,14 +439,25 @@ impl Membership {
         self.outbid_rumours(&named);
         let living = packet.updates.iter().filter(|update| update.state() != foca::State::Down);
         self.recall(living.map(foca::Member::id).chain([&packet.header.src]), now);
+        let count = packet.updates.len();
+        packet.updates.retain(|update| !self.needs_age(update));
         let hearsay: Vec<_> = packet.updates.extract_if(.., |update| self.is_hearsay(from, update)).collect();
-        let rest = if hearsay.is_empty() { bytes } else { &packet.encode()? };
+        let rest = if packet.updates.len() == count { bytes } else { &packet.encode()? };
         let result = self.foca.handle_data(rest, &mut self.effects);
         self.settle(&BTreeMap::new(), now);
         for report in &hearsay {
             self.doubt(report, now);
         }
         result.map_err(|error| MembershipError::Protocol(error.to_string()))
+    }
+
+    /// Whether this is the death of an unknown member with data. The ring depends on its age, which only an exchange tells.
+    fn needs_age(&self, update: &foca::Member<Identity>) -> bool {
+        let said = update.id();
+        update.state() == foca::State::Down
+            && !said.left
+            && said.weight > 0
+            && !self.records.contains_key(&said.node)
     }
 
     /// Refuses a message if its new members would exceed the limit.

@@ -1,5 +1,7 @@
 //! The members of the swarm, and the leaders of its partitions.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::{Ask, Member};
@@ -74,6 +76,22 @@ impl MemberView {
 }
 
 impl SwarmView {
+    /// Whether the node is cut off, or most others are down: it can't tell which. It misses at least half of the members with
+    /// data, apart from those that `has_stopped` names. And a quarter of the partitions lack a leader, so those members were
+    /// not simply replaced.
+    #[doc(hidden)]
+    pub fn is_cut_off(&self, has_stopped: impl Fn(NodeId) -> bool) -> bool {
+        let holders = self.members.iter().filter(|it| it.holds_data() && it.state != MemberState::Left);
+        let (alive, mut missing): (Vec<_>, Vec<_>) = holders.partition(|it| it.state == MemberState::Alive);
+        missing.retain(|member| !has_stopped(member.node));
+        if missing.len() < alive.len().max(1) {
+            return false;
+        }
+        let alive: BTreeSet<NodeId> = alive.iter().map(|member| member.node).collect();
+        let led = self.leaders.iter().flatten().filter(|leader| alive.contains(leader)).count();
+        4 * led <= 3 * self.leaders.len()
+    }
+
     /// The members that hold data, and are alive or suspect.
     #[doc(hidden)]
     pub fn holders(&self) -> impl Iterator<Item = &MemberView> {

@@ -148,12 +148,8 @@ impl JoinedSwarm {
     /// Reports progress. Ends the leave when there is nothing left to hand over, or no node takes it.
     pub(super) fn try_to_go(&mut self, leaving: Leaving, now: Timestamp) -> LeaveProgress {
         let held = self.replicas_held() + self.blocks;
-        let others = self
-            .placement
-            .ring()
-            .members()
-            .iter()
-            .any(|node| *node != self.me && !self.absences.is_overdue(*node, now));
+        let others = self.placement.ring().members().iter().any(|node| *node != self.me)
+            || self.awaited_since_restart(now).next().is_some();
         // A removed node can't become a member again, so it waits for as long as it takes.
         let is_removed =
             self.members.policy().has_removed(self.me) && leaving.last_copies == LastCopies::Keep;
@@ -206,7 +202,7 @@ impl JoinedSwarm {
         drop(held);
         let stuck_since = if moves { None } else { leaving.stuck_since.or(Some(now)) };
         self.leaving = self.leaving.map(|leaving| Leaving { stuck_since, ..leaving });
-        stuck_since.is_some_and(|since| now.since(since) >= self.absences.limit())
+        stuck_since.is_some_and(|since| now.since(since) >= self.replace_after)
     }
 }
 

@@ -1,23 +1,32 @@
 //! The members of the swarm, and which of the absent ones the groups wait for.
 //!
-//! Gossip forgets a dead member after an hour. As long as that member has a replica in a group of this node, the node
-//! keeps dialling it, remembers it across a restart, and names it to clients. No group waits for a member without data.
+//! Gossip forgets a dead member after an hour, and all members with a restart. So a member with data stays *missing*
+//! here until it is back or replaced. Meanwhile the node dials it, remembers it on disk, and names it to clients.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use super::peers::Peers;
-use super::{Absences, JoinedSwarm, RememberedMember};
+use super::{JoinedSwarm, RememberedMember};
 use crate::protocol::{MemberChange, NodeEvent, Output};
 use roundtable_core::gossip::{Change, Member, MemberState, Membership};
 use roundtable_core::id::NodeId;
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::replication::GroupStatus;
 use roundtable_core::ring::{Hosts, PlacementPolicy};
+use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 
 /// The most members remembered across a restart.
 const MAX_REMEMBERED: usize = 1024;
+
+/// A member with data that is neither present nor replaced.
+#[derive(Debug)]
+enum Missing {
+    /// This node knew it before a restart, and gossip has not named it since.
+    Unheard(RememberedMember),
+    /// As gossip last knew it.
+    Dead(Member),
+}
 
 /// The members that gossip knows, those that may return, and what operators have decided about them.
 #[derive(Debug)]
@@ -25,12 +34,8 @@ pub(crate) struct KnownMembers {
     me: NodeId,
     gossip: Membership,
     policy: PlacementPolicy,
-    /// Members that this node knew before it restarted. Until it hears from them, they keep their positions on the
-    /// ring, for as long as a dead member does.
-    remembered: VecMap<NodeId, RememberedMember>,
-    /// The dead members with data, including those that gossip has forgotten.
-    // Invariant: none of them is in `remembered`.
-    dead: VecMap<NodeId, Member>,
+    // Invariant: gossip knows none of them as present, or as having left.
+    missing: VecMap<NodeId, Missing>,
     /// The nodes that are shut out for good.
     expelled: BTreeSet<NodeId>,
 }
@@ -41,14 +46,13 @@ impl KnownMembers {
             me,
             gossip,
             policy: PlacementPolicy::default(),
-            remembered: VecMap::new(),
-            dead: VecMap::new(),
+            missing: VecMap::new(),
             expelled: BTreeSet::new(),
         }
     }
 
     pub(super) fn check_invariants(&self) -> Checked {
-        ensure!(self.remembered.keys().all(|node| !self.dead.contains_key(node)));
+        ensure!(self.missing().all(|node| self.get(node).is_none_or(|it| it.state == MemberState::Dead)));
         Ok(())
     }
 
@@ -71,21 +75,30 @@ impl KnownMembers {
 
     /// Continues with the members from before a restart.
     pub(super) fn resume(&mut self, members: Vec<RememberedMember>) {
-        self.remembered = members.into_iter().map(|member| (member.node, member)).collect();
+        self.missing = members.into_iter().map(|member| (member.node, Missing::Unheard(member))).collect();
     }
 
     pub(super) fn is_remembered(&self, node: NodeId) -> bool {
-        self.remembered.contains_key(&node)
+        matches!(self.missing.get(&node), Some(Missing::Unheard(_)))
+    }
+
+    /// The members with data that are neither present nor replaced.
+    pub(super) fn missing(&self) -> impl Iterator<Item = NodeId> {
+        self.missing.keys().copied()
     }
 
     /// The last known state and addresses of a member.
     pub(super) fn whereabouts(&self, node: NodeId) -> Option<(MemberState, &Vec<String>)> {
-        let known = self.get(node).or_else(|| self.dead.get(&node)).map(|it| (it.state, &it.addresses));
-        known.or_else(|| Some((MemberState::Dead, &self.remembered.get(&node)?.addresses)))
+        if let Some(member) = self.get(node) {
+            return Some((member.state, &member.addresses));
+        }
+        let (Missing::Unheard(RememberedMember { addresses, .. }) | Missing::Dead(Member { addresses, .. })) =
+            self.missing.get(&node)?;
+        Some((MemberState::Dead, addresses))
     }
 
     pub(super) fn set_policy(&mut self, policy: PlacementPolicy) {
-        self.remembered.retain(|node, _| !policy.has_removed(*node));
+        self.missing.retain(|node, it| matches!(it, Missing::Dead(_)) || !policy.has_removed(*node));
         self.policy = policy;
     }
 
@@ -94,7 +107,10 @@ impl KnownMembers {
     }
 
     fn forgotten(&self) -> impl Iterator<Item = &Member> {
-        self.dead.values().filter(|member| self.get(member.node).is_none())
+        self.missing.values().filter_map(|missing| match missing {
+            Missing::Dead(member) if self.get(member.node).is_none() => Some(member),
+            _ => None,
+        })
     }
 
     /// The members that gossip knows, and the dead voters that it has forgotten.
@@ -104,7 +120,10 @@ impl KnownMembers {
 
     /// Members that this node knew before it restarted and has not heard from since.
     pub(super) fn unknown(&self) -> impl Iterator<Item = &RememberedMember> {
-        self.remembered.values().filter(|member| self.get(member.node).is_none())
+        self.missing.values().filter_map(|missing| match missing {
+            Missing::Unheard(member) if self.get(member.node).is_none() => Some(member),
+            _ => None,
+        })
     }
 
     /// The members that have not left.
@@ -120,17 +139,16 @@ impl KnownMembers {
 
     /// Gossip has news of a member.
     pub(super) fn note_presence(&mut self, member: &Member) {
-        self.remembered.remove(&member.node);
         if member.state == MemberState::Dead && member.weight > 0 {
-            self.dead.insert(member.node, member.clone());
+            self.missing.insert(member.node, Missing::Dead(member.clone()));
         } else {
-            self.dead.remove(&member.node);
+            self.missing.remove(&member.node);
         }
     }
 
     /// Gossip has forgotten a member.
     pub(super) fn note_forgotten(&self, node: NodeId, outputs: &mut VecDeque<Output>) {
-        if !self.dead.contains_key(&node) {
+        if !self.missing.contains_key(&node) {
             outputs.push_back(Output::Forget { node });
         }
     }
@@ -181,11 +199,12 @@ impl KnownMembers {
         !self.policy.has_removed(node) || node == self.me || peers.is_linked(node)
     }
 
-    /// The members to look for after a restart: all with data that have not left, including unknown ones.
+    /// The members to look for after a restart: those with data that are present or missing.
     pub(super) fn to_remember(&self, peers: &Peers) -> Vec<RememberedMember> {
         let others = self.all().filter(|member| member.node != self.me && member.weight > 0);
         let known = others
-            .filter(|member| member.state != MemberState::Left && self.is_listed(member.node, peers))
+            .filter(|member| member.state.is_present() || self.missing.contains_key(&member.node))
+            .filter(|member| self.is_listed(member.node, peers))
             .map(|member| RememberedMember {
                 node: member.node,
                 weight: member.weight,
@@ -227,31 +246,36 @@ impl KnownMembers {
         hosts.retain(|node, _| holders.contains(node) || *node == self.me);
         hosts
     }
-
-    /// Forgets the members that gossip has forgotten, unless they have a replica or a place. Returns whether there were any.
-    pub(super) fn forget_replaced(
-        &mut self,
-        groups: impl Iterator<Item = GroupStatus>,
-        absences: &Absences,
-        outputs: &mut VecDeque<Output>,
-    ) -> bool {
-        let mut replaced: BTreeSet<NodeId> = self.forgotten().map(|member| member.node).collect();
-        replaced.retain(|node| !absences.is_awaited(*node));
-        if replaced.is_empty() {
-            return false;
-        }
-        for group in groups {
-            replaced.retain(|node| !group.voters.contains(node) && !group.learners.contains(node));
-        }
-        for &node in &replaced {
-            self.dead.remove(&node);
-            outputs.push_back(Output::Forget { node });
-        }
-        !replaced.is_empty()
-    }
 }
 
 impl JoinedSwarm {
+    /// Forgets the missing members that neither the ring nor a group of this node has.
+    pub(super) fn forget_replaced(&mut self, now: Timestamp) {
+        let mut replaced: Vec<NodeId> =
+            self.members.missing().filter(|node| !self.placement.has(*node)).collect();
+        // While no member with data is present, a node without data can't tell which of them hold replicas.
+        let knows_holders = !self.placement.ring().is_empty() || self.members.takes_data();
+        if replaced.is_empty()
+            || !knows_holders
+            || self.delays_moves()
+            || planted(Mutation::ReplacedMemberAwaited)
+        {
+            return;
+        }
+        for group in self.groups() {
+            replaced.retain(|node| !group.voters.contains(node) && !group.learners.contains(node));
+        }
+        if self.view(now).leaders.contains(&None) {
+            // A partition elsewhere may need them, so they stay for as long as gossip would keep them.
+            replaced.retain(|node| self.members.forgotten().any(|member| member.node == *node));
+        }
+        for node in replaced {
+            self.members.missing.remove(&node);
+            self.links.tell(node, &self.members, &mut self.outputs);
+            self.placement.mark_stale();
+        }
+    }
+
     pub(crate) fn members(&self) -> &KnownMembers {
         &self.members
     }

@@ -7,11 +7,11 @@
 //! In a large swarm, `links` chooses the few links to keep, and `news` travel over those. `growth` doubles the partitions.
 //! `policy` follows what operators decide: the number of replicas, and removals. `successors` replaces members in memory.
 //! `peers` records how well each link works, and keeps the lead away from unsteady and far members.
-//! `admission` lets clients' writes into the logs. `absences` says how long a missing member keeps its place.
+//! `admission` lets clients' writes into the logs. `brake` delays moves around an outage.
 //! `members`, `facts` and `hosts` know who is there, and where; `domains` keeps replicas apart; `layout` numbers partitions.
 
-mod absences;
 mod admission;
+mod brake;
 mod disk;
 mod domains;
 mod export;
@@ -52,8 +52,8 @@ pub(crate) use placement::{MemberNotes, RememberedMember};
 pub(crate) use weight::TakesData;
 
 use super::{CoreConfig, HeldData, NodeEvent, Output, WarningLimiter};
-use absences::Absences;
 use admission::WriteAdmission;
+use brake::MoveBrake;
 use disk::DiskState;
 use export::Exports;
 use facts::MemberFacts;
@@ -98,7 +98,9 @@ pub(crate) struct JoinedSwarm {
     name: String,
     addresses: Vec<String>,
     layout: PartitionLayout,
-    absences: Absences,
+    /// How long a dead member stays on the ring.
+    replace_after: Duration,
+    brake: MoveBrake,
     facts: MemberFacts,
     members: KnownMembers,
     placement: ReplicaPlacement,
@@ -173,13 +175,15 @@ impl JoinedSwarm {
             durable: config.durable,
             start: config.incarnation,
         };
+        let replace_after = config.replace_after.unwrap_or(REPLACE_AFTER);
         Self {
             me,
             id,
             name: config.name.clone(),
             addresses: config.addresses.clone(),
             layout: PartitionLayout::new(id, partitions),
-            absences: Absences::new(config.replace_after.unwrap_or(REPLACE_AFTER)),
+            replace_after,
+            brake: MoveBrake::new(replace_after),
             facts: MemberFacts::new(me, level, host, config),
             members: KnownMembers::new(me, membership),
             placement: ReplicaPlacement::alone(me, partitions, config, now),
@@ -239,8 +243,8 @@ impl JoinedSwarm {
         for member in &members {
             let (node, addresses) = (member.node, member.addresses.clone());
             self.outputs.push_back(Output::Keep { node, addresses });
-            self.absences.expect(node, now);
         }
+        self.brake.note_restart(now);
         self.members.resume(members);
         self.driver.restore(self.base(), stored, now);
         self.hear_growth(growth, now);
@@ -328,6 +332,7 @@ impl JoinedSwarm {
         self.peers.link_down(node, now);
         self.links.watch(&self.members, &mut self.peers, &mut self.outputs);
         self.leaders.link_down(node);
+        self.placement.link_down(node);
         self.members.gossip_mut().link_down(node, now);
         self.driver.link_down(node, now);
     }
@@ -438,13 +443,8 @@ impl JoinedSwarm {
             let _ = self.verify(now);
         }
         if self.placement.is_due(now) {
-            // While no member with data is present, a node without data can't tell which of them hold replicas.
-            let knows_holders = !self.placement.ring().is_empty() || self.members.takes_data();
-            let groups = self.leaders.partition_ids().filter_map(|id| self.driver.group(id));
-            if knows_holders && self.members.forget_replaced(groups, &self.absences, &mut self.outputs) {
-                self.placement.mark_stale();
-            }
             self.place_again(now);
+            self.forget_replaced(now);
             self.peers.set_groups(self.driver.replicas().filter_map(|id| self.driver.group(id)));
             self.admission.set_distance(self.peers.farthest_majority());
             self.reconcile(now);

@@ -1,5 +1,8 @@
 //! Places partitions on members: each change of the members produces a new ring, and the groups that this node leads
 //! move towards it.
+//!
+//! The ring follows from what gossip says, with the age of each death, so all members compute the same one. What only this
+//! node has seen may delay a step, but doesn't change the ring.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,10 +15,11 @@ use super::reconcile::{GroupView, PlacementStep, next_step};
 use super::room::{is_displaced, without_room};
 use super::{JoinedSwarm, KnownMembers};
 use crate::protocol::{CoreConfig, NodeEvent, Output};
-use roundtable_core::gossip::{self, Change, MemberState};
+use roundtable_core::gossip::{self, Change, Member, MemberState};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::level::Level;
+use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::replication::{self, Driver, GroupStatus, Role};
 use roundtable_core::ring::{Hosts, PartitionCount, ReplicaCount, Ring};
 use roundtable_core::time::Timestamp;
@@ -51,6 +55,14 @@ pub(crate) struct MemberNotes {
     pub(crate) is_joining: bool,
 }
 
+/// An attempt to hand the leadership of a group to another voter.
+#[derive(Debug, Clone, Copy)]
+struct LeadTransfer {
+    to: NodeId,
+    term: u64,
+    at: Timestamp,
+}
+
 /// The ring, what it was built from, and when to look at it again.
 #[derive(Debug)]
 pub(super) struct ReplicaPlacement {
@@ -66,8 +78,12 @@ pub(super) struct ReplicaPlacement {
     next_build: Timestamp,
     /// When to compare the groups with the ring next.
     reconcile_at: Timestamp,
-    /// When this node last transferred the leadership of each group.
-    transferred: VecMap<PartitionId, Timestamp>,
+    /// When the ring last changed.
+    built_at: Timestamp,
+    /// When the next dead member leaves the ring.
+    next_expiry: Timestamp,
+    /// This node's last transfer of each group, if it is still linked with the receiver.
+    transferred: VecMap<PartitionId, LeadTransfer>,
     /// Whether the node has reported that its data depends on members in memory.
     depends_on_memory: bool,
 }
@@ -85,6 +101,8 @@ impl ReplicaPlacement {
             is_stale: false,
             next_build: now,
             reconcile_at: now,
+            built_at: now,
+            next_expiry: Timestamp::NEVER,
             transferred: VecMap::new(),
             depends_on_memory: false,
         }
@@ -102,6 +120,14 @@ impl ReplicaPlacement {
 
     pub(super) fn members(&self) -> &[(NodeId, u32)] {
         &self.members
+    }
+
+    pub(super) fn has(&self, node: NodeId) -> bool {
+        self.ring.members().binary_search(&node).is_ok()
+    }
+
+    pub(super) fn link_down(&mut self, node: NodeId) {
+        self.transferred.retain(|_, transfer| transfer.to != node);
     }
 
     pub(super) fn hosts(&self) -> &Hosts {
@@ -135,10 +161,11 @@ impl ReplicaPlacement {
         layout.on_ring(id).map_or(&[], |span| self.ring.replicas(span.number()))
     }
 
-    fn transfer(&mut self, partition: PartitionId, to: NodeId, driver: &mut Driver, now: Timestamp) {
-        let last = self.transferred.get(&partition).copied();
-        if last.is_none_or(|last| now >= last + TRANSFER_INTERVAL) && driver.transfer(partition, to, now) {
-            self.transferred.insert(partition, now);
+    fn transfer(&mut self, partition: PartitionId, transfer: LeadTransfer, driver: &mut Driver) {
+        let is_due =
+            self.transferred.get(&partition).is_none_or(|last| transfer.at >= last.at + TRANSFER_INTERVAL);
+        if is_due && driver.transfer(partition, transfer.to, transfer.at) {
+            self.transferred.insert(partition, transfer);
         }
     }
 
@@ -192,7 +219,10 @@ impl JoinedSwarm {
                     self.member_changed(&change, now);
                     changed.push(change.member.node);
                 }
-                gossip::Output::Forgotten { node } => self.members.note_forgotten(node, &mut self.outputs),
+                gossip::Output::Forgotten { node } => {
+                    self.members.note_forgotten(node, &mut self.outputs);
+                    self.placement.is_stale |= self.placement.has(node);
+                }
             }
         }
         self.follow_incarnation();
@@ -226,7 +256,6 @@ impl JoinedSwarm {
 
     fn member_changed(&mut self, change: &Change, now: Timestamp) {
         let member = &change.member;
-        self.note_absence(change, now);
         self.successors.note(change, &self.members);
         self.members.note_presence(member);
         if change.before != Some(MemberState::Dead) {
@@ -252,23 +281,40 @@ impl JoinedSwarm {
 
     /// Rebuilds the ring if time or links may have changed it. In a large swarm, links don't.
     pub(super) fn place_again(&mut self, now: Timestamp) {
-        if !self.is_sparse() || self.count_absences(now) {
+        if !self.is_sparse() || self.placement.next_expiry <= now {
             self.place(now);
+        } else {
+            self.update_brake(now);
         }
-        self.placement.reconcile_soon(self.absences.next_end());
+        self.placement.reconcile_soon(self.placement.next_expiry);
+    }
+
+    /// When a dead member leaves the ring.
+    fn expiry_of(&self, member: &Member) -> Timestamp {
+        match self.members.get(self.me) {
+            Some(me) if planted(Mutation::RestartRenewsDeath) => {
+                member.since.max(me.since) + self.replace_after
+            }
+            _ => member.since + self.replace_after,
+        }
+    }
+
+    /// The dead members with data that gossip knows.
+    fn dead_holders(&self) -> impl Iterator<Item = &Member> {
+        self.members.gossip().members().filter(|it| it.state == MemberState::Dead && it.weight > 0)
     }
 
     /// Rebuilds the ring if its members have changed.
     pub(super) fn place(&mut self, now: Timestamp) {
-        self.count_absences(now);
         let mut members: Vec<(NodeId, u32)> = self
             .members
-            .all()
+            .gossip()
+            .members()
             .filter(|member| {
                 let counts = match member.state {
                     _ if self.successors.is_superseded(member, &self.members, &self.hosts) => false,
                     MemberState::Alive | MemberState::Suspect => true,
-                    MemberState::Dead => self.absences.is_awaited(member.node),
+                    MemberState::Dead => now < self.expiry_of(member),
                     MemberState::Left => false,
                 };
                 counts
@@ -278,8 +324,6 @@ impl JoinedSwarm {
             })
             .map(|member| (member.node, member.weight))
             .collect();
-        let awaited = self.members.unknown().filter(|member| self.absences.is_awaited(member.node));
-        members.extend(awaited.map(|member| (member.node, member.weight)));
         members.sort_unstable();
         if members.len() == 2 {
             // Leave a stopped partner off the ring, or storing a dataset's block would need both nodes.
@@ -293,7 +337,9 @@ impl JoinedSwarm {
         for host in hosts.values_mut() {
             host.start = 0;
         }
-        self.placement.reconcile_soon(self.absences.next_end());
+        let expiries = self.dead_holders().map(|member| self.expiry_of(member));
+        self.placement.next_expiry = expiries.filter(|at| now < *at).min().unwrap_or(Timestamp::NEVER);
+        self.placement.reconcile_soon(self.placement.next_expiry);
         let (partitions, replicas) = (self.layout.division().count(), self.members.policy().replicas());
         if self.placement.members != members
             || self.placement.hosts != hosts
@@ -304,9 +350,13 @@ impl JoinedSwarm {
                 Ring::shared(self.level(), members.clone(), hosts.clone(), partitions, replicas.get());
             (self.placement.replicas, self.placement.level) = (replicas, self.level());
             (self.placement.members, self.placement.hosts) = (members, hosts);
+            self.placement.built_at = now;
             self.placement.settle(now);
             let weight = self.members.get(self.me).map_or(0, |member| member.weight);
             self.driver.set_light(self.placement.members.iter().any(|(_, other)| *other > weight));
+        }
+        self.update_brake(now);
+        if !self.delays_moves() {
             self.placement.report_dependence(self.durable && self.members.takes_data(), &mut self.outputs);
         }
     }
@@ -330,21 +380,25 @@ impl JoinedSwarm {
             }
             unsettled |= self.facts.raise_partition(partition, &group, &mut self.driver, now);
             let (step, is_filling) = self.next_step(partition, &group);
+            let step = step.filter(|step| {
+                !self.is_braked(step, &group, now) && !self.is_disputed(partition, &group, now)
+            });
             moving += usize::from(is_filling);
             unsettled |= step.is_some() || is_filling;
             let base = group.config;
             match step {
-                Some(PlacementStep::AddLearners(nodes))
-                    if moving < MAX_MOVES && !self.absences.has_doubts(now) =>
-                {
+                Some(PlacementStep::AddLearners(nodes)) if moving < MAX_MOVES => {
                     moving += 1;
                     self.change(partition, &replication::Change::AddLearners(nodes), base, now);
                 }
                 Some(PlacementStep::Replace { promote, remove }) => {
-                    self.change(partition, &replication::Change::Replace { promote, remove }, base, now);
+                    if self.confirm_remaining(&group, &promote, &remove, now) {
+                        self.change(partition, &replication::Change::Replace { promote, remove }, base, now);
+                    }
                 }
                 Some(PlacementStep::Transfer(to)) => {
-                    self.placement.transfer(partition, to, &mut self.driver, now);
+                    let transfer = LeadTransfer { to, term: group.term, at: now };
+                    self.placement.transfer(partition, transfer, &mut self.driver);
                 }
                 Some(PlacementStep::AddLearners(_)) | None => {}
             }
@@ -352,6 +406,42 @@ impl JoinedSwarm {
         self.follow_stops();
         self.placement.reconcile_at = now + if unsettled { STEP_INTERVAL } else { LOOK_INTERVAL };
         self.place_again(now);
+    }
+
+    /// Whether a member has handed a group back, probably because a dead member is still on its ring. Version 0.1.5 keeps
+    /// one longer after a restart, and so does a node with a longer `--replace-after`. This node then yields for a while.
+    fn is_disputed(&self, partition: PartitionId, group: &GroupStatus, now: Timestamp) -> bool {
+        let Some(&LeadTransfer { to, term, at }) = self.placement.transferred.get(&partition) else {
+            return false;
+        };
+        let came_back = group.term >= term + 2 && !self.peers.is_stopping(to);
+        came_back
+            && self.placement.built_at < at
+            && now < at + self.brake.wait_after(at.since(self.placement.built_at))
+            && self.dead_holders().any(|member| !self.placement.has(member.node))
+            && !self.is_leaving()
+            && !planted(Mutation::LeadersDispute)
+    }
+
+    /// Before a group shrinks, each linked voter that remains must have answered since the ring changed: a node that hangs
+    /// keeps its link for seconds. Returns whether all have, and pings the others.
+    fn confirm_remaining(
+        &mut self,
+        group: &GroupStatus,
+        promote: &[NodeId],
+        remove: &[NodeId],
+        now: Timestamp,
+    ) -> bool {
+        let (removed, remaining): (Vec<NodeId>, Vec<NodeId>) =
+            group.voters.iter().partition(|node| remove.contains(node));
+        if removed.len() <= promote.len() || planted(Mutation::HungVoterTrusted) {
+            return true;
+        }
+        let mut have_answered = true;
+        for node in remaining {
+            have_answered &= !self.peers.awaits_answer(node, self.placement.built_at, now);
+        }
+        have_answered
     }
 
     /// The next step of a group that this node leads, and whether a learner of it is on its way to a vote.

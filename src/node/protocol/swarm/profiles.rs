@@ -131,8 +131,8 @@ impl JoinedSwarm {
         }
     }
 
-    /// Whether this node has just lost most of the members that it keeps links with.
-    fn is_cut_off(&self, now: Timestamp) -> bool {
+    /// Whether this node has just lost most of the members that it keeps links with, so that gossip may not reach it.
+    fn has_lost_neighbours(&self, now: Timestamp) -> bool {
         let wanted = self.members.gossip().members().filter(|member| {
             let is_recent = member.state.is_present()
                 || member.state == MemberState::Dead && now < member.since + LEARNING;
@@ -146,9 +146,11 @@ impl JoinedSwarm {
     /// known.
     pub(crate) fn member_list(&self, now: Timestamp) -> MemberList {
         let is_new = |node| self.members.get(node).is_some_and(|it| now < it.since + LEARNING);
-        let mut list =
-            MemberList { members: Vec::new(), is_complete: !is_new(self.me) && !self.is_cut_off(now) };
-        for mut member in self.view(now).members {
+        let view = self.view(now);
+        let is_learning = is_new(self.me) || self.has_lost_neighbours(now);
+        let is_complete = !is_learning && !view.is_cut_off(|node| self.profiles.stops(node));
+        let mut list = MemberList { members: Vec::new(), is_complete };
+        for mut member in view.members {
             let node = member.node;
             let is_unheard = member.since_ms.is_none() && is_new(self.me);
             if is_unheard

@@ -199,7 +199,7 @@ impl JoinedSwarm {
             self.driver.recover(partition, now)
         };
         result.map_err(|error| Refusal::BadRequest(error.to_string()))?;
-        self.absences.count_outages(now);
+        self.brake.release();
         self.placement.mark_stale();
         roundtable_core::log::warn!(partition = %number, empty, "a new generation of the partition begins here");
         self.placement.reconcile_soon(now + STEP_INTERVAL);

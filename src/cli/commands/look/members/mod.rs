@@ -201,17 +201,10 @@ fn fitted(text: &str, output: Output) -> String {
     output.columns().map_or_else(|| text.to_owned(), |width| wrapped(&aimed(text), width))
 }
 
-/// Whether the node that answers misses at least half of the members with data, without having heard of their stop.
 fn is_cut_off(view: &SwarmView, details: &MemberDetails) -> bool {
-    let others = view
-        .members
-        .iter()
-        .filter(|it| (it.on_ring || it.draining && it.state.is_present()) && !details.has_stopped(it.node));
-    let (reached, missing): (Vec<_>, Vec<_>) = others.partition(|it| it.state == MemberState::Alive);
-    !missing.is_empty() && missing.len() >= reached.len()
+    view.is_cut_off(|node| details.has_stopped(node))
 }
 
-/// A line about that.
 fn cut_off_text(view: &SwarmView, details: &MemberDetails) -> String {
     let line = "\nthe node that answered is cut off, or the members that it misses are down; this list shows only what it sees";
     if is_cut_off(view, details) { line.to_owned() } else { String::new() }
@@ -367,12 +360,19 @@ mod tests {
 
     #[test]
     fn a_node_that_misses_half_of_the_members_may_be_cut_off() {
-        let mut view = swarm(5);
+        let mut view = view(5);
         let said = [4, 3, 2].map(|dead| {
-            view.members[dead].state = MemberState::Dead;
+            (view.members[dead].state, view.members[dead].on_ring) = (MemberState::Dead, false);
             cut_off_text(&view, &MemberDetails::default()).contains("is cut off")
         });
         assert_eq!(said, [false, false, true]);
+        assert!(!view.is_cut_off(|_| true), "they have stopped");
+        let replaced = SwarmView { leaders: vec![Some(node(1)); 64], ..view.clone() };
+        assert!(!replaced.is_cut_off(|_| false), "they were replaced");
+        for member in &mut view.members[2..] {
+            member.weight = 0;
+        }
+        assert!(!view.is_cut_off(|_| false), "they had no data");
     }
 
     #[test]

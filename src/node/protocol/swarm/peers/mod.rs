@@ -86,6 +86,8 @@ struct PeerLink {
     /// As it was measured, also while a node was busy.
     last_round_trip: Duration,
     pinged_at: Timestamp,
+    /// When the last ping that got an answer was sent. `None` for ever with versions that know no pings.
+    answered_ping: Option<Timestamp>,
     /// Whether the peer has announced a stop.
     is_stopping: bool,
     /// When this node last dialled the peer back, and whether it answered.
@@ -322,7 +324,7 @@ impl Peers {
         let (took, is_busy) = (now.since(sent), ping.is_busy || now < self.busy_until);
         let delay = took.saturating_sub(link.round_trips.shortest().unwrap_or(took));
         link.round_trips.note(took, is_busy);
-        link.last_round_trip = took;
+        (link.last_round_trip, link.answered_ping) = (took, Some(sent));
         if is_stall(delay, is_busy) && self.fellows.contains_key(&from) && history.note_stall(sent, now) {
             if !history.is_unsteady(now) {
                 // A lossy link soon shows its next stall.
@@ -346,6 +348,16 @@ impl Peers {
         let poor: PoorLinks = disk.into_iter().chain(poor).take(MAX_POOR_LINKS).collect();
         self.has_changed |= !unsteady(&poor).eq(unsteady(&self.poor_links));
         self.poor_links = poor;
+    }
+
+    /// Whether a linked member has yet to answer a ping from this time or later. Sends one if needed.
+    pub(super) fn awaits_answer(&mut self, node: NodeId, since: Timestamp, now: Timestamp) -> bool {
+        let Some(link) = self.link(node) else { return false };
+        let is_awaited = link.answered_ping.is_some_and(|sent| sent < since);
+        if is_awaited && link.pinged_at < since {
+            self.ping(node, now);
+        }
+        is_awaited
     }
 
     fn ping(&mut self, to: NodeId, now: Timestamp) {
