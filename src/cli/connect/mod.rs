@@ -23,6 +23,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::machine::place::how_to_start;
 use crate::machine::state;
+use crate::machine::user_file::MAX_TICKET_BYTES;
 use crate::options::variables::bare;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Format, note};
@@ -40,8 +41,6 @@ pub(super) use target::Target;
 
 /// The environment variable that holds a secret itself.
 pub(super) const SECRET_VARIABLE: &str = "ROUNDTABLE_SECRET";
-/// The longest file with a ticket, also in UTF-16.
-const MAX_TICKET_BYTES: usize = 16 << 10;
 /// Pause between two looks for the node of a service.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

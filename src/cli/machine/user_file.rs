@@ -15,8 +15,9 @@ use tokio::io::AsyncWriteExt as _;
 use super::signals::{self, interruptible};
 use super::state::sync_name;
 use crate::output::exit::Failure;
+use roundtable_client::net::{Secret, Ticket};
 use roundtable_core::future::spawn_blocking;
-use roundtable_core::private;
+use roundtable_core::{private, text};
 
 /// Standard output, as a file.
 pub(crate) const STDOUT: &str = "/dev/stdout";
@@ -25,6 +26,8 @@ pub(crate) const STDOUT: &str = "/dev/stdout";
 const PARTIAL: &str = ".roundtable.partial";
 /// Longest name of a file, in bytes.
 pub(crate) const MAX_NAME_BYTES: usize = 255;
+/// The longest file with a ticket, also in UTF-16.
+pub(crate) const MAX_TICKET_BYTES: usize = 16 << 10;
 /// Most links in a row, and longest extended attribute, as in Linux.
 const MAX_LINKS: usize = 40;
 const MAX_ATTRIBUTE_BYTES: usize = 64 * 1024;
@@ -39,6 +42,8 @@ pub(crate) enum Readers {
     AsBefore,
     /// Only this user. Hard links keep the old content, because others may have it open.
     Owner,
+    /// As [`Self::Owner`], for a ticket. It replaces a write-protected ticket or secret, as those often have the mode 0400.
+    OwnerOfTicket,
 }
 
 /// A file that is being written. Dropping it leaves an ordinary file as it was.
@@ -69,13 +74,18 @@ impl UserFile {
 
     /// Fails if a file cannot be written, before any work is done for it. It opens no stream, whose reader would end.
     pub(crate) fn check(path: &Path) -> Result<(), Failure> {
+        Self::check_for(path, Readers::Owner)
+    }
+
+    /// [`Self::check`] for a file with these readers.
+    pub(crate) fn check_for(path: &Path, readers: Readers) -> Result<(), Failure> {
         let checked = if path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/") {
             Err(io::ErrorKind::IsADirectory.into())
         } else if is_stream(path) || is_stdout(path) {
             Ok(0)
         } else {
             // A full disk still takes an empty file.
-            Self::open(path.into(), Readers::Owner).and_then(|it| Ok(rustix::io::write(&it.file, b"\n")?))
+            Self::open(path.into(), readers).and_then(|it| Ok(rustix::io::write(&it.file, b"\n")?))
         };
         checked.map(drop).map_err(|error| unchanged(path, &error))
     }
@@ -87,7 +97,7 @@ impl UserFile {
             } else {
                 File::options().append(true).open(&path)?
             };
-            if readers == Readers::Owner && file.metadata()?.is_file() {
+            if readers != Readers::AsBefore && file.metadata()?.is_file() {
                 // FAT has no modes.
                 drop(file.set_permissions(Permissions::from_mode(PRIVATE)));
             }
@@ -96,10 +106,11 @@ impl UserFile {
         // A rename would replace a write-protected file too.
         let replaced = match File::options().write(true).open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(_) if readers == Readers::OwnerOfTicket && holds_ticket(&path) => None,
             found => Some(found?).filter(|_| readers == Readers::AsBefore),
         };
         let partial = with_suffix(&path, PARTIAL);
-        let file = create_locked(&partial, readers == Readers::Owner || replaced.is_some());
+        let file = create_locked(&partial, readers != Readers::AsBefore || replaced.is_some());
         let file = file
             .map_err(|error| match error.kind() {
                 io::ErrorKind::PermissionDenied => io::Error::other(format!("{error} in its directory")),
@@ -168,11 +179,16 @@ impl Drop for UserFile {
     }
 }
 
+fn holds_ticket(path: &Path) -> bool {
+    let text = text::from_file(path, MAX_TICKET_BYTES);
+    text.is_ok_and(|it| text::unwrapped(&it).parse::<Ticket>().is_ok() || it.parse::<Secret>().is_ok())
+}
+
 fn unchanged(path: &Path, error: &io::Error) -> Failure {
     Failure::other(format!("{}: {error}: the file was not changed", path.display()))
 }
 
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     path.with_file_name(format!(
         "{}{suffix}",

@@ -353,7 +353,6 @@ fn a_file_keeps_its_mode_hard_links_and_acl_and_inherits_none() {
 fn a_job_with_failed_records_keeps_its_input() {
     let lab = lab();
     let ways = [
-        ("-i in -o out --failed in", "out"),
         ("-i in -o twin", "incomplete-*"),
         ("-i - -o in <in", "incomplete-*"),
     ];
@@ -363,6 +362,10 @@ fn a_job_with_failed_records_keeps_its_input() {
             seq 3 | cmp - in; seq 1 2 3 | cmp - {output}; [ $(cat failed-*) = 2 ]; grep 'another output and --input' why"
         ));
     });
+    Cell::new(&lab, "failed records as the next input").holds(
+        "seq 3 >in; $RT job run odd --keep-going -i in -o out --failed in 2>why || [ $? = 10 ]
+        [ $(cat in) = 2 ]; seq 3 | cmp - in.roundtable.previous; grep in.roundtable.previous why",
+    );
     Cell::new(&lab, "the longest name").holds(
         "in=a.$(printf %0249d 0).end; seq 3 >$in; $RT job run odd --keep-going -i $in -o $in || [ $? = 10 ]
         seq 3 | cmp - $in; seq 1 2 3 | cmp - incomplete-*.end; mv $in ${in%.end}; rm failed-*

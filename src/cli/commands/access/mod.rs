@@ -92,13 +92,13 @@ fn warn(changed: &AccessChanged) {
 
 /// Fails if a new ticket could not be saved, before it is made. Returns the output for the command's answer.
 fn prepare(file: Option<&Path>, output: Output) -> Result<Output, Failure> {
-    file.map_or(Ok(()), UserFile::check)?;
+    file.map_or(Ok(()), |file| UserFile::check_for(file, Readers::OwnerOfTicket))?;
     Ok(output.beside_data(file.is_some_and(is_stdout)))
 }
 
 async fn save(file: Option<&Path>, ticket: impl std::fmt::Display) -> Result<(), Failure> {
     let Some(file) = file else { return Ok(()) };
-    let saved = UserFile::save(file, Readers::Owner, format!("{ticket}\n").as_bytes()).await;
+    let saved = UserFile::save(file, Readers::OwnerOfTicket, format!("{ticket}\n").as_bytes()).await;
     saved.map_err(|failure| failure.so("the ticket is not saved"))
 }
 

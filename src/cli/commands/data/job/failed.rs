@@ -4,7 +4,8 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 use crate::commands::data::location::{Input, Location};
-use crate::machine::user_file::{MAX_NAME_BYTES, Readers, UserFile};
+use crate::machine::signals::interruptible;
+use crate::machine::user_file::{MAX_NAME_BYTES, Readers, UserFile, with_suffix};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{note, visible};
 use roundtable_client::jobs::{FailedRecord, JobSummary};
@@ -13,6 +14,9 @@ use roundtable_client::report::units;
 use roundtable_core::dataset::Format;
 use roundtable_core::table::Converter;
 use roundtable_core::text::Encoder;
+
+/// Suffix of the copy of an input that the failed records replace.
+const INPUT_COPY: &str = ".roundtable.previous";
 
 /// How the input was written.
 pub(super) struct InputForm<'a> {
@@ -54,6 +58,20 @@ fn new_name(kind: &str, separator: char, rest: &OsStr) -> String {
     start + &rest[rest.ceil_char_boundary(excess)..]
 }
 
+/// Copies an input that is about to be replaced. A loop of retries leaves one copy: that of its last round.
+async fn copy_input(file: &Path) -> Result<(), Failure> {
+    let path = with_suffix(file, INPUT_COPY);
+    // The input may be private.
+    let (mut input, mut copy) =
+        (tokio::fs::File::open(file).await?, UserFile::create(&path, Readers::Owner).await?);
+    interruptible(tokio::io::copy(&mut input, &mut copy.file))
+        .await?
+        .map_err(|error| copy.failure(&error))?;
+    copy.finish().await?;
+    note(&format!("the failed records replace the input; a copy of it is in {}", path.display()));
+    Ok(())
+}
+
 /// Saves the failed records; by default in a new file, if there are any.
 ///
 /// # Errors
@@ -61,20 +79,25 @@ fn new_name(kind: &str, separator: char, rest: &OsStr) -> String {
 pub(super) async fn save(
     summary: &JobSummary,
     file: Option<&Path>,
+    inputs: &[Input],
     form: InputForm<'_>,
 ) -> Result<(), Failure> {
     let unnamed = || PathBuf::from(new_name("failed", '.', form.ending()));
     let Some(file) = file.map(PathBuf::from).or_else(|| (!summary.failed.is_empty()).then(unnamed)) else {
         return Ok(());
     };
+    let replaces_input = file.is_file() && inputs.iter().any(|input| input.is_at(&file));
     let saved = async {
+        if replaces_input {
+            copy_input(&file).await?;
+        }
         let bytes = form.encode(&summary.failed, file.extension().is_some_and(|ending| ending == "gz"))?;
         UserFile::save(&file, Readers::AsBefore, &bytes).await
     };
     let place = match saved.await {
         Ok(()) if summary.failed.is_empty() => return Ok(()),
         Ok(()) => {
-            let resume = if summary.is_command { "--resume, or " } else { "" };
+            let resume = if summary.is_command && !replaces_input { "--resume, or " } else { "" };
             format!(
                 "to run them again, give {resume}another output and --input {}",
                 Path::new(".").join(&file).display()

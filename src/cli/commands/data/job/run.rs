@@ -25,7 +25,7 @@ use crate::machine::signals::interruptible;
 use crate::machine::user_file::{UserFile, is_stdout};
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::bar;
-use crate::output::render::{Output, note};
+use crate::output::render::Output;
 use roundtable_client::blocks::Temporary;
 use roundtable_client::jobs::{FailedRecord, Job, JobError, JobProgress, JobStage, JobSummary, UploadError};
 use roundtable_client::report::json::ids;
@@ -155,7 +155,7 @@ fn parse_program(text: &str) -> Result<Program, String> {
 }
 
 impl Command for Run {
-    async fn run(mut self, target: &Target, output: Output) -> Result<(), Failure> {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let program = self.program.find()?;
         let session = connect(target).await?;
         let client = &session.client;
@@ -168,11 +168,6 @@ impl Command for Run {
         let to =
             output_location(self.output.as_deref(), inputs.first().map_or(&keys, |input| &input.location));
         self.check_files(&to)?;
-        if self.failed.take_if(|file| inputs.iter().any(|input| input.is_at(file))).is_some() {
-            note(
-                "warning: --failed names the input, which stays as it is: failed records go into a new file",
-            );
-        }
         let name = if let Found::Named(name) = &program { name.as_str() } else { "" };
         let mut call = Call::new(name, &self.arguments);
         let passage = match &self.keys {
@@ -219,7 +214,8 @@ impl Command for Run {
             _ => None,
         });
         let saved =
-            failed::save(&summary, self.failed.as_deref(), InputForm { file, format, converter }).await;
+            failed::save(&summary, self.failed.as_deref(), &inputs, InputForm { file, format, converter })
+                .await;
         let output =
             output.beside_data(to == Location::Pipe || self.failed.as_deref().is_some_and(is_stdout));
         output.answer(|| text(&summary, start), || json)?;
