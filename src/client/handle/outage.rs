@@ -15,6 +15,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 const LATE: Duration = Duration::from_secs(1);
 /// A long deadline tells of a slow link: then it may be late by the deadline divided by this.
 const LATE_SHARE: u32 = 5;
+/// However short a wait is, its first request has this long: the time in which a leader that hangs is replaced.
+const FAILOVER: Duration = Duration::from_secs(3);
 
 /// Tells the user once that a wait has met an outage.
 #[derive(Default)]
@@ -54,8 +56,9 @@ impl Client {
         step: impl Fn(Self) -> Boxed<'a, Result<T, E>>,
     ) -> Result<T, E> {
         let mut notice = OutageNotice::default();
+        let mut step_end = end.map(|end| end.max(self.now() + FAILOVER - LATE));
         loop {
-            match step(self.ending_at(end)).await {
+            match step(self.ending_at(std::mem::replace(&mut step_end, end))).await {
                 Err(cause) if is_outage(&cause) && end.is_some_and(|end| self.now() + PAUSE < end) => {
                     notice.give(&cause);
                 }

@@ -17,7 +17,7 @@ use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
 use crate::supervisor::{Attended, Launch, passed_on};
 use roundtable_client::client::Registration;
-use roundtable_client::report::units::parse_positive_duration;
+use roundtable_client::report::units::{parse_duration, parse_positive_duration};
 
 /// Keep a key for as long as this process or a command runs
 #[derive(Debug, Args)]
@@ -39,6 +39,9 @@ pub(crate) struct Register {
     /// How long the key stays after this process stops renewing it; 100ms to 1h
     #[arg(long, value_name = "TIME", value_parser = parse_positive_duration, default_value = "10s")]
     lease: Duration,
+    /// Give up if an outage keeps the key from being set for this long; by default never
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    wait: Option<Duration>,
     /// The command and its arguments
     #[arg(value_name = "COMMAND", last = true)]
     command: Vec<OsString>,
@@ -49,7 +52,11 @@ impl Command for Register {
         let value = self.value.read()?;
         let session = connect(target).await?;
         let mut signals = Signals::new()?;
-        let registering = session.client.register(self.key.0, value).lease(self.lease).wait(Duration::MAX);
+        let registering = session
+            .client
+            .register(self.key.0, value)
+            .lease(self.lease)
+            .wait(self.wait.unwrap_or(Duration::MAX));
         let registration = interruptible(registering.into_future()).await??;
         if self.command.is_empty() {
             let version = registration.version();

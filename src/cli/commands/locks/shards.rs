@@ -50,6 +50,9 @@ pub(crate) struct Shards {
     /// How long the shards have no owner after this process stops renewing them; 100ms to 1h
     #[arg(long, value_name = "TIME", value_parser = parse_positive_duration, default_value = "10s")]
     lease: Duration,
+    /// Give up if an outage keeps this process from joining the pool for this long; by default never
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    wait: Option<Duration>,
     /// Time between SIGTERM and SIGKILL when a shard moves
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "10s")]
     handover: Duration,
@@ -113,7 +116,11 @@ impl Shards {
         let name = self.note.unwrap_or_else(|| {
             format!("{} ({})", crate::machine::host_name().unwrap_or_default(), std::process::id())
         });
-        let mut member = member(pool, &commands).name(name).lease(self.lease).handover(self.handover);
+        let mut member = member(pool, &commands)
+            .name(name)
+            .lease(self.lease)
+            .handover(self.handover)
+            .wait(self.wait.unwrap_or(Duration::MAX));
         if let Some(count) = self.count {
             member = member.count(count);
         }
@@ -139,13 +146,11 @@ impl Shards {
 
 fn member(pool: &client::Shards, commands: &Arc<Commands>) -> Serve {
     let (leaving, commands) = (commands.leaving.clone().cancelled_owned(), Arc::clone(commands));
-    pool.serve(move |shard| Arc::clone(&commands).run(shard))
-        .wait(Duration::MAX)
-        .without_requests()
-        .until(leaving)
-        .on_error(|shard, error| {
+    pool.serve(move |shard| Arc::clone(&commands).run(shard)).without_requests().until(leaving).on_error(
+        |shard, error| {
             note(&format!("roundtable: shard {shard}: {}", visible(error.to_string().as_bytes())));
-        })
+        },
+    )
 }
 
 impl Commands {

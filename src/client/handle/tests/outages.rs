@@ -91,11 +91,26 @@ async fn a_wait_ends_in_time() {
                     timed(pool.into_future().map(|it| it.is_err()).boxed_local()),
                 )
             });
-            let (took, in_time) =
-                ([queued, later, key, pool], wait.saturating_sub(100 * MS)..wait + 1_050 * MS);
+            assert!(queued < wait + 1_050 * MS, "{behaviour:?}, {wait:?}: {queued:?}");
+            // A first request has the time of a failover.
+            let latest = wait.max(2_000 * MS) + 1_050 * MS;
+            let (took, in_time) = ([queued, later, key, pool], wait.saturating_sub(100 * MS)..latest);
             assert!(took.iter().all(|it| in_time.contains(it)), "{behaviour:?}, {wait:?}: {took:?}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_wait_for_a_free_lock_outlasts_a_failover() {
+    let net = Net::new().upgraded();
+    let lock = net.client().lock("a").wait(200 * MS);
+    (1..=3)
+        .for_each(|node| net.behaviour(node, NodeBehaviour::Refusing(Refusal::NotLeader { leader: None })));
+    let (guard, ()) = tokio::join!(lock.acquire(), async {
+        sleep(1_700 * MS).await;
+        net.world().behaviours.clear();
+    });
+    assert!(guard.unwrap().is_held());
 }
 
 #[tokio::test(start_paused = true)]
