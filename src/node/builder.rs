@@ -614,7 +614,7 @@ impl NodeBuilder {
         }
     }
 
-    /// Listens on the configured port, else on that of the last start if it is free, else on the first one that no other
+    /// Listens on the configured port, else on the usual or the last one if it is free, else on the first one that no other
     /// node keeps.
     async fn start_net(
         &self,
@@ -623,7 +623,7 @@ impl NodeBuilder {
         inlet: &Inlet,
     ) -> Result<(Net, mpsc::Receiver<NetEvent>), NetError> {
         let start = |config| Net::start(config, Arc::new(inlet.clone()));
-        if let Some(port) = self.port.or(last_port).or(self.usual_port) {
+        for port in [self.port, self.usual_port, last_port].into_iter().flatten() {
             config.port = PortPolicy::Exact(port);
             match start(config.clone()).await {
                 Err(NetError::PortInUse { .. }) if self.port.is_none() => {}

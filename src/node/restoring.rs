@@ -45,9 +45,8 @@ pub(crate) fn missing_backup(
     match record {
         Some(Record { backup, complete_in: None }) if wanted == Some(backup) => Ok(wanted),
         Some(Record { complete_in: None, .. }) => Err(StartError::HalfRestored { path }),
-        Some(Record { backup, complete_in }) if (wanted, complete_in) == (Some(backup), Some(swarm)) => {
-            Ok(None)
-        }
+        // A unit keeps its option, while the nightly backup replaces the file.
+        Some(Record { complete_in, .. }) if complete_in == Some(swarm) => Ok(None),
         _ if wanted.is_some() => Err(StartError::OtherData { path }),
         _ => Ok(None),
     }

@@ -666,3 +666,18 @@ async fn long_pages_are_whole_beside_clients_that_read_nothing() {
     // The first page ends after 4 MiB.
     assert_eq!((found, lengths), (names, vec![42, 18]));
 }
+
+#[tokio::test]
+async fn the_port_of_a_node_that_restores_answers_only_health_checks() {
+    let swarm = private_swarm(1).await;
+    let client = client_of(swarm.node(0)).into();
+    let listener = Listener::bind("127.0.0.1:0".parse().unwrap(), Access::default()).await.unwrap();
+    let server = listener.serve_health(&client);
+    let (early, ()) = tokio::join!(ask(&server, "GET /v1/kv/key", &[], ""), async {
+        assert_eq!(bare(&server, "GET /livez", &[], "").await.status, 200);
+        assert_eq!(bare(&server, "GET /readyz", &[], "").await.status, 503);
+        client.put("key", "restored").await.unwrap();
+        server.open();
+    });
+    assert_eq!(early.body, "restored");
+}

@@ -1,7 +1,7 @@
 //! What becomes of the current swarm when a node enters a swarm on this machine.
 //!
 //! Commands use the swarm of a plain `up`, so it becomes the current one, and stays that when its node is down. Any other
-//! node leaves the current swarm as it is, and so does a plain one beside a login.
+//! node leaves the current swarm as it is, and so does a plain one beside a login or a service.
 //!
 //! Either way the choice is saved, so that it doesn't depend on which nodes run.
 
@@ -43,12 +43,16 @@ pub(super) fn settled<'a>(
         listed.filter(|old| known.saved.as_ref().is_none_or(|it| it.swarm.is_none() && it.name == old.name));
     let current = listed.or_else(|| known.current()).filter(|_| known.swarms.len() > 1)?;
     let (theirs, back) = (current.described(), known.how_to_use(current));
-    let is_at_work = current.name == DEFAULT_SWARM
-        && (current.live_service().is_some()
-            || (current.has_lasting_node() && (current.is_joined || !ours.is_joined)));
-    let takes_over = ours.name == DEFAULT_SWARM
-        && !known.is_fixed()
-        && (start == Start::Install || (start == Start::Up && !is_at_work));
+    let is_at_work = current.live_service().is_some()
+        || (current.name == DEFAULT_SWARM
+            && current.has_lasting_node()
+            && (current.is_joined || !ours.is_joined));
+    let takes_over = match start {
+        _ if known.is_fixed() => false,
+        Start::Up => ours.name == DEFAULT_SWARM && !is_at_work,
+        Start::Install => ours.name == DEFAULT_SWARM || current.is_ended_trial(),
+        Start::Aside => false,
+    };
     Some(if current == ours {
         (ours, None)
     } else if current.name == ours.name && current.is_gone() {
@@ -58,14 +62,13 @@ pub(super) fn settled<'a>(
                 "from now on, commands use the swarm of this node: no other is left here of {theirs}"
             )),
         )
-    } else if takes_over && start == Start::Up && current.is_elsewhere() && !ours.is_joined {
+    } else if takes_over && start == Start::Up && current.is_reached_by_login() && !ours.is_joined {
         let news = format!(
-            "WARNING: this node has a swarm of its own, and not your login to {theirs}; while it runs, commands need \
-             --swarm, or a choice: {back} or {}\n\
-             for the login's swarm, `roundtable serve --redis --swarm {}` opens a Redis port, and `roundtable up --join \
-             CODE` adds a node",
-            known.how_to_use(ours),
-            quoted(&known.word_for(current))
+            "WARNING: this node has a swarm of its own, and not your login to {theirs}. Commands use this node while \
+             it runs. To keep them with the login, run {back}.\n\
+             For the login's swarm, `roundtable serve --redis --swarm {}` opens a Redis port, and `roundtable up --join \
+             CODE` adds a node.",
+            quoted(&known.option_for(current))
         );
         (current, Some(news))
     } else if takes_over {
@@ -79,5 +82,13 @@ pub(super) fn settled<'a>(
             known.how_to_use(ours)
         );
         (current, Some(news).filter(|_| start != Start::Aside))
+    })
+}
+
+/// The swarm that stays current after a login to one of this name: that of this machine's node or service.
+pub(crate) fn stays_at_login<'a>(before: &'a Known, name: &str) -> Option<&'a Swarm> {
+    before.current().filter(|current| {
+        [DEFAULT_SWARM, name].contains(&current.name.as_str())
+            && (current.has_lasting_node() || current.live_service().is_some())
     })
 }

@@ -3,6 +3,7 @@
 //! 1. An option beats a variable, and that beats the swarm of the command that started this one.
 //! 2. A name and a ticket of equal strength must agree.
 //! 3. Without any of these, the saved choice counts, else the swarm `default`, else the only one.
+//! 4. While a plain node runs, it stands in for a login that the user has not chosen with `login --use`.
 //!
 //! A swarm whose node is down stays the choice: the command uses a login to the same swarm, or fails.
 
@@ -50,6 +51,8 @@ pub(crate) struct Choice {
     pub(super) login: Option<Ticket>,
     /// The strongest setting that has named it.
     pub(crate) source: Source,
+    /// What to tell a user who may have meant another swarm.
+    pub(crate) note: Option<String>,
 }
 
 /// Why a swarm is meant, weakest first. This program saves a choice as soon as it meets two swarms, so the claims that
@@ -80,8 +83,10 @@ pub(super) fn choose(known: &mut Known, asked: Asked) -> Result<Choice, Failure>
     let names_other = |parent: &Ticket| named.as_ref().is_some_and(|(text, _)| !fits(text, parent));
     let parent = parent.filter(|parent| servers.1 == Source::Unset && !names_other(parent));
     if let Some(parent) = &parent {
-        secret = secret.or(parent.secret.clone());
-        if parent.addresses.is_empty() {
+        // A node of that swarm on this machine gives more rights than the parent's ticket.
+        let is_here = parent.swarm.and_then(|id| known.with_id(id)).is_some_and(Swarm::is_served);
+        secret = secret.or(parent.secret.clone().filter(|_| !is_here));
+        if is_here || parent.addresses.is_empty() {
             known.assume(Saved { name: parent.name.clone(), swarm: parent.swarm, is_fixed: true });
         } else if parent.swarm.is_some() || parent.secret.is_some() {
             servers = (
@@ -122,12 +127,11 @@ pub(super) fn choose(known: &mut Known, asked: Asked) -> Result<Choice, Failure>
     let mut choice = Choice { name: or_default, servers, secret, source, ..Choice::default() };
 
     if choice.servers.0.is_empty() {
-        if let Some(swarm) = known.meant(named, choice.secret.as_ref())? {
+        if let Some(mut swarm) = known.meant(named, choice.secret.as_ref())? {
             if named.is_none_or(|name| name == DEFAULT_SWARM) {
-                check_uncontested(known, swarm)?;
+                (swarm, choice.note) = known.beside_plain_node(swarm);
             }
-            let is_served = swarm.nodes.iter().any(|node| node.is_member() && !node.addresses.is_empty());
-            choice.login = swarm.login.clone().filter(|_| !is_served);
+            choice.login = swarm.login.clone().filter(|_| !swarm.is_served());
             (choice.name, choice.id, choice.swarm) = (swarm.name.clone(), swarm.id, Some(swarm.clone()));
         }
     } else if let Some(ticket) = tickets.first() {
@@ -149,21 +153,6 @@ pub(super) fn choose(known: &mut Known, asked: Asked) -> Result<Choice, Failure>
     Ok(choice)
 }
 
-/// A command beside a plain `up` may well be meant for that node, so it must not go to a login elsewhere unasked.
-fn check_uncontested(known: &Known, swarm: &Swarm) -> Result<(), Failure> {
-    let rival = known.swarms.iter().find(|it| it.name == DEFAULT_SWARM && it.has_lasting_node());
-    let Some(rival) = rival.filter(|_| swarm.is_elsewhere() && !known.is_fixed()) else { return Ok(()) };
-    let message = format!(
-        "no request was sent: your login is for the swarm {}, and your node here is in {}; give --swarm, or choose with \
-         {} or {}",
-        swarm.described(),
-        rival.described(),
-        known.how_to_use(swarm),
-        known.how_to_use(rival)
-    );
-    Err(Failure::new(Code::Usage, message))
-}
-
 fn contradiction(one: &str, other: &str) -> Failure {
     let message = format!(
         "no request was sent: --swarm, --server or their variables name two swarms, `{one}` and `{other}`; leave one out"
@@ -175,6 +164,35 @@ impl Known {
     /// The swarm of commands that name none.
     pub(crate) fn current(&self) -> Option<&Swarm> {
         self.meant(None, None).ok().flatten()
+    }
+
+    /// The current swarm, or that of a plain node which stands in for it.
+    pub(crate) fn in_use(&self) -> Option<&Swarm> {
+        self.current().map(|current| self.beside_plain_node(current).0)
+    }
+
+    /// The swarm that a command for the `current` one uses, and what to say of that. A command beside a plain `up` may well
+    /// be meant for that node, so it never goes to a login or a service without a word.
+    fn beside_plain_node<'a>(&'a self, current: &'a Swarm) -> (&'a Swarm, Option<String>) {
+        let is_plain = |it: &&Swarm| it.name == DEFAULT_SWARM && it.has_lasting_node() && *it != current;
+        let Some(plain) = self.swarms.iter().find(is_plain) else { return (current, None) };
+        let (used, other, whose) = match (current.is_reached_by_login(), self.is_fixed()) {
+            (true, false) => (plain, current, "your node on this machine, not your login to"),
+            _ if plain.live_service().is_some() => return (current, None),
+            (true, true) => (current, plain, "your login, not your node in"),
+            (false, false) if current.live_service().is_some() => {
+                (current, plain, "your service, not your node in")
+            }
+            (false, _) => return (current, None),
+        };
+        let (name, switch) = (other.described(), self.how_to_use(other));
+        (
+            used,
+            Some(format!(
+                "commands use the swarm {} of {whose} {name}. To switch, run {switch}.",
+                used.described()
+            )),
+        )
     }
 
     /// The swarm that this name or id means, or that no name means. `None`: there is no such swarm here.

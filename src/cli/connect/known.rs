@@ -17,6 +17,8 @@ use roundtable_node::{DEFAULT_SWARM, KeptNode};
 
 /// Digits of an id that name a swarm. Fewer could be the name of a new one.
 const SHORT_ID: usize = 8;
+/// Marks an id in advice. Where that swarm is unknown, a bare id would become the name of a new one.
+const ID_MARK: &str = "id:";
 
 /// A swarm, and all ways to it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -33,7 +35,9 @@ pub(crate) struct Swarm {
     /// A node here holds data of it, or did.
     pub(super) has_data: bool,
     /// A node here was told to join it.
-    pub(super) is_joined: bool,
+    pub(crate) is_joined: bool,
+    /// A node here has listened on the network.
+    pub(super) is_on_network: bool,
     secret: Option<Secret>,
 }
 
@@ -85,6 +89,22 @@ impl Swarm {
         self.login.is_some() && self.nodes.is_empty() && self.directories.is_empty() && self.service.is_none()
     }
 
+    /// Whether commands need the login, although a stopped node may have its data here.
+    pub(super) fn is_reached_by_login(&self) -> bool {
+        self.login.is_some() && self.nodes.is_empty() && self.live_service().is_none()
+    }
+
+    /// Whether it has only ever been on this machine, and doesn't run.
+    pub(super) fn is_ended_trial(&self) -> bool {
+        let is_used = !self.nodes.is_empty() || self.login.is_some() || self.live_service().is_some();
+        !is_used && !self.is_joined && !self.is_on_network
+    }
+
+    /// Whether a member listens here.
+    pub(super) fn is_served(&self) -> bool {
+        self.nodes.iter().any(|node| node.is_member() && !node.addresses.is_empty())
+    }
+
     /// Whether a node here or the login has this multiaddress.
     pub(super) fn is_at(&self, address: &String) -> bool {
         self.nodes.iter().any(|node| node.addresses.contains(address))
@@ -94,7 +114,14 @@ impl Swarm {
 
 /// Whether a text is this id, or enough of its beginning.
 pub(super) fn is_id(text: &str, id: Option<SwarmId>) -> bool {
+    let text = marked_id(text).unwrap_or(text);
     text.len() >= SHORT_ID && id.is_some_and(|id| id.to_string().starts_with(text))
+}
+
+/// The digits of an id as advice writes it.
+pub(crate) fn marked_id(text: &str) -> Option<&str> {
+    text.strip_prefix(ID_MARK)
+        .filter(|it| it.len() >= SHORT_ID && it.bytes().all(|it| it.is_ascii_hexdigit()))
 }
 
 impl Known {
@@ -114,7 +141,10 @@ impl Known {
             nodes[at].stage = RegisteredStage::Member(swarm);
             nodes[..=at].rotate_right(1);
         }
-        let known = Self::of(nodes, directories::all(), services, &logins, saved);
+        let mut known = Self::of(nodes, directories::all(), services, &logins, saved);
+        for swarm in &mut known.swarms {
+            swarm.is_on_network = swarm.directories.iter().any(|it| directories::is_on_network(it));
+        }
         Self { damage: logins.damage.or(damage), apart, ..known }
     }
 
@@ -220,17 +250,28 @@ impl Known {
         }
     }
 
+    /// The value of `--swarm` in advice.
+    pub(crate) fn option_for(&self, swarm: &Swarm) -> String {
+        let word = self.word_for(swarm);
+        if word == swarm.name { word } else { format!("{ID_MARK}{word}") }
+    }
+
     /// The command that makes a swarm the current one.
     pub(crate) fn how_to_use(&self, swarm: &Swarm) -> String {
         format!("`roundtable login --use {}`", quoted(&self.word_for(swarm)))
     }
 
-    /// Makes a swarm the current one. If its name is enough, the choice outlasts a swarm in memory that begins anew.
-    pub(crate) fn save(&self, swarm: &Swarm, is_fixed: bool) -> io::Result<()> {
+    /// The choice of a swarm. If its name is enough, the choice outlasts a swarm in memory that begins anew.
+    pub(super) fn to_save(&self, swarm: &Swarm, is_fixed: bool) -> Saved {
         let has_namesake =
             self.swarms.iter().any(|it| it.name == swarm.name && it.id != swarm.id && !it.is_gone());
         let needs_id = swarm.live_service().is_none() && (has_namesake || swarm.login.is_some());
-        let saved = Saved { name: swarm.name.clone(), swarm: swarm.id.filter(|_| needs_id), is_fixed };
+        Saved { name: swarm.name.clone(), swarm: swarm.id.filter(|_| needs_id), is_fixed }
+    }
+
+    /// Makes a swarm the current one.
+    pub(crate) fn save(&self, swarm: &Swarm, is_fixed: bool) -> io::Result<()> {
+        let saved = self.to_save(swarm, is_fixed);
         if self.saved.as_ref() == Some(&saved) {
             return Ok(());
         }

@@ -134,6 +134,7 @@ pub(super) async fn connect(target: &Target) -> Result<Session, Failure> {
     let is_first = !CONNECTED.load(Ordering::Relaxed);
     if is_first {
         target.adopt(&choice, &known);
+        choice.note.as_deref().inspect(|text| note(text));
     }
     let connection = builder(target, &choice).connect().await.map_err(|error| match error {
         ConnectError::NoNode { .. } => {
@@ -190,6 +191,10 @@ fn how_to_reach(choice: &Choice, known: &Known) -> String {
         Some(Swarm { service: Some(service), .. }) => service.advice(),
         Some(Swarm { directories, .. }) if !directories.is_empty() => {
             format!("{} starts one", how_to_start(&directories[0]))
+        }
+        // Beside another swarm of its name, `up` can't begin it anew.
+        Some(swarm) if known.called(&swarm.name).len() > 1 => {
+            "no node of it is left here; `roundtable up --join CODE` adds one".to_owned()
         }
         // The name may be mistyped, and `up` would create a swarm for it.
         None if choice.name != DEFAULT_SWARM && !known.swarms.is_empty() => {

@@ -108,6 +108,11 @@ impl Target {
         Self { server: Vec::new(), swarm: swarm.to_owned(), sources, ..self.clone() }
     }
 
+    /// The name or id behind `--swarm` or its variable.
+    pub(crate) fn given_swarm(&self) -> Option<&str> {
+        (self.sources.swarm > Source::Unset).then_some(&self.swarm)
+    }
+
     pub(crate) fn known(&self) -> Known {
         Known::read(self.runtime_dir.as_deref(), None)
     }
@@ -133,7 +138,7 @@ impl Target {
 
     /// Aims advice by the options alone, until a swarm is chosen.
     pub(crate) fn aim(&self) {
-        self.aim_at((self.sources.swarm > Source::Unset).then(|| self.swarm.clone()), Source::Unset);
+        self.aim_at(self.given_swarm().map(str::to_owned), &self.swarm, Source::Unset);
     }
 
     /// Lets advice mean the chosen swarm, for a command that connects by itself.
@@ -156,8 +161,8 @@ impl Target {
         // Beside other swarms, advice names this one: the user may switch before pasting it.
         let is_alone = choice.source == Source::Unset && is_current && known.swarms.len() < 2;
         let is_plain = choice.name == DEFAULT_SWARM && (!choice.servers.0.is_empty() || is_alone);
-        let word = choice.swarm.as_ref().map_or_else(|| choice.name.clone(), |swarm| known.word_for(swarm));
-        self.aim_at(Some(word).filter(|_| !is_plain), choice.servers.1);
+        let word = choice.swarm.as_ref().map_or_else(|| choice.name.clone(), |swarm| known.option_for(swarm));
+        self.aim_at(Some(word).filter(|_| !is_plain), &choice.name, choice.servers.1);
 
         let has_own_secret = self.sources.secret_file == Source::Option;
         // The command gets the variables with a secret anyway.
@@ -196,7 +201,7 @@ impl Target {
     }
 
     /// `servers`: where the addresses and tickets that count come from.
-    fn aim_at(&self, swarm: Option<String>, servers: Source) {
+    fn aim_at(&self, swarm: Option<String>, name: &str, servers: Source) {
         const TICKET: &str = "TICKET";
         let typed = |path: &Option<PathBuf>, source| {
             path.as_ref().filter(|_| source == Source::Option).map(|path| path.display().to_string())
@@ -211,8 +216,15 @@ impl Target {
             _ => shown.collect(),
         };
         let runtime_dir = typed(&self.runtime_dir, self.sources.runtime_dir);
-        Aim { runtime_dir, swarm, secret_file: typed(&self.secret_file, self.sources.secret_file), servers }
-            .take();
+        let name = (name != DEFAULT_SWARM).then(|| name.to_owned());
+        Aim {
+            runtime_dir,
+            swarm,
+            name,
+            secret_file: typed(&self.secret_file, self.sources.secret_file),
+            servers,
+        }
+        .take();
     }
 }
 
@@ -228,7 +240,7 @@ struct Parent {
 }
 
 impl Target {
-    /// The parent's swarm, unless this command looks at other nodes, and where this command's `swarm` comes from.
+    /// The parent's swarm, unless the script has a runtime directory or a login of its own, and where this command's `swarm` comes from.
     fn parent(&self, known: &Known) -> (Option<Ticket>, Source) {
         let parent =
             std::env::var(PARENT_VARIABLE).ok().and_then(|json| serde_json::from_str::<Parent>(&json).ok());
@@ -237,8 +249,10 @@ impl Target {
         };
         let is_repeated =
             self.sources.swarm == Source::Variable && parent.has_set_name && ticket.name == self.swarm;
-        let ticket =
-            Some(ticket).filter(|ticket| parent.apart == known.apart || !ticket.addresses.is_empty());
-        (ticket, if is_repeated { Source::Parent } else { self.sources.swarm })
+        let is_apart = parent.apart != known.apart;
+        // The script's own node has inherited that name too.
+        let names_own_node = is_apart && known.called(&self.swarm).iter().any(|it| !it.nodes.is_empty());
+        let ticket = Some(ticket).filter(|_| !is_apart && !inherited::has_own_login());
+        (ticket, if is_repeated && !names_own_node { Source::Parent } else { self.sources.swarm })
     }
 }

@@ -19,7 +19,7 @@ use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::private;
 use roundtable_core::storage::OpenError;
-use roundtable_node::{DataError, KeptNode, NodeBuilder, REPLICAS, StartError, machine_id};
+use roundtable_node::{DataError, KeptNode, NodeBuilder, REPLICAS, Reach, StartError, machine_id};
 
 /// Suffix of a directory that `up` no longer takes.
 const SET_ASIDE: &str = ".kept";
@@ -56,8 +56,10 @@ pub(crate) struct DirectoryRequest {
     pub(crate) is_weightless: bool,
     /// This machine, if it has an id.
     pub(crate) machine: Option<String>,
-    /// The directory of this machine's service, which may be between two starts.
-    pub(crate) reserved: Option<PathBuf>,
+    /// The directories of this machine's services, which may be between two starts.
+    pub(crate) reserved: Vec<PathBuf>,
+    /// With `--new`: the name of the swarm that the node joins. It replaces all earlier nodes of that name.
+    pub(crate) replaces: Option<String>,
 }
 
 /// A directory as it was found.
@@ -109,7 +111,9 @@ impl DirectoryRequest {
             return false;
         }
         if !self.join.is_empty() {
-            return self.invited_to.contains(&swarm) || node.joined.iter().any(|to| self.join.contains(to));
+            return self.replaces.as_ref() == Some(&node.swarm_name)
+                || self.invited_to.contains(&swarm)
+                || node.joined.iter().any(|to| self.join.contains(to));
         }
         if let Some(id) = self.id {
             return swarm == id;
@@ -179,9 +183,8 @@ impl Candidates {
 
     /// `last` is the highest number in use.
     fn new(path: PathBuf, last: u32, mut directories: Vec<Directory>, request: &DirectoryRequest) -> Self {
-        directories.retain(|directory| {
-            request.fits(directory) && request.reserved.as_ref() != Some(&directory.path)
-        });
+        directories
+            .retain(|directory| request.fits(directory) && !request.reserved.contains(&directory.path));
         // The nodes that stopped last have the newest data.
         let is_of_kind =
             |directory: &Directory| directory.is_weightless().unwrap_or(false) == request.is_weightless;
@@ -300,6 +303,11 @@ pub(crate) fn all() -> Vec<(PathBuf, KeptNode)> {
     let is_here = |node: &KeptNode| node.machine.as_ref().zip(machine.as_ref()).is_none_or(|(a, b)| a == b);
     let nodes = paths.into_iter().filter_map(|path| KeptNode::read(&path).ok().map(|node| (path, node)));
     nodes.filter(|(_, node)| node.swarm.is_some() && is_here(node)).collect()
+}
+
+/// Whether the node of a directory may have listened on the network.
+pub(crate) fn is_on_network(directory: &Path) -> bool {
+    KeptNode::last_reach(directory) != Some(Reach::ThisMachine)
 }
 
 /// Lets [`all`] find a `--data-dir`, and forgets those that are gone.
@@ -529,6 +537,9 @@ mod tests {
         assert_eq!(tried(&join("db1:7400", &[]), &found, 1), ["/3"]);
         assert_eq!(tried(&join("db2:7400", &[]), &found, 1), ["/4"]);
         assert_eq!(tried(&join("rt1b", &[5]), &[unreadable(1)], 1), ["/2"]);
+        let anew = |name: &str| DirectoryRequest { replaces: Some(name.to_owned()), ..join("rt1b", &[5]) };
+        assert_eq!(tried(&anew("default"), &found, 1), ["/3"], "so --new sets it aside");
+        assert_eq!(tried(&anew("staging"), &found, 1), ["/4"]);
     }
 
     #[test]

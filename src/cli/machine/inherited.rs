@@ -1,10 +1,23 @@
 //! The variables by which each command that this process starts inherits its swarm.
+//!
+//! A script that logs in means that login from then on. It can't change its own variables, so `login` leaves a file with
+//! the number of the script's run.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Mutex;
+use std::{fs, io};
 
+use super::state;
+use roundtable_core::private;
 use roundtable_core::sync::lock;
+
+/// A random number for each command that is started.
+const RUN_VARIABLE: &str = "ROUNDTABLE_PARENT_RUN";
+/// The folder with a file for each run that has logged in, and the most files in it.
+const RUNS: &str = "runs-with-logins";
+const MAX_RUNS: usize = 1024;
 
 /// A variable and its value; `None` removes it.
 pub(crate) type Variable = (&'static str, Option<OsString>);
@@ -18,10 +31,35 @@ pub(crate) fn set(variables: Vec<Variable>) {
 
 /// Gives them to a command.
 pub(crate) fn pass_to(command: &mut Command) {
+    command.env(RUN_VARIABLE, rand::random::<u64>().to_string());
     for (name, value) in lock(&VARIABLES).iter() {
         match value {
             Some(value) => command.env(name, value),
             None => command.env_remove(name),
         };
     }
+}
+
+fn file_of_run() -> Option<PathBuf> {
+    let run: u64 = std::env::var(RUN_VARIABLE).ok()?.parse().ok()?;
+    Some(state::directory()?.join(RUNS).join(run.to_string()))
+}
+
+/// Whether the script that runs this process has logged in by itself.
+pub(crate) fn has_own_login() -> bool {
+    file_of_run().is_some_and(|file| file.exists())
+}
+
+/// Lets the later commands of this script ignore the inherited swarm, if there is one.
+pub(crate) fn note_own_login() -> io::Result<()> {
+    let Some(file) = file_of_run() else { return Ok(()) };
+    let folder = file.with_file_name("");
+    private::make_directory(&folder)?;
+    let mut runs: Vec<_> = fs::read_dir(folder)?.flatten().collect();
+    runs.sort_by_cached_key(|run| run.metadata().and_then(|it| it.modified()).ok());
+    for old in runs.iter().rev().skip(MAX_RUNS - 1) {
+        // Another script may have removed it.
+        drop(fs::remove_file(old.path()));
+    }
+    fs::write(file, "")
 }

@@ -4,6 +4,7 @@ pub(super) mod directories;
 pub(super) mod inherited;
 pub(super) mod paced;
 pub(super) mod place;
+pub(crate) mod ports;
 pub(super) mod service;
 pub(super) mod signals;
 pub(super) mod state;

@@ -5,16 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use super::service::Record;
-use super::{directories, state};
+use super::state;
 use crate::output::advice::quoted;
 use roundtable_core::hidden::Hidden;
-use roundtable_node::{KeptNode, Reach};
+use roundtable_node::KeptNode;
 
 const FILE: &str = "place.json";
 
@@ -36,6 +35,8 @@ pub(crate) struct Place {
     pub(crate) port: Option<u16>,
     /// The ports that the node has chosen by itself, at any start.
     pub(crate) chosen: BTreeMap<Protocol, u16>,
+    /// The ports that it took only because a process had the usual ones.
+    pub(crate) borrowed: BTreeSet<u16>,
     /// Where it has answered clients since its last start.
     pub(crate) serves: BTreeMap<Protocol, SocketAddr>,
 }
@@ -61,42 +62,6 @@ impl Place {
         let weight = self.weight.map(|weight| format!(" --weight {weight}"));
         let zone = self.zone.as_ref().map(|zone| format!(" --zone {}", quoted(zone)));
         weight.into_iter().chain(zone).collect()
-    }
-}
-
-/// The ports that this user's nodes keep, whether they run or not.
-#[derive(Debug, Default)]
-pub(crate) struct KeptPorts(Vec<(PathBuf, Place)>);
-
-impl KeptPorts {
-    /// Those of all nodes but the one in the directory `own`.
-    pub(crate) fn beside(own: Option<&Path>) -> Self {
-        let own = own.and_then(|own| own.canonicalize().ok());
-        let services = Record::of_this_machine().0;
-        let of_services = services.iter().filter(|it| it.end.is_none()).filter_map(Record::home);
-        let all = directories::all().into_iter().map(|(path, _)| path).chain(of_services.map(Path::to_owned));
-        let others = all.filter(|path| path.canonicalize().ok() != own);
-        Self(others.map(|path| (path.clone(), Place::read(&path))).collect())
-    }
-
-    /// The directory of the node that keeps this port for its clients.
-    pub(crate) fn keeper(&self, port: u16) -> Option<&Path> {
-        let keeps = |place: &Place| {
-            place
-                .chosen
-                .values()
-                .copied()
-                .chain(place.serves.values().map(SocketAddr::port))
-                .any(|it| it == port)
-        };
-        self.0.iter().find(|(_, place)| keeps(place)).map(|(path, _)| path.as_path())
-    }
-
-    /// The ports for other nodes. A firewall may admit only the first one, so a node on the network leaves none to nodes
-    /// on loopback, which are found at any port.
-    pub(crate) fn of_nodes(&self, is_on_network: bool) -> BTreeSet<u16> {
-        let counts = |path: &Path| !is_on_network || KeptNode::last_reach(path) != Some(Reach::ThisMachine);
-        self.0.iter().filter(|(path, _)| counts(path)).filter_map(|(_, place)| place.port).collect()
     }
 }
 

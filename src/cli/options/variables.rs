@@ -27,6 +27,7 @@ const OTHERS: &[&str] = &[
     "MEMBER_HOST",
     "MEMBER_LABELS",
     "PARENT_SWARM",
+    "PARENT_RUN",
     "SERVICE_DIR",
     "STARTED_IN_BACKGROUND",
 ];

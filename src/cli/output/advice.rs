@@ -12,15 +12,19 @@ use roundtable_core::sync::lock;
 
 /// How an advised command begins.
 const BEGINNING: &str = "`roundtable ";
+/// What follows a command that is to be run on another machine.
+const ELSEWHERE: [&str; 3] = [" there", " from there", " shows there"];
 
 static AIM: Mutex<Aim> =
-    Mutex::new(Aim { runtime_dir: None, swarm: None, secret_file: None, servers: Vec::new() });
+    Mutex::new(Aim { runtime_dir: None, swarm: None, name: None, secret_file: None, servers: Vec::new() });
 
 /// The values of the options that lead to a swarm, as far as a command needs them. None is a secret.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Aim {
     pub(crate) runtime_dir: Option<String>,
     pub(crate) swarm: Option<String>,
+    /// The value of `--swarm` on another machine, which may have another swarm of that name.
+    pub(crate) name: Option<String>,
     pub(crate) secret_file: Option<String>,
     pub(crate) servers: Vec<String>,
 }
@@ -34,10 +38,12 @@ impl Aim {
     /// The text, with these options in each command that it advises.
     pub(crate) fn applied(&self, mut text: &str) -> String {
         let mut done = String::with_capacity(text.len());
+        let elsewhere = Self { swarm: self.name.clone(), ..Self::default() };
         while let Some((before, rest)) = text.split_once(BEGINNING)
             && let Some((line, after)) = rest.split_once('`')
         {
-            let commands: Vec<String> = line.split(" | roundtable ").map(|it| self.command(it)).collect();
+            let aim = if ELSEWHERE.iter().any(|it| after.starts_with(it)) { &elsewhere } else { self };
+            let commands: Vec<String> = line.split(" | roundtable ").map(|it| aim.command(it)).collect();
             done.extend([before, BEGINNING, &commands.join(" | roundtable "), "`"]);
             text = after;
         }
@@ -118,4 +124,16 @@ fn each_command_gets_the_options_that_it_takes() {
         assert_eq!(aim.applied(&text(advised)), text(shown));
         assert_eq!(aim.applied(&text(shown)), text(shown));
     }
+}
+
+#[cfg(test)]
+#[test]
+fn a_command_for_another_machine_gets_only_the_name() {
+    let aim = Aim { swarm: Some("id:12345678".into()), runtime_dir: Some("/d".into()), ..Aim::default() };
+    let text = "run `roundtable invite` there";
+    assert_eq!(aim.applied(text), text);
+    assert_eq!(
+        Aim { name: Some("shop".into()), ..aim }.applied(text),
+        "run `roundtable invite --swarm shop` there"
+    );
 }

@@ -158,6 +158,13 @@ impl<'a, R: AsyncRead + AsyncSeek + Unpin> BackupReader<'a, R> {
         Ok(u128::from_le_bytes(std::array::from_fn(|at| checksum[at])))
     }
 
+    /// What [`identify`](Self::identify) returns if the file is sound. Reads only the checksum at its end.
+    pub async fn claimed_id(mut self) -> Result<u128, FileError> {
+        let end = self.inner.seek(SeekFrom::End(0)).await?;
+        self.inner.seek(SeekFrom::Start(end.saturating_sub(CHECKSUM_BYTES as u64))).await?;
+        self.array().await.map(u128::from_le_bytes)
+    }
+
     async fn index_sections(&mut self, mut progress: impl FnMut(u64)) -> Result<(), FileError> {
         let mut dataset = None;
         for _ in 0..MAX_SECTIONS {

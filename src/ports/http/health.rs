@@ -31,6 +31,11 @@ pub(super) async fn ready(client: &Client) -> Answer {
     })
 }
 
+/// The answer to `/readyz` before the port serves.
+pub(super) fn starting() -> Answer {
+    answer(Err("the node is starting, or restores a backup".to_owned()))
+}
+
 /// Whether the disk of a node hangs. A full one is no reason to send its clients elsewhere.
 async fn disk_hangs(client: &Client, status: &NodeStatus) -> bool {
     status.storage.as_ref().is_some_and(|disk| disk.full)

@@ -120,12 +120,16 @@ impl Listener {
 
     /// Answers from now on. Raises this process's soft limit of open files to the hard limit.
     pub fn serve<R: Rpc>(self, client: &Client<R>) -> Server {
-        self.start(&client.erased())
+        let server = self.serve_health(&client.erased());
+        server.open();
+        server
     }
 
-    fn start(self, client: &Client) -> Server {
+    /// Answers only `/livez`, and fails `/readyz`. Other requests wait for [`Server::open`].
+    #[doc(hidden)]
+    pub fn serve_health(self, client: &Client) -> Server {
         let Self { socket, address, access, certificate } = self;
-        let stop = CancellationToken::new();
+        let (opened, stop) = (CancellationToken::new(), CancellationToken::new());
         let link = link(if certificate.is_some() { "https" } else { "http" }, address, &access.token);
         let site = HttpState {
             client: client.clone(),
@@ -135,6 +139,7 @@ impl Listener {
             prefixes: Arc::new(Semaphore::new(MAX_PREFIX_WATCHES)),
             changes: Arc::new(ChangeFeeds::new(client)),
             lists: ListBudget::of_port(),
+            opened: opened.clone(),
             stop: stop.clone(),
         };
         let mut tasks = JoinSet::new();
@@ -143,7 +148,7 @@ impl Listener {
             feed.await;
         }));
         tasks.spawn(boxed(accept(socket, Arc::new(site))));
-        Server { address, link, stop, tasks }
+        Server { address, link, opened, stop, tasks }
     }
 }
 
@@ -171,11 +176,18 @@ pub struct BindError {
 pub struct Server {
     address: SocketAddr,
     link: Hidden<String>,
+    opened: CancellationToken,
     stop: CancellationToken,
     tasks: JoinSet<()>,
 }
 
 impl Server {
+    /// Answers all requests from now on.
+    #[doc(hidden)]
+    pub fn open(&self) {
+        self.opened.cancel();
+    }
+
     /// Where it listens.
     pub fn address(&self) -> SocketAddr {
         self.address
@@ -209,6 +221,8 @@ struct HttpState {
     changes: Arc<ChangeFeeds>,
     /// For pages, and for the first lists of watches.
     lists: ListBudget,
+    /// Cancelled when the server begins to answer all requests.
+    opened: CancellationToken,
     stop: CancellationToken,
 }
 

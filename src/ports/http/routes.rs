@@ -117,6 +117,13 @@ async fn guarded(
     request: Request<Incoming>,
 ) -> Result<Answer, Problem> {
     let resource = Resource::at(request.uri().path())?;
+    // Before the rights are checked: a restore may bring the ticket.
+    match resource {
+        _ if site.opened.is_cancelled() => {}
+        Some(Resource::Live) => {}
+        Some(Resource::Ready) => return Ok(health::starting()),
+        _ => site.opened.cancelled().await,
+    }
     let bearer = match site.access.check(request.headers(), site.certificate.as_ref()) {
         _ if resource.as_ref().is_some_and(Resource::is_public) => None,
         Ok(()) => None,

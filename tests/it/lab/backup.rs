@@ -93,6 +93,10 @@ fn a_node_that_is_founded_from_a_backup_serves_all_of_it_or_nothing() {
     assert_eq!(lab.cli(0, &["backup", &file]).code, Some(0));
     lab.kill(0);
 
+    let said =
+        lab.try_script(0, r#"head -c 9000 all.rtb >cut.rtb; "$0" up --data-dir restored --restore cut.rtb"#);
+    assert!(said.code == Some(1) && said.err.contains("damaged"), "{said:?}");
+
     let flags = ["--data-dir", &directory, "--restore", &file];
     lab.up(0, &flags);
     lab.says(0, "restoring:");
@@ -109,11 +113,16 @@ fn a_node_that_is_founded_from_a_backup_serves_all_of_it_or_nothing() {
     assert_eq!(lab.cli(0, &["backup", &format!("{file}.other")]).code, Some(0));
     lab.kill(0);
 
-    let said = lab.cli(0, &["up", "--data-dir", &directory, "--restore", &format!("{file}.other")]);
+    for ending in ["", ".other", ".gone"] {
+        lab.up(0, &["--data-dir", &directory, "--restore", &format!("{file}{ending}")]);
+        lab.says(0, "continues with its own data");
+        assert_eq!(lab.get(0, "later"), "stays");
+        lab.kill(0);
+    }
+    lab.up_ready(0, &["--data-dir", &format!("{directory}.other")]);
+    lab.kill(0);
+    let said = lab.cli(0, &["up", "--data-dir", &format!("{directory}.other"), "--restore", &file]);
     assert!(said.code != Some(0) && said.err.contains(&directory), "{said:?}");
-    lab.up(0, &flags);
-    lab.says(0, "has restored that backup before");
-    assert_eq!(lab.get(0, "later"), "stays");
 }
 
 #[test]

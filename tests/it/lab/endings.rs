@@ -352,10 +352,7 @@ fn a_file_keeps_its_mode_hard_links_and_acl_and_inherits_none() {
 #[test]
 fn a_job_with_failed_records_keeps_its_input() {
     let lab = lab();
-    let ways = [
-        ("-i in -o twin", "incomplete-*"),
-        ("-i - -o in <in", "incomplete-*"),
-    ];
+    let ways = [("-i in -o twin", "incomplete-*"), ("-i - -o in <in", "incomplete-*")];
     row(ways, |(files, output)| {
         Cell::new(&lab, files).holds(&format!(
             "seq 3 >in; ln in twin; $RT job run odd --keep-going {files} 2>why || [ $? = 10 ]

@@ -98,19 +98,48 @@ fn a_crash_leads_no_command_into_another_swarm_of_the_same_name() {
 }
 
 #[test]
-fn a_plain_node_beside_a_login_leaves_the_choice_to_the_user() {
+fn a_plain_node_beside_a_login_is_used_while_it_runs_unless_the_user_has_chosen() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.up_small(0, &["--lan", "--no-mdns"]);
     lab.put(0, "whose", "team");
     assert_eq!(lab.cli(1, &["login", lab.cli(0, &["ticket"]).out.trim()]).code, Some(0));
     lab.up_small(1, &[]);
-    let said = lab.cli(1, &["lock", "nightly", "--", "true"]);
-    assert_eq!(said.code, Some(2), "{said:?}");
+    let said = lab.cli(1, &["put", "whose", "test"]);
+    assert_eq!(said.code, Some(0), "{said:?}");
     lab.terminate(1);
     assert_eq!(lab.get(1, "whose"), "team");
     lab.up_small(1, &[]);
     lab.script(1, &advised(&said.err, "login --use"));
-    assert_eq!(lab.get(1, "whose"), "team");
+    let said = lab.cli(1, &["get", "whose"]);
+    assert!(said.out == "team" && said.err.contains("not your node"), "{said:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_script_under_a_lock_reaches_its_own_node_and_its_own_login() {
+    let lab = Lab::with_staging();
+    lab.script(0, r#""$0" ticket --rights write --prefix cron/ --save cron"#);
+    let locked = |script: &str| {
+        lab.try_script(0, &format!(r#""$0" lock cron/it --server @cron -- sh -ec '{script}' "$0""#))
+    };
+    assert_eq!(locked(r#""$0" get whose"#).out, "production", "the node here gives its rights");
+    assert_eq!(locked(r#"mkdir -m 700 own; "$0" put cron/stray 1 --runtime-dir own"#).code, Some(6));
+    assert_eq!(locked(r#""$0" login --use staging >&2; "$0" get whose"#).out, "staging");
+    assert_eq!(locked(r#""$0" get whose"#).out, "production", "the login of another script doesn't count");
+}
+
+#[test]
+#[ignore = "slow"]
+fn each_run_of_a_test_gets_the_usual_ports() {
+    let Some(mut lab) = Lab::machine_without_network() else { return };
+    for directory in ["run1", "run2"] {
+        let directory = lab.file(directory).display().to_string();
+        lab.up_small(0, &["--redis", "--http", "--data-dir", &directory]);
+        assert!(lab.says(0, " listens on ").ends_with(":7400"));
+        let (redis, page) = lab.ports(0);
+        assert_eq!(format!("{redis} {page}"), "6379 http://127.0.0.1:7480/");
+        lab.terminate(0);
+    }
 }
 
 #[test]

@@ -7,11 +7,12 @@ use serde_json::json;
 use crate::commands::Command;
 use crate::commands::access;
 use crate::connect::Target;
+use crate::connect::arrival::stays_at_login;
 use crate::connect::choice::Source;
 use crate::connect::code::{mistyped, redeemed};
-use crate::connect::known::{Known, Swarm};
+use crate::connect::known::{Known, Swarm, marked_id};
 use crate::connect::logins::{Choice, Logins, id, with_members};
-use crate::machine::state;
+use crate::machine::{inherited, state};
 use crate::options::given::given;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
@@ -20,7 +21,7 @@ use roundtable_client::net::{Ticket, canonical};
 use roundtable_client::report::view::plain_address;
 use roundtable_core::access::{MAX_NOTE_BYTES, Rights};
 use roundtable_core::hidden::Hidden;
-use roundtable_node::{Connection, DEFAULT_SWARM, StartError};
+use roundtable_node::{Connection, StartError};
 
 /// Use a swarm elsewhere; list the known swarms, or switch
 #[derive(Debug, Args)]
@@ -72,10 +73,7 @@ fn not_saved(error: impl std::fmt::Display) -> Failure {
 /// Saves a login. Its swarm becomes the current one, unless this machine's node or service has that role.
 fn remember(ticket: &Ticket, target: &Target, output: Output) -> Result<(), Failure> {
     let before = target.known();
-    let stays = before.current().filter(|current| {
-        [DEFAULT_SWARM, &ticket.name].contains(&current.name.as_str())
-            && (current.has_lasting_node() || current.live_service().is_some())
-    });
+    let stays = stays_at_login(&before, &ticket.name);
     let beside = stays.and_then(|swarm| Some((swarm.name.clone(), swarm.id?.to_string())));
     let choice =
         Choice { login: id(ticket), is_chosen: stays.is_none(), beside: beside.into_iter().collect() };
@@ -84,7 +82,9 @@ fn remember(ticket: &Ticket, target: &Target, output: Output) -> Result<(), Fail
     let ours = ticket.swarm.and_then(|id| known.with_id(id)).ok_or_else(|| not_saved("the login is gone"))?;
     let stays = stays.filter(|swarm| swarm.id != ours.id);
     known.save(stays.unwrap_or(ours), before.is_fixed() && stays.is_some()).map_err(not_saved)?;
-    let text = match stays {
+    inherited::note_own_login().map_err(not_saved)?;
+    let known = target.known();
+    let text = match known.in_use().filter(|swarm| swarm.id != ours.id) {
         Some(current) => format!(
             "logged in to the swarm {}, but commands stay with the swarm {} of this machine's node\n{} switches",
             ours.described(),
@@ -103,6 +103,7 @@ fn switch(text: &str, target: &Target, output: Output) -> Result<(), Failure> {
         logins()?.make_current(login, &choice).map_err(not_saved)?;
     }
     target.known().save(&swarm, true).map_err(not_saved)?;
+    inherited::note_own_login().map_err(not_saved)?;
     note_variables(target);
     let id = swarm.id.map(|id| id.to_string()).unwrap_or_default();
     Ok(output.answer(
@@ -128,8 +129,9 @@ fn forget(text: Option<&str>, target: &Target, output: Output) -> Result<(), Fai
 /// The one of these swarms that has this name, or whose id begins so.
 fn named(mut swarms: Vec<Swarm>, text: &str, what: &str) -> Result<Swarm, Failure> {
     let is_name = swarms.iter().any(|swarm| swarm.name == text);
+    let digits = marked_id(text).unwrap_or(text);
     let has_id =
-        |swarm: &Swarm| !text.is_empty() && swarm.id.is_some_and(|id| id.to_string().starts_with(text));
+        |swarm: &Swarm| !text.is_empty() && swarm.id.is_some_and(|id| id.to_string().starts_with(digits));
     swarms.retain(|swarm| if is_name { swarm.name == text } else { has_id(swarm) });
     // Released programs knew only logins here.
     if swarms.iter().any(|swarm| swarm.login.is_some()) {
@@ -163,7 +165,7 @@ fn list(known: &Known, output: Output) -> Result<(), Failure> {
         let of_node = swarm.nodes.first().map(|node| &node.addresses);
         let addresses =
             swarm.login.as_ref().map(|login| &login.addresses).or(of_node).cloned().unwrap_or_default();
-        let is_current = known.current() == Some(swarm);
+        let is_current = known.in_use() == Some(swarm);
         let ways = [
             (!swarm.nodes.is_empty(), "running"),
             (swarm.nodes.is_empty() && (swarm.login.is_none() || !swarm.directories.is_empty()), "stopped"),

@@ -70,11 +70,17 @@ impl Restore {
         File::open(&self.file).await.map_err(unreadable)
     }
 
-    /// Verifies the file, and returns the id of its backup.
-    pub(crate) async fn identify(&self) -> Result<u128, Failure> {
+    /// The id of the backup, unless the file is damaged. Reads only its two ends.
+    pub(crate) async fn claimed_id(&self) -> Result<u128, Failure> {
         let mut file = self.open().await?;
-        let id = async { BackupReader::begin(&mut file).await?.identify(|_| {}).await };
+        let id = async { BackupReader::begin(&mut file).await?.claimed_id().await };
         Ok(id.await.map_err(RestoreError::from)?)
+    }
+
+    pub(crate) async fn verify(&self) -> Result<(), Failure> {
+        let mut file = self.open().await?;
+        let checksum = async { BackupReader::begin(&mut file).await?.verify(|_| {}).await };
+        Ok(checksum.await.map(drop).map_err(RestoreError::from)?)
     }
 
     pub(crate) async fn restore(&self, mut file: File, client: &Client) -> Result<Restored, Failure> {

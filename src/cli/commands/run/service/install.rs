@@ -10,6 +10,7 @@ use clap::Args;
 
 use super::{NodeService, options};
 use crate::commands::run::up::Up;
+use crate::commands::run::up::plan::{Facts, StartPlan, Starter};
 use crate::connect::arrival::{Start, arrive};
 use crate::connect::code::has_code;
 use crate::connect::known::Swarm;
@@ -56,6 +57,8 @@ struct Plan {
     record: Record,
     /// The service has no node to continue: it is new, or is to forget its swarm.
     begins: bool,
+    /// With `--new`.
+    is_new: bool,
 }
 
 impl Install {
@@ -78,7 +81,7 @@ impl Install {
             unit::text(&program, record, &service.directory, service.manager.is_of_machine).map_err(refusal)
         };
         // Find what a unit can't hold before a code is used up.
-        text(&Record { options: words(&plan.up, plan.up.data_dir.as_deref())?, ..Record::default() })?;
+        text(&Record { options: words_as_asked(&plan.up)?, ..Record::default() })?;
         plan.up.check_owner()?;
         let at = |error| refusal(format!("{}: {error}", service.directory.display()));
         private::make_directory(&service.directory).map_err(at)?;
@@ -136,17 +139,18 @@ impl Install {
 
     /// Combines the typed options with the saved ones, and changes nothing.
     fn plan(self, old: Option<&Record>, target: &Target) -> Result<Plan, Failure> {
-        let Self { up: mut typed, unset } = self;
-        typed.join = given(&typed.join)?;
+        let Self { up: typed, unset } = self;
+        let facts = Facts { join: given(&typed.join)?, secret: secret(target)?, ..Facts::default() };
+        let asked = StartPlan::as_asked(&typed, &facts)?;
         let begins = old.is_none_or(|old| {
-            typed.new || (!typed.join.is_empty() && (old.swarm.is_none() || old.end == Some(End::Left)))
+            typed.new || (!asked.join.is_empty() && (old.swarm.is_none() || old.end == Some(End::Left)))
         });
         let old = old.cloned().unwrap_or_default();
         let is_ticket = |Hidden(text): &Hidden<String>| Ticket::looks_like(text);
-        let brings_ticket = has_code(&typed.join) || typed.join.iter().any(is_ticket);
-        let brings_secret = secret(target)?.is_some();
+        let brings_ticket = has_code(&asked.join) || asked.join.iter().any(is_ticket);
+        let brings_secret = facts.secret.is_some();
 
-        let mut line = words(&typed, typed.data_dir.as_deref())?;
+        let mut line = words_as_asked(&typed)?;
         // The user may have given an id, or nothing. A service that is in its swarm needs no new word for it.
         line.retain(|word| options::name(word) != "swarm");
         if target.swarm != DEFAULT_SWARM && begins {
@@ -162,7 +166,7 @@ impl Install {
         kept.retain(|word| match options::name(word) {
             // A ticket has the secret, so new addresses don't replace it.
             "join" if word.starts_with("--join=@") => !typed.new && !brings_ticket,
-            "join" => !typed.new && typed.join.is_empty(),
+            "join" => !typed.new && asked.join.is_empty(),
             "data-dir" => !(begins && has_default_directory),
             _ => true,
         });
@@ -181,15 +185,14 @@ impl Install {
         } else {
             old.surroundings.clone()
         };
-        let join = typed.join.iter().map(|Hidden(text)| format!("--join={text}"));
-        let (mut up, mut merged) = Up::of_line(kept.into_iter().chain(line).chain(join)).map_err(usage)?;
-        (up.new, up.only_joins) = (typed.new, record.swarm.is_some());
+        let join = asked.join.iter().map(|Hidden(text)| format!("--join={text}"));
+        let (up, mut merged) = Up::of_line(kept.into_iter().chain(line).chain(join)).map_err(usage)?;
         merged.secret_file = merged.secret_file.or(target.secret_file.clone());
-        let mut plan = Plan { up, target: merged, record, begins };
+        let mut plan = Plan { up, target: merged, record, begins, is_new: typed.new };
         if begins {
             plan.check_beginning(&old)?;
         } else {
-            plan.check_amendment(&typed, target)?;
+            plan.check_amendment(&asked)?;
         }
         Ok(plan)
     }
@@ -205,7 +208,7 @@ impl Plan {
             ));
         }
         match &self.up.data_dir {
-            Some(path) if self.up.new && KeptNode::read(path).is_ok_and(|node| node.swarm.is_some()) => {
+            Some(path) if self.is_new && KeptNode::read(path).is_ok_and(|node| node.swarm.is_some()) => {
                 Err(refusal(format!(
                     "{} has data: move that directory away, or add `--unset data-dir`",
                     path.display()
@@ -216,7 +219,7 @@ impl Plan {
     }
 
     /// Checks that the service goes on as the same node, in the same swarm.
-    fn check_amendment(&mut self, typed: &Up, target: &Target) -> Result<(), Failure> {
+    fn check_amendment(&mut self, asked: &StartPlan) -> Result<(), Failure> {
         let (record, directory) = (&mut self.record, &self.up.data_dir);
         let moves = record.directory != *directory || (directory.is_none() && !self.up.in_memory);
         if let Some(why) = record.obstacle().filter(|_| !moves || record.end.is_some()) {
@@ -230,7 +233,7 @@ impl Plan {
                  --data-dir; to begin with nothing, run `roundtable service remove` first",
             ));
         }
-        if has_code(&typed.join) || typed.leads_away_from(record, target)? {
+        if has_code(&asked.join) || asked.leads_away_from(record) {
             return Err(refusal(format!(
                 "the service is in the swarm {swarm} already; for another swarm, run `roundtable leave` or \
                  `roundtable stop`, then add --new"
@@ -242,14 +245,15 @@ impl Plan {
     /// Redeems a code, chooses the directory, and completes the record. Tickets and the secret go into private files in
     /// `directory`, because all users can read a unit.
     async fn settle(self, directory: &Path, output: Output) -> Result<Record, Failure> {
-        let Self { mut up, target, mut record, begins } = self;
+        let Self { up, target, mut record, begins, is_new } = self;
         if begins {
             up.check_for_service(&target).await?;
         }
-        up.settle_for_service(&target, output).await?;
+        let starter = Starter::Install { is_new, has_swarm: record.swarm.is_some() };
+        let start = up.plan_for_service(starter, &target, output).await?;
         if record.swarm.is_none() {
-            record.directory = up.reserve_directory(&target)?;
-            record.name.clone_from(up.tickets()?.first().map_or(&target.swarm, |ticket| &ticket.name));
+            record.directory = up.reserve_directory(&start, &target)?;
+            start.swarm_name().clone_into(&mut record.name);
             record.learn_from_directory();
         }
         let saved = |name: &str, text: &Hidden<String>| {
@@ -257,8 +261,8 @@ impl Plan {
             write_private(&path, text).map_err(|error| refusal(format!("{}: {error}", path.display())))?;
             Ok::<PathBuf, Failure>(path)
         };
-        record.options.extend(words(&up, record.directory.as_deref())?);
-        for (number, text) in (1..).zip(&up.join) {
+        record.options.extend(words(&up, &start, record.directory.as_deref())?);
+        for (number, text) in (1..).zip(&start.join) {
             record.options.push(if Ticket::looks_like(&text.0) {
                 format!("--join=@{}", saved(&format!("ticket-{number}"), text)?.display())
             } else {
@@ -305,9 +309,15 @@ async fn undo(service: &NodeService, why: &str, old: Option<(Record, String)>) -
     .partly()
 }
 
+/// The options as text, before any code is redeemed.
+fn words_as_asked(up: &Up) -> Result<Vec<String>, Failure> {
+    words(up, &StartPlan::as_asked(up, &Facts::default())?, up.data_dir.as_deref())
+}
+
 /// The options of a node as text.
-fn words(up: &Up, data_dir: Option<&Path>) -> Result<Vec<String>, Failure> {
-    let words = up.line(data_dir).map_err(refusal)?.into_iter().skip(1).map(std::ffi::OsString::into_string);
+fn words(up: &Up, plan: &StartPlan, data_dir: Option<&Path>) -> Result<Vec<String>, Failure> {
+    let words =
+        up.line(plan, data_dir).map_err(refusal)?.into_iter().skip(1).map(std::ffi::OsString::into_string);
     words
         .collect::<Result<_, _>>()
         .map_err(|word| refusal(format!("a unit holds only UTF-8: {}", word.display())))

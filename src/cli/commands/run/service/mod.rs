@@ -13,9 +13,9 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::commands::Command;
+use crate::commands::run::up::plan::{MeantSwarm, Purpose};
 use crate::connect::Target;
-use crate::connect::choice::Source;
-use crate::connect::known::{Known, Swarm};
+use crate::connect::known::Swarm;
 use crate::machine::place::{Place, Protocol};
 use crate::machine::service::{self, End, Record, unit};
 use crate::output::event::EventJson;
@@ -81,7 +81,8 @@ impl Command for Service {
         let manager = Manager::of_this_user();
         let installs = matches!(self.action, Action::Install(_));
         let known = target.known();
-        let swarm = meant(&known, target, installs);
+        let purpose = if installs { Purpose::Install } else { Purpose::Control };
+        let swarm = MeantSwarm::of(&known, target.given_swarm(), purpose)?.swarm;
         target.adopt_swarm(&swarm, &known);
         let target = &Target { swarm: swarm.name.clone(), ..target.clone() };
         if installs {
@@ -97,18 +98,6 @@ impl Command for Service {
             Action::Remove => service.remove(output),
         }
     }
-}
-
-/// The swarm whose service a command means. Without `--swarm`, `install` begins one for `default` as `up` does, unless the
-/// user has chosen another swarm that has a service.
-fn meant(known: &Known, target: &Target, installs: bool) -> Swarm {
-    let is_meant = |swarm: &&Swarm| match (installs, swarm.service.is_some()) {
-        (true, has_service) => known.is_fixed() && has_service,
-        (false, has_service) => known.is_fixed() || has_service,
-    };
-    let current = known.current().filter(|swarm| target.sources.swarm == Source::Unset && is_meant(swarm));
-    let named = known.called(&target.swarm).into_iter().min_by_key(|swarm| swarm.service.is_none());
-    current.or(named).cloned().unwrap_or_else(|| Swarm::named(&target.swarm))
 }
 
 /// Gets the manager ready to run a service from the boot on.
@@ -271,6 +260,13 @@ impl NodeService {
         if !self.is_installed()? {
             return Err(self.not_installed());
         }
+        let continues =
+            self.record().ok().flatten().is_none_or(|it| it.end.is_none() && it.directory.is_some());
+        let data = if continues {
+            "; its data stays: `roundtable up` continues with it, with --data-dir if you gave one"
+        } else {
+            ""
+        };
         let stopped = self.manager.control(&["disable", "--now", &self.name]);
         stopped.map_err(|why| Failure::other(format!("not removed: {why}")))?;
         // systemd would go on listing a unit that has failed. For other units, this may fail.
@@ -292,13 +288,7 @@ impl NodeService {
             "\nlingering stays on for your other services; `loginctl disable-linger` ends it"
         };
         Ok(output.answer(
-            || {
-                format!(
-                    "stopped the node and removed {}; its data stays: `roundtable up` continues with it, with --data-dir \
-                     if you gave one{lingers}",
-                    self.unit.display()
-                )
-            },
+            || format!("stopped the node and removed {}{data}{lingers}", self.unit.display()),
             || EventJson::Uninstalled { unit: &self.unit }.json(),
         )?)
     }

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::{Up, notify};
+use super::notify;
+use super::plan::Starter;
 use crate::connect::Target;
 use crate::machine::service::{End, Record, VARIABLE};
 use crate::output::exit::{Code, Failure};
@@ -16,7 +17,7 @@ use crate::output::render::note;
 use roundtable_client::connection::rendezvous::{Registered, Rendezvous};
 use roundtable_client::net::Ticket;
 use roundtable_core::hidden::Hidden;
-use roundtable_node::{Node, NodeEvent, Reach, machine_id};
+use roundtable_node::{Node, NodeEvent, machine_id};
 
 /// Pause between two looks at the disk, or at the node's registration.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -68,19 +69,10 @@ impl OwnService {
         Some(Self { directory: record.saved_in.clone().filter(|_| is_lent)?, record })
     }
 
-    /// Keeps the node from creating a swarm, if it has had one.
-    pub(super) fn restrict(&self, up: &mut Up) {
-        let record = &self.record;
-        // A swarm in memory ends with its nodes. `--expect`, or a swarm of one machine, can tell that none is left.
-        let may_replace =
-            record.directory.is_none() && (up.expect.is_some() || record.reach == Reach::ThisMachine);
-        let Some(swarm) = record.swarm.filter(|_| !may_replace) else { return };
-        up.only_joins = true;
-        if record.swarm_on_disk().is_none() {
-            note(&format!(
-                "waiting for a member of the swarm {swarm}; if none is left, {}",
-                record.how_to_begin("")
-            ));
+    pub(super) fn starter(&self) -> Starter {
+        Starter::Service {
+            record: Box::new(self.record.clone()),
+            has_data: self.record.swarm_on_disk().is_some(),
         }
     }
 

@@ -14,7 +14,9 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::AsyncReadExt as _;
 
-use super::{OtherSwarms, Up};
+use super::Up;
+use super::nearby::OtherSwarms;
+use super::plan::{MeantSwarm, Starter};
 use crate::connect::{SECRET_VARIABLE, Target, secret};
 use crate::machine::signals::Signals;
 use crate::machine::state;
@@ -37,24 +39,27 @@ const MAX_REPORT_BYTES: usize = 128;
 /// The most nodes of a user in the background.
 const MAX_LOGS: u32 = 1000;
 
-pub(crate) async fn start(mut up: Up, target: &Target, output: Output) -> Result<(), Failure> {
+pub(crate) async fn start(
+    up: &Up,
+    meant: MeantSwarm,
+    target: &Target,
+    output: Output,
+) -> Result<(), Failure> {
     let failure = |error: io::Error| Failure::other(format!("not started: {error}"));
     let (log, path) = open_log().map_err(failure)?;
     let mut lines = BufReader::new(File::open(&path).map_err(failure)?);
     lines.seek(SeekFrom::End(0))?;
-    drop(up.open_ports().await?);
-    up.redeem(target).await?;
-    // The node's process comes to the same result, and reports it.
-    up.fit_in(target).await?;
-    up.settle(target, &mut OtherSwarms::default(), output).await?;
-    let join: Vec<&str> = up.join.iter().map(|Hidden(text)| text.as_str()).collect();
+    drop(up.open_ports(None, target).await?);
+    // The node's process comes to the same plan, and reports it.
+    let plan = up.plan(Starter::User, meant, &mut OtherSwarms::default(), target, output).await?;
+    let join: Vec<&str> = plan.join.iter().map(|Hidden(text)| text.as_str()).collect();
     let (ours, theirs) = UnixStream::pair()?;
     ours.set_nonblocking(true)?;
     let (mut ours, mut signals) = (tokio::net::UnixStream::from_std(ours)?, Signals::new()?);
     // Other users could read a ticket among the arguments. The secret's file may be a pipe, which is empty now.
     let mut node = Command::new(std::env::current_exe().map_err(failure)?)
-        .args(up.line(up.data_dir.as_deref())?)
-        .args(up.new.then_some("--new"))
+        .args(up.line(&plan, plan.data_dir.as_deref())?)
+        .args(plan.new.then_some("--new"))
         .envs([("ROUNDTABLE_JOIN", join.join(",").as_str()), (VARIABLE, "1")])
         .envs(secret(target)?.map(|secret| (SECRET_VARIABLE, secret.to_text())))
         .env_remove("ROUNDTABLE_SECRET_FILE")
@@ -84,7 +89,7 @@ pub(crate) async fn start(mut up: Up, target: &Target, output: Output) -> Result
             format!("not started: the node has ended ({status}); its log is {}", path.display()),
         ));
     }
-    let mut end = if up.in_memory && up.data_dir.is_none() { "leave" } else { "stop" }.to_owned();
+    let mut end = if plan.in_memory && plan.data_dir.is_none() { "leave" } else { "stop" }.to_owned();
     let known = target.known();
     if let Some(id) = ready
         && let Some(swarm) = known.swarms.iter().find(|swarm| swarm.node_ids().contains(&id))

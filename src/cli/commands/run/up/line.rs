@@ -10,6 +10,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
 
 use super::Up;
+use super::plan::StartPlan;
 use crate::commands::Command as _;
 use crate::connect::{Global, Target};
 use roundtable_core::hidden::Hidden;
@@ -124,8 +125,8 @@ impl Up {
         Ok((up, Target::of(&matches).map_err(text)?))
     }
 
-    /// The arguments of `up` for this node once it is [settled](Up::settle), without `--join`, `--new` and the secret.
-    pub(crate) fn line(&self, data_dir: Option<&Path>) -> io::Result<Vec<OsString>> {
+    /// The arguments of `up` for the node of a plan, without `--join`, `--new` and the secret.
+    pub(crate) fn line(&self, plan: &StartPlan, data_dir: Option<&Path>) -> io::Result<Vec<OsString>> {
         let mut line = vec![OsString::from("up")];
         let definition = Self::definition();
         let options = definition.get_arguments();
@@ -133,14 +134,10 @@ impl Up {
             line.extend(self.given.words(option)?);
         }
         // A variable may be overridden where a typed option is refused.
-        let in_memory = self.in_memory && data_dir.is_none();
-        let flags = [
-            ("--lan", self.lan && self.listen.is_empty()),
-            ("--open", self.open),
-            ("--in-memory", in_memory),
-        ];
+        let in_memory = plan.in_memory && data_dir.is_none();
+        let flags = [("--lan", plan.lan), ("--open", plan.open), ("--in-memory", in_memory)];
         line.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.into()));
-        line.extend(self.port.filter(|_| self.listen.is_empty()).map(|port| word("port", port.to_string())));
+        line.extend(self.port.filter(|_| plan.listen.is_empty()).map(|port| word("port", port.to_string())));
         line.extend(data_dir.map(std::path::absolute).transpose()?.map(|path| word("data-dir", path)));
         Ok(line)
     }
@@ -150,11 +147,14 @@ impl Up {
 mod tests {
     use super::*;
     use crate::commands::parsed;
+    use crate::commands::run::up::plan::Facts;
 
     #[test]
     fn the_line_has_all_options_but_those_that_work_once() {
         let typed = "--join 4-violin-harbor --new --lan --no-mdns --redis --announce a,b --secret-file s --tls-key key --port 1";
-        let line = parsed::<Up>(typed).unwrap().line(Some(Path::new("/d"))).unwrap();
+        let up = parsed::<Up>(typed).unwrap();
+        let plan = StartPlan::as_asked(&up, &Facts::default()).unwrap();
+        let line = up.line(&plan, Some(Path::new("/d"))).unwrap();
         let key = std::env::current_dir().unwrap().join("key");
         let expected = format!(
             "up --no-mdns --announce=a --announce=b --redis=127.0.0.1 --tls-key={} --lan --port=1 --data-dir=/d",

@@ -1,11 +1,15 @@
-//! A node keeps its place from one start to the next: its weight, its zone and its ports.
+//! A node keeps its settings from one start to the next: its weight, its zone and its ports.
 
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use super::{Up, start_in};
+use super::Up;
+use super::as_service::OwnService;
+use super::start::{NodeRun, start_in};
+use crate::connect::{Client, Target};
 use crate::machine::directories;
-use crate::machine::place::{KeptPorts, Place, Protocol};
+use crate::machine::place::{Place, Protocol};
+use crate::machine::ports::{KeptPorts, PortChoice};
 use crate::output::exit::Failure;
 use crate::output::render::note;
 use roundtable_client::net::DEFAULT_PORT;
@@ -13,118 +17,142 @@ use roundtable_node::{KeptNode, Node, NodeBuilder, Reach, StartError};
 use roundtable_ports::tls::Certificate;
 use roundtable_ports::{http, redis};
 
-/// Ports for clients that a node tries, from the usual one on.
-const PORTS_TO_TRY: usize = 100;
-
-/// The ports for Redis and HTTP clients, before they serve.
+/// The ports for Redis and HTTP clients, before it is certain which node gets them.
 pub(super) struct Ports {
+    redis: Option<redis::Listener>,
+    http: Option<http::Listener>,
+    tls: Option<Certificate>,
+    /// The ports that were to be tried, for Redis and for HTTP.
+    orders: [Vec<u16>; 2],
+}
+
+/// The ports of a node that has started. So far, they answer only health checks.
+pub(super) struct SettledPorts {
+    pub(super) client: Client,
     pub(super) redis: Option<redis::Listener>,
-    pub(super) http: Option<http::Listener>,
-    pub(super) tls: Option<Certificate>,
+    pub(super) http: Option<http::Server>,
+    pub(super) has_tls: bool,
+}
+
+/// What decides a node's share of the data.
+#[derive(Debug, Clone)]
+pub(super) struct Share {
+    pub(super) weight: Option<u32>,
+    pub(super) zone: Option<String>,
+}
+
+impl Share {
+    fn given_to(&self, node: NodeBuilder) -> NodeBuilder {
+        self.zone.iter().fold(self.weight.into_iter().fold(node, NodeBuilder::weight), NodeBuilder::zone)
+    }
+}
+
+/// A node that has started.
+pub(super) struct Started {
+    pub(super) node: Node,
+    pub(super) share: Share,
+    /// The directory with its settings, and those of its last start.
+    pub(super) home: Option<PathBuf>,
+    pub(super) last: Place,
+    pub(super) others: KeptPorts,
+}
+
+/// The directory with a node's settings, and those. A new node in an empty one has none yet.
+fn settings<'a>(directory: Option<&'a Path>, service: Option<&'a OwnService>) -> (Option<&'a Path>, Place) {
+    let home = directory.or(service.map(|service| service.directory.as_path()));
+    let has_node = |home: &&Path| KeptNode::read(home).is_ok_and(|node| node.swarm.is_some());
+    (home, home.filter(|home| service.is_some() || has_node(home)).map(Place::read).unwrap_or_default())
+}
+
+/// The choices of the ports for Redis and for HTTP.
+fn choices(others: &KeptPorts, last: &Place) -> [PortChoice; 2] {
+    [(Protocol::Redis, redis::DEFAULT_PORT), (Protocol::Http, http::DEFAULT_PORT)]
+        .map(|(protocol, usual)| others.choice(usual, last.chosen.get(&protocol).copied(), last))
 }
 
 impl Up {
-    /// The directory with the node's place, as far as the options say.
-    pub(super) fn home(&self) -> Option<&Path> {
-        self.data_dir.as_deref().or(self.service.as_ref().map(|service| service.directory.as_path()))
-    }
-
-    /// The place in a directory. A new node in an empty one has none yet.
-    fn place_in(&self, home: Option<&Path>) -> Place {
-        let has_node = |home: &&Path| KeptNode::read(home).is_ok_and(|node| node.swarm.is_some());
-        home.filter(|home| self.service.is_some() || has_node(home)).map(Place::read).unwrap_or_default()
-    }
-
     /// Opens the ports for clients, as far as the options say which node this is.
-    pub(super) async fn open_ports(&self) -> Result<Ports, Failure> {
+    pub(super) async fn open_ports(
+        &self,
+        service: Option<&OwnService>,
+        target: &Target,
+    ) -> Result<Ports, Failure> {
         let tls = self.tls.certificate(self.redis.is_wanted() || self.http.is_wanted())?;
-        self.open_ports_of(self.home(), &self.place_in(self.home()), tls).await
+        let (home, last) = settings(self.data_dir.as_deref(), service);
+        self.listen_at(choices(&KeptPorts::read(home, &target.swarm), &last).map(|it| it.order), tls).await
     }
 
-    /// Opens the ports again if the node has turned out to have a directory, and with it ports of its own.
-    pub(super) async fn move_ports(
+    async fn listen_at(&self, orders: [Vec<u16>; 2], tls: Option<Certificate>) -> Result<Ports, Failure> {
+        let redis = self.redis.listen(tls.clone(), &orders[0]).await?;
+        let http = self.http.listen(tls.clone(), &orders[1]).await?;
+        Ok(Ports { redis, http, tls, orders })
+    }
+}
+
+impl NodeRun<'_> {
+    /// Opens the ports again if the node's directory or swarm calls for others.
+    pub(super) async fn settle_ports(
         &self,
-        ports: Ports,
-        home: &Path,
-        place: &Place,
-    ) -> Result<Ports, Failure> {
-        if !self.redis.chooses_port() && !self.http.chooses_port() {
-            return Ok(ports);
+        mut ports: Ports,
+        started: &Started,
+    ) -> Result<SettledPorts, Failure> {
+        let orders = choices(&started.others, &started.last).map(|it| it.order);
+        if orders != ports.orders && (self.up.redis.chooses_port() || self.up.http.chooses_port()) {
+            let tls = ports.tls.clone();
+            drop(ports);
+            ports = self.up.listen_at(orders, tls).await?;
         }
-        let tls = ports.tls.clone();
-        drop(ports);
-        self.open_ports_of(Some(home), place, tls).await
+        let client = self.up.cache.client(&started.node.client()).erased();
+        let http = ports.http.map(|listener| listener.serve_health(&client));
+        Ok(SettledPorts { client, redis: ports.redis, http, has_tls: ports.tls.is_some() })
     }
 
-    async fn open_ports_of(
-        &self,
-        home: Option<&Path>,
-        place: &Place,
-        tls: Option<Certificate>,
-    ) -> Result<Ports, Failure> {
-        let others = KeptPorts::beside(home);
-        let ports = |protocol, usual: u16| -> Vec<u16> {
-            let free = (usual..=u16::MAX).filter(|port| others.keeper(*port).is_none()).take(PORTS_TO_TRY);
-            place.chosen.get(&protocol).copied().into_iter().chain(free).collect()
-        };
-        Ok(Ports {
-            redis: self.redis.listen(tls.clone(), &ports(Protocol::Redis, redis::DEFAULT_PORT)).await?,
-            http: self.http.listen(tls.clone(), &ports(Protocol::Http, http::DEFAULT_PORT)).await?,
-            tls,
-        })
-    }
-
-    /// Starts the node in its place, and returns that too. Without a `directory`, it runs in memory.
+    /// Starts the node with its saved settings. Without a `directory`, it runs in memory.
     pub(super) async fn start_at(
-        &mut self,
-        node: NodeBuilder,
+        &self,
+        builder: NodeBuilder,
         directory: Option<&Path>,
-        reach: Option<&Reach>,
-    ) -> Result<(Node, Place), StartError> {
-        let home = directory.or(self.home());
-        let place = self.place_in(home);
-        let reach = reach.cloned().or_else(|| KeptNode::last_reach(home?)).unwrap_or_default();
-        let of_others = KeptPorts::beside(home).of_nodes(reach != Reach::ThisMachine);
-        let passes_usual =
-            reach == Reach::Lan && self.port.or(place.port).is_none() && of_others.contains(&DEFAULT_PORT);
-        let node = node.kept_ports(place.port, of_others);
+        mut share: Share,
+    ) -> Result<Started, StartError> {
+        let (home, last) = settings(directory, self.service.as_ref());
+        let reach = self.plan.reach.clone().or_else(|| KeptNode::last_reach(home?)).unwrap_or_default();
+        let others = KeptPorts::read(home, self.plan.swarm_name()).for_node(reach != Reach::ThisMachine);
+        let best = others.choice(DEFAULT_PORT, last.port, &last).order.first().copied();
+        let builder = builder.kept_ports(last.port.and(best), others.of_nodes());
         // A service has all its options in its unit.
-        let is_bare = self.given.is_bare() && self.service.is_none();
-        let started = match directory {
-            None => node.start().await?,
-            Some(directory) if is_bare && !place.options().is_empty() => {
-                let kept = place.weight.into_iter().fold(node.clone(), NodeBuilder::weight);
-                match start_in(place.zone.iter().fold(kept, NodeBuilder::zone), directory).await {
+        let is_bare = self.up.given.is_bare() && self.service.is_none();
+        let node = match directory {
+            None => share.given_to(builder).start().await?,
+            Some(directory) if is_bare && !last.options().is_empty() => {
+                let kept = Share { weight: last.weight, zone: last.zone.clone() };
+                match start_in(kept.given_to(builder.clone()), directory).await {
                     // A full disk has kept the node from saving its last weight.
-                    Err(StartError::HoldsData) => start_in(node, directory).await?,
-                    started => {
-                        let started = started?;
-                        note(&format!("the node continues with{}, as at its last start", place.options()));
-                        (self.weight, self.zone) =
-                            (place.weight, place.zone.clone().and_then(|it| it.try_into().ok()));
-                        started
+                    Err(StartError::HoldsData) => start_in(builder, directory).await?,
+                    Err(error) => return Err(error),
+                    Ok(node) => {
+                        note(&format!("the node continues with{}, as at its last start", last.options()));
+                        share = kept;
+                        node
                     }
                 }
             }
-            Some(directory) => start_in(node, directory).await?,
+            Some(directory) => start_in(share.given_to(builder), directory).await?,
         };
-        if passes_usual {
+        if reach == Reach::Lan
+            && self.up.port.or(last.port).is_none()
+            && others.keeper(DEFAULT_PORT).is_some()
+        {
             note(&format!(
-                "another of your nodes keeps port {DEFAULT_PORT}; a firewall must also admit that of this node"
+                "another of your nodes keeps port {DEFAULT_PORT}. A firewall must also admit that of this node."
             ));
         }
-        Ok((started, place))
+        Ok(Started { node, share, home: home.map(Path::to_owned), last, others })
     }
 
-    /// Saves the place of a node that has started. `last` is the place that it had.
-    pub(super) fn keep_place(
-        &self,
-        node: &Node,
-        home: Option<&Path>,
-        last: Place,
-        serves: [Option<SocketAddr>; 2],
-    ) {
-        if last.weight == Some(0) && self.weight != Some(0) {
+    /// Saves the settings of a node that answers Redis and HTTP clients at these addresses.
+    pub(super) fn keep_place(&self, started: &Started, serves: [Option<SocketAddr>; 2]) {
+        let (Started { node, share, last, others, .. }, home) = (started, started.home.as_deref());
+        if last.weight == Some(0) && share.weight != Some(0) {
             note(&format!(
                 "WARNING: this node had the weight 0, and now takes data and votes, so the swarm may need it; to undo \
                  that, run `roundtable leave {}`, and join again with --weight 0",
@@ -132,33 +160,36 @@ impl Up {
             ));
         }
         let port = node.addresses().iter().find_map(|address| address.rsplit_once("/tcp/")?.1.parse().ok());
-        let port = home.and_then(KeptNode::last_port).or(port.filter(|_| self.announce.is_empty()));
-        let zone = self.zone.as_ref().map(ToString::to_string);
-        let mut place = Place { weight: self.weight, zone, port, chosen: last.chosen, ..Place::default() };
+        let port = home.and_then(KeptNode::last_port).or(port.filter(|_| self.up.announce.is_empty()));
+        let Share { weight, zone } = share.clone();
+        let mut place = Place { weight, zone, port, chosen: last.chosen.clone(), ..Place::default() };
+        let of_nodes = others.choice(DEFAULT_PORT, last.port, last);
+        place.borrowed.extend(port.filter(|port| self.up.port.is_none() && of_nodes.is_borrowed(*port)));
         let kinds = [
-            (Protocol::Redis, "--redis", redis::DEFAULT_PORT, self.redis.chooses_port()),
-            (Protocol::Http, "--http", http::DEFAULT_PORT, self.http.chooses_port()),
+            (Protocol::Redis, "--redis", redis::DEFAULT_PORT, self.up.redis.chooses_port()),
+            (Protocol::Http, "--http", http::DEFAULT_PORT, self.up.http.chooses_port()),
         ];
-        for ((protocol, option, usual, is_chosen), address) in kinds.into_iter().zip(serves) {
-            let Some(address) = address else { continue };
-            place.serves.insert(protocol, address);
-            match place.chosen.get(&protocol) {
-                _ if !is_chosen => {}
-                Some(kept) if *kept == address.port() => {}
-                Some(kept) => note(&format!(
-                    "WARNING: another program has port {kept}, which this node had for {option}: its clients reach that \
-                     program; end it, and start this node again"
+        for ((kind, address), choice) in kinds.into_iter().zip(serves).zip(choices(others, last)) {
+            let (protocol, option, usual, is_chosen) = kind;
+            place.serves.extend(address.map(|address| (protocol, address)));
+            match (address.filter(|_| is_chosen).map(|it| it.port()), choice.own) {
+                (None, _) => {}
+                (Some(port), Some(own)) if port != own && !others.is_of_same_swarm(own) => note(&format!(
+                    "WARNING: another program has port {own}, which this node had for {option}, so its clients reach that \
+                     program. End it, and start this node again."
                 )),
-                None => {
-                    place.chosen.insert(protocol, address.port());
-                    if let Some(keeper) = KeptPorts::beside(home).keeper(usual) {
+                (Some(port), _) => {
+                    if place.chosen.insert(protocol, port).is_none()
+                        && let Some(keeper) = others.keeper(usual)
+                    {
+                        let keeper = keeper.display();
                         note(&format!(
-                            "the node in {} keeps port {usual}; {option} {usual} takes it",
-                            keeper.display()
+                            "the node in {keeper} keeps port {usual}. To take it, give {option} {usual}."
                         ));
                     }
                 }
             }
+            place.borrowed.extend(place.chosen.get(&protocol).filter(|port| choice.is_borrowed(**port)));
         }
         let Some(home) = home else { return };
         if place != Place::read(home)
@@ -168,7 +199,7 @@ impl Up {
         }
         // A service has its directory in its record.
         if let Some(Err(error)) =
-            self.data_dir.as_deref().filter(|_| self.service.is_none()).map(directories::remember)
+            self.plan.data_dir.as_deref().filter(|_| self.service.is_none()).map(directories::remember)
         {
             roundtable_core::log::debug!(%error, "commands will know the node's swarm only while it runs");
         }

@@ -6,6 +6,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::Up;
+use super::plan::StartPlan;
 use crate::commands::operate::restore::Restore;
 use crate::connect::Target;
 use crate::machine::signals::Signals;
@@ -25,34 +26,42 @@ pub(super) struct FromBackup {
     /// With --restore: make the backup's tickets valid again, even those that were revoked after it, and list them
     #[arg(long, requires = "restore", env = "ROUNDTABLE_TICKETS", hide_env_values = true)]
     tickets: bool,
-    /// The id of the backup, once the file is verified.
-    #[arg(skip)]
-    pub(super) id: Option<u128>,
-}
-
-impl FromBackup {
-    fn command(&self) -> Option<Restore> {
-        self.restore.clone().map(|file| Restore::new(file, self.tickets))
-    }
 }
 
 impl Up {
-    /// Verifies the backup, if there is one, before anything is created.
-    pub(super) async fn check_backup(&mut self, target: &Target) -> Result<(), Failure> {
-        let Some(restore) = self.backup.command() else { return Ok(()) };
+    /// Refuses a backup for a node that can't found a swarm.
+    pub(super) fn check_backup(&self, asked: &StartPlan, target: &Target) -> Result<(), Failure> {
+        if self.backup.restore.is_none() {
+            return Ok(());
+        }
         let refused = |why: &str| Err(Failure::new(Code::Usage, format!("not restored: {why}")));
         if !self.join.is_empty() || self.expect.is_some() || self.weight == Some(0) {
             return refused(
                 "--restore founds a swarm: leave --join, --expect and --weight 0 out, and let the other nodes join this one",
             );
         }
-        if !running_here(target.runtime_dir.as_deref(), &target.swarm).is_empty() && self.is_new(target)? {
+        if !running_here(target.runtime_dir.as_deref(), &target.swarm).is_empty() && asked.is_new(target)? {
             return refused(
                 "a node of this swarm runs on this machine; stop it first, or give --swarm with another name",
             );
         }
-        self.backup.id = Some(restore.identify().await?);
         Ok(())
+    }
+}
+
+impl FromBackup {
+    fn command(&self) -> Option<Restore> {
+        self.restore.clone().map(|file| Restore::new(file, self.tickets))
+    }
+
+    /// The id that the file claims. It is verified only when the node listens, so that neighbours create no swarm meanwhile.
+    pub(super) async fn id(&self, plan: &StartPlan, target: &Target) -> Result<Option<u128>, Failure> {
+        let Some(restore) = self.command() else { return Ok(None) };
+        match restore.claimed_id().await {
+            // A node that has completed a restore needs no file. Any other one with data refuses this id.
+            Err(_) if !plan.is_new(target)? => Ok(Some(0)),
+            id => id.map(Some),
+        }
     }
 
     /// Restores the backup, unless the node has it, and then lets others in.
@@ -63,31 +72,36 @@ impl Up {
         signals: &mut Signals,
         output: Output,
     ) -> Result<(), Failure> {
-        let Some(restore) = self.backup.command() else { return Ok(()) };
+        let Some(restore) = self.command() else { return Ok(()) };
         if !node.is_restoring() {
-            note("this node has restored that backup before, and continues with its data");
+            note(
+                "this node has completed a restore before. It continues with its own data, and ignores the file.",
+            );
             return Ok(());
         }
         note("restoring: clients and other nodes wait until that is complete");
         let restored = async {
             node.in_swarm().await;
-            restore
-                .restore(restore.open().await?, &node.client().erased().with_deadline(target.timeout))
-                .await
+            if let Err(failure) = restore.verify().await {
+                // So the directory can take another file. A node that holds a part of the backup keeps it.
+                node.leave().await;
+                return Err(failure);
+            }
+            let client = node.client().erased().with_deadline(target.timeout);
+            restore.restore(restore.open().await?, &client).await.map_err(|failure| unfinished(&failure))
         };
         let restored = tokio::select! {
-            restored = Box::pin(restored) => restored,
-            _ = signals.next() => Err(Failure::new(Code::Interrupted, "interrupted")),
+            restored = Box::pin(restored) => restored?,
+            _ = signals.next() => return Err(unfinished(&Failure::new(Code::Interrupted, "interrupted"))),
         };
-        let restored = restored.map_err(|failure| {
-            let message = format!(
-                "{}\nthe node has served nobody, and ends; the same command continues",
-                failure.message
-            );
-            Failure::new(failure.code, message)
-        })?;
         node.end_restore()?;
         Ok(output
             .answer(|| restored.text(output), || merged(restored.json(), json!({"event": "restored"})))?)
     }
+}
+
+fn unfinished(cause: &Failure) -> Failure {
+    let message =
+        format!("{}\nThe node has served nobody, and ends. To continue, repeat the command.", cause.message);
+    Failure::new(cause.code, message)
 }

@@ -2,6 +2,8 @@
 //!
 //! A swarm is written `NAME:NUMBER`, and the number gives its id, its secret and its address.
 
+mod histories;
+
 use super::arrival::{Start, settled};
 use super::choice::{Asked, Source, choose};
 use super::known::Known;
@@ -137,9 +139,9 @@ const SITUATIONS: &[(&str, &str, &str)] = &[
     ("node=default:1 login=default:1", "", "default:1 node"),
     ("service=default:1 node=default:2", "", "default:1 down"),
     ("joined-data=default:1 program=default:2", "", "default:1 down"),
-    // A plain node beside a login leaves the choice to the user.
-    ("node=default:1 login=shop:2 saved=shop:2", "", "exit 2"),
-    ("node=default:1 login=default:2 saved=default:2", "--swarm=default", "exit 2"),
+    // A plain node beside a login stands in for it, until the user chooses.
+    ("node=default:1 login=shop:2 saved=shop:2", "", "default:1 node"),
+    ("node=default:1 login=default:2 saved=default:2", "--swarm=default", "default:1 node"),
     ("node=default:1 login=shop:2 saved=shop:2", "--swarm=shop", "shop:2 login"),
     ("node=default:1 login=shop:2 fixed=shop:2", "", "shop:2 login"),
     ("data=default:1 login=shop:2 saved=shop:2", "", "shop:2 login"),
@@ -147,6 +149,7 @@ const SITUATIONS: &[(&str, &str, &str)] = &[
     (TWO, "--swarm=staging", "staging:2 node"),
     (TWO, "$swarm=staging", "staging:2 node"),
     (TWO, "--swarm=20000000", "staging:2 node"),
+    (TWO, "--swarm=id:20000000", "staging:2 node"),
     (TWO, "--swarm=2", "2 down"),
     ("login=default:1 chosen-login=staging:2", "--swarm=default", "default:1 login"),
     ("node=default:1 node=staging:2 fixed=staging:2", "$swarm=default", "default:1 node"),
@@ -175,6 +178,7 @@ const SITUATIONS: &[(&str, &str, &str)] = &[
     (TWO, "^here=staging:2", "staging:2 node"),
     ("node=default:1 node=default:2 fixed=default:1", "^here=default:2", "default:2 node"),
     ("node=default:1", "^here=default:2", "default:2 down"),
+    (TWO, "^ticket=staging:2", "staging:2 node"),
     (TWO, "^ticket=default:3", "default:3 server"),
     (TWO, "^ticket=shop:3 --swarm=shop", "shop:3 server"),
     (TWO, "^ticket=shop:3 $swarm=staging", "staging:2 node"),
@@ -242,10 +246,32 @@ fn only_a_plain_node_takes_the_commands_from_another_swarm() {
         ("node=default:1", "joined-node=default:9", Start::Up, Some(9)),
         ("joined-node=default:1", "node=default:9", Start::Up, Some(1)),
         ("service=default:1", "joined-node=default:9", Start::Up, Some(1)),
+        ("service=shop:1", "node=default:9", Start::Up, Some(1)),
+        ("data=default:1", "service=shop:9", Start::Install, Some(9)),
+        ("joined-data=default:1", "service=shop:9", Start::Install, Some(1)),
         ("fixed=staging:1", "node=staging:9", Start::Up, Some(9)),
     ] {
         let known = machine(&format!("{before} {node}"));
         let settled = settled(&known, machine(before).current(), known.with_id(id(9)).unwrap(), start);
         assert_eq!(settled.and_then(|(swarm, _)| swarm.id), current.map(id), "{before} {node}");
+    }
+}
+
+#[test]
+fn a_command_beside_a_plain_node_says_which_swarm_it_uses() {
+    for (known, words, has_note) in [
+        ("node=default:1 login=shop:2 saved=shop:2", "", true),
+        ("node=default:1 login=shop:2 fixed=shop:2", "", true),
+        ("node=default:1 service=shop:2 saved=shop:2", "", true),
+        ("node=default:1 service=shop:2 saved=shop:2", "--swarm=shop", false),
+        ("data=default:1 login=shop:2 fixed=shop:2", "", false),
+        ("node=default:1 service=default:1 login=shop:2 fixed=shop:2", "", false),
+        (TWO, "", false),
+    ] {
+        assert_eq!(
+            choose(&mut machine(known), asked(words)).unwrap().note.is_some(),
+            has_note,
+            "{known} {words}"
+        );
     }
 }

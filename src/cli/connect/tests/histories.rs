@@ -1,0 +1,197 @@
+//! Generated histories of one machine, run against the pure rules for swarms and ports.
+//!
+//! **Property.** A trial that has ended changes neither the swarm that commands use beside a service or a login, nor the
+//! ports that later nodes of its name get. So each history ends as it would without its trials.
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
+
+use super::{Asked, Known, Saved, Start, choose, id, machine, settled};
+use crate::commands::parsed;
+use crate::commands::run::up::Up;
+use crate::commands::run::up::plan::{MeantSwarm, Purpose};
+use crate::connect::arrival::stays_at_login;
+use crate::machine::ports::{KeptPorts, OtherNode};
+use roundtable_core::id::SwarmId;
+use roundtable_core::seeds::seeds;
+
+const USUAL_PORT: u16 = 7400;
+/// The options of trials, which are all called `default`.
+const TRIALS: [&str; 4] = ["", "--new", "--in-memory", "--data-dir fresh"];
+
+#[derive(Debug, Clone, Copy)]
+enum Step<'a> {
+    Up(&'a Up),
+    Stop,
+    Leave,
+    Reboot,
+    Login(&'static str),
+    Install(&'static str),
+}
+
+#[derive(Debug)]
+struct Node {
+    number: u8,
+    saved: OtherNode,
+    runs: bool,
+    in_memory: bool,
+}
+
+#[derive(Debug, Default)]
+struct Machine {
+    nodes: Vec<Node>,
+    /// As words of [`machine`].
+    logins: String,
+    saved: Option<Saved>,
+}
+
+impl Machine {
+    fn known(&self) -> Known {
+        let mut words = self.logins.clone();
+        for node in &self.nodes {
+            for (kind, is_so) in
+                [("node", node.runs), ("data", !node.in_memory), ("service", node.saved.is_service)]
+            {
+                if is_so {
+                    write!(words, " {kind}={}:{}", node.saved.swarm_name, node.number).unwrap();
+                }
+            }
+        }
+        let mut known = machine(&words);
+        self.saved.iter().for_each(|saved| known.assume(saved.clone()));
+        known
+    }
+
+    fn swarm_of_commands(&self) -> Option<SwarmId> {
+        choose(&mut self.known(), Asked::default()).unwrap().id
+    }
+
+    /// Gives a node its port, and returns that.
+    fn start(&mut self, mut node: Node) -> u16 {
+        let others = self.nodes.iter().filter(|it| !it.in_memory).map(|it| it.saved.clone());
+        let (others, place) =
+            (KeptPorts::of(others, &node.saved.swarm_name, node.saved.swarm), &mut node.saved.place);
+        let choice = others.choice(USUAL_PORT, place.port, place);
+        let is_free = |port: &u16| self.nodes.iter().all(|it| !it.runs || it.saved.place.port != Some(*port));
+        let port = choice.order.iter().copied().find(is_free).unwrap();
+        (place.port, place.borrowed) =
+            (Some(port), choice.is_borrowed(port).then_some(port).into_iter().collect());
+        self.nodes.push(Node { runs: true, ..node });
+        port
+    }
+
+    fn add(&mut self, node: Node, start: Start, before: &Known) {
+        let swarm = id(node.number);
+        self.start(node);
+        let known = self.known();
+        if let Some((current, _)) = settled(&known, before.current(), known.with_id(swarm).unwrap(), start) {
+            self.saved = Some(known.to_save(current, false));
+        }
+    }
+
+    fn up(&mut self, up: &Up, number: u8) {
+        let known = self.known();
+        let meant = MeantSwarm::of(&known, None, Purpose::Node { up, state: Some(Path::new("")) }).unwrap();
+        self.saved = meant.to_protect(&known).map(|it| known.to_save(it, false)).or(self.saved.take());
+        if up.new {
+            self.nodes.retain(|it| it.runs);
+        }
+        let continued = self.nodes.iter().rposition(|it| !it.runs && !up.in_memory && up.data_dir.is_none());
+        let running = self.nodes.iter().find(|it| it.runs && it.saved.swarm_name == meant.swarm.name);
+        let node = match (running, continued) {
+            (None, Some(at)) => self.nodes.remove(at),
+            _ => Node {
+                in_memory: up.in_memory,
+                ..node(&meant.swarm.name, running.map_or(number, |it| it.number))
+            },
+        };
+        self.add(node, Start::Up, &known);
+    }
+
+    fn stop_trials(&mut self) {
+        self.nodes.retain(|it| !it.in_memory);
+        self.nodes.iter_mut().for_each(|it| it.runs = it.saved.is_service);
+    }
+
+    /// A new swarm gets this `number`.
+    fn take(&mut self, step: Step<'_>, number: u8) {
+        if !matches!(step, Step::Up(_) | Step::Leave) {
+            self.stop_trials();
+        }
+        let (before, service) = (self.known(), self.nodes.iter().position(|it| it.saved.is_service));
+        match (step, service) {
+            (Step::Up(up), _) => self.up(up, number),
+            (Step::Leave, _) => self.nodes.retain(|it| it.saved.is_service || !it.runs),
+            (Step::Reboot, Some(at)) => {
+                let service = self.nodes.remove(at);
+                self.add(service, Start::Aside, &before);
+            }
+            (Step::Login(name), _) => {
+                let stays = stays_at_login(&before, name);
+                let kind = if stays.is_some() { "login" } else { "chosen-login" };
+                write!(self.logins, " {kind}={name}:{number}").unwrap();
+                let known = self.known();
+                self.saved = Some(known.to_save(stays.or(known.with_id(id(number))).unwrap(), false));
+            }
+            (Step::Install(name), None) => {
+                let mut service = node(name, number);
+                service.saved.is_service = true;
+                self.add(service, Start::Install, &before);
+            }
+            (Step::Stop | Step::Reboot | Step::Install(_), _) => {}
+        }
+    }
+}
+
+fn node(name: &str, number: u8) -> Node {
+    let saved = OtherNode { swarm_name: name.to_owned(), swarm: Some(id(number)), ..OtherNode::default() };
+    Node { number, saved, runs: false, in_memory: false }
+}
+
+#[test]
+fn a_trial_that_has_ended_leaves_no_trace() {
+    let trials = TRIALS.map(|line| parsed::<Up>(line).unwrap());
+    for seed in seeds(100) {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let (mut tried, mut plain) = (Machine::default(), Machine::default());
+        for number in 1..=12 {
+            let (name, up) = (*["default", "shop"].choose(rng).unwrap(), trials.choose(rng).unwrap());
+            let others = [Step::Stop, Step::Leave, Step::Reboot, Step::Login(name), Step::Install(name)];
+            let step = if rng.random_bool(0.4) { Step::Up(up) } else { *others.choose(rng).unwrap() };
+            tried.take(step, number);
+            if !matches!(step, Step::Up(_)) {
+                plain.take(step, number);
+            }
+            let has_ended = tried.nodes.iter().all(|it| it.saved.is_service || !it.runs);
+            if plain.known().current().is_some_and(|it| has_ended || it.service.is_some()) {
+                assert_eq!(tried.swarm_of_commands(), plain.swarm_of_commands(), "seed {seed}: {tried:#?}");
+            }
+        }
+        tried.stop_trials();
+        let service = tried.nodes.iter().find(|it| it.runs).map(|it| it.saved.clone());
+        if let Some(service) = service.as_ref().filter(|it| it.swarm_name == "default") {
+            assert_eq!(service.place.port, Some(USUAL_PORT), "seed {seed}");
+        }
+        let is_reserved = service.is_some_and(|it| it.place.port == Some(USUAL_PORT));
+        assert_eq!(tried.start(node("default", 15)), USUAL_PORT + u16::from(is_reserved), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_port_is_kept_beside_a_node_of_the_same_swarm_and_given_back_after_a_passing_one() {
+    for (first, kept) in [
+        (node("default", 1), 1),
+        (node("default", 2), 0),
+        (Node { in_memory: true, ..node("default", 1) }, 0),
+    ] {
+        let mut machine = Machine::default();
+        assert_eq!([first, node("default", 1)].map(|it| machine.start(it)), [USUAL_PORT, USUAL_PORT + 1]);
+        machine.stop_trials();
+        let second = machine.nodes.pop().unwrap();
+        assert_eq!(machine.start(second), USUAL_PORT + kept);
+    }
+}

@@ -1,0 +1,126 @@
+//! Which ports a node takes if its options name none.
+//!
+//! 1. A node keeps its own port.
+//! 2. Without one, it takes the usual port, or the next that is neither in use nor reserved. Only services reserve ports,
+//!    and nodes of swarms with another name: staging must not answer the clients of production.
+//! 3. If it had to pass a port that was in use, it has only *borrowed* the next, and tries the usual one at each start. But
+//!    if another node of its swarm has that one, the port is its own.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use super::directories;
+use super::place::Place;
+use super::service::Record;
+use roundtable_core::id::SwarmId;
+use roundtable_node::KeptNode;
+
+/// Ports that a node tries, from the usual one on.
+const PORTS_TO_TRY: usize = 100;
+
+/// Another node of this user on this machine, running or not.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct OtherNode {
+    pub(crate) home: PathBuf,
+    pub(crate) swarm_name: String,
+    pub(crate) swarm: Option<SwarmId>,
+    pub(crate) is_service: bool,
+    pub(crate) is_on_network: bool,
+    pub(crate) place: Place,
+}
+
+impl OtherNode {
+    fn read(home: PathBuf, swarm_name: String, swarm: Option<SwarmId>, is_service: bool) -> Self {
+        let (is_on_network, place) = (directories::is_on_network(&home), Place::read(&home));
+        Self { home, swarm_name, swarm, is_service, is_on_network, place }
+    }
+
+    fn has(&self, port: u16) -> bool {
+        let Place { port: of_nodes, chosen, serves, .. } = &self.place;
+        let mut ports =
+            of_nodes.iter().chain(chosen.values()).copied().chain(serves.values().map(SocketAddr::port));
+        ports.any(|it| it == port)
+    }
+}
+
+/// The ports of other nodes, as far as they matter to one node.
+#[derive(Debug)]
+pub(crate) struct KeptPorts {
+    reserving: Vec<OtherNode>,
+    of_same_swarm: Vec<OtherNode>,
+}
+
+impl KeptPorts {
+    /// For the node in the directory `own`. Without data there, it will be in a swarm of this name.
+    pub(crate) fn read(own: Option<&Path>, name: &str) -> Self {
+        let services = Record::of_this_machine().0.into_iter().filter(|it| it.end.is_none());
+        let services =
+            services.filter_map(|it| Some(OtherNode::read(it.home()?.into(), it.name, it.swarm, true)));
+        let nodes = directories::all()
+            .into_iter()
+            .map(|(path, it)| OtherNode::read(path, it.swarm_name, it.swarm, false));
+        let own = own.and_then(|own| own.canonicalize().ok());
+        let others = nodes.chain(services).filter(|it| it.home.canonicalize().ok() != own);
+        match own.as_deref().and_then(|own| KeptNode::read(own).ok()).filter(|node| node.swarm.is_some()) {
+            Some(node) => Self::of(others, &node.swarm_name, node.swarm),
+            None => Self::of(others, name, None),
+        }
+    }
+
+    pub(crate) fn of(others: impl Iterator<Item = OtherNode>, name: &str, swarm: Option<SwarmId>) -> Self {
+        let (reserving, mut of_same_swarm): (Vec<_>, Vec<_>) =
+            others.partition(|it| it.is_service || it.swarm_name != name);
+        of_same_swarm.retain(|it| it.swarm == swarm);
+        Self { reserving, of_same_swarm }
+    }
+
+    /// A firewall may admit only the usual port for nodes. So a node on the network leaves none to nodes on loopback,
+    /// which are found at any port.
+    pub(crate) fn for_node(mut self, is_on_network: bool) -> Self {
+        for other in self.reserving.iter_mut().filter(|other| is_on_network && !other.is_on_network) {
+            other.place.port = None;
+        }
+        self
+    }
+
+    /// The directory of the node that reserves a port.
+    pub(crate) fn keeper(&self, port: u16) -> Option<&Path> {
+        self.reserving.iter().find(|it| it.has(port)).map(|it| it.home.as_path())
+    }
+
+    /// The reserved ports for links between nodes.
+    pub(crate) fn of_nodes(&self) -> BTreeSet<u16> {
+        self.reserving.iter().filter_map(|it| it.place.port).collect()
+    }
+
+    pub(crate) fn is_of_same_swarm(&self, port: u16) -> bool {
+        self.of_same_swarm.iter().any(|it| it.has(port))
+    }
+
+    /// The choice of one port, for a node that had `last` in this place.
+    pub(crate) fn choice(&self, usual: u16, last: Option<u16>, place: &Place) -> PortChoice {
+        let mut unreserved = (usual..=u16::MAX).filter(|port| self.keeper(*port).is_none());
+        let first = unreserved.next().unwrap_or(usual);
+        let own = last.filter(|port| !place.borrowed.contains(port) || self.is_of_same_swarm(first));
+        let order = own.into_iter().chain([first]).chain(last).chain(unreserved).take(PORTS_TO_TRY).collect();
+        PortChoice { own, first, order }
+    }
+}
+
+/// The ports that a node tries for one purpose.
+#[derive(Debug)]
+pub(crate) struct PortChoice {
+    pub(crate) own: Option<u16>,
+    /// The usual port, or the first after it that nobody reserves.
+    first: u16,
+    /// The best first.
+    pub(crate) order: Vec<u16>,
+}
+
+impl PortChoice {
+    /// Whether a node that has got this port has only borrowed it.
+    pub(crate) fn is_borrowed(&self, port: u16) -> bool {
+        port != self.first && Some(port) != self.own
+    }
+}
