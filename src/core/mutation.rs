@@ -234,6 +234,8 @@ pub enum Mutation {
     LeadersDispute,
     /// A group shrinks to voters that have not answered since a member began to leave.
     HungVoterTrusted,
+    /// After a recovery or a restore, a request for a lock doesn't wait for its own lease.
+    OwnLeaseIgnored,
 }
 
 /// Whether this fault is planted on this thread.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
-use super::short_ms;
+use super::{DEFAULT_LEASE, short_ms};
 use crate::handle::{Client, Error, ttl_ms};
 use crate::routing::call::{Action, Call, unexpected};
 use roundtable_core::id::{FencingToken, SessionId};
@@ -106,11 +106,13 @@ impl Client {
                 Reply::Queued { .. } => {}
                 _ => return Err(unexpected()),
             }
+            // After a recovery or a restore, a long lease gets no place in the queue until it has been waited out.
+            let may_be_deferred = reply == Reply::Queued { ahead: 0 } && lease > DEFAULT_LEASE;
             // The wait counts from the answer, so that it ends at the partition first, and no grant comes after it.
             let token = self.wait_in_queue(terms, self.now() + wait, &mut sent).await?;
             // A claim that is gone before its lease could end was released by its owner, and must not come back.
             let may_have_lapsed = self.now().since(sent) >= lease.min(PLACE);
-            if token.is_some() || self.now() >= until || !may_have_lapsed {
+            if token.is_some() || self.now() >= until || !(may_have_lapsed || may_be_deferred) {
                 return Ok(token);
             }
         }

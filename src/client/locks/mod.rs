@@ -205,6 +205,7 @@ async fn take(
 ) -> Result<Arc<LockSession>, LockError> {
     let end = client.end_of(if wait { terms.wait.unwrap_or(Duration::MAX) } else { Duration::ZERO });
     let until = end.unwrap_or_else(|| client.now());
+    let mut was_delayed = false;
     loop {
         if !client.lost_lease(terms.lease).is_zero() {
             Box::pin(client.outwait_lost_lease(terms.lease, until)).await?;
@@ -215,8 +216,12 @@ async fn take(
         };
         // Each attempt names the same claim, so one whose answer was lost doesn't block the next.
         let is_outage = |error: &_| matches!(error, LockError::Store(cause) if cause.is_outage());
-        if let Some(ahead) =
-            client.through_outages(end, is_outage, |client| boxed(session.ask(client, terms, wait))).await?
+        let queued =
+            client.through_outages(end, is_outage, |client| boxed(session.ask(client, terms, wait))).await?;
+        if queued == Some(0) && !std::mem::replace(&mut was_delayed, true) {
+            warn!(lock = %terms.name.escape_ascii(), "{LOCK_DELAY}");
+        }
+        if let Some(ahead) = queued
             && wait
             && let ClaimState::Waiting { .. } = session.wait(until).await
         {
@@ -239,7 +244,11 @@ async fn take(
         client.check_open()?;
         // The position was lost during the wait, or the answer came too late to be of use: try again.
         if client.now() >= until {
-            return Err(LockError::Lost);
+            return Err(if queued == Some(0) {
+                LockError::NotAcquired { ahead: 0 }
+            } else {
+                LockError::Lost
+            });
         }
     }
 }
@@ -355,9 +364,6 @@ impl LockSession {
             }
             Ok(Reply::Queued { ahead }) => {
                 keeper.keep(self, sent, None, self.client.now());
-                if ahead == 0 {
-                    warn!(lock = %self.name.escape_ascii(), "{LOCK_DELAY}");
-                }
                 Ok(Some(ahead))
             }
             Ok(Reply::NotAcquired { ahead }) => {

@@ -8,7 +8,7 @@
 //! (Burrows, *The Chubby lock service*, section 2.4). Keys are served meanwhile.
 
 use super::{MAX_LEASE_MS, PartitionTime, Reply, StateMachine};
-use crate::id::Version;
+use crate::id::{SessionId, Version};
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 
@@ -59,8 +59,13 @@ impl StateMachine {
     }
 
     /// What is left of the lock delay at this time.
-    pub(super) fn lock_delay_ms(&self, now: PartitionTime) -> u64 {
+    pub(crate) fn lock_delay_ms(&self, now: PartitionTime) -> u64 {
         self.locks.delayed_until().map_or(0, |until| until.0.saturating_sub(now.0))
+    }
+
+    /// The number below which all writes of a session are settled, if the session is known.
+    pub(crate) fn settled_below(&self, session: SessionId) -> Option<u64> {
+        self.sessions.get(session).map(|session| session.floor)
     }
 
     /// Lets the lock delay end with the next command.
@@ -76,7 +81,7 @@ impl StateMachine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::{FencingToken, KeyRule, SessionId};
+    use crate::id::{FencingToken, KeyRule};
     use crate::ring::Division;
     use crate::state_machine::logged::{Change, Condition};
     use crate::state_machine::{

@@ -131,6 +131,10 @@ impl Sessions {
         self.by_id.iter()
     }
 
+    pub(super) fn get(&self, id: SessionId) -> Option<&Session> {
+        self.by_id.get(&id)
+    }
+
     pub(super) fn len(&self) -> usize {
         self.by_id.len()
     }

@@ -25,6 +25,11 @@ const LEASE: Duration = DEFAULT_LEASE.saturating_mul(4);
 /// Longer than all replicas need to store a write.
 const STORED: Duration = Duration::from_secs(1);
 
+/// The leases of the first holder, and of the last. Those in between have [`LEASE`], and only one of these tells so.
+type Leases = [Duration; 2];
+const KNOWN_BEFORE: Leases = [LEASE, DEFAULT_LEASE];
+const ASKED_AFTER: Leases = [DEFAULT_LEASE, LEASE];
+
 /// A break in the history of a swarm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Break {
@@ -74,10 +79,16 @@ impl Earlier {
     }
 
     /// Waits for a lock. Its holder never renews it.
-    async fn take(&self, client: &Client, name: &'static str, owner: u64) -> Result<Holder, Violation> {
+    async fn take(
+        &self,
+        client: &Client,
+        name: &'static str,
+        owner: u64,
+        lease: Duration,
+    ) -> Result<Holder, Violation> {
         let claim = claim_of(name.as_bytes(), &owner.to_le_bytes());
         let (mode, wait, note) = (LockMode::Exclusive, 2 * LEASE, Vec::new());
-        let terms = ClaimTerms { name: name.into(), claim, mode, lease: LEASE, wait, note, is_own: false };
+        let terms = ClaimTerms { name: name.into(), claim, mode, lease, wait, note, is_own: false };
         let token = client.claim(terms).await.map_err(failed)?.ok_or_else(|| failed("never granted"))?;
         let now = client.now();
         if let Some(holder) = self.holders.iter().find(|it| it.name == name && now < it.trusts_until) {
@@ -88,7 +99,7 @@ impl Earlier {
         }
         self.check_number(token.0)?;
         client.renew_claim(name.as_bytes(), claim).await.map_err(failed)?;
-        Ok(Holder { name, token, trusts_until: now + LEASE })
+        Ok(Holder { name, token, trusts_until: now + lease })
     }
 }
 
@@ -96,16 +107,18 @@ impl Simulation {
     pub(super) fn generations(&mut self) -> Result<(), Failure> {
         let all = [Break::Recovery, Break::Restore, Break::RestartInMemory];
         let breaks = [(); 3].map(|()| all[self.world.rng.random_range(0..all.len())]);
-        self.go_through(&breaks)
+        let leases = if self.world.rng.random() { KNOWN_BEFORE } else { ASKED_AFTER };
+        self.go_through(&breaks, leases)
     }
 
-    fn go_through(&mut self, breaks: &[Break]) -> Result<(), Failure> {
+    fn go_through(&mut self, breaks: &[Break], [mut first_lease, last_lease]: Leases) -> Result<(), Failure> {
         let (mut earlier, mut is_durable) = (Earlier::default(), self.world.rng.random());
         self.found(is_durable)?;
         for event in breaks {
             // Ann's lock is in the copy or the backup. Bob takes it after her, and others.
             let ann = self.world.rng.random();
-            let mut holders = self.take_all(&earlier, &KNOWN, ann)?.holders;
+            let mut holders =
+                self.take_all(&earlier, &KNOWN, ann, std::mem::replace(&mut first_lease, LEASE))?.holders;
             self.run_for(STORED)?;
             let (survivor, mut backup) = (self.world.up()[0], Vec::new());
             match event {
@@ -116,7 +129,7 @@ impl Simulation {
             self.with_client(move |client| release(client, ann))?;
             stop_trusting(&mut holders);
             let bob = self.world.rng.random();
-            let taken = self.take_all(&earlier, &ALL, bob)?;
+            let taken = self.take_all(&earlier, &ALL, bob, LEASE)?;
             earlier.highest = taken.highest;
             earlier.holders.extend(holders.into_iter().chain(taken.holders));
             if *event == Break::Recovery {
@@ -140,7 +153,7 @@ impl Simulation {
             self.world.count("generations begun");
         }
         let last = self.world.rng.random();
-        self.take_all(&earlier, &ALL, last).map(drop)
+        self.take_all(&earlier, &ALL, last, last_lease).map(drop)
     }
 
     fn found(&mut self, is_durable: bool) -> Result<(), Failure> {
@@ -176,11 +189,12 @@ impl Simulation {
         earlier: &Earlier,
         names: &'static [&'static str],
         owner: u64,
+        lease: Duration,
     ) -> Result<Earlier, Failure> {
         let earlier = earlier.clone();
         self.with_client(move |client| async move {
             earlier.check_keys(&client).await?;
-            let takes: Vec<_> = names.iter().map(|name| earlier.take(&client, name, owner)).collect();
+            let takes: Vec<_> = names.iter().map(|name| earlier.take(&client, name, owner, lease)).collect();
             let holders = try_join_all(ALL_AT_ONCE, takes).await?;
             let version = earlier.check_keys(&client).await?;
             Ok(Earlier {
@@ -231,10 +245,10 @@ mod tests {
     use roundtable_core::mutation::{Mutation, finds};
     use roundtable_core::seeds::seeds;
 
-    fn holds(breaks: &[Break]) {
+    fn holds(breaks: &[Break], leases: Leases) {
         for seed in seeds(1) {
             let mut run = Simulation::new(Scenario::of(seed).without(&Feature::ALL), &Options::default());
-            assert_eq!(run.go_through(breaks), Ok(()), "{breaks:?} (ROUNDTABLE_SEED={seed})");
+            assert_eq!(run.go_through(breaks, leases), Ok(()), "{breaks:?} (ROUNDTABLE_SEED={seed})");
         }
     }
 
@@ -242,21 +256,60 @@ mod tests {
     #[ignore = "slow"]
     fn holders_outlive_a_recovery_and_a_restore() {
         for event in [Break::Recovery, Break::Restore] {
-            finds(Mutation::GrantsOutliveGeneration, || holds(&[event]));
-            finds(Mutation::LongLeaseForgotten, || holds(&[event]));
+            finds(Mutation::GrantsOutliveGeneration, || holds(&[event], KNOWN_BEFORE));
+            finds(Mutation::LongLeaseForgotten, || holds(&[event], KNOWN_BEFORE));
+            finds(Mutation::OwnLeaseIgnored, || holds(&[event], ASKED_AFTER));
         }
     }
 
     #[test]
     #[ignore = "slow"]
     fn numbers_rise_through_any_order_of_breaks() {
-        finds(Mutation::MemoryCountsAnew, || holds(&[Break::RestartInMemory]));
-        holds(&[
-            Break::RestartInMemory,
-            Break::Restore,
-            Break::Recovery,
-            Break::Restore,
-            Break::RestartInMemory,
-        ]);
+        finds(Mutation::MemoryCountsAnew, || holds(&[Break::RestartInMemory], KNOWN_BEFORE));
+        holds(
+            &[
+                Break::RestartInMemory,
+                Break::Restore,
+                Break::Recovery,
+                Break::Restore,
+                Break::RestartInMemory,
+            ],
+            ASKED_AFTER,
+        );
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn the_wait_for_a_long_lease_and_its_end_pass_to_new_leaders() {
+        let mut run = Simulation::new(Scenario::of(0).without(&Feature::ALL), &Options::default());
+        let granted = |run: &mut Simulation, lease| {
+            let count = async move |client: Client| {
+                let mut count = 0;
+                for name in ALL {
+                    if let Ok(guard) = client.lock(name).lease(lease).try_acquire().await {
+                        count += usize::from(guard.release().await.is_ok());
+                    }
+                }
+                Ok((count, client.lock_delay().await.unwrap() > Some(Duration::ZERO)))
+            };
+            run.with_client(count).unwrap()
+        };
+        let add_node = |run: &mut Simulation| {
+            run.world.start(true, true);
+            run.await_owners(CONVERGED).unwrap();
+        };
+        let (hour, free) = (Duration::from_secs(3600), (ALL.len(), false));
+        run.found(false).unwrap();
+        assert_eq!(granted(&mut run, hour), free, "a new swarm doesn't wait");
+        let backup = run.with_client(back_up).unwrap();
+        run.begin_anew(true).unwrap();
+        run.with_client(|client| restore(client, backup)).unwrap();
+        // Longer than a session lasts without use.
+        run.run_for(hour / 3).unwrap();
+        add_node(&mut run);
+        assert_eq!([hour / 4, hour].map(|lease| granted(&mut run, lease)), [free, (0, true)]);
+        run.skip_lock_delay().unwrap();
+        add_node(&mut run);
+        assert_eq!(granted(&mut run, hour), free);
     }
 }

@@ -322,6 +322,10 @@ fn a_protected_file_and_one_on_a_full_disk_stay_as_they_are() {
         mount -o remount,size=8k disk
         if refused disk/it; then [ "$(cat disk/*)" = old ]; else cp disk/* got; whole; fi"#;
     each_writer(&lab(), "unshare --mount setpriv --bounding-set -dac_override --inh-caps -all", script);
+    Cell::new(&lab(), "a protected ticket is renewed").holds(
+        "$RT ticket --save it; cp it old; chmod 400 it
+        setpriv --bounding-set -dac_override --inh-caps -all $RT ticket --rights read --save it; ! cmp it old",
+    );
 }
 
 #[test]

@@ -11,6 +11,7 @@ use super::commit_notices::CommitNotices;
 use super::dates::EpochTracker;
 use super::followers::Followers;
 use super::leader_lease::LeaderLease;
+use super::lease_wait::LeaseWait;
 use super::leases::{ClientWrite, LeaseTable};
 use super::log_readers::LogReaders;
 use super::offers::LeadershipOffers;
@@ -39,6 +40,7 @@ pub(super) struct LeaderState {
     pub(super) clock: LeaderClock,
     pub(super) dates: EpochTracker,
     pub(super) lease: LeaderLease,
+    pub(super) lease_wait: LeaseWait,
     pub(super) waits: WaitingRequests,
     /// Keys that refused a plain write because of a transaction, each with the time until which it has priority.
     pub(super) priority_keys: BTreeMap<Vec<u8>, Timestamp>,
@@ -145,6 +147,7 @@ impl Group {
         if let Some(lead) = &mut self.lead {
             lead.waits.blocked.end_promises(&self.machine, cx);
         }
+        self.keep_generation_start(cx);
         self.propose_advance(cx);
         self.forget_tokens(cx);
         self.log_running_time(MAX_UNLOGGED, cx);

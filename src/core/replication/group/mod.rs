@@ -43,6 +43,7 @@ mod followers;
 mod invariants;
 mod leader;
 mod leader_lease;
+mod lease_wait;
 mod leases;
 mod log_readers;
 mod messages;

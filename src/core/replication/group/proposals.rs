@@ -301,6 +301,12 @@ impl Group {
         if self.followers().lacks_memory(&self.replicas, cx) && self.machine.needs_memory(&operation) {
             return cx.refuse(request, Refusal::MemoryFull);
         }
+        if let Some(reply) = self.defer_for_lease(&operation, cx) {
+            return cx.outcome(request, Outcome::Reply(reply));
+        }
+        if matches!(operation, Operation::EndLockDelay) && !self.skip_lease_wait(cx) {
+            return cx.refuse(request, Refusal::Overloaded);
+        }
         self.raise_before_grant(&operation, cx);
         if let Err(refusal) = self.enqueue(Some(request), origin, operation, cx) {
             cx.refuse(request, refusal);

@@ -182,6 +182,9 @@ impl Group {
         let stamp = if self.machine.shows_time(query) { self.stamp(cx) } else { None };
         match self.machine.read(query, stamp.unwrap_or_else(|| self.machine.time()))? {
             Answer::Stamps { stamps, .. } => Some(Answer::Stamps { term: self.raw.raft.term, stamps }),
+            Answer::LockDelay { left_ms } => {
+                Some(Answer::LockDelay { left_ms: left_ms.max(self.lease_wait_ms(cx.now)) })
+            }
             answer => Some(answer),
         }
     }
@@ -363,6 +366,9 @@ impl Group {
             }
             ReadRequest::ExportAfter(_) => {
                 cx.outcome(request, Outcome::Export(self.machine.export()));
+            }
+            ReadRequest::Wait(watch) if self.is_deferred(&watch, cx.now) => {
+                self.wait_for_transaction(PendingRead { request, ask: ReadRequest::Wait(watch) }, cx);
             }
             ReadRequest::Wait(watch) => match &mut self.lead {
                 Some(lead) => lead.wait(request, watch, &self.raw, &self.machine, cx),
