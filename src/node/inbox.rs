@@ -64,6 +64,8 @@ pub(super) enum Input {
     MayCreate(bool),
     /// A member has said whether it has a data directory.
     HasDisk { node: NodeId, is_durable: bool },
+    /// Another swarm has said whether it was restored from a backup of this one.
+    Origin { theirs: SwarmId, continues_ours: bool },
     /// Another process has the id of this node.
     Twin(Rival),
     /// Leave the swarm.

@@ -10,7 +10,7 @@
 //!
 //! **Part 0 begins a generation**: see `state_machine::generation`. It has the highest number and the longest lease of all
 //! partitions in the backup, because keys and locks may be in other partitions now. A leader refuses a number far beyond
-//! what its wall clock explains, so no client can use up the range.
+//! what any wall clock explains, so no client can use up the range.
 
 use std::sync::Arc;
 use std::time::Duration;

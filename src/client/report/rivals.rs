@@ -53,7 +53,8 @@ pub fn cure(rival: &Rival, has_swarm: bool) -> String {
     };
     format!(
         "if keys were written here, save them with `roundtable export > FILE`; then restart {restart}, and run \
-         `roundtable import --if-absent FILE`"
+         `roundtable import --if-absent FILE`. Without a quorum, first run `roundtable backup --stale BACKUP`, and give \
+         `export` the option --from BACKUP."
     )
 }
 

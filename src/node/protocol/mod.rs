@@ -9,6 +9,7 @@ mod member;
 mod member_waits;
 mod older;
 mod other_swarms;
+mod remains;
 mod rivals;
 mod search;
 mod seeds;
@@ -29,6 +30,7 @@ pub(super) use swarm::{MemberNotes, RememberedMember, TakesData};
 pub(super) use warnings::WarningLimiter;
 
 use member_waits::MemberWaits;
+use remains::Relation;
 use rivals::Rivals;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId, Version};
@@ -169,6 +171,8 @@ pub(super) enum Output {
     Renew { request_id: u64, span: Span, request: Box<Request> },
     /// Ask a linked member for its status, and report with [`JoinedSwarm::note_disk_of`] whether it has a data directory.
     AskForDisk { node: NodeId },
+    /// Ask a linked node whether its swarm was restored from a backup of ours; report with [`Core::note_origin`].
+    AskForOrigin { node: NodeId, theirs: SwarmId, ours: SwarmId },
     /// Keep a link to this member.
     Keep { node: NodeId, addresses: Vec<String> },
     /// Keep no link to this member, but dial it for a request.
@@ -227,6 +231,8 @@ pub(super) struct Core {
     /// Swarms of the same name that also hold data, and were reported to the user.
     reported_apart: BTreeSet<SwarmId>,
     rivals: Rivals,
+    /// What the other swarms of this name are to this one.
+    relations: VecMap<SwarmId, Relation>,
     member_waits: MemberWaits,
     /// The last reported date, in milliseconds of Unix time.
     unix_ms: u64,
@@ -274,6 +280,7 @@ impl Core {
             deserted: false,
             reported_apart: BTreeSet::new(),
             rivals: Rivals::default(),
+            relations: VecMap::new(),
             member_waits: MemberWaits::default(),
             unix_ms: 0,
             dissolved: VecMap::new(),
@@ -604,6 +611,7 @@ impl Core {
                 swarm.tidy_up(now);
             }
             self.repeat_hellos();
+            self.look_for_successor(now);
             self.tell_other_swarms(now);
             self.look_for_seals(now);
             self.look_for_desertion(now);
@@ -816,6 +824,9 @@ impl Core {
             }
             Stage::Serving(_) | Stage::Left => {}
         }
+        if before != after && after.is_some() && after != self.swarm_id() {
+            self.look_for_successor(now);
+        }
     }
 
     /// Looks for a new swarm if all other members have left: a node that joined while the last one was leaving got no
@@ -849,6 +860,7 @@ impl Core {
         self.stage = Stage::Searching(Box::new(search));
         self.empty = true;
         self.deserted = false;
+        self.relations.clear();
         self.sealed_since = None;
         self.next_attempt = now;
         self.say_hello();
@@ -873,7 +885,8 @@ impl Core {
             Stage::Serving(swarm) => swarm.issued(),
             Stage::Searching(_) | Stage::Left => Version(0),
         };
-        Hello { state, empty: self.empty, issued }
+        // New nodes prefer a swarm that is not empty.
+        Hello { state, empty: self.empty || self.has_successor(), issued }
     }
 
     fn say_hello(&mut self) {

@@ -2,7 +2,7 @@
 //!
 //! Nothing can merge them, so both sides report them, and one side stops being ready. Of two swarms, the one with more
 //! members prevails, and only then the older one: a machine that boots with a new disk often has a wrong clock, and must
-//! not take a whole swarm out of its load balancer.
+//! not take a whole swarm out of its load balancer. Only the `remains` of a lost swarm yield whatever their number.
 //!
 //! Evidence expires unless it is repeated, so a warning ends soon after its cause.
 
@@ -94,7 +94,8 @@ impl Core {
         let theirs = |hello: &Hello| hello.swarm().filter(|theirs| *theirs != swarm && !hello.empty);
         let others = self.peers.iter().filter_map(|(node, hello)| Some((*node, theirs(hello.as_ref()?)?)));
         for (to, theirs) in others.collect::<Vec<_>>() {
-            let (size, host) = (self.size(now), self.config.addresses.iter().find_map(|it| ip_in(it)));
+            let size = if self.yields_to(theirs, now) { 0 } else { self.size(now) };
+            let host = self.config.addresses.iter().find_map(|it| ip_in(it));
             if self.link_level(to) >= Level::THREE {
                 self.outputs
                     .push_back(Output::Send { to, message: Message::OtherSwarm { swarm, size, host } });

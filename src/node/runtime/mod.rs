@@ -43,16 +43,16 @@ use roundtable_client::backup::LocalCopy;
 use roundtable_client::net::{Batching, Net, NetEvent, Ticket, stand_back};
 use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
-use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
 use roundtable_core::request_map::RequestMap;
 use roundtable_core::ring::Span;
-use roundtable_core::state_machine::Operation;
+use roundtable_core::state_machine::{Answer, Operation, Query};
 use roundtable_core::storage;
 use roundtable_core::time::{Clock, Timestamp};
 use roundtable_core::wire::{
-    DialBack, Listed, MAX_RENEWALS, Member as _, NodeRequest, NodeResponse, Refusal, Request, Response,
-    Rpc as _, Status,
+    Consistency, DialBack, Listed, MAX_RENEWALS, Member as _, NodeRequest, NodeResponse, Refusal, Request,
+    Response, Rpc as _, Status,
 };
 
 /// The longest pause between two iterations of the task. If far more time has passed, the machine was suspended.
@@ -421,6 +421,7 @@ impl Runtime {
                     swarm.note_disk_of(node, is_durable);
                 }
             }
+            Input::Origin { theirs, continues_ours } => self.core.note_origin(theirs, continues_ours, now),
             Input::Twin(twin) => self.core.note_rival(twin, None, now),
             Input::Leave => self.core.leave(now),
             Input::HandOver(done) => {
@@ -531,6 +532,7 @@ impl Runtime {
                 Output::Forward { request_id, to, request } => self.forward(request_id, to, request),
                 Output::Renew { request_id, span, request } => self.renew(request_id, span, *request),
                 Output::AskForDisk { node } => self.ask_for_disk(node),
+                Output::AskForOrigin { node, theirs, ours } => self.ask_for_origin(node, theirs, ours),
                 Output::Keep { node, addresses } => self.net.keep(node, addresses),
                 Output::Spare { node, addresses } => self.net.spare(node, &addresses),
                 Output::Dial { node } => self.net.request_link(node, Vec::new()),
@@ -660,6 +662,20 @@ impl Runtime {
             if let Some(status) = answer.ok().and_then(Status::answer_in) {
                 // The node may have ended.
                 drop(inputs.send(Input::HasDisk { node, is_durable: status.storage.is_some() }).await);
+            }
+        }));
+    }
+
+    fn ask_for_origin(&mut self, node: NodeId, theirs: SwarmId, ours: SwarmId) {
+        let (net, inputs) = (self.net.clone(), self.rpc.inputs.clone());
+        let (partition, consistency, query) = (PartitionId(0), Consistency::Linearizable, Query::Contents);
+        let request = Request::Read { swarm: theirs, partition, consistency, query, forwarded: false };
+        self.errands.spawn(boxed(async move {
+            let response = net.ask(node, &request, (ASK_TIMEOUT, ASK_TIMEOUT), None).await;
+            if let Ok(Response::Answer { answer: Answer::Contents { import, .. }, .. }) = response {
+                let continues_ours = import.is_some_and(|import| import.continues(ours));
+                // The node may have ended.
+                drop(inputs.send(Input::Origin { theirs, continues_ours }).await);
             }
         }));
     }

@@ -825,6 +825,10 @@ impl World {
                         swarm.note_disk_of(member, is_durable);
                     }
                 }
+                // No world has a restored swarm beside the lost one.
+                Output::AskForOrigin { theirs, .. } => {
+                    self.with(node, |core, now| core.note_origin(theirs, false, now))
+                }
                 Output::Keep { node: peer, .. } => self.keep_link(node, peer, Some(true)),
                 Output::Spare { node: peer, .. } => self.keep_link(node, peer, Some(false)),
                 Output::Forget { node: peer } => self.keep_link(node, peer, None),

@@ -6,11 +6,12 @@ use clap::Args;
 use futures::TryStreamExt as _;
 
 use crate::commands::Command;
+use crate::commands::operate::lock_delay;
 use crate::connect::{Client, Target, connect};
 use crate::options::input::Key;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
-use roundtable_client::client::{ClaimView, LOCK_DELAY, LockView};
+use roundtable_client::client::{ClaimView, LockView};
 use roundtable_client::report::json::{lock_json, mode};
 use roundtable_client::report::units;
 
@@ -35,14 +36,19 @@ impl Command for Locks {
                     delay(client, &name).await.map(|text| format!(", but {text}")).unwrap_or_default();
                 return Err(Failure::new(Code::NotFound, format!("`{}` is free{delay}", printable(&name))));
             };
-            explain(client, &name, &lock).await;
+            if lock.holders.is_empty()
+                && let Some(text) = delay(client, &name).await
+            {
+                note(&text);
+            }
             output.answer(|| text(&name, &lock), || lock_json(&name, &lock))?;
             return Ok(());
         }
+        if let Some(left) = lock_delay::left(client).await {
+            note(&explained(left));
+        }
         let mut locks = std::pin::pin!(client.locks());
-        let mut is_explained = false;
         while let Some((name, lock)) = locks.try_next().await? {
-            is_explained = is_explained || explain(client, &name, &lock).await;
             output.answer(|| text(&name, &lock), || lock_json(&name, &lock))?;
         }
         Ok(())
@@ -52,12 +58,11 @@ impl Command for Locks {
 /// The lock delay that holds a lock back, if any.
 async fn delay(client: &Client, name: &[u8]) -> Option<String> {
     let left = client.delay_of_lock(name).await;
-    (!left.is_zero()).then(|| format!("{LOCK_DELAY}: {} more", units::duration(left)))
+    (!left.is_zero()).then(|| explained(left))
 }
 
-/// Says why a lock has only waiters. Returns whether it has said anything.
-async fn explain(client: &Client, name: &[u8], lock: &LockView) -> bool {
-    lock.holders.is_empty() && delay(client, name).await.inspect(|text| note(text)).is_some()
+fn explained(left: Duration) -> String {
+    format!("{}\n{}", lock_delay::text(left), lock_delay::CURE)
 }
 
 /// A lock as lines: one for each holder and each waiter.

@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::commands::Command;
+use crate::commands::operate::lock_delay;
 use crate::connect::select::{failure_of, member_named, nearest};
 use crate::connect::{Target, connect};
 use crate::output::exit::{Code, Failure};
@@ -68,10 +69,11 @@ impl Command for Status {
             output.answer(|| text(&[], false), || json(&[], false))?;
             return served;
         };
-        let (statuses, layout, load) = tokio::join!(
+        let (statuses, layout, load, delay) = tokio::join!(
             statuses(client, &view),
             Layout::look(client, &view),
-            LoadReport::look(client, node)
+            LoadReport::look(client, node),
+            lock_delay::left(client)
         );
         let differences = Differences::look(client, &statuses).await;
         let health = Health::judge_with(&view, &statuses, &layout, &differences);
@@ -84,10 +86,12 @@ impl Command for Status {
         let is_out = totals(&status).without_quorum > 0
             || matches!(health.node, MayStop::Needed(Obstacle::NoQuorum(_)));
         let advice = if is_out { loss.advice() + "\n" } else { String::new() };
+        let locks = delay.map(|left| format!("WARNING: {}\n{}\n", lock_delay::text(left), lock_delay::CURE));
+        let locks = locks.unwrap_or_default();
         output.answer(
             || {
                 format!(
-                    "{}{}{}{}\n{advice}{}",
+                    "{}{}{}{}\n{locks}{advice}{}",
                     text(&view.members, layout.disk_hangs),
                     load.warning(),
                     load.memory_warning(&status.memory),
@@ -95,7 +99,11 @@ impl Command for Status {
                     health.text()
                 )
             },
-            || load.beside(differences.beside(health.beside(json(&view.members, layout.disk_hangs)))),
+            || {
+                let mut report = json(&view.members, layout.disk_hangs);
+                report["lock_delay_seconds"] = delay.unwrap_or_default().as_secs_f64().into();
+                load.beside(differences.beside(health.beside(report)))
+            },
         )?;
         served
     }

@@ -127,11 +127,9 @@ impl Command for Backup {
                 with = format!("{with}, {}", counted(summary.tickets, "ticket"));
             }
             // The keys were counted in the snapshots. The logs that follow them may add and delete some.
-            if *whole_transactions {
-                with += ", plus any writes meanwhile";
-            }
+            let about = if *whole_transactions { "about " } else { "" };
             format!(
-                "{keys} of {} of the swarm `{name}`{with}: {bytes} in {took}, {without}",
+                "{about}{keys} of {} of the swarm `{name}`{with}: {bytes} in {took}, {without}",
                 counted(*partitions, "partition")
             )
         };
@@ -243,6 +241,10 @@ impl From<BackupError> for Failure {
                     format!("{message}; --stale saves the copies that are left: give it a new file"),
                 )
             }
+            BackupError::Partition { error: Error::StorageFull, .. }
+            | BackupError::Store(Error::StorageFull) => Self::other(format!(
+                "{message}. With full disks, give --stale: it writes nothing to the swarm."
+            )),
             BackupError::Partition { error, .. } | BackupError::Store(error) => {
                 Self::new(Self::from(error).code, message)
             }
@@ -266,5 +268,6 @@ mod tests {
         let failure = Failure::from(error);
         assert_eq!(failure.code, Code::NoQuorum);
         assert!(failure.message.contains("no backup was written; --stale"), "{}", failure.message);
+        assert!(Failure::from(BackupError::Store(Error::StorageFull)).message.contains("--stale"));
     }
 }

@@ -225,7 +225,13 @@ impl From<RestoreError> for Failure {
             }
             _ => "not restored",
         };
-        let failure = Self::new(code, format!("{error}: {advice}"));
+        let cause = if let RestoreError::Interrupted { error, .. } = &error { error } else { &error };
+        let limit = if matches!(cause, RestoreError::Store(Error::MemoryFull)) {
+            "\nThe backup needs more memory. First start the nodes with a higher --memory-limit."
+        } else {
+            ""
+        };
+        let failure = Self::new(code, format!("{error}: {advice}{limit}"));
         if matches!(error, RestoreError::Interrupted { .. }) { failure.partly() } else { failure }
     }
 }
@@ -244,5 +250,11 @@ mod tests {
         assert_eq!(failure.code, Code::Unreachable);
         assert!(failure.message.contains("3 of 9") && failure.message.contains("same file again"));
         assert_eq!(failure.json()["applied"], "partly");
+        let error = Box::new(RestoreError::Store(Error::MemoryFull));
+        assert!(
+            Failure::from(RestoreError::Interrupted { keys: 3, of: 9, error })
+                .message
+                .contains("--memory-limit")
+        );
     }
 }

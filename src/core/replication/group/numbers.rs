@@ -14,10 +14,11 @@
 //!   matter which lock those were from, or whether they were invented.
 //!
 //! **The range is not used up.** Invented tokens move the numbers by [`MAX_AHEAD`] in each interval between two
-//! messages at most. A restore may raise them up to the clock floor (see `recovery`) and [`MAX_RAISE`]: numbers that
-//! are issued normally grow slower than that floor, and the restore of a released program adds 2^40 to them.
+//! messages at most. A client may raise them up to the clock floor (see `recovery`) and [`MAX_RAISE`]: numbers that
+//! are issued normally grow slower than that floor, and the restore of a released program adds 2^40 to them. A
+//! restore into an empty swarm may go up to the floor of any date, because a clock of the lost swarm may have been ahead.
 
-use super::recovery::version_beyond;
+use super::recovery::{MAX_FLOOR, version_beyond};
 use super::{Group, GroupContext, Refusal};
 use crate::id::{FencingToken, Version};
 use crate::level::Level;
@@ -55,11 +56,13 @@ impl Group {
         {
             return Err(Refusal::UnknownToken);
         }
-        let is_too_high = |above: Version| {
-            above > self.machine.highest() && above.0 > cx.clock_floor.saturating_add(MAX_RAISE)
+        let is_too_high = |above: Version, floor: u64| {
+            above > self.machine.highest() && above.0 > floor.saturating_add(MAX_RAISE)
         };
         match operation {
-            Operation::RaiseVersions { above } if is_too_high(*above) => return Err(Refusal::TooFarAhead),
+            Operation::RaiseVersions { above } if is_too_high(*above, cx.clock_floor) => {
+                return Err(Refusal::TooFarAhead);
+            }
             // A token that no lock has issued fails later, at the check of its grant.
             Operation::Transact { part }
             | Operation::Stage { part, .. }
@@ -73,7 +76,7 @@ impl Group {
                 for item in items {
                     if let Imported::Generation { above, .. } = item {
                         *above = version_beyond(*above, cx.clock_floor);
-                        if is_too_high(*above) {
+                        if is_too_high(*above, MAX_FLOOR) {
                             return Err(Refusal::TooFarAhead);
                         }
                     }

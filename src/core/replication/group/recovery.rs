@@ -52,7 +52,7 @@ const FLOOR_PER_MS: u64 = 1 << 14;
 /// The clock floor is 0 at the beginning of 2025, in milliseconds of Unix time.
 const FLOOR_BEGINS_MS: u64 = 1_735_689_600_000;
 /// The highest clock floor, which leaves space for leaps.
-const MAX_FLOOR: u64 = 1 << 56;
+pub(super) const MAX_FLOOR: u64 = 1 << 56;
 /// A clock floor below this means that the clock is wrong; lower terms and ids come from counted generations.
 const MIN_PLAUSIBLE_FLOOR: u64 = 1 << 48;
 /// Minimum time between two recoveries of a partition: 4 s.

@@ -4,6 +4,7 @@ use super::sim::{Sim, ms};
 use super::{P, cluster, is_written};
 use crate::id::{FencingToken, NodeId, PartitionId, SessionId, Version};
 use crate::replication::{Outcome, Refusal};
+use crate::state_machine::Imported;
 use crate::state_machine::{Claim, LockMode, MAX_VERSION_FLOOR, Operation, Reply};
 
 const OTHER: PartitionId = PartitionId(1);
@@ -90,4 +91,15 @@ fn clients_cannot_use_up_the_versions() {
     let date = (IN_2030 - 1_735_689_600_000) << 14;
     assert!(matches!(raise(&mut sim, date + (1 << 40)), Outcome::Reply(_)));
     assert_eq!(raise(&mut sim, MAX_VERSION_FLOOR), refused);
+}
+
+#[test]
+fn a_backup_is_restored_although_a_clock_of_its_swarm_was_ahead() {
+    let (mut sim, _) = cluster(1, 2, 3);
+    let import = |above| {
+        let items = vec![Imported::Generation { above: Version(above), longest_lease_ms: 0 }];
+        Operation::Import { backup: 1, number: 0, items }
+    };
+    assert_eq!(ask(&mut sim, P, import(MAX_VERSION_FLOOR / 2)), Outcome::Refused(Refusal::TooFarAhead));
+    assert!(matches!(ask(&mut sim, P, import(1 << 53)), Outcome::Reply(Reply::Imported { .. })));
 }

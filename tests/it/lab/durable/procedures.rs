@@ -124,6 +124,47 @@ fn a_backup_comes_back_in_part_into_a_new_swarm_and_as_a_new_swarm() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_backup_is_restored_beside_a_survivor_and_a_member_without_data() {
+    let (survivor, member, new) = (2, 3, 4);
+    let Some(mut lab) = Lab::named_machines(5) else { return };
+    lab.up_all_durable_with(0..3, &FLAGS);
+    lab.settled();
+    lab.up_ready(member, &[&FLAGS[..], &["--weight", "0"]].concat());
+    lab.put(0, "order", "soup");
+    let backup = lab.file("monday.rtb").display().to_string();
+    lab.output_of(0, &["backup", &backup]);
+    let restoring = [&FLAGS[..], &["--restore", &backup]].concat();
+    lab.put(0, "order", "salad");
+
+    // A drill.
+    lab.up_durable_with(new, &restoring);
+    lab.says(member, "a second swarm");
+    assert_eq!(lab.get(member, "order"), "salad");
+    lab.erase_disks(new..new + 1);
+
+    lab.erase_disks(0..survivor);
+    lab.up_durable_with(0, &restoring);
+    lab.says(survivor, "keeps its data");
+    lab.up_durable_with(new, &FLAGS);
+    for host in [0, member, new] {
+        within(LIMIT, "it serves the backup", || {
+            (lab.cli(host, &["get", "order"]).out == "soup").then_some(())
+        });
+    }
+    within(LIMIT, "the restored node is ready", || (lab.cli(0, &["status"]).code == Some(0)).then_some(()));
+    assert!(lab.cli(survivor, &["status"]).out.contains("backup --stale"));
+    let saved = lab.script(survivor, r#""$0" backup --stale left.rtb >&2; "$0" export --from left.rtb"#);
+    assert!(saved.contains("salad"), "{saved}");
+
+    assert_eq!(lab.cli(0, &["lock", "it", "--lease", "1h", "--wait", "1s", "--", "true"]).code, Some(8));
+    for command in ["status", "doctor", "locks"] {
+        let said = lab.cli(0, &[command]);
+        assert!((said.out + &said.err).contains("--skip-lock-delay"), "{command}");
+    }
+}
+
+#[test]
 #[ignore = "long"]
 fn directories_that_were_set_aside_are_a_swarm_again() {
     let Some(mut lab) = Lab::named_machines(5) else { return };

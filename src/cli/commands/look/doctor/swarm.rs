@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Finding;
+use crate::commands::operate::lock_delay;
 use crate::connect::{Target, connection, secret};
 use roundtable_client::client::{Client, Error};
 use roundtable_client::net::{Cause, Interfaces, Ticket, is_loopback};
@@ -92,6 +93,9 @@ pub(super) async fn check(target: &Target) -> Vec<Finding> {
                 &reading.view,
                 &PeerHealth::look(&client, &reading.view, &reading.statuses).await,
             ));
+            let delay = lock_delay::left(&client).await;
+            findings
+                .extend(delay.map(|left| Finding::note("locks", lock_delay::text(left), lock_delay::CURE)));
             findings.push(version(&reading.statuses));
             findings.extend(quorum(reading, &Layout::look(&client, &reading.view).await, &diagnosis));
         }
