@@ -242,7 +242,7 @@ by_task! {
     /// Publish and subscribe: [`Client::publish`] and [`Client::subscribe`].
     channels: Message Subscription SubscriptionBuilder;
     /// One owner for each part of your application, and requests that reach it: [`Client::shards`].
-    shards: Owner PoolMember Serve Shard ShardError ShardRequest ShardResult Shards shutdown_signal;
+    shards: Owner PoolMember Serve Shard ShardError ShardRequest ShardResult Shards hangup_signal shutdown_signal;
     /// Data larger than a value, immutable and in blocks on several nodes: [`Client::dataset`].
     datasets: BlockInfo BlockRecords BlockRefusal CutError Dataset DatasetError DatasetId DatasetReader DatasetSummary
         DatasetWriter Format RecordError SealedDataset;

@@ -36,6 +36,7 @@ const SHUTDOWN: Duration = Duration::from_millis(200);
 /// Exit codes: 0 done, 1 other failure, 2 wrong usage, 3 not found, 4 conflict, 5 no quorum, 6 no node or swarm
 /// could be reached, 7 outcome unknown, 8 lock not acquired, 9 lock lost while the command ran, 10 some
 /// records of a job failed, 130 ended by Ctrl-C. `lock` and `elect` otherwise pass on the exit code of their command.
+/// After Ctrl-C on a terminal, the process dies of SIGINT instead, so that its script ends too. A shell shows that as 130.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let args: Vec<OsString> = args.into_iter().collect();
     if let Some(code) = supervisor::run_helper(&args) {
@@ -77,8 +78,12 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         runtime.block_on(command(target, Output::stdout(format, advises)))
     });
     runtime.shutdown_timeout(SHUTDOWN);
+    let may_be_interrupted = outcome.as_ref().is_err_and(|it| matches!(it.code, Code::Interrupted | Code::Command(_)));
     let code = outcome.map_or_else(|failure| failure.report(format), |()| ExitCode::SUCCESS);
     output::outlet::finish();
+    if may_be_interrupted {
+        machine::ctrl_c::pass_on();
+    }
     code
 }
 

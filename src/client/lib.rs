@@ -49,6 +49,8 @@ mod locks;
 mod members;
 mod routing;
 mod shards;
+#[doc(hidden)]
+pub mod signal;
 mod transactions;
 
 /// The names of [`Client`] and its features, at their released paths.
@@ -135,7 +137,7 @@ pub mod api {
     pub use crate::members::{MemberEvent, MemberEvents, Members};
     pub use crate::net::{Net, Ticket, TicketError};
     pub use crate::report::location::KeyPlacement;
-    pub use crate::shards::signal::shutdown_signal;
+    pub use crate::signal::{hangup_signal, shutdown_signal};
     pub use roundtable_core::access::{Rights, Secret, SecretError, TicketId};
     pub use roundtable_core::compute::{
         AllValues, Limits, PairSink, Program, ProgramError, ProgramName, RecordSink, Value, sum,

@@ -8,39 +8,62 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock, mpsc};
 
 use nix::sys::signal::{SIGHUP, SIGINT, SIGTERM, SigSet};
+use tokio::signal::unix;
 
+use super::ctrl_c;
 use crate::output::exit::{Code, Failure};
 
 /// The number of the last signal, or 0. Unset until signals are caught.
 static TOLD: OnceLock<Arc<AtomicUsize>> = OnceLock::new();
 /// The thread of [`confine`], which drops what it is sent.
 static RECEIVER: OnceLock<mpsc::SyncSender<mpsc::SyncSender<()>>> = OnceLock::new();
-static IGNORES_HANGUP: LazyLock<bool> = LazyLock::new(ignores_hangup);
+/// The signals that were ignored before any was caught.
+static IGNORED: LazyLock<Vec<Signal>> = LazyLock::new(|| {
+    let all = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM];
+    all.into_iter().filter(|signal| roundtable_client::signal::is_ignored(signal.as_raw())).collect()
+});
 
 /// A signal.
 pub(crate) type Signal = rustix::process::Signal;
 
-/// Ctrl-C, SIGTERM and SIGHUP, caught. Under `nohup`, SIGHUP stays ignored, also for children.
+/// Ctrl-C, SIGTERM and SIGHUP, caught. One that was ignored at the start, as under `nohup`, stays so, also for children.
 #[derive(Debug)]
 pub(crate) struct Signals {
-    streams: [tokio::signal::unix::Signal; 2],
-    hangup: Option<tokio::signal::unix::Signal>,
+    interrupt: Option<unix::Signal>,
+    terminate: Option<unix::Signal>,
+    hangup: Option<unix::Signal>,
+    ignores_ctrl_c: bool,
 }
 
 impl Signals {
     /// Catches them from now on.
     pub(crate) fn new() -> io::Result<Self> {
-        use tokio::signal::unix::{SignalKind, signal};
-        let hangup = (!*IGNORES_HANGUP).then_some(SignalKind::hangup());
         let told = Arc::default();
-        if TOLD.set(Arc::clone(&told)).is_ok() {
-            for kind in [SignalKind::interrupt(), SignalKind::terminate()].into_iter().chain(hangup) {
-                let number = kind.as_raw_value();
+        let is_first = TOLD.set(Arc::clone(&told)).is_ok();
+        if is_first && is_caught(Signal::INT) {
+            ctrl_c::watch()?;
+        }
+        let catch = |signal: Signal| {
+            if !is_caught(signal) {
+                return Ok(None);
+            }
+            let number = signal.as_raw();
+            if is_first {
                 signal_hook::flag::register_usize(number, Arc::clone(&told), number.unsigned_abs() as usize)?;
             }
-        }
-        let hangup = hangup.map(signal).transpose()?;
-        Ok(Self { streams: [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?], hangup })
+            unix::signal(number.into()).map(Some)
+        };
+        Ok(Self {
+            interrupt: catch(Signal::INT)?,
+            terminate: catch(Signal::TERM)?,
+            hangup: catch(Signal::HUP)?,
+            ignores_ctrl_c: false,
+        })
+    }
+
+    /// As [`new`](Self::new), to pass them on to a command. In the background of a script, that is safe from Ctrl-C.
+    pub(crate) fn for_command() -> io::Result<Self> {
+        Ok(Self { ignores_ctrl_c: was_ignored(Signal::INT), ..Self::new()? })
     }
 
     /// Lets SIGHUP have no effect from now on.
@@ -56,12 +79,23 @@ impl Signals {
 
     /// Waits for the next one.
     pub(crate) async fn next(&mut self) -> Signal {
-        let [interrupt, terminate] = &mut self.streams;
-        tokio::select! {
-            _ = interrupt.recv() => Signal::INT,
-            _ = terminate.recv() => Signal::TERM,
-            Some(()) = async { self.hangup.as_mut()?.recv().await } => Signal::HUP,
+        loop {
+            let signal = tokio::select! {
+                () = receive(self.interrupt.as_mut()) => Signal::INT,
+                () = receive(self.terminate.as_mut()) => Signal::TERM,
+                () = receive(self.hangup.as_mut()) => Signal::HUP,
+            };
+            if !(signal == Signal::INT && self.ignores_ctrl_c && ctrl_c::was_typed()) {
+                return signal;
+            }
         }
+    }
+}
+
+async fn receive(caught: Option<&mut unix::Signal>) {
+    match caught {
+        Some(caught) => caught.recv().await.unwrap_or_default(),
+        None => std::future::pending().await,
     }
 }
 
@@ -100,21 +134,19 @@ pub(crate) fn interruptible<T>(work: impl Future<Output = T>) -> impl Future<Out
 /// Lets one thread take all signals, so that [`check`] can wait for it. Otherwise any thread may take one, and be
 /// preempted before its handler. Call this before other threads start, and start no child, which would inherit the mask.
 pub(crate) fn confine() -> io::Result<()> {
-    LazyLock::force(&IGNORES_HANGUP);
+    LazyLock::force(&IGNORED);
     let (sender, probes) = mpsc::sync_channel(1);
     std::thread::Builder::new().spawn(move || probes.into_iter().for_each(drop))?;
     RECEIVER.get_or_init(|| sender);
     Ok(SigSet::from_iter([SIGHUP, SIGINT, SIGTERM]).thread_block()?)
 }
 
-/// Whether this process ignores SIGHUP. Asking the kernel directly would need unsafe code.
-fn ignores_hangup() -> bool {
-    let Ok(status) = std::fs::read_to_string("/proc/self/status") else {
-        // A child inherits what is ignored.
-        let survives = std::process::Command::new("sh").args(["-c", "kill -HUP $$"]).output();
-        return survives.is_ok_and(|output| output.status.success());
-    };
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask & (1 << (Signal::HUP.as_raw() - 1)) != 0)
+/// Whether this process ignored a signal at its start.
+pub(crate) fn was_ignored(signal: Signal) -> bool {
+    IGNORED.contains(&signal)
+}
+
+/// A shell starts `command &` with SIGINT and SIGQUIT ignored, which no user has asked for. Scripts end it by `kill -INT`.
+fn is_caught(signal: Signal) -> bool {
+    !was_ignored(signal) || signal == Signal::INT && was_ignored(Signal::QUIT)
 }

@@ -4,10 +4,11 @@
 //! the watchdog has the deadlines, and the command has the terminal, before the command does anything.
 
 use std::ffi::{OsStr, OsString};
-use std::io::{self, IsTerminal as _};
+use std::io;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode, ExitStatus, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::process::{
@@ -17,7 +18,8 @@ use rustix::process::{
 use tokio::signal::unix::{self, SignalKind};
 
 use super::watchdog::{Deadlines, Watchdog};
-use super::{Supervised, helper, parse_pid, terminal};
+use super::{Daemons, Supervised, Witness, helper, orphans, parse_pid, terminal};
+use crate::machine::{ctrl_c, signals};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Format, Output};
 use roundtable_client::client::LockGuard;
@@ -43,7 +45,7 @@ const COMMAND_NOT_FOUND: u8 = 127;
 #[derive(Debug)]
 pub(crate) struct Launch {
     pub(crate) words: Vec<OsString>,
-    /// Whether it gets the standard input of this process.
+    /// Whether it gets the standard input of this process. Then it is the only command, and all orphans are its own.
     pub(crate) has_input: bool,
     pub(crate) lease: Duration,
     /// Time between SIGTERM and SIGKILL when its lock is lost, or this process is killed.
@@ -53,7 +55,7 @@ pub(crate) struct Launch {
 
 impl Launch {
     /// A command without a lock has no deadline, and gets the terminal only when it needs it, so that this process sees
-    /// Ctrl-C.
+    /// Ctrl-C. In a pipeline, one with a lock does so too.
     pub(crate) fn start<'a>(
         &self,
         lock: Option<&'a LockGuard>,
@@ -74,8 +76,14 @@ impl Launch {
             gate.env("ROUNDTABLE_LOCK_TOKEN", lock.token().to_string());
             gate.env("ROUNDTABLE_LOCK_NAME", OsStr::from_bytes(lock.name()));
         }
-        let command = Supervised::start(gate, mark, watchdog.into(), PATIENCE.max(grace))?;
-        let wants_terminal = lock.is_some() && self.has_input && io::stdin().is_terminal();
+        let adopts = self.has_input && orphans::adopt();
+        let mut command = Supervised::start(gate, mark, watchdog.into(), PATIENCE.max(grace))?;
+        if adopts {
+            command.family.daemons = Daemons::Adopted(Arc::clone(&command.watchdog));
+        } else {
+            command.include_daemons();
+        }
+        let wants_terminal = lock.is_some() && self.has_input && terminal::is_ours_alone() && !signals::was_ignored(Signal::INT);
         Ok(Attended { command, lock, lease, grace, changes, phase: Phase::Starting, wants_terminal })
     }
 }
@@ -153,6 +161,7 @@ impl Attended<'_> {
                 return self.command.wait().await.and(Err(error));
             }
             self.follow_stops();
+            self.reap();
         }
         self.command.wait().await
     }
@@ -162,6 +171,17 @@ impl Attended<'_> {
         let lost_at = self.lock.map_or(Timestamp::NEVER, |lock| Clock.now() + lock.remaining());
         let margin = self.lease / GRACE_SHARE;
         self.command.guard(Some(Deadlines { terminate: lost_at + margin / 2, kill: lost_at + margin }))
+    }
+
+    /// Reaps the other children of this process.
+    fn reap(&mut self) {
+        let Supervised { witness, family, group, .. } = &mut self.command;
+        if let Some(witness) = witness {
+            witness.look();
+        }
+        if let Daemons::Adopted(watchdog) = &family.daemons {
+            orphans::reap(&[Some(*group), watchdog.id(), witness.as_ref().and_then(Witness::id)]);
+        }
     }
 
     /// Lets the command continue after its gate or the terminal has stopped it.
@@ -200,6 +220,9 @@ impl Drop for Attended<'_> {
         }
         if self.wants_terminal {
             terminal::give_back(*group, terminal::own_group());
+        }
+        if self.typed() == Some(Signal::INT) {
+            ctrl_c::note_diverted();
         }
     }
 }

@@ -3,14 +3,19 @@
 //! **Guarantee.** Once a command is being ended, [`Supervised::wait`] returns only when all its processes are gone. So
 //! its caller releases no lock, shard or slot beside a server that a wrapper script has left running.
 //!
-//! **Method.** A command runs in its own process group, and an inherited mark shows the children that leave
-//! the group (`family`). A second process ends them if this one is killed or stopped (`watchdog`). A command in the
-//! user's session also needs its lock's deadlines and the terminal (`attended`).
+//! **Method.** A command runs in its own process group. Children that leave the group are found by their parents
+//! (`family`), and daemons by adoption (`orphans`) or an inherited mark (`marks`). A second process ends them if this one
+//! is killed or stopped (`watchdog`). A command in the user's session also needs its lock's deadlines and the terminal
+//! (`attended`).
 
 mod attended;
 mod family;
+mod marks;
+mod orphans;
+mod processes;
 mod terminal;
 mod watchdog;
+mod witness;
 
 use std::ffi::OsString;
 use std::io;
@@ -29,10 +34,11 @@ use crate::machine::inherited;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::note;
 pub(crate) use attended::{Attended, Launch, cannot_start};
-use family::Family;
+use family::{Daemons, Family};
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
 use watchdog::Deadlines;
+use witness::Witness;
 pub(crate) use watchdog::Watchdog;
 
 /// Time between two checks whether a command that is being ended is gone.
@@ -52,7 +58,7 @@ pub(crate) struct Supervised {
     patience: Duration,
     is_signalled: bool,
     /// Runs while the terminal sends its signals to the command instead of this process.
-    witness: Option<terminal::Witness>,
+    witness: Option<Witness>,
     /// The signal that the command got from the terminal, once it has exited.
     typed: Option<Signal>,
     /// When all get SIGKILL. `None`: the command is not being ended.
@@ -62,7 +68,7 @@ pub(crate) struct Supervised {
 
 impl Supervised {
     /// Starts a command that has a [mark](Watchdog::new_mark) in its environment, in the swarm of this process. Blocks
-    /// until it is loaded.
+    /// until it is loaded. Its daemons live as long as the watchdog.
     pub(crate) fn start(
         mut command: Command,
         mark: String,
@@ -73,10 +79,12 @@ impl Supervised {
         let child = tokio::process::Command::from(command).process_group(0).spawn()?;
         let group =
             child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(io::ErrorKind::NotFound)?;
+        #[cfg(target_os = "linux")]
+        marks::set_limit(group, &mark);
         let started = Self {
             child,
             group,
-            family: Family::new(group, &mark),
+            family: Family::new(vec![group], Daemons::Spared, Some(group)),
             mark,
             watchdog,
             patience,
@@ -88,6 +96,11 @@ impl Supervised {
         };
         started.guard(Some(Deadlines::NEVER))?;
         Ok(started)
+    }
+
+    /// Lets an end of the command include the daemons with its mark.
+    pub(crate) fn include_daemons(&mut self) {
+        self.family.daemons = Daemons::Marked(self.mark.clone());
     }
 
     fn guard(&self, deadlines: Option<Deadlines>) -> io::Result<()> {
@@ -108,20 +121,10 @@ impl Supervised {
             return;
         }
         let kill_at = Arc::clone(self.kill_at.insert(Arc::new(deadline.into())));
-        let (mut family, gone, group) = (self.family.clone(), self.gone.clone(), self.group);
+        let (family, gone, group) = (self.family.clone(), self.gone.clone(), self.group);
         // A search of all processes would stall the thread that renews leases and serves keys.
         let ending = std::thread::Builder::new().spawn(move || {
-            family.terminate();
-            let (kill_at, mut is_noted) = (|| *lock(&kill_at), false);
-            while !family.is_gone_or_kill(kill_at()) {
-                let is_stuck = Clock.now() >= kill_at() + SILENT_WAIT;
-                if is_stuck && !std::mem::replace(&mut is_noted, true) {
-                    note(&format!(
-                        "roundtable: process {group} or a child of it cannot be killed: waiting for it"
-                    ));
-                }
-                std::thread::sleep(if is_stuck { SILENT_WAIT } else { END_CHECK });
-            }
+            end(family, group, || *lock(&kill_at));
             gone.cancel();
         });
         if ending.is_err() {
@@ -133,7 +136,10 @@ impl Supervised {
     /// Waits until the command has exited. Unless it did so by itself, also ends its children. Cancel-safe.
     pub(crate) async fn wait(&mut self) -> io::Result<ExitStatus> {
         let status = self.child.wait().await?;
-        self.typed = self.witness.take().and_then(terminal::Witness::end).or(self.typed);
+        if let Some(witness) = self.witness.take() {
+            // The witness also dies of a signal that this process has passed on.
+            self.typed = witness.end(status).filter(|_| !self.is_signalled);
+        }
         // A shell reports SIGHUP, SIGINT and SIGTERM as these codes.
         let is_by_signal = matches!(status.code(), None | Some(129 | 130 | 143));
         if self.kill_at.is_none() && (self.is_signalled || self.typed.is_some() || is_by_signal) {
@@ -153,6 +159,29 @@ impl Drop for Supervised {
         if self.guard(runs.then_some(at_once)).is_err() {
             self.family.kill();
         }
+    }
+}
+
+/// Ends the family of the command `group`, and blocks until it is gone.
+fn end(mut family: Family, group: Pid, kill_at: impl Fn() -> Timestamp) {
+    family.terminate(kill_at());
+    while Clock.now() < kill_at() {
+        if family.is_gone_or_kill(false) {
+            return;
+        }
+        std::thread::sleep(END_CHECK);
+    }
+    let late = family.names();
+    let mut is_stuck = false;
+    while !family.is_gone_or_kill(true) {
+        if !is_stuck && Clock.now() >= kill_at() + SILENT_WAIT {
+            is_stuck = true;
+            note(&format!("roundtable: process {group} or a child of it cannot be killed: waiting for it"));
+        }
+        std::thread::sleep(if is_stuck { SILENT_WAIT } else { END_CHECK });
+    }
+    if !late.is_empty() && !is_stuck {
+        note(&format!("roundtable: killed what did not end in time after SIGTERM: {}", late.join(", ")));
     }
 }
 

@@ -1,12 +1,15 @@
 //! Lends the terminal to a command, and takes it back.
 
 use std::fs::File;
-use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
-use std::process::{Child, Command, Stdio};
+use std::io::{self, IsTerminal as _};
+use std::os::fd::{AsFd as _, BorrowedFd};
 
 use nix::sys::signal::{SIGTTOU, SigSet, SigmaskHow};
-use rustix::process::{Pid, Signal, kill_process, test_kill_process_group};
+use rustix::fs::{FileType, fstat};
+use rustix::process::{Pid, test_kill_process_group};
 use rustix::termios::{tcgetpgrp, tcsetpgrp};
+
+use super::witness::Witness;
 
 /// The terminal of this process, whatever its standard streams are.
 const TERMINAL: &str = "/dev/tty";
@@ -20,25 +23,17 @@ pub(super) fn own_group() -> Option<Pid> {
 pub(super) fn lend(command: Pid, witness: &mut Option<Witness>) -> bool {
     let is_ours = |terminal: &File| own_group().is_some_and(|group| tcgetpgrp(terminal) == Ok(group));
     let Some(terminal) = File::open(TERMINAL).ok().filter(is_ours) else { return false };
-    if witness.is_none() {
-        let mut idle = Command::new("cat");
-        idle.stdin(Stdio::piped()).stdout(Stdio::null()).process_group(command.as_raw_nonzero().get());
-        *witness = idle.spawn().ok().map(Witness);
-    }
+    witness.get_or_insert_with(|| Witness::new(command));
     tcsetpgrp(&terminal, command).is_ok()
 }
 
-/// An idle process in the command's group. It dies of Ctrl-C or a hangup, which a command may hide behind any exit code.
-#[derive(Debug)]
-pub(super) struct Witness(Child);
-
-impl Witness {
-    /// Returns the signal that it got before.
-    pub(super) fn end(mut self) -> Option<Signal> {
-        // A stopped process would not notice the end of its input.
-        kill_process(Pid::from_child(&self.0), Signal::CONT).ok()?;
-        Signal::from_named_raw(self.0.wait().ok()?.signal()?)
-    }
+/// Whether this process reads a terminal that no later program of a pipeline may need, as a pager does.
+pub(super) fn is_ours_alone() -> bool {
+    let is_pipe = |output: BorrowedFd<'_>| {
+        let kind = fstat(output).map(|stat| FileType::from_raw_mode(stat.st_mode));
+        matches!(kind, Ok(FileType::Fifo | FileType::Socket))
+    };
+    io::stdin().is_terminal() && !is_pipe(io::stdout().as_fd()) && !is_pipe(io::stderr().as_fd())
 }
 
 /// Makes the caller the foreground, if the command is, or a group that has ended.

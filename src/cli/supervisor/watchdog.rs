@@ -4,10 +4,10 @@
 //! watchdog ends a command at that time, and all of them when the pipe closes. It has a process group and a name of its
 //! own, so that signals for its parent miss it.
 //!
-//! It also ends the children that exited commands leave behind. To find them means to read all processes of the
-//! machine, so it searches once for many commands.
+//! It also ends what exited commands leave in their groups. To find its children means to read all processes of the
+//! machine, so it searches once for many commands. Daemons may serve other commands, so they end last.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::process::{Child, ExitCode, Stdio};
@@ -17,10 +17,10 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use rustix::fs::{OFlags, fcntl_setfl};
-use rustix::process::{Pid, test_kill_process_group};
+use rustix::process::{Pid, getppid, test_kill_process_group};
 
-use super::family::{Family, MARK_BYTES};
-use super::{helper, parse_pid, terminal};
+use super::family::{Daemons, Family};
+use super::{helper, marks, parse_pid, terminal};
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
 
@@ -49,7 +49,7 @@ impl Deadlines {
     }
 }
 
-/// The handle of a watchdog, which starts with the first command. Dropping it ends all commands.
+/// The handle of a watchdog, which starts with the first command. Dropping it ends all commands and their daemons.
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     /// The first half of the marks of all its commands.
@@ -64,20 +64,25 @@ pub(crate) struct Watchdog {
 impl Watchdog {
     /// Its commands have `grace` between SIGTERM and SIGKILL.
     pub(crate) fn new(grace: Duration, caller: Option<Pid>) -> Self {
-        let prefix = format!("{:016x}", rand::random::<u64>());
+        let prefix = marks::new_half();
         Self { prefix, grace, caller, process: Mutex::default(), is_dismissed: false.into() }
     }
 
     /// A mark for a command that is about to start. Starts the watchdog first, which can then find the command.
     pub(crate) fn new_mark(&self) -> io::Result<String> {
         self.send("\n")?;
-        Ok(format!("{}{:016x}", self.prefix, rand::random::<u64>()))
+        Ok(self.prefix.clone() + &marks::new_half())
     }
 
     /// Says until when a command may run. `None`: it has exited.
     pub(super) fn tell(&self, group: Pid, mark: &str, deadlines: Option<Deadlines>) -> io::Result<()> {
         let times = deadlines.map(|it| format!("{} {}", it.terminate.as_micros(), it.kill.as_micros()));
         self.send(&format!("{mark} {group} {}\n", times.unwrap_or_default()))
+    }
+
+    /// The id of its process.
+    pub(super) fn id(&self) -> Option<Pid> {
+        lock(&self.process).as_ref().map(Pid::from_child)
     }
 
     /// Ends the watchdog for good, and leaves its commands alone.
@@ -108,6 +113,15 @@ impl Watchdog {
     }
 }
 
+impl Drop for Watchdog {
+    fn drop(&mut self) {
+        if let Some(mut child) = lock(&self.process).take() {
+            // The pipe closes either way. The thread only keeps a zombie from staying.
+            drop(std::thread::Builder::new().spawn(move || child.wait()));
+        }
+    }
+}
+
 fn stop(process: &mut Option<Child>) {
     if let Some(mut child) = process.take() {
         // It may have ended already.
@@ -120,7 +134,7 @@ fn stop(process: &mut Option<Child>) {
 pub(super) fn run(args: &[OsString]) -> Option<ExitCode> {
     let [_, role, prefix, grace, caller] = args else { return None };
     // A short mark would be found in any environment.
-    let prefix = prefix.to_str().filter(|prefix| role == ROLE && prefix.len() == MARK_BYTES / 2)?;
+    let prefix = prefix.to_str().filter(|prefix| role == ROLE && prefix.len() == marks::HALF)?;
     let (grace, caller) = (Duration::from_micros(grace.to_str()?.parse().ok()?), parse_pid(caller.to_str()?));
     let mut commands = Commands { prefix, grace, caller, ..Commands::default() };
     let (sender, lines) = mpsc::sync_channel(MAX_WAITING_LINES);
@@ -153,8 +167,7 @@ struct Commands<'a> {
     grace: Duration,
     caller: Option<Pid>,
     running: BTreeMap<Vec<u8>, (Pid, Deadlines)>,
-    /// The commands for the next search, and those of their groups that still exist.
-    ended_marks: BTreeSet<Vec<u8>>,
+    /// The groups for the next search.
     ended_groups: Vec<Pid>,
     search_at: Timestamp,
     ticked_at: Timestamp,
@@ -172,7 +185,6 @@ impl Commands<'_> {
             self.running.insert(mark, (group, Deadlines { terminate, kill }));
         } else {
             self.running.remove(&mark);
-            self.ended_marks.insert(mark);
             self.ended_groups.push(group);
         }
         Some(())
@@ -182,7 +194,7 @@ impl Commands<'_> {
     fn pause(&self) -> Duration {
         let due = self.running.values().map(|(_, due)| due.first());
         let due = due.chain(self.terminated.iter().map(|(_, at)| *at)).min().unwrap_or(Timestamp::NEVER);
-        if due == Timestamp::NEVER && self.ended_marks.is_empty() && self.terminated.is_empty() {
+        if due == Timestamp::NEVER && self.ended_groups.is_empty() && self.terminated.is_empty() {
             return Duration::MAX;
         }
         due.min(self.ticked_at + TICK).since(Clock.now())
@@ -192,26 +204,30 @@ impl Commands<'_> {
     fn tick(&mut self, ends_all: bool) {
         let now = Clock.now();
         let mut kill_at = now + self.grace;
-        for (mark, (group, due)) in self.running.extract_if(.., |_, (_, due)| ends_all || due.first() <= now)
+        let mut ends_daemons = ends_all;
+        for (_, (group, due)) in self.running.extract_if(.., |_, (_, due)| ends_all || due.first() <= now)
         {
             terminal::give_back(group, self.caller);
-            self.ended_marks.insert(mark);
+            // Only a lock sets a time for SIGKILL, and its command has the watchdog to itself.
+            ends_daemons |= due.kill != Timestamp::NEVER;
             self.ended_groups.push(group);
             (kill_at, self.search_at) = (kill_at.min(due.kill), now);
         }
         // The id of a group that has ended may soon belong to others.
         self.ended_groups.retain(|group| test_kill_process_group(*group).is_ok());
-        if ends_all || !self.ended_marks.is_empty() && now >= self.search_at {
-            let (groups, marks) =
-                (std::mem::take(&mut self.ended_groups), std::mem::take(&mut self.ended_marks));
-            // In the end, the search also finds a command that could not be reported any more.
-            let mut family = Family::of_many(groups, self.prefix, marks, ends_all);
-            family.terminate();
+        if ends_daemons || !self.ended_groups.is_empty() && now >= self.search_at {
+            // The mark also shows a command that could not be reported any more.
+            let daemons = if ends_daemons { Daemons::Marked(self.prefix.to_owned()) } else { Daemons::Spared };
+            let mut family = Family::new(std::mem::take(&mut self.ended_groups), daemons, getppid());
+            family.terminate(kill_at);
             self.search_at =
                 Clock.now() + (Clock.now().since(now) * SEARCH_PAUSE_FACTOR).min(MAX_SEARCH_PAUSE);
             self.terminated.push((family, kill_at));
         }
-        self.terminated.retain_mut(|(family, at)| !family.is_gone_or_kill(*at) && now < *at);
+        self.terminated.retain_mut(|(family, at)| {
+            let is_late = Clock.now() >= *at;
+            !family.is_gone_or_kill(is_late) && !is_late
+        });
         self.ticked_at = now;
     }
 }

@@ -31,7 +31,6 @@ mod plan;
 mod pool;
 mod queues;
 mod shard;
-pub(crate) mod signal;
 mod status;
 #[cfg(test)]
 mod tests;

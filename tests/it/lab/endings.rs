@@ -193,6 +193,91 @@ fn the_lease_is_renewed_for_a_slow_server_and_a_deaf_one_is_killed() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_daemon_without_marks_ends_with_its_command() {
+    let lab = lab();
+    let cell = Cell::new(&lab, "as behind `su -`");
+    let away = "setsid -f env -u ROUNDTABLE_LOCK_MARKS prlimit --locks=unlimited";
+    let mut elect = cell.start(&format!("env AWAY='{away}' $RT elect $NAME -- sh ../wrapper"), TERM);
+    let server = cell.process("server.id");
+    cell.end(&mut elect, TERM, None);
+    assert!(!server.runs() && cell.directory.join("saved").exists(), "{}", cell.output());
+}
+
+#[test]
+#[ignore = "slow"]
+fn ctrl_c_ends_a_script_as_it_does_with_flock() {
+    let lab = lab();
+    // The step, the line that runs it, and whether the script goes on with `flock` and with us.
+    let table = [
+        ("", "$LOCK sh step", [false, false]),
+        ("", "$LOCK sh step </dev/null", [false, false]),
+        ("", "$LOCK sh step | cat", [false, false]),
+        ("trap 'exit 1' INT", "$LOCK sh step", [false, false]),
+        // An intended difference: this is how a shell or an editor ends after Ctrl-C.
+        ("trap 'exit 0' INT", "$LOCK sh step", [false, true]),
+        ("", "trap '' INT; $LOCK sh step || exit", [true, true]),
+        ("", "trap '' INT QUIT; $LOCK sh step || exit", [true, true]),
+    ];
+    for (column, lock) in [(0, "flock file"), (1, "$RT lock $NAME --")] {
+        row(table, |(trap, line, goes_on)| {
+            let cell = Cell::new(&lab, (lock, trap, line));
+            let step = format!("{trap}\necho $$ >step.id; until [ -e pressed ]; do sleep 0.1; done; sleep 2");
+            fs::write(cell.directory.join("step"), step).unwrap();
+            fs::write(cell.directory.join("steps"), line.replace("$LOCK", lock) + "\n: >went-on").unwrap();
+            let mut script = cell.start("bash steps", End::CtrlC);
+            let _step = cell.process("step.id");
+            script.types("\x03");
+            within(LIMIT, "the terminal echoes it", || cell.output().contains("^C").then_some(()));
+            fs::write(cell.directory.join("pressed"), "").unwrap();
+            script.ended(LIMIT);
+            assert_eq!(cell.directory.join("went-on").exists(), goes_on[column], "{}", cell.what);
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_pager_keeps_the_terminal_and_a_shell_keeps_its_daemon_after_ctrl_c() {
+    let lab = lab();
+    let cell = Cell::new(&lab, "a pager");
+    let paged = "$RT lock $NAME -- sh -c 'echo; until [ -e key ]; do sleep 0.1; done' |
+        { read first; read key </dev/tty; echo $key >key; }";
+    fs::write(cell.directory.join("steps"), paged).unwrap();
+    let mut script = cell.start("bash steps", End::CtrlC);
+    script.types("q\n");
+    script.ended(LIMIT);
+    cell.holds("[ $(<key) = q ]");
+
+    let cell = Cell::new(&lab, "a shell");
+    let shell = "trap pressed=1 INT; echo $$ >step.id; until [ $pressed ]; do sleep 0.1; done
+        setsid -f sh -c 'echo $$ >daemon.id; exec sleep 600' >/dev/null 2>&1; sleep 5";
+    fs::write(cell.directory.join("step"), shell).unwrap();
+    let mut lock = cell.start("$RT lock $NAME -- sh step", End::CtrlC);
+    let _step = cell.process("step.id");
+    assert_eq!(cell.end(&mut lock, End::CtrlC, None), Some(0));
+    assert!(cell.process("daemon.id").runs());
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_daemon_of_a_record_lives_until_its_job_ends() {
+    let lab = lab();
+    let cell = Cell::new(&lab, "a shared connection");
+    // Like `ssh`, the daemon overwrites its environment.
+    let record = "read record; if [ $record = 1 ]
+        then sleep 1; setsid -f env -i sh -c 'echo $$ >daemon.id; exec sleep 600' >/dev/null 2>&1
+        fi; until [ -s daemon.id ]; do sleep 0.1; done
+        [ $record = 1 ] || { sleep 3; grep -q sleep /proc/$(cat daemon.id)/cmdline; }";
+    fs::write(cell.directory.join("record"), record).unwrap();
+    let _node = cell.start("$RT up --runtime-dir run --in-memory --port 0 --partitions 1 --program 'it=sh record'", TERM);
+    cell.holds(
+        "set -- $RT --runtime-dir run job; until $@ offers | grep ^it; do sleep 0.2; done; seq 2 | $@ run it -i -",
+    );
+    cell.outlives(&cell.process("daemon.id"));
+}
+
+#[test]
 fn no_signal_reaches_a_stranger_with_the_id_of_a_command_that_has_exited() {
     let own_ids = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "bash", "-exc"];
     let lab = lab();

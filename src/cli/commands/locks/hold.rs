@@ -49,7 +49,7 @@ impl Hold {
         target: &Target,
         output: Output,
     ) -> Result<(), Failure> {
-        let mut signals = Signals::new()?;
+        let mut signals = Signals::for_command()?;
         let session = connect(target).await?;
         let guard = tokio::select! {
             guard = self.acquire(name, permits, &session.client) => guard?,

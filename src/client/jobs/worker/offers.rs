@@ -46,6 +46,11 @@ pub trait Launcher: Debug + Send + Sync {
         boxed(async { running.await.unwrap_or(Err(WorkError::Ended)).into() })
     }
 
+    /// A launcher for the records of one job, which may share daemons. It is dropped when that job ends.
+    fn for_job(&self) -> Option<Arc<dyn Launcher>> {
+        None
+    }
+
     /// A number that changes with the command, or why it cannot run now. May block the thread.
     fn version(&self) -> Result<u32, String> {
         Ok(0)
@@ -132,7 +137,8 @@ pub(super) async fn execute(
         () = tokio::time::sleep(slot_wait) => return Ok(WorkResponse::Busy),
     };
     let (start, stop) = (service.client.now(), CancellationToken::new());
-    let mut running = offer.launcher.execute(call, stop.clone());
+    let launcher = service.runs.launcher(job, offer)?;
+    let mut running = launcher.execute(call, stop.clone());
     let late = WorkError::Program { site: Site::Start, error: ProgramError::OutOfTime { limit_ms } };
     let ended = tokio::select! {
         biased;

@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
+use super::{Launcher, Offer};
 use roundtable_core::future::spawn_blocking;
 use roundtable_core::id::JobId;
 use roundtable_core::sort::{Run, RunPart};
@@ -49,6 +50,8 @@ struct JobRuns {
     /// Shared with all running tasks of the job.
     tasks: Arc<()>,
     runs: BTreeMap<u32, Arc<RunFile>>,
+    /// By the names of their offers.
+    launchers: BTreeMap<String, Arc<dyn Launcher>>,
 }
 
 /// A running task; it keeps its job from expiring.
@@ -85,9 +88,18 @@ impl Runs {
             ended: CancellationToken::new(),
             tasks: Arc::default(),
             runs: BTreeMap::new(),
+            launchers: BTreeMap::new(),
         });
         job.used = now;
         Ok(Opened { ended: job.ended.clone(), _task: Arc::clone(&job.tasks) })
+    }
+
+    /// What runs an offer for a job.
+    pub(super) fn launcher(&self, job: JobId, offer: &Offer) -> Result<Arc<dyn Launcher>, WorkError> {
+        let mut jobs = lock(&self.jobs);
+        let launchers = &mut jobs.get_mut(&job).ok_or(WorkError::Ended)?.launchers;
+        let new = || offer.launcher.for_job().unwrap_or_else(|| Arc::clone(&offer.launcher));
+        Ok(Arc::clone(launchers.entry(offer.name.clone()).or_insert_with(new)))
     }
 
     /// Stores the run that a task has made.

@@ -119,6 +119,10 @@ impl Launcher for Processes {
         boxed(self.run_once(call.record, call.cells, call.limits.output_bytes, stop))
     }
 
+    fn for_job(&self) -> Option<Arc<dyn Launcher>> {
+        Some(Arc::new(Self { line: Arc::clone(&self.line), watchdog: Watchdog::new(GRACE, None).into() }))
+    }
+
     fn version(&self) -> Result<u32, String> {
         self.line.version()
     }
@@ -178,7 +182,8 @@ async fn attend(
             }
             () = feeding => {}
             () = stop.cancelled() => {}
-            () = lingering => {}
+            // A daemon that holds the output belongs to this record.
+            () = lingering => command.include_daemons(),
         }
         command.end_within(GRACE);
         // Read on: a closed pipe would kill a command that prints while it cleans up. A process that cannot be
