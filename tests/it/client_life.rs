@@ -95,6 +95,31 @@ async fn a_return_from_main_releases_dropped_guards() {
     }
 }
 
+#[tokio::test]
+async fn the_end_of_a_runtime_releases_the_guards_of_its_tasks_and_closes_its_client() {
+    const NAMES: [&str; 3] = ["a", "b", "c"];
+    let swarm = private_swarm(1).await;
+    for mut runtime in [Builder::new_current_thread(), Builder::new_multi_thread()] {
+        let ticket = swarm.node(0).ticket();
+        let main = async {
+            let client: Client = Client::connect(ticket).await.unwrap().into();
+            let mut tasks = JoinSet::new();
+            for name in NAMES {
+                let guards = guards(&client, name).await;
+                tasks.spawn(std::future::pending().map(|()| drop(guards)));
+            }
+            tasks.detach_all();
+            client
+        };
+        let client = spawn_blocking(move || runtime.enable_all().build().unwrap().block_on(main)).await.unwrap();
+        for name in NAMES {
+            within("both are free", async { while taken(&swarm, name).await != [false; 2] {} }).await;
+        }
+        let refused = within("the client refuses", client.lock("d").acquire()).await.unwrap_err();
+        assert_eq!(refused, LockError::Store(Error::Closed));
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[ignore = "slow"]
 async fn a_task_that_blocks_keeps_its_lock() {

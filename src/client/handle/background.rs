@@ -31,6 +31,10 @@ impl Background {
         Self { runtime: Mutex::new(runtime), tasks: Mutex::default(), watchdog: OnceLock::new() }
     }
 
+    pub(super) fn has_ended(&self) -> bool {
+        lock(&self.runtime).as_ref().is_some_and(has_ended)
+    }
+
     /// The client's runtime. If there is none, or it has ended, that of the caller takes its place.
     fn runtime(&self) -> Option<Handle> {
         let mut own = lock(&self.runtime);

@@ -9,14 +9,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::{Client, Error};
+use super::{Client, ClientState, Error};
 use crate::routing::call::{Action, Call};
 use roundtable_core::state_machine::Operation;
 use roundtable_core::sync::lock;
@@ -66,7 +66,7 @@ impl<R: Rpc> Client<R> {
         if self.shared.ending.is_cut.load(Ordering::SeqCst) {
             return;
         }
-        self.refuse_calls();
+        self.shared.refuse_calls();
         let dropped = async {
             while self.shared.keeper.has_claims() {
                 sleep(DROP_LOOK).await;
@@ -83,17 +83,45 @@ impl<R: Rpc> Client<R> {
     #[doc(hidden)]
     pub fn end_at_once(&self) {
         self.shared.ending.is_cut.store(true, Ordering::SeqCst);
-        self.refuse_calls();
+        self.shared.refuse_calls();
     }
 
-    fn refuse_calls(&self) {
-        self.shared.ending.has_ended.store(true, Ordering::SeqCst);
-        self.shared.keeper.lose_all(self.now());
-        self.shared.ending.ended.cancel();
+    /// Ends all clones when their runtime ends, and with it their links.
+    pub(crate) fn end_with_runtime(&self) {
+        let sentinel = Sentinel(Arc::downgrade(&self.shared));
+        self.spawn(async move {
+            let _sentinel = sentinel;
+            std::future::pending::<()>().await;
+        });
     }
 
     pub(crate) fn check_open(&self) -> Result<(), Error> {
         if self.shared.ending.has_ended() { Err(Error::Closed) } else { Ok(()) }
+    }
+}
+
+impl ClientState {
+    fn refuse_calls(&self) {
+        self.ending.has_ended.store(true, Ordering::SeqCst);
+        self.keeper.lose_all(self.now());
+        self.ending.ended.cancel();
+    }
+
+    fn send_by_last_resort(&self, releases: Vec<Operation>) {
+        if let Some((send, view)) = self.ending.last_resort.get().zip(self.router.cached()) {
+            send(&view, releases);
+        }
+    }
+}
+
+/// Lives in a task that never finishes.
+struct Sentinel(Weak<ClientState>);
+
+impl Drop for Sentinel {
+    fn drop(&mut self) {
+        if let Some(shared) = self.0.upgrade() {
+            shared.refuse_calls();
+        }
     }
 }
 
@@ -108,6 +136,11 @@ impl Client {
 
     /// Ends a claim in the background. If the claim's `number` is given, the release is worth the last resort.
     pub(crate) fn release_later(&self, release: Operation, number: Option<u64>) {
+        // `main` drops its node before the runtime drops the tasks with their guards.
+        let shared = &self.shared;
+        if number.is_some() && shared.ending.is_cut.load(Ordering::SeqCst) && shared.background.has_ended() {
+            return shared.send_by_last_resort(vec![release]);
+        }
         self.clean_up(|client| {
             lock(&client.shared.ending.releases).extend(number.map(|number| (number, release.clone())));
             PendingRelease { client, number }.send(release)
@@ -141,10 +174,8 @@ impl Drop for PendingRelease {
         }
         let shared = &self.client.shared;
         let releases = std::mem::take(&mut *lock(&shared.ending.releases));
-        if !releases.is_empty()
-            && let Some((send, view)) = shared.ending.last_resort.get().zip(shared.router.cached())
-        {
-            send(&view, releases.into_values().collect());
+        if !releases.is_empty() {
+            shared.send_by_last_resort(releases.into_values().collect());
         }
     }
 }

@@ -98,8 +98,8 @@ pub enum Error {
     /// The lock of a [`Held`](crate::Held) was released or lost, or never had this token. Nothing changed.
     #[error("fenced: the lock is not held with this token")]
     NotHeld,
-    /// The client's connection was closed, or its node has ended. Not applied.
-    #[error("closed: this client's connection or node has ended; use the client of a new one")]
+    /// The client's connection was closed, or its node or Tokio runtime has ended. Not applied.
+    #[error("closed: this client's connection or node has ended, or the Tokio runtime that started it; connect again")]
     Closed,
 }
 

@@ -88,12 +88,16 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 ///
 /// # Blocking
 ///
-/// Renewals run on the Tokio runtime that started the node or the connection, and need one free worker. If tasks block all
-/// its threads for most of a lease, locks are lost. Move such work to [`tokio::task::spawn_blocking`].
+/// Renewals run on the Tokio runtime that started the node or the connection. A task that blocks for most of a lease may
+/// hold them up, even while other workers are free. The guard then tells of its loss. Move such work to
+/// [`tokio::task::spawn_blocking`].
 ///
 /// # The end of a client
 ///
-/// A client ends when its connection is closed, or its node ends. An orderly end waits up to 5 s for the releases
+/// A client ends when its connection is closed, or its node ends. It also ends with the runtime that started them, so
+/// each `#[tokio::test]` needs a client of its own.
+///
+/// An orderly end waits up to 5 s for the releases
 /// of dropped guards, and a return from `main` up to 1 s. A guard that still exists learns that its lock is
 /// [lost](crate::LockGuard::lost), and others wait for its lease. Afterwards every call and wait fails with
 /// [`Error::Closed`]; a write in flight may fail with [`Error::Unknown`].

@@ -27,22 +27,22 @@ static WATCHED: Mutex<Vec<Weak<Handle>>> = Mutex::new(Vec::new());
 
 /// Watches a runtime until this is dropped. All watchdogs of one runtime share a thread.
 #[derive(Debug)]
-pub(super) struct Watchdog {
+pub(crate) struct Watchdog {
     _runtime: Arc<Handle>,
 }
 
 impl Watchdog {
-    pub(super) fn of(runtime: Handle) -> Self {
+    pub(crate) fn of(runtime: Handle) -> Self {
         let mut watched = lock(&WATCHED);
         watched.retain(|it| it.strong_count() > 0);
         if let Some(known) = watched.iter().filter_map(Weak::upgrade).find(|it| it.id() == runtime.id()) {
             return Self { _runtime: known };
         }
         let runtime = Arc::new(runtime);
-        let weak = Arc::downgrade(&runtime);
-        watched.push(weak.clone());
+        let of_thread = Arc::clone(&runtime);
+        watched.push(Arc::downgrade(&runtime));
         let thread = std::thread::Builder::new().name("roundtable-watchdog".to_owned());
-        if let Err(error) = thread.spawn(move || watch(&weak, warn_of_block)) {
+        if let Err(error) = thread.spawn(move || watch(&of_thread, warn_of_block)) {
             warn!(%error, "no thread watches the Tokio runtime: a task that blocks may cost this process its locks");
         }
         Self { _runtime: runtime }
@@ -56,16 +56,23 @@ fn warn_of_block() {
     );
 }
 
+/// Whether the thread of a runtime has a watchdog. If not, it must end, and the next watchdog starts another.
+fn is_wanted(runtime: &Arc<Handle>) -> bool {
+    let mut watched = lock(&WATCHED);
+    let is_wanted = Arc::strong_count(runtime) > 1;
+    watched.retain(|it| is_wanted || it.as_ptr() != Arc::as_ptr(runtime));
+    is_wanted
+}
+
 /// Calls `report` once for each block. It counts intervals, so a pause of the whole process is no block.
-fn watch(runtime: &Weak<Handle>, report: impl Fn()) {
-    while let Some((probe, flavor)) =
-        runtime.upgrade().map(|it| (it.spawn(boxed(async {})), it.runtime_flavor()))
-    {
-        let interval = if flavor == RuntimeFlavor::CurrentThread { DETECTION_INTERVAL } else { INTERVAL };
+fn watch(runtime: &Arc<Handle>, report: impl Fn()) {
+    let interval = if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread { DETECTION_INTERVAL } else { INTERVAL };
+    while is_wanted(runtime) {
+        let probe = runtime.spawn(boxed(async {}));
         let mut waited = Duration::ZERO;
         loop {
             std::thread::sleep(interval);
-            if probe.is_finished() || runtime.strong_count() == 0 {
+            if probe.is_finished() || Arc::strong_count(runtime) == 1 {
                 break;
             }
             waited += interval;
@@ -93,8 +100,8 @@ mod tests {
     #[tokio::test]
     async fn a_blocked_runtime_is_reported_while_it_is_blocked() {
         let (runtime, (report, reports)) = (Arc::new(Handle::current()), std::sync::mpsc::sync_channel(8));
-        let weak = Arc::downgrade(&runtime);
-        std::thread::spawn(move || watch(&weak, || report.send(()).unwrap()));
+        let of_thread = Arc::clone(&runtime);
+        std::thread::spawn(move || watch(&of_thread, || report.send(()).unwrap()));
         reports.recv_timeout(Duration::from_secs(60)).unwrap();
         drop(runtime);
         assert_eq!(reports.iter().count(), 0, "the thread ends without another report");

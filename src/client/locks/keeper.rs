@@ -22,7 +22,7 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::{Notify, watch};
 
 use super::{CLOCK_SLICE, LockSession, MAX_PLACE, Subject};
-use crate::handle::watchdog::free_woken_task;
+use crate::handle::watchdog::{Watchdog, free_woken_task};
 use crate::handle::{CallOptions, Client, ClientState, Error};
 use crate::routing::call::{Action, Call, CallOutcome};
 use crate::routing::map::PartitionRef;
@@ -33,6 +33,7 @@ use roundtable_core::state_machine::{MAX_RENEWED, Operation, Reply};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
+use roundtable_core::wire::Rpc as _;
 
 /// A failed renewal is retried after this part of the lease.
 const RETRY_SHARE: u32 = 10;
@@ -114,6 +115,8 @@ struct Claims {
     /// When the task next checks the claims; never, while there are none.
     wake: Timestamp,
     renewing: bool,
+    /// Only while there are claims: it wakes the runtime all the time.
+    watchdog: Option<Watchdog>,
 }
 
 /// Renews a client's claims.
@@ -172,9 +175,11 @@ impl Keeper {
         // Most locks are released long before: don't wake the task for each.
         let is_news = next < claims.wake;
         let is_first = !std::mem::replace(&mut claims.renewing, true);
+        if claims.watchdog.is_none() {
+            claims.watchdog = session.client.shared.router.rpc.runtime().map(Watchdog::of);
+        }
         drop(claims);
         if is_first {
-            session.client.watch_runtime();
             let renewer = Renewer(Arc::downgrade(&session.client.shared));
             session.client.spawn(renew(renewer, Arc::clone(&self.news)));
         }
@@ -290,6 +295,9 @@ impl Keeper {
                 }),
             }
         }
+        if claims.kept.is_empty() {
+            claims.watchdog = None;
+        }
         let pause = (wake < Timestamp::NEVER).then(|| wake.since(now).min(CLOCK_SLICE));
         claims.wake = pause.map_or(Timestamp::NEVER, |pause| now + pause);
         (batches.into_values().flatten().collect(), pause)
@@ -372,6 +380,7 @@ impl Drop for Renewer {
         let Some(shared) = self.0.upgrade() else { return };
         let mut claims = lock(&shared.keeper.claims);
         claims.renewing = false;
+        claims.watchdog = None;
         for number in std::mem::take(&mut claims.kept).keys() {
             if let Some(trust) = claims.trust.get(number) {
                 trust.send_modify(|trust| trust.lose(shared.now()));

@@ -447,7 +447,9 @@ impl LockSession {
             (!std::mem::replace(&mut *lock(&self.over), true)).then(|| shared.ending.clean_ups.token());
         shared.keeper.forget(number);
         if clean_up.is_some() {
-            self.client.release_later(self.ending(), self.is_alive().then_some(number));
+            // The end of the runtime may have marked the claim as lost, while its lease goes on.
+            let has_lease = self.is_alive() || self.client.now() < self.trust.borrow().until;
+            self.client.release_later(self.ending(), has_lease.then_some(number));
         }
     }
 
