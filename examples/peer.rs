@@ -7,9 +7,8 @@
 //! All processes share one count of the lines that you type. End any of them with Ctrl-C, Ctrl-D or SIGTERM, and start
 //! others: the count goes on while one is left.
 
-#![expect(clippy::print_stdout, reason = "an example prints its results")]
-
 use std::error::Error;
+use std::io::{self, BufRead as _, Write as _};
 
 use roundtable::Node;
 use tokio::sync::mpsc;
@@ -20,22 +19,28 @@ async fn main() -> Result<(), Box<dyn Error>> {
     tokio::select! {
         // Waits for Ctrl-C or SIGTERM, then hands this node's data to the others.
         left = node.leave_on_signal() => left?,
-        () = count_lines(&node) => node.leave().await,
+        // The window of the terminal was closed.
+        _ = roundtable::hangup_signal() => node.leave().await,
+        _ = count_lines(&node) => node.leave().await,
     }
     Ok(())
 }
 
-/// The server's work. It ends with the input.
-async fn count_lines(node: &Node) {
+/// The server's work. It ends with the input, or when its output is closed: `println!` would panic then.
+async fn count_lines(node: &Node) -> io::Result<()> {
     // A thread reads: the runtime would not end while `tokio::io::stdin` waits.
     let (sender, mut lines) = mpsc::channel(1);
-    std::thread::spawn(move || std::io::stdin().lines().try_for_each(|line| sender.blocking_send(line)));
+    std::thread::spawn(move || {
+        let mut typed = io::stdin().lock().split(b'\n').map_while(Result::ok);
+        typed.try_for_each(|line| sender.blocking_send(line))
+    });
     node.ready().await;
-    println!("node ..{} is ready; type some lines", node.id().short());
+    writeln!(io::stdout(), "node ..{} is ready; type some lines", node.id().short())?;
     while lines.recv().await.is_some() {
         match node.client().increment("lines", 1).await {
-            Ok(count) => println!("that was line {count}"),
-            Err(error) => println!("error: {error}"),
+            Ok(count) => writeln!(io::stdout(), "that was line {count}")?,
+            Err(error) => writeln!(io::stdout(), "error: {error}")?,
         }
     }
+    Ok(())
 }

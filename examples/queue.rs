@@ -57,8 +57,9 @@ async fn run() -> Result<(), Box<dyn Error>> {
 }
 
 async fn work(client: &Client, name: &str) -> Result<(), KeyError> {
-    let (jobs, doing, done) =
-        (client.list("jobs"), client.list(format!("doing/{name}")), client.list("done"));
+    let jobs = client.list("jobs");
+    let doing = client.list(format!("doing/{name}"));
+    let done = client.list("done");
     // What this worker left unfinished goes back into the queue.
     while doing.move_to(&jobs).await?.is_some() {}
     while let Some(job) = jobs.move_to(&doing).wait(Duration::MAX).await? {

@@ -30,8 +30,10 @@ async fn run() -> Result<(), Box<dyn Error>> {
     // One server runs beside each node. Its key stays for as long as it has the guard.
     let mut servers = Vec::new();
     for node in 0..3 {
-        let (key, address) = (format!("web/{node}"), format!("10.0.0.1{node}:80").parse()?);
-        servers.push(addresses(node).register(key, &address).lease(Duration::from_secs(4)).await?);
+        let key = format!("web/{node}");
+        let address = format!("10.0.0.1{node}:80").parse()?;
+        let guard = addresses(node).register(key, &address).lease(Duration::from_secs(4)).await?;
+        servers.push(guard);
     }
     let mut alive = addresses(0).mirror("web/").await?;
     wait_for(&mut alive, 3).await?;

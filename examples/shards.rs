@@ -22,7 +22,8 @@ async fn keep_carts(client: Client, mut shard: Shard) -> ShardResult {
     let saved = format!("carts/saved/{}", shard.number());
     let mut carts = client.json::<Carts>().get(&saved).await?.unwrap_or_default();
     while let Some((item, request)) = shard.next_json::<String>().await {
-        let cart = carts.entry(String::from_utf8_lossy(request.key()).into_owned()).or_default();
+        let customer = String::from_utf8_lossy(request.key()).into_owned();
+        let cart = carts.entry(customer).or_default();
         cart.push(item);
         // A crash loses what is not saved. To lose no item that was answered, also save here, before the reply.
         request.reply_json(cart);
@@ -45,13 +46,16 @@ async fn run() -> Result<(), Box<dyn Error>> {
     let swarm = TestSwarm::start(3).await?;
     let client = |node| Client::from(swarm.node(node).client().with_deadline(MAX_DEADLINE));
 
-    let mut servers = BTreeMap::new();
+    let mut running = JoinSet::new();
+    let mut stop_buttons = BTreeMap::new();
     for node in 0..3 {
+        let client = client(node);
+        let name = format!("server {node}");
         // A real server leaves at `roundtable::shutdown_signal()`.
-        let (client, name, (stop, stopped)) = (client(node), format!("server {node}"), oneshot::channel());
+        let (stop, stopped) = oneshot::channel();
         let server = client.shards("carts").serve(move |shard| keep_carts(client.clone(), shard));
-        let task = JoinSet::from_iter([server.count(12).name(&name).until(stopped).into_future()]);
-        servers.insert(name, (stop, task));
+        running.spawn(server.count(12).name(&name).until(stopped).into_future());
+        stop_buttons.insert(name, stop);
     }
 
     let carts = client(0).shards("carts");
@@ -59,9 +63,11 @@ async fn run() -> Result<(), Box<dyn Error>> {
     let owner = carts.owner("ann").await?.ok_or("no owner")?;
     println!("{} has shard {}, with the cart {cart:?}", owner.name(), owner.shard());
 
-    let (stop, task) = servers.remove(owner.name()).ok_or("an unknown owner")?;
+    let stop = stop_buttons.remove(owner.name()).ok_or("an unknown owner")?;
     stop.send(()).map_err(|()| "the server has ended")?;
-    task.join_all().await.into_iter().collect::<Result<(), _>>()?;
+    if let Some(served) = running.join_next().await {
+        served??;
+    }
     println!("{} has left", owner.name());
 
     let cart: Vec<String> = carts.request_json("ann", &"bread").await?;

@@ -1,4 +1,4 @@
-//! Programs with a node of their own come and go: beside `roundtable up`, and as users of `examples/chat.rs`.
+//! Programs with a node of their own come and go: beside `roundtable up`, and as users of `examples/chat`.
 
 use std::path::{Path, PathBuf};
 
@@ -127,6 +127,19 @@ fn without_a_quorum_the_chat_example_says_what_was_not_sent_and_ends() {
         "{}",
         ada.output()
     );
+}
+
+#[test]
+fn the_chat_example_leaves_in_order_although_its_output_is_dead() {
+    let Some((lab, [mut ada, _bob])) = two_users() else { return };
+    let mut command = lab.command(0, Path::new("sh"));
+    command.args(["-c", "exec env --default-signal=HUP \"$0\" cleo >/dev/full 2>&1"]).arg(example());
+    command.env("XDG_RUNTIME_DIR", lab.file("run"));
+    let mut cleo = Process::spawn(command, &lab.file("cleo"));
+    ada.says("* cleo is here", LIMIT);
+    cleo.signal(Signal::HUP);
+    assert!(cleo.ended(LIMIT).success());
+    ada.says("* cleo has left", LIMIT);
 }
 
 #[test]

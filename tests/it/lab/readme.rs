@@ -109,7 +109,7 @@ impl Reader {
     }
 
     fn quick_start(&mut self) {
-        self.text.reads("`cargo install ");
+        self.text.reads("`alias roundtable=target/debug/roundtable`");
         self.text.reads("Run `roundtable up` in three terminals");
         let nodes = [(); 3].map(|()| self.opens(0, "roundtable up", "ed the swarm"));
         self.waits_until_any_node_may_stop(0);
@@ -122,6 +122,7 @@ impl Reader {
         let dashboard = self.text.reads("roundtable dashboard");
         let dashboard = self.opens(0, dashboard, "open the link");
         self.presses_ctrl_c(dashboard);
+        self.text.reads("`cargo install ");
         self.text.reads("Stop the nodes from above");
         self.presses_ctrl_c(nodes[1]);
         self.presses_ctrl_c(nodes[2]);
@@ -147,10 +148,9 @@ impl Reader {
     }
 
     fn script(&mut self) {
-        let offer = self.text.reads("roundtable up --program 'sum=cksum {}'");
+        let offer = self.text.reads("roundtable up --weight 0 --in-memory --program 'sum=cksum {}'");
         for host in 0..3 {
-            let terminal = self.opens(host, offer, "joined the swarm");
-            self.terminals[terminal].says("roundtable service install OPTIONS", LIMIT);
+            self.opens(host, offer, "joined the swarm");
         }
         let run = self.text.reads("ls /bin/*sh | roundtable job run sum --input -");
         within(LIMIT, "the new nodes are members without data", || {
@@ -166,16 +166,13 @@ impl Reader {
     }
 
     fn other_languages(&mut self) {
-        let redis = self.text.reads("roundtable up --redis");
-        let beside_login = self.opens(3, redis, "created the swarm");
-        self.terminals[beside_login].says("and not your login", LIMIT);
-        self.presses_ctrl_c(beside_login);
-        let redis = self.opens(2, redis, "joined the swarm");
+        let redis = self.text.reads("roundtable serve --redis");
+        let redis = self.opens(3, redis, "127.0.0.1:6379");
         if has("redis-cli") {
-            assert_eq!(self.types(2, "redis-cli get menu").trim(), "soup");
+            assert_eq!(self.types(3, "redis-cli get menu").trim(), "soup");
         }
         self.presses_ctrl_c(redis);
-        let http = self.text.reads("roundtable up --http");
+        let http = self.text.reads("roundtable up --weight 0 --in-memory --http");
         self.opens(2, http, "joined the swarm");
     }
 
