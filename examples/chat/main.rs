@@ -57,7 +57,8 @@ async fn main() -> ExitCode {
 
 async fn run() -> Result {
     let options = Options::read()?;
-    let node = Node::builder().swarm("chat-example").reach(options.reach()).join(options.join).start().await?;
+    let node =
+        Node::builder().swarm("chat-example").reach(options.reach()).join(options.join).start().await?;
     let client = Client::from(node.client()).with_deadline(PATIENCE).with_quorum_wait(quorum::FAILOVER);
 
     // However the chat ends, it drops its lock guards here, and the node leaves.

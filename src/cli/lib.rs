@@ -78,7 +78,8 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         runtime.block_on(command(target, Output::stdout(format, advises)))
     });
     runtime.shutdown_timeout(SHUTDOWN);
-    let may_be_interrupted = outcome.as_ref().is_err_and(|it| matches!(it.code, Code::Interrupted | Code::Command(_)));
+    let may_be_interrupted =
+        outcome.as_ref().is_err_and(|it| matches!(it.code, Code::Interrupted | Code::Command(_)));
     let code = outcome.map_or_else(|failure| failure.report(format), |()| ExitCode::SUCCESS);
     output::outlet::finish();
     if may_be_interrupted {

@@ -111,7 +111,8 @@ async fn the_end_of_a_runtime_releases_the_guards_of_its_tasks_and_closes_its_cl
             tasks.detach_all();
             client
         };
-        let client = spawn_blocking(move || runtime.enable_all().build().unwrap().block_on(main)).await.unwrap();
+        let client =
+            spawn_blocking(move || runtime.enable_all().build().unwrap().block_on(main)).await.unwrap();
         for name in NAMES {
             within("both are free", async { while taken(&swarm, name).await != [false; 2] {} }).await;
         }

@@ -1,5 +1,6 @@
 //! This machine: its directories, files and signals.
 
+pub(super) mod ctrl_c;
 pub(super) mod directories;
 pub(super) mod inherited;
 pub(super) mod paced;

@@ -83,7 +83,10 @@ impl Launch {
         } else {
             command.include_daemons();
         }
-        let wants_terminal = lock.is_some() && self.has_input && terminal::is_ours_alone() && !signals::was_ignored(Signal::INT);
+        let wants_terminal = lock.is_some()
+            && self.has_input
+            && terminal::is_ours_alone()
+            && !signals::was_ignored(Signal::INT);
         Ok(Attended { command, lock, lease, grace, changes, phase: Phase::Starting, wants_terminal })
     }
 }

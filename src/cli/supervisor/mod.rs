@@ -38,8 +38,8 @@ use family::{Daemons, Family};
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
 use watchdog::Deadlines;
-use witness::Witness;
 pub(crate) use watchdog::Watchdog;
+use witness::Witness;
 
 /// Time between two checks whether a command that is being ended is gone.
 const END_CHECK: Duration = Duration::from_millis(10);

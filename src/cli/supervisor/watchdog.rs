@@ -205,8 +205,7 @@ impl Commands<'_> {
         let now = Clock.now();
         let mut kill_at = now + self.grace;
         let mut ends_daemons = ends_all;
-        for (_, (group, due)) in self.running.extract_if(.., |_, (_, due)| ends_all || due.first() <= now)
-        {
+        for (_, (group, due)) in self.running.extract_if(.., |_, (_, due)| ends_all || due.first() <= now) {
             terminal::give_back(group, self.caller);
             // Only a lock sets a time for SIGKILL, and its command has the watchdog to itself.
             ends_daemons |= due.kill != Timestamp::NEVER;
@@ -217,7 +216,8 @@ impl Commands<'_> {
         self.ended_groups.retain(|group| test_kill_process_group(*group).is_ok());
         if ends_daemons || !self.ended_groups.is_empty() && now >= self.search_at {
             // The mark also shows a command that could not be reported any more.
-            let daemons = if ends_daemons { Daemons::Marked(self.prefix.to_owned()) } else { Daemons::Spared };
+            let daemons =
+                if ends_daemons { Daemons::Marked(self.prefix.to_owned()) } else { Daemons::Spared };
             let mut family = Family::new(std::mem::take(&mut self.ended_groups), daemons, getppid());
             family.terminate(kill_at);
             self.search_at =

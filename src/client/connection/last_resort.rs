@@ -53,7 +53,8 @@ impl<R: Rpc> Client<R> {
 /// Starts the thread. If that fails, the queue is closed, and the leases end by themselves.
 fn start(net: &Net, view: &SwarmView, addresses: Vec<String>) -> mpsc::Sender<Batch> {
     let (queue, batches) = mpsc::channel(MAX_WAITING);
-    let members: Vec<_> = view.holders().filter(|it| it.node != net.node_id()).take(MAX_DIALLED).cloned().collect();
+    let members: Vec<_> =
+        view.holders().filter(|it| it.node != net.node_id()).take(MAX_DIALLED).cloned().collect();
     if members.is_empty() {
         return queue;
     }
@@ -68,7 +69,12 @@ fn start(net: &Net, view: &SwarmView, addresses: Vec<String>) -> mpsc::Sender<Ba
     queue
 }
 
-async fn send(config: NetConfig, members: &[MemberView], addresses: &[String], mut batches: mpsc::Receiver<Batch>) {
+async fn send(
+    config: NetConfig,
+    members: &[MemberView],
+    addresses: &[String],
+    mut batches: mpsc::Receiver<Batch>,
+) {
     let linked = Arc::new(Notify::new());
     let inbound = Arc::new(ClientInbound { linked: Arc::clone(&linked) });
     let Ok((net, _events)) = Net::start(config, inbound).await else { return };

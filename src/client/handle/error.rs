@@ -99,7 +99,9 @@ pub enum Error {
     #[error("fenced: the lock is not held with this token")]
     NotHeld,
     /// The client's connection was closed, or its node or Tokio runtime has ended. Not applied.
-    #[error("closed: this client's connection or node has ended, or the Tokio runtime that started it; connect again")]
+    #[error(
+        "closed: this client's connection or node has ended, or the Tokio runtime that started it; connect again"
+    )]
     Closed,
 }
 

@@ -66,7 +66,8 @@ fn is_wanted(runtime: &Arc<Handle>) -> bool {
 
 /// Calls `report` once for each block. It counts intervals, so a pause of the whole process is no block.
 fn watch(runtime: &Arc<Handle>, report: impl Fn()) {
-    let interval = if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread { DETECTION_INTERVAL } else { INTERVAL };
+    let interval =
+        if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread { DETECTION_INTERVAL } else { INTERVAL };
     while is_wanted(runtime) {
         let probe = runtime.spawn(boxed(async {}));
         let mut waited = Duration::ZERO;

@@ -827,7 +827,7 @@ impl World {
                 }
                 // No world has a restored swarm beside the lost one.
                 Output::AskForOrigin { theirs, .. } => {
-                    self.with(node, |core, now| core.note_origin(theirs, false, now))
+                    self.with(node, |core, now| core.note_origin(theirs, false, now));
                 }
                 Output::Keep { node: peer, .. } => self.keep_link(node, peer, Some(true)),
                 Output::Spare { node: peer, .. } => self.keep_link(node, peer, Some(false)),

@@ -270,7 +270,8 @@ fn the_daemon_of_a_record_lives_until_its_job_ends() {
         fi; until [ -s daemon.id ]; do sleep 0.1; done
         [ $record = 1 ] || { sleep 3; grep -q sleep /proc/$(cat daemon.id)/cmdline; }";
     fs::write(cell.directory.join("record"), record).unwrap();
-    let _node = cell.start("$RT up --runtime-dir run --in-memory --port 0 --partitions 1 --program 'it=sh record'", TERM);
+    let _node = cell
+        .start("$RT up --runtime-dir run --in-memory --port 0 --partitions 1 --program 'it=sh record'", TERM);
     cell.holds(
         "set -- $RT --runtime-dir run job; until $@ offers | grep ^it; do sleep 0.2; done; seq 2 | $@ run it -i -",
     );

@@ -216,7 +216,7 @@ impl JoinedSwarm {
                     self.outputs.push_back(Output::Send { to, message });
                 }
                 gossip::Output::Changed(change) => {
-                    self.member_changed(&change, now);
+                    self.member_changed(&change);
                     changed.push(change.member.node);
                 }
                 gossip::Output::Forgotten { node } => {
@@ -254,7 +254,7 @@ impl JoinedSwarm {
         }
     }
 
-    fn member_changed(&mut self, change: &Change, now: Timestamp) {
+    fn member_changed(&mut self, change: &Change) {
         let member = &change.member;
         self.successors.note(change, &self.members);
         self.members.note_presence(member);
