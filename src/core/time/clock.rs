@@ -2,6 +2,9 @@
 
 use super::Timestamp;
 
+/// What the clock shows at the boot: a year, in microseconds. Gossip tells of events before that, such as a member's death.
+const AT_BOOT: u64 = 365 * 24 * 3600 * 1_000_000;
+
 /// This machine's clock: never goes back, and counts the time that the machine was suspended.
 #[derive(Debug, Clone, Copy, Default)]
 #[doc(hidden)]
@@ -31,6 +34,13 @@ impl Clock {
         const COUNTS_SUSPEND: rustix::time::ClockId = rustix::time::ClockId::Monotonic;
         let time = rustix::time::clock_gettime(COUNTS_SUSPEND);
         let micros = time.tv_sec.unsigned_abs() * 1_000_000 + time.tv_nsec.unsigned_abs() / 1000;
-        Timestamp::from_micros(micros)
+        Timestamp::from_micros(AT_BOOT + micros)
     }
+}
+
+#[cfg(test)]
+#[test]
+fn a_time_before_the_boot_keeps_its_age() {
+    let (now, age) = (Clock.now(), std::time::Duration::from_hours(300 * 24));
+    assert_eq!(now.since(now - age), age);
 }

@@ -17,6 +17,8 @@ use roundtable_core::wire::{Member as _, Rival, RivalKind};
 
 /// Longer than a node needs to notice the loss of its swarm.
 const DRILL_AFTER: Duration = HELLO_INTERVAL.saturating_mul(2);
+/// How long a member stays cut off beside a successor before it moves. After a restart, it may meet a drill first.
+const MOVE_AFTER: Duration = Duration::from_secs(20);
 /// The most other swarms to remember.
 const MAX_SWARMS: usize = 64;
 
@@ -28,8 +30,8 @@ pub(super) enum Relation {
     /// It doesn't continue this swarm, or not yet.
     Unrelated,
     Drill,
-    /// It was restored from a backup of this swarm, which doesn't serve.
-    Successor,
+    /// It was restored from a backup of this swarm, which has not served since this time.
+    Successor(Timestamp),
 }
 
 impl Core {
@@ -52,7 +54,7 @@ impl Core {
                 _ if is_cut_off => self.outputs.push_back(Output::AskForOrigin { node, theirs, ours }),
                 Relation::Unknown(since) if now.since(since) >= DRILL_AFTER => *relation = Relation::Drill,
                 Relation::Unknown(_) => {}
-                Relation::Unrelated | Relation::Successor => *relation = Relation::Unknown(now),
+                Relation::Unrelated | Relation::Successor(_) => *relation = Relation::Unknown(now),
             }
         }
     }
@@ -63,13 +65,22 @@ impl Core {
             return;
         }
         let Some(relation) = self.relations.get_mut(&theirs) else { return };
-        let now_is = if continues_ours { Relation::Successor } else { Relation::Unrelated };
-        let is_news = std::mem::replace(relation, now_is) != now_is;
+        let (since, is_news) = match *relation {
+            Relation::Drill => return,
+            Relation::Successor(since) => (since, false),
+            Relation::Unknown(_) | Relation::Unrelated => (now, true),
+        };
+        *relation = if continues_ours { Relation::Successor(since) } else { Relation::Unrelated };
         if !continues_ours {
             return;
         }
         if self.serving().is_some_and(|swarm| !swarm.members().takes_data() && !swarm.is_leaving()) {
-            return self.move_to(theirs, now);
+            if now.since(since) >= MOVE_AFTER {
+                self.move_to(theirs, now);
+            } else if is_news {
+                self.say_hello();
+            }
+            return;
         }
         self.note_rival(Rival { kind: RivalKind::Swarm(theirs), host: None, prevails: true }, None, now);
         if is_news {
@@ -96,7 +107,7 @@ impl Core {
     }
 
     pub(super) fn has_successor(&self) -> bool {
-        self.relations.values().any(|it| *it == Relation::Successor)
+        self.relations.values().any(|it| matches!(it, Relation::Successor(_)))
     }
 
     /// Whether this swarm's members don't count against another swarm, because that is or may be its successor.
