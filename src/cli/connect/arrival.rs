@@ -44,6 +44,7 @@ pub(super) fn settled<'a>(
     let current = listed.or_else(|| known.current()).filter(|_| known.swarms.len() > 1)?;
     let (theirs, back) = (current.described(), known.how_to_use(current));
     let is_at_work = current.live_service().is_some()
+        || (current.login.is_some() && !current.is_elsewhere() && !ours.is_joined)
         || (current.name == DEFAULT_SWARM
             && current.has_lasting_node()
             && (current.is_joined || !ours.is_joined));
@@ -62,7 +63,7 @@ pub(super) fn settled<'a>(
                 "from now on, commands use the swarm of this node: no other is left here of {theirs}"
             )),
         )
-    } else if takes_over && start == Start::Up && current.is_reached_by_login() && !ours.is_joined {
+    } else if takes_over && start == Start::Up && current.is_elsewhere() && !ours.is_joined {
         let news = format!(
             "WARNING: this node has a swarm of its own, and not your login to {theirs}. Commands use this node while \
              it runs. To keep them with the login, run {back}.\n\

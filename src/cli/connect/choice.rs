@@ -177,9 +177,12 @@ impl Known {
         let is_plain = |it: &&Swarm| it.name == DEFAULT_SWARM && it.has_lasting_node() && *it != current;
         let Some(plain) = self.swarms.iter().find(is_plain) else { return (current, None) };
         let (used, other, whose) = match (current.is_reached_by_login(), self.is_fixed()) {
-            (true, false) => (plain, current, "your node on this machine, not your login to"),
+            // The crash of a node here must not send its commands to another swarm.
+            (true, false) if current.is_elsewhere() => {
+                (plain, current, "your node on this machine, not your login to")
+            }
             _ if plain.live_service().is_some() => return (current, None),
-            (true, true) => (current, plain, "your login, not your node in"),
+            (true, _) => (current, plain, "your login, not your node in"),
             (false, false) if current.live_service().is_some() => {
                 (current, plain, "your service, not your node in")
             }

@@ -252,7 +252,14 @@ impl Target {
         let is_apart = parent.apart != known.apart;
         // The script's own node has inherited that name too.
         let names_own_node = is_apart && known.called(&self.swarm).iter().any(|it| !it.nodes.is_empty());
-        let ticket = Some(ticket).filter(|_| !is_apart && !inherited::has_own_login());
+        let is_usable = |login: &Ticket| {
+            let swarm = login.swarm.and_then(|id| known.with_id(id));
+            swarm.is_some_and(|it| !it.is_gone()) && !is_apart
+        };
+        if let Some(login) = inherited::own_login().filter(is_usable) {
+            return (Some(login), if is_repeated { Source::Unset } else { self.sources.swarm });
+        }
+        let ticket = Some(ticket).filter(|_| !is_apart);
         (ticket, if is_repeated && !names_own_node { Source::Parent } else { self.sources.swarm })
     }
 }

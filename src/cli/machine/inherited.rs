@@ -1,7 +1,7 @@
 //! The variables by which each command that this process starts inherits its swarm.
 //!
-//! A script that logs in means that login from then on. It can't change its own variables, so `login` leaves a file with
-//! the number of the script's run.
+//! A script that logs in means that login from then on. It can't change its own variables, so `login` notes the swarm in a
+//! file with the number of the script's run.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -10,6 +10,9 @@ use std::sync::Mutex;
 use std::{fs, io};
 
 use super::state;
+use roundtable_client::net::Ticket;
+use roundtable_core::access::Rights;
+use roundtable_core::id::SwarmId;
 use roundtable_core::private;
 use roundtable_core::sync::lock;
 
@@ -45,13 +48,13 @@ fn file_of_run() -> Option<PathBuf> {
     Some(state::directory()?.join(RUNS).join(run.to_string()))
 }
 
-/// Whether the script that runs this process has logged in by itself.
-pub(crate) fn has_own_login() -> bool {
-    file_of_run().is_some_and(|file| file.exists())
+/// The name and id of the swarm that the script of this process has logged in to.
+pub(crate) fn own_login() -> Option<Ticket> {
+    fs::read_to_string(file_of_run()?).ok()?.parse().ok()
 }
 
-/// Lets the later commands of this script ignore the inherited swarm, if there is one.
-pub(crate) fn note_own_login() -> io::Result<()> {
+/// Lets the later commands of this script use this swarm instead of an inherited one.
+pub(crate) fn note_own_login(name: &str, swarm: Option<SwarmId>) -> io::Result<()> {
     let Some(file) = file_of_run() else { return Ok(()) };
     let folder = file.with_file_name("");
     private::make_directory(&folder)?;
@@ -61,5 +64,7 @@ pub(crate) fn note_own_login() -> io::Result<()> {
         // Another script may have removed it.
         drop(fs::remove_file(old.path()));
     }
-    fs::write(file, "")
+    let ticket =
+        Ticket { name: name.to_owned(), swarm, secret: None, addresses: Vec::new(), rights: Rights::Member };
+    fs::write(file, ticket.to_string())
 }

@@ -82,9 +82,9 @@ fn remember(ticket: &Ticket, target: &Target, output: Output) -> Result<(), Fail
     let ours = ticket.swarm.and_then(|id| known.with_id(id)).ok_or_else(|| not_saved("the login is gone"))?;
     let stays = stays.filter(|swarm| swarm.id != ours.id);
     known.save(stays.unwrap_or(ours), before.is_fixed() && stays.is_some()).map_err(not_saved)?;
-    inherited::note_own_login().map_err(not_saved)?;
+    inherited::note_own_login(&ours.name, ours.id).map_err(not_saved)?;
     let known = target.known();
-    let text = match known.in_use().filter(|swarm| swarm.id != ours.id) {
+    let text = match known.in_use().filter(|swarm| swarm.id != ours.id && inherited::own_login().is_none()) {
         Some(current) => format!(
             "logged in to the swarm {}, but commands stay with the swarm {} of this machine's node\n{} switches",
             ours.described(),
@@ -103,7 +103,7 @@ fn switch(text: &str, target: &Target, output: Output) -> Result<(), Failure> {
         logins()?.make_current(login, &choice).map_err(not_saved)?;
     }
     target.known().save(&swarm, true).map_err(not_saved)?;
-    inherited::note_own_login().map_err(not_saved)?;
+    inherited::note_own_login(&swarm.name, swarm.id).map_err(not_saved)?;
     note_variables(target);
     let id = swarm.id.map(|id| id.to_string()).unwrap_or_default();
     Ok(output.answer(

@@ -88,7 +88,7 @@ pub(super) async fn save(
     };
     let replaces_input = file.is_file() && inputs.iter().any(|input| input.is_at(&file));
     let saved = async {
-        if replaces_input {
+        if replaces_input && summary.input_records > 0 {
             copy_input(&file).await?;
         }
         let bytes = form.encode(&summary.failed, file.extension().is_some_and(|ending| ending == "gz"))?;

@@ -57,6 +57,10 @@ impl FromBackup {
     /// The id that the file claims. It is verified only when the node listens, so that neighbours create no swarm meanwhile.
     pub(super) async fn id(&self, plan: &StartPlan, target: &Target) -> Result<Option<u128>, Failure> {
         let Some(restore) = self.command() else { return Ok(None) };
+        if plan.new {
+            // A damaged file must set no data aside.
+            restore.verify().await?;
+        }
         match restore.claimed_id().await {
             // A node that has completed a restore needs no file. Any other one with data refuses this id.
             Err(_) if !plan.is_new(target)? => Ok(Some(0)),
