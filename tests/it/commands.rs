@@ -169,7 +169,9 @@ async fn a_caller_decides_nothing_but_the_record() {
 async fn the_two_lines_of_readme_work() {
     let (offer, run) = ("sum=cksum {}", "job run sum --input -");
     let readme = include_str!("../../README.md");
-    assert!(readme.contains(&format!("up --program '{offer}'`")) && readme.contains(&format!("{run}`")));
+    assert!(
+        readme.contains(&format!("--in-memory --program '{offer}'`")) && readme.contains(&format!("{run}`"))
+    );
     let desk = machine();
     let _node = up(&desk, "node", "", &[offer]).await;
     desk.save("list", "/bin/sh\n/bin/ls\n");

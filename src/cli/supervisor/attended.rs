@@ -4,7 +4,7 @@
 //! the watchdog has the deadlines, and the command has the terminal, before the command does anything.
 
 use std::ffi::{OsStr, OsString};
-use std::io;
+use std::io::{self, IsTerminal as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode, ExitStatus, Stdio};
@@ -83,11 +83,16 @@ impl Launch {
         } else {
             command.include_daemons();
         }
-        let wants_terminal = lock.is_some()
-            && self.has_input
-            && terminal::is_ours_alone()
-            && !signals::was_ignored(Signal::INT);
-        Ok(Attended { command, lock, lease, grace, changes, phase: Phase::Starting, wants_terminal })
+        let is_on_terminal = lock.is_some() && self.has_input && io::stdin().is_terminal();
+        let wants_terminal = is_on_terminal && !terminal::is_shared() && !signals::was_ignored(Signal::INT);
+        let mut ctrl_z = None;
+        if is_on_terminal && !wants_terminal {
+            command.witness = Some(Witness::new(command.group));
+            if terminal::has_job_control() && !roundtable_client::signal::is_ignored(Signal::TSTP.as_raw()) {
+                ctrl_z = Some(unix::signal(Signal::TSTP.as_raw().into())?);
+            }
+        }
+        Ok(Attended { command, lock, lease, grace, changes, ctrl_z, phase: Phase::Starting, wants_terminal })
     }
 }
 
@@ -110,6 +115,8 @@ pub(crate) struct Attended<'a> {
     grace: Duration,
     /// SIGCHLD: the command may have stopped.
     changes: unix::Signal,
+    /// SIGTSTP, if it comes to this process instead of the command.
+    ctrl_z: Option<unix::Signal>,
     phase: Phase,
     wants_terminal: bool,
 }
@@ -156,6 +163,7 @@ impl Attended<'_> {
                     break;
                 }
                 status = self.command.wait() => return status,
+                Some(()) = async { self.ctrl_z.as_mut()?.recv().await } => self.suspend(),
                 _ = self.changes.recv() => {}
                 () = tokio::time::sleep(if self.phase == Phase::Stopped { RESUME_PAUSE } else { pause }) => {}
             }
@@ -176,6 +184,16 @@ impl Attended<'_> {
         self.command.guard(Some(Deadlines { terminate: lost_at + margin / 2, kill: lost_at + margin }))
     }
 
+    /// Stops the command and this process, until the shell lets this one continue.
+    fn suspend(&mut self) {
+        if self.phase == Phase::Running && self.command.child.id().is_some() {
+            self.phase = Phase::Stopped;
+            // An error means that the group has ended already.
+            let _ = kill_process_group(self.command.group, Signal::STOP);
+        }
+        let _ = kill_process(getpid(), Signal::STOP);
+    }
+
     /// Reaps the other children of this process.
     fn reap(&mut self) {
         let Supervised { witness, family, group, .. } = &mut self.command;
@@ -190,8 +208,17 @@ impl Attended<'_> {
     /// Lets the command continue after its gate or the terminal has stopped it.
     fn follow_stops(&mut self) {
         let group = self.command.group;
-        let stop = waitid(WaitId::Pid(group), WaitIdOptions::STOPPED | WaitIdOptions::NOHANG);
-        match (stop.ok().flatten().and_then(|it| Signal::from_named_raw(it.stopping_signal()?)), self.phase) {
+        let stop_of = |child| {
+            let stop = waitid(WaitId::Pid(child), WaitIdOptions::STOPPED | WaitIdOptions::NOHANG).ok()??;
+            Signal::from_named_raw(stop.stopping_signal()?)
+        };
+        // A child that needs the terminal stops its whole group, but a wrapper such as `timeout` ignores that.
+        let witness = self.command.witness.as_ref().filter(|_| !self.wants_terminal);
+        let of_witness = witness.and_then(Witness::id).and_then(stop_of);
+        let stop = stop_of(group).or(of_witness);
+        // The command and its witness may report one stop at different times.
+        let stop = stop.filter(|_| self.phase != Phase::Stopped);
+        match (stop, self.phase) {
             (Some(signal @ (Signal::TSTP | Signal::TTIN | Signal::TTOU)), _) => {
                 self.phase = Phase::Stopped;
                 self.wants_terminal |= signal != Signal::TSTP;

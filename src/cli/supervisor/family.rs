@@ -61,6 +61,7 @@ impl Family {
 
     /// Asks all of them to end, unless it is time to kill them.
     pub(super) fn terminate(&mut self, kill_at: Timestamp) {
+        self.groups.retain(|group| !lock(&self.ended).contains(group));
         // The search may outlast the lease, so the known groups do no work meanwhile. SIGTERM would not serve: a parent
         // that has ended no longer shows its children.
         send(Signal::STOP, &self.groups);

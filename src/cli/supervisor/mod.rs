@@ -101,6 +101,11 @@ impl Supervised {
     /// Lets an end of the command include the daemons with its mark.
     pub(crate) fn include_daemons(&mut self) {
         self.family.daemons = Daemons::Marked(self.mark.clone());
+        if self.gone.is_cancelled() {
+            // An earlier end has spared them.
+            self.kill_at = None;
+            self.gone = CancellationToken::new();
+        }
     }
 
     fn guard(&self, deadlines: Option<Deadlines>) -> io::Result<()> {

@@ -1,7 +1,7 @@
 //! Lends the terminal to a command, and takes it back.
 
 use std::fs::File;
-use std::io::{self, IsTerminal as _};
+use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd};
 
 use nix::sys::signal::{SIGTTOU, SigSet, SigmaskHow};
@@ -27,13 +27,18 @@ pub(super) fn lend(command: Pid, witness: &mut Option<Witness>) -> bool {
     tcsetpgrp(&terminal, command).is_ok()
 }
 
-/// Whether this process reads a terminal that no later program of a pipeline may need, as a pager does.
-pub(super) fn is_ours_alone() -> bool {
+/// Whether a shell can let this process continue after a stop. It gives each job a group other than the session's.
+pub(super) fn has_job_control() -> bool {
+    nix::unistd::getsid(None).is_ok_and(|session| session != nix::unistd::getpgrp())
+}
+
+/// Whether a later program of a pipeline may need the terminal, as a pager does.
+pub(super) fn is_shared() -> bool {
     let is_pipe = |output: BorrowedFd<'_>| {
         let kind = fstat(output).map(|stat| FileType::from_raw_mode(stat.st_mode));
         matches!(kind, Ok(FileType::Fifo | FileType::Socket))
     };
-    io::stdin().is_terminal() && !is_pipe(io::stdout().as_fd()) && !is_pipe(io::stderr().as_fd())
+    is_pipe(io::stdout().as_fd()) || is_pipe(io::stderr().as_fd())
 }
 
 /// Makes the caller the foreground, if the command is, or a group that has ended.

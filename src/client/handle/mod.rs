@@ -90,7 +90,7 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 ///
 /// Renewals run on the Tokio runtime that started the node or the connection. A task that blocks for most of a lease may
 /// hold them up, even while other workers are free. The guard then tells of its loss. Move such work to
-/// [`tokio::task::spawn_blocking`].
+/// [`tokio::task::spawn_blocking`], together with its guard: the closure may outlive the task that has started it.
 ///
 /// # The end of a client
 ///

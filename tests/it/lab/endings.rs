@@ -249,9 +249,21 @@ fn a_pager_keeps_the_terminal_and_a_shell_keeps_its_daemon_after_ctrl_c() {
     script.ended(LIMIT);
     cell.holds("[ $(<key) = q ]");
 
+    for (what, steps) in [
+        ("a prompt below `timeout`", "$RT lock $NAME -- timeout 1h head -n 1 | cat >key"),
+        ("a SIGINT that nobody typed", "$RT lock $NAME -- timeout -s INT 1 sleep 60; head -n 1 >key"),
+    ] {
+        let cell = Cell::new(&lab, what);
+        fs::write(cell.directory.join("steps"), steps).unwrap();
+        let mut script = cell.start("bash steps", End::CtrlC);
+        script.types("q\n");
+        script.ended(LIMIT);
+        cell.holds("[ $(<key) = q ]");
+    }
+
     let cell = Cell::new(&lab, "a shell");
     let shell = "trap pressed=1 INT; echo $$ >step.id; until [ $pressed ]; do sleep 0.1; done
-        setsid -f sh -c 'echo $$ >daemon.id; exec sleep 600' >/dev/null 2>&1; sleep 5";
+        setsid -f sh -c 'echo $$ >daemon.id; exec sleep 600' >/dev/null 2>&1; sleep 14";
     fs::write(cell.directory.join("step"), shell).unwrap();
     let mut lock = cell.start("$RT lock $NAME -- sh step", End::CtrlC);
     let _step = cell.process("step.id");

@@ -166,10 +166,13 @@ impl Reader {
     }
 
     fn other_languages(&mut self) {
-        let redis = self.text.reads("roundtable serve --redis");
-        let redis = self.opens(3, redis, "127.0.0.1:6379");
+        let beside_login = self.opens(3, "roundtable up --redis", "created the swarm");
+        self.terminals[beside_login].says("and not your login", LIMIT);
+        self.presses_ctrl_c(beside_login);
+        let redis = self.text.reads("roundtable up --weight 0 --in-memory --redis");
+        let redis = self.opens(2, redis, "joined the swarm");
         if has("redis-cli") {
-            assert_eq!(self.types(3, "redis-cli get menu").trim(), "soup");
+            assert_eq!(self.types(2, "redis-cli get menu").trim(), "soup");
         }
         self.presses_ctrl_c(redis);
         let http = self.text.reads("roundtable up --weight 0 --in-memory --http");
