@@ -3,7 +3,7 @@
 //! Ctrl-C also ends the program that writes our input, so an input may look complete before any task has heard of the
 //! signal. The handler itself therefore sets the record, and each commit of a file or a dataset [checks](check) it.
 
-use std::io;
+use std::io::{self, IsTerminal as _};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock, mpsc};
 
@@ -142,11 +142,12 @@ pub(crate) fn confine() -> io::Result<()> {
 }
 
 /// Whether this process ignored a signal at its start.
-pub(crate) fn was_ignored(signal: Signal) -> bool {
+pub(super) fn was_ignored(signal: Signal) -> bool {
     IGNORED.contains(&signal)
 }
 
-/// A shell starts `command &` with SIGINT and SIGQUIT ignored, which no user has asked for. Scripts end it by `kill -INT`.
+/// A script's shell starts `command &` without the terminal's input, and with SIGINT and SIGQUIT ignored, which no user has
+/// asked for. Scripts end such a command by `kill -INT`.
 fn is_caught(signal: Signal) -> bool {
-    !was_ignored(signal) || signal == Signal::INT && was_ignored(Signal::QUIT)
+    !was_ignored(signal) || signal == Signal::INT && was_ignored(Signal::QUIT) && !io::stdin().is_terminal()
 }

@@ -19,7 +19,7 @@ use tokio::signal::unix::{self, SignalKind};
 
 use super::watchdog::{Deadlines, Watchdog};
 use super::{Daemons, Supervised, Witness, helper, orphans, parse_pid, terminal};
-use crate::machine::{ctrl_c, signals};
+use crate::machine::ctrl_c;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Format, Output};
 use roundtable_client::client::LockGuard;
@@ -84,7 +84,7 @@ impl Launch {
             command.include_daemons();
         }
         let is_on_terminal = lock.is_some() && self.has_input && io::stdin().is_terminal();
-        let wants_terminal = is_on_terminal && !terminal::is_shared() && !signals::was_ignored(Signal::INT);
+        let wants_terminal = is_on_terminal && !terminal::is_shared();
         let mut ctrl_z = None;
         if is_on_terminal && !wants_terminal {
             command.witness = Some(Witness::new(command.group));
