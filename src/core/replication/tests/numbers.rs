@@ -3,6 +3,7 @@
 use super::sim::{Sim, ms};
 use super::{P, cluster, is_written};
 use crate::id::{FencingToken, NodeId, PartitionId, SessionId, Version};
+use crate::level::Level;
 use crate::replication::{Outcome, Refusal};
 use crate::state_machine::Imported;
 use crate::state_machine::{Claim, LockMode, MAX_VERSION_FLOOR, Operation, Reply};
@@ -96,6 +97,9 @@ fn clients_cannot_use_up_the_versions() {
 #[test]
 fn a_backup_is_restored_although_a_clock_of_its_swarm_was_ahead() {
     let (mut sim, _) = cluster(1, 2, 3);
+    let (leader, now) = (sim.leader(P).unwrap(), sim.now);
+    sim.driver(leader).raise_level(P, Level::SIX, now);
+    sim.run(ms(100));
     let import = |above| {
         let items = vec![Imported::Generation { above: Version(above), longest_lease_ms: 0 }];
         Operation::Import { backup: 1, number: 0, items }
