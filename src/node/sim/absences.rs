@@ -123,9 +123,9 @@ impl Simulation {
         let pause = self.world.setting.replace_after;
         self.world.pause(hung, pause);
         self.world.leave(leaving);
-        self.run_for(pause / 4)?;
-        let is_lost = |replica: &PartitionStatus| replica.voters.len() == 2 && replica.voters.contains(&hung);
-        if let Some(replica) = self.all_replicas().find(is_lost) {
+        self.run_for(pause / 2)?;
+        // The hung node still reports what it knew before.
+        if let Some(replica) = self.all_replicas().find(|replica| !replica.has_quorum) {
             return Err(Violation::new("a leave takes no quorum away", format!("{replica:?}")).into());
         }
         self.run_for(pause)?;

@@ -68,10 +68,11 @@ impl FromBackup {
         }
     }
 
-    /// Restores the backup, unless the node has it, and then lets others in.
+    /// Restores the backup, unless the node has it, and then lets others in. `is_new`: the node has begun without data.
     pub(super) async fn restore(
         &self,
         node: &Node,
+        is_new: bool,
         target: &Target,
         signals: &mut Signals,
         output: Output,
@@ -86,12 +87,15 @@ impl FromBackup {
         note("restoring: clients and other nodes wait until that is complete");
         let restored = async {
             node.in_swarm().await;
+            let client = node.client().erased().with_deadline(target.timeout);
             if let Err(failure) = restore.verify().await {
                 // So the directory can take another file. A node that holds a part of the backup keeps it.
-                node.leave().await;
+                if is_new && client.leave_and_discard(node.id()).await.is_ok() {
+                    node.left().await;
+                }
+                node.end().await;
                 return Err(failure);
             }
-            let client = node.client().erased().with_deadline(target.timeout);
             restore.restore(restore.open().await?, &client).await.map_err(|failure| unfinished(&failure))
         };
         let restored = tokio::select! {

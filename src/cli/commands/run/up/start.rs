@@ -66,6 +66,7 @@ pub(super) async fn run_node(
     let plan = &up.plan(starter, meant, &mut others, target, output).await?;
     plan.note.as_deref().inspect(|text| note(text));
     let backup = up.backup.id(plan, target).await?;
+    let restores_anew = backup.is_some() && plan.is_new(target)?;
     output.detach()?;
     let mut signals = Signals::new()?;
     if service.is_some() {
@@ -78,7 +79,7 @@ pub(super) async fn run_node(
     let (mut started, storage) = run.start(builder, target, &mut signals).await?;
     // Clients wait at the ports during a restore, so those must not move afterwards.
     let mut ports = run.settle_ports(ports, &started).await?;
-    up.backup.restore(&started.node, target, &mut signals, output).await?;
+    up.backup.restore(&started.node, restores_anew, target, &mut signals, output).await?;
     loop {
         let (id, share) = (started.node.id(), started.share.clone());
         if run.serve((started, storage.clone()), ports, &mut others, &mut signals, target, output).await?
