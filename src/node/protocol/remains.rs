@@ -74,7 +74,8 @@ impl Core {
         if !continues_ours {
             return;
         }
-        if self.serving().is_some_and(|swarm| !swarm.members().takes_data() && !swarm.is_leaving()) {
+        // A new node has no data either: it has joined the swarm that answered first.
+        if self.serving().is_some_and(|swarm| !swarm.has_copies() && !swarm.is_leaving()) {
             if now.since(since) >= MOVE_AFTER {
                 self.move_to(theirs, now);
             } else if is_news {

@@ -146,13 +146,20 @@ fn a_recovery_right_after_a_power_cut_waits_until_the_loss_shows() {
 #[test]
 #[ignore = "slow"]
 fn a_recovery_waits_for_a_change_that_counts_on_a_lost_node() {
-    let mut scenario = Scenario::new(2);
-    let [kept, lost, leaving] = scenario.on_disks(3)[..] else { unreachable!() };
-    scenario.write_keys(&[kept], "value");
-    scenario.world.crash(lost, true);
-    scenario.world.leave(leaving);
-    assert!(!scenario.recover().is_empty());
-    scenario.read_keys(&[kept], "value");
+    // The node must have answered for a change to begin, and be lost before that is complete.
+    let needs_recovery = |lost_after_ms| {
+        let mut scenario = Scenario::new(2);
+        let [kept, lost, leaving] = scenario.on_disks(3)[..] else { unreachable!() };
+        scenario.write_keys(&[kept], "value");
+        scenario.world.leave(leaving);
+        scenario.run(Duration::from_millis(lost_after_ms));
+        scenario.world.crash(lost, true);
+        let found = scenario.recover();
+        scenario.read_keys(&[kept], "value");
+        !found.is_empty()
+    };
+    assert!(!needs_recovery(0));
+    assert!((1..300).step_by(3).any(needs_recovery));
 }
 
 #[test]
