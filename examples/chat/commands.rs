@@ -1,7 +1,8 @@
 //! The lines that begin with `/`: keys and locks that all users share.
 //!
 //! A new command needs a variant of [`Command`], an arm in `parse` and in `run`, and a word in [`HELP`]. The client has
-//! more to offer, such as `increment(key, 1)`, `scan(prefix)` and `list(name)`: see `cargo doc --open`.
+//! more to offer, such as `increment(key, 1)`, `scan(prefix)` and `list(name)`: see `cargo doc --open`. `increment`
+//! returns the new number, stores it as decimal text, and begins at 0.
 
 use std::collections::HashMap;
 

@@ -17,6 +17,7 @@ use rustix::process::{
 };
 use tokio::signal::unix::{self, SignalKind};
 
+use super::pipeline::{self, Stops};
 use super::watchdog::{Deadlines, Watchdog};
 use super::{Daemons, Supervised, Witness, helper, orphans, parse_pid, terminal};
 use crate::machine::ctrl_c;
@@ -55,7 +56,7 @@ pub(crate) struct Launch {
 
 impl Launch {
     /// A command without a lock has no deadline, and gets the terminal only when it needs it, so that this process sees
-    /// Ctrl-C. In a pipeline, one with a lock does so too.
+    /// Ctrl-C.
     pub(crate) fn start<'a>(
         &self,
         lock: Option<&'a LockGuard>,
@@ -83,16 +84,18 @@ impl Launch {
         } else {
             command.include_daemons();
         }
-        let is_on_terminal = lock.is_some() && self.has_input && io::stdin().is_terminal();
-        let wants_terminal = is_on_terminal && !terminal::is_shared();
-        let mut ctrl_z = None;
-        if is_on_terminal && !wants_terminal {
-            command.witness = Some(Witness::new(command.group));
-            if terminal::has_job_control() && !roundtable_client::signal::is_ignored(Signal::TSTP.as_raw()) {
-                ctrl_z = Some(unix::signal(Signal::TSTP.as_raw().into())?);
+        let wants_terminal = lock.is_some() && self.has_input && io::stdin().is_terminal();
+        let stops = Stops::default();
+        let mut attended =
+            Attended { command, lock, lease, grace, changes, stops, phase: Phase::Starting, wants_terminal };
+        if wants_terminal && pipeline::exists() {
+            attended.stops.catch(Signal::TTIN);
+            attended.stops.catch(Signal::TTOU);
+            if pipeline::has_pager() {
+                attended.leave_terminal_to_pipeline();
             }
         }
-        Ok(Attended { command, lock, lease, grace, changes, ctrl_z, phase: Phase::Starting, wants_terminal })
+        Ok(attended)
     }
 }
 
@@ -115,8 +118,7 @@ pub(crate) struct Attended<'a> {
     grace: Duration,
     /// SIGCHLD: the command may have stopped.
     changes: unix::Signal,
-    /// SIGTSTP, if it comes to this process instead of the command.
-    ctrl_z: Option<unix::Signal>,
+    stops: Stops,
     phase: Phase,
     wants_terminal: bool,
 }
@@ -163,7 +165,7 @@ impl Attended<'_> {
                     break;
                 }
                 status = self.command.wait() => return status,
-                Some(()) = async { self.ctrl_z.as_mut()?.recv().await } => self.suspend(),
+                signal = self.stops.next() => self.follow_pipeline(signal),
                 _ = self.changes.recv() => {}
                 () = tokio::time::sleep(if self.phase == Phase::Stopped { RESUME_PAUSE } else { pause }) => {}
             }
@@ -182,6 +184,23 @@ impl Attended<'_> {
         let lost_at = self.lock.map_or(Timestamp::NEVER, |lock| Clock.now() + lock.remaining());
         let margin = self.lease / GRACE_SHARE;
         self.command.guard(Some(Deadlines { terminate: lost_at + margin / 2, kill: lost_at + margin }))
+    }
+
+    /// The terminal has stopped the other programs of the pipeline.
+    fn follow_pipeline(&mut self, signal: Signal) {
+        terminal::give_back(self.command.group, terminal::own_group());
+        if signal == Signal::TSTP || terminal::if_ours().is_none() {
+            return self.suspend();
+        }
+        self.leave_terminal_to_pipeline();
+        let _ = kill_current_process_group(Signal::CONT);
+    }
+
+    /// From now on, the command gets the terminal only when it needs it.
+    fn leave_terminal_to_pipeline(&mut self) {
+        self.wants_terminal = false;
+        self.stops.catch(Signal::TSTP);
+        self.command.witness.get_or_insert_with(|| Witness::new(self.command.group));
     }
 
     /// Stops the command and this process, until the shell lets this one continue.

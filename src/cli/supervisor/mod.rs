@@ -12,6 +12,7 @@ mod attended;
 mod family;
 mod marks;
 mod orphans;
+mod pipeline;
 mod processes;
 mod terminal;
 mod watchdog;

@@ -1,18 +1,15 @@
 //! Lends the terminal to a command, and takes it back.
 
 use std::fs::File;
-use std::io;
-use std::os::fd::{AsFd as _, BorrowedFd};
 
 use nix::sys::signal::{SIGTTOU, SigSet, SigmaskHow};
-use rustix::fs::{FileType, fstat};
 use rustix::process::{Pid, test_kill_process_group};
 use rustix::termios::{tcgetpgrp, tcsetpgrp};
 
 use super::witness::Witness;
 
 /// The terminal of this process, whatever its standard streams are.
-const TERMINAL: &str = "/dev/tty";
+pub(super) const TERMINAL: &str = "/dev/tty";
 
 /// The group of this process. `None`: it has no id in this PID namespace, as after `nsenter`.
 pub(super) fn own_group() -> Option<Pid> {
@@ -21,8 +18,7 @@ pub(super) fn own_group() -> Option<Pid> {
 
 /// Makes the command the foreground, if this process is. Returns whether it did.
 pub(super) fn lend(command: Pid, witness: &mut Option<Witness>) -> bool {
-    let is_ours = |terminal: &File| own_group().is_some_and(|group| tcgetpgrp(terminal) == Ok(group));
-    let Some(terminal) = File::open(TERMINAL).ok().filter(is_ours) else { return false };
+    let Some(terminal) = if_ours() else { return false };
     witness.get_or_insert_with(|| Witness::new(command));
     tcsetpgrp(&terminal, command).is_ok()
 }
@@ -32,13 +28,10 @@ pub(super) fn has_job_control() -> bool {
     nix::unistd::getsid(None).is_ok_and(|session| session != nix::unistd::getpgrp())
 }
 
-/// Whether a later program of a pipeline may need the terminal, as a pager does.
-pub(super) fn is_shared() -> bool {
-    let is_pipe = |output: BorrowedFd<'_>| {
-        let kind = fstat(output).map(|stat| FileType::from_raw_mode(stat.st_mode));
-        matches!(kind, Ok(FileType::Fifo | FileType::Socket))
-    };
-    is_pipe(io::stdout().as_fd()) || is_pipe(io::stderr().as_fd())
+/// The terminal, if this process is its foreground.
+pub(super) fn if_ours() -> Option<File> {
+    let is_ours = |terminal: &File| own_group().is_some_and(|group| tcgetpgrp(terminal) == Ok(group));
+    File::open(TERMINAL).ok().filter(is_ours)
 }
 
 /// Makes the caller the foreground, if the command is, or a group that has ended.

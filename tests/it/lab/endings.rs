@@ -240,17 +240,18 @@ fn ctrl_c_ends_a_script_as_it_does_with_flock() {
 #[ignore = "slow"]
 fn a_pager_keeps_the_terminal_and_a_shell_keeps_its_daemon_after_ctrl_c() {
     let lab = lab();
-    let cell = Cell::new(&lab, "a pager");
-    let paged = "$RT lock $NAME -- sh -c 'echo; until [ -e key ]; do sleep 0.1; done' |
-        { read first; read key </dev/tty; echo $key >key; }";
-    fs::write(cell.directory.join("steps"), paged).unwrap();
-    let mut script = cell.start("bash steps", End::CtrlC);
-    script.types("q\n");
-    script.ended(LIMIT);
-    cell.holds("[ $(<key) = q ]");
-
+    let migration = "$RT lock $NAME -- sh -c 'echo; until [ -s key ]; do sleep 0.1; done'";
+    let opened = "{ until [ -e open ]; do sleep 0.1; done;";
+    let pager =
+        format!("{opened} {migration}; }} | {{ : >open; read first; head -n 1 <&3 >key; }} 3</dev/tty");
+    let password = format!("set -m; {migration} | {{ read first; head -n 1 </dev/tty >key; }}");
+    let below_timeout =
+        format!("{opened} $RT lock $NAME -- timeout 1h head -n 1; }} | {{ : >open; cat >key; }} 3</dev/tty");
     for (what, steps) in [
-        ("a prompt below `timeout`", "$RT lock $NAME -- timeout 1h head -n 1 | cat >key"),
+        ("a pager", &*pager),
+        ("a later prompt of the pipeline", &password),
+        ("a prompt below `timeout`, beside a pager", &below_timeout),
+        ("a prompt as in `$(...)`", "trap '' TTIN; $RT lock $NAME -- head -n 1 | cat >key"),
         ("a SIGINT that nobody typed", "$RT lock $NAME -- timeout -s INT 1 sleep 60; head -n 1 >key"),
     ] {
         let cell = Cell::new(&lab, what);
