@@ -6,7 +6,7 @@ use clap::Args;
 use futures::TryStreamExt as _;
 
 use crate::commands::Command;
-use crate::commands::operate::lock_delay;
+use crate::commands::locks::lock_delay;
 use crate::connect::{Client, Target, connect};
 use crate::options::input::Key;
 use crate::output::exit::{Code, Failure};

@@ -4,5 +4,6 @@ pub(crate) mod elect;
 mod hold;
 pub(crate) mod list;
 pub(crate) mod lock;
+pub(super) mod lock_delay;
 pub(crate) mod register;
 pub(crate) mod shards;

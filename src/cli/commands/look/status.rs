@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::commands::Command;
-use crate::commands::operate::lock_delay;
+use crate::commands::locks::lock_delay;
 use crate::connect::select::{failure_of, member_named, nearest};
 use crate::connect::{Target, connect};
 use crate::output::exit::{Code, Failure};

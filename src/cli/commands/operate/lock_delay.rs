@@ -1,33 +1,13 @@
-//! The lock delay that follows `recover` and `restore`: how commands show it, and end it.
+//! The lock delay that follows `recover` and `restore`: the option that ends it.
 
 use std::time::Duration;
 
 use clap::Args;
 
+use crate::commands::locks::lock_delay::{CURE, rounded};
 use crate::connect::Client;
 use crate::output::exit::Failure;
 use crate::output::render::note;
-use roundtable_client::client::LOCK_DELAY;
-use roundtable_client::report::units;
-
-/// How to end the delay.
-pub(crate) const CURE: &str = "if all earlier holders are gone, run `roundtable recover --skip-lock-delay`";
-/// How long a report waits for the partitions. Those without a quorum never answer.
-const ASK_LIMIT: Duration = Duration::from_secs(1);
-
-/// What is left of the delay, if any partition has one.
-pub(crate) async fn left(client: &Client) -> Option<Duration> {
-    let client = client.with_deadline(client.deadline().min(ASK_LIMIT)).with_quorum_wait(Duration::ZERO);
-    client.lock_delay().await.ok().flatten().filter(|left| !left.is_zero())
-}
-
-pub(crate) fn text(left: Duration) -> String {
-    format!("{LOCK_DELAY}: up to {} more", rounded(left))
-}
-
-fn rounded(left: Duration) -> String {
-    units::duration(Duration::from_secs(left.as_secs() + u64::from(left.subsec_nanos() > 0)))
-}
 
 // No doc comment: clap would show it as the command's description.
 #[derive(Debug, Default, Args)]

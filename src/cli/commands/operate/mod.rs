@@ -2,7 +2,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod grow;
-pub(crate) mod lock_delay;
+mod lock_delay;
 pub(crate) mod policy;
 pub(crate) mod recover;
 pub(crate) mod restore;

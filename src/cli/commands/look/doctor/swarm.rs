@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Finding;
-use crate::commands::operate::lock_delay;
+use crate::commands::locks::lock_delay;
 use crate::connect::{Target, connection, secret};
 use roundtable_client::client::{Client, Error};
 use roundtable_client::net::{Cause, Interfaces, Ticket, is_loopback};
