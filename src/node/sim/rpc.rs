@@ -15,9 +15,11 @@ use tokio::time::timeout;
 use super::clock::MachineClock;
 use super::world::World;
 use roundtable_client::client::{Client, Clock, ShardQueues};
+use roundtable_core::codec::encoded_bytes;
 use roundtable_core::future::{ALL_AT_ONCE, boxed, finish_anyway, try_join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
+use roundtable_core::pace::{SMALL_BYTES, allowance};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Names, Refusal, Renewal, Request, Response, Rpc, RpcError, ShardMessage};
@@ -200,6 +202,20 @@ impl Rpc for SimulatedRpc {
         // A node's runtime does this, and the world has only its core.
         let each = renewals.into_iter().map(|renewal| self.send(to, renewal.alone(swarm), limit));
         Ok(Response::Renewals(try_join_all(ALL_AT_ONCE, each).await?.into_iter().map(Into::into).collect()))
+    }
+
+    /// A large write gets time for its transfer, as on a real link. Nodes count on that when they let it wait.
+    async fn call_patiently(
+        &self,
+        to: NodeId,
+        request: Request,
+        patience: Duration,
+        limit: Duration,
+    ) -> Result<Response, RpcError> {
+        let bytes =
+            if let Request::Write { operation, .. } = &request { encoded_bytes(operation) } else { 0 };
+        let timeout = if bytes > SMALL_BYTES { patience + allowance(bytes) } else { patience };
+        self.call(to, request, timeout.min(limit)).await
     }
 
     fn linked(&self) -> Vec<NodeId> {
