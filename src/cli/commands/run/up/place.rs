@@ -189,10 +189,7 @@ impl NodeRun<'_> {
                     }
                 }
             }
-            // A service keeps the port that its clients were told, also when it boots before a Redis server.
-            if self.service.is_none() {
-                place.borrowed.extend(place.chosen.get(&protocol).filter(|port| choice.is_borrowed(**port)));
-            }
+            place.borrowed.extend(place.chosen.get(&protocol).filter(|port| choice.is_borrowed(**port)));
         }
         let Some(home) = home else { return };
         if place != Place::read(home)
