@@ -35,6 +35,8 @@ impl Absence {
 impl Simulation {
     pub(super) fn miss_member(&mut self, absence: Absence) -> Result<(), Failure> {
         self.world.setting.partitions = 16;
+        // Groups wait for a lost machine rather than put two replicas on another.
+        self.world.physical = 1;
         let count = if let Absence::HangsBesideLeave = absence { 3 } else { 5 };
         let nodes: Vec<_> = (0..count).map(|_| self.world.start(true, false)).collect();
         self.await_owners(CONVERGED)?;
