@@ -46,6 +46,8 @@ use witness::Witness;
 const END_CHECK: Duration = Duration::from_millis(10);
 /// The user is told of processes that outlive SIGKILL for this long.
 const SILENT_WAIT: Duration = Duration::from_secs(5);
+/// The exit code of `timeout`, which signals its whole group.
+const TIMED_OUT: i32 = 124;
 
 /// A command and its children. Dropping this leaves their end to the watchdog.
 #[derive(Debug)]
@@ -142,13 +144,14 @@ impl Supervised {
     /// Waits until the command has exited. Unless it did so by itself, also ends its children. Cancel-safe.
     pub(crate) async fn wait(&mut self) -> io::Result<ExitStatus> {
         let status = self.child.wait().await?;
-        if let Some(witness) = self.witness.take() {
-            // The witness also dies of a signal that this process has passed on.
-            self.typed = witness.end(status).filter(|_| !self.is_signalled);
+        if let Some(signal) = self.witness.take().and_then(|witness| witness.end(status)) {
+            // The witness also dies of a signal from this process, or from `timeout`.
+            self.typed = (!self.is_signalled && status.code() != Some(TIMED_OUT)).then_some(signal);
+            self.is_signalled = true;
         }
         // A shell reports SIGHUP, SIGINT and SIGTERM as these codes.
         let is_by_signal = matches!(status.code(), None | Some(129 | 130 | 143));
-        if self.kill_at.is_none() && (self.is_signalled || self.typed.is_some() || is_by_signal) {
+        if self.kill_at.is_none() && (self.is_signalled || is_by_signal) {
             self.end_within(self.patience);
         }
         if self.kill_at.is_some() {

@@ -12,8 +12,6 @@ use roundtable_core::time::{Clock, Timestamp};
 /// A command that succeeds or fails later than this after Ctrl-C has gone on, as a shell or an editor does.
 const SUCCEEDS_WITHIN: Duration = Duration::from_secs(10);
 const FAILS_WITHIN: Duration = Duration::from_secs(60);
-/// The exit code of `timeout`, which signals its whole group.
-const TIMED_OUT: i32 = 124;
 
 /// An idle process in the command's group, which dies of those signals.
 #[derive(Debug)]
@@ -55,7 +53,7 @@ impl Witness {
             kill_process(Pid::from_child(&idle), Signal::CONT).ok()?;
             self.note(idle.wait().ok()?);
         }
-        let (signal, at) = self.last.filter(|_| command.code() != Some(TIMED_OUT))?;
+        let (signal, at) = self.last?;
         let is_soon = Clock.now().since(at) < if command.success() { SUCCEEDS_WITHIN } else { FAILS_WITHIN };
         let is_cause = signal == Signal::HUP || is_soon || exit_code(command) == 128 + signal.as_raw();
         // What remains of the group was told to end too, however long a wrapper took to clean up.

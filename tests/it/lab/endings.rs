@@ -238,6 +238,21 @@ fn ctrl_c_ends_a_script_as_it_does_with_flock() {
 
 #[test]
 #[ignore = "slow"]
+fn the_lock_outlasts_the_children_that_timeout_has_signalled() {
+    let lab = lab();
+    let cell = Cell::new(&lab, "timeout");
+    let mut lock = cell
+        .start("$RT lock $NAME -- sh -c 'echo $$ >timeout.id; exec timeout 1h sh ../wrapper'", End::CtrlC);
+    let server = cell.process("server.id");
+    // This is the signal of its timer.
+    cell.holds("kill -ALRM $(<timeout.id)");
+    assert_eq!(lock.ended(LIMIT).code(), Some(124));
+    assert!(!server.runs());
+    cell.holds("[ -e saved ]");
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_pager_keeps_the_terminal_and_a_shell_keeps_its_daemon_after_ctrl_c() {
     let lab = lab();
     let migration = "$RT lock $NAME -- sh -c 'echo; until [ -s key ]; do sleep 0.1; done'";
