@@ -33,7 +33,7 @@ const MARKS: &str = "ROUNDTABLE_LOCK_MARKS";
 /// The default grace time is the lease divided by this: half of the lease that is left when the lock is lost.
 const GRACE_SHARE: u32 = 20;
 /// How long children may outlive a command that a signal has ended, unless the grace time is longer.
-const PATIENCE: Duration = Duration::from_secs(10);
+const CHILDREN_GRACE: Duration = Duration::from_secs(10);
 /// The watchdog learns of renewals at least this often per lease.
 const REPORTS_PER_LEASE: u32 = 10;
 /// Pause before a stopped command continues. Where no shell controls jobs, it may stop again at once.
@@ -78,7 +78,7 @@ impl Launch {
             gate.env("ROUNDTABLE_LOCK_NAME", OsStr::from_bytes(lock.name()));
         }
         let adopts = self.has_input && orphans::adopt();
-        let mut command = Supervised::start(gate, mark, watchdog.into(), PATIENCE.max(grace))?;
+        let mut command = Supervised::start(gate, mark, watchdog.into(), CHILDREN_GRACE.max(grace))?;
         if adopts {
             command.family.daemons = Daemons::Adopted(Arc::clone(&command.watchdog));
         } else {

@@ -58,7 +58,7 @@ pub(crate) struct Supervised {
     family: Family,
     watchdog: Arc<Watchdog>,
     /// How long the children may outlive a command that a signal has ended.
-    patience: Duration,
+    children_grace: Duration,
     is_signalled: bool,
     /// Runs while the terminal sends its signals to the command instead of this process.
     witness: Option<Witness>,
@@ -76,7 +76,7 @@ impl Supervised {
         mut command: Command,
         mark: String,
         watchdog: Arc<Watchdog>,
-        patience: Duration,
+        children_grace: Duration,
     ) -> io::Result<Self> {
         inherited::pass_to(&mut command);
         let child = tokio::process::Command::from(command).process_group(0).spawn()?;
@@ -90,7 +90,7 @@ impl Supervised {
             family: Family::new(vec![group], Daemons::Spared, Some(group)),
             mark,
             watchdog,
-            patience,
+            children_grace,
             is_signalled: false,
             witness: None,
             typed: None,
@@ -152,7 +152,7 @@ impl Supervised {
         // A shell reports SIGHUP, SIGINT and SIGTERM as these codes.
         let is_by_signal = matches!(status.code(), None | Some(129 | 130 | 143));
         if self.kill_at.is_none() && (self.is_signalled || is_by_signal) {
-            self.end_within(self.patience);
+            self.end_within(self.children_grace);
         }
         if self.kill_at.is_some() {
             self.gone.cancelled().await;
