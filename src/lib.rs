@@ -274,7 +274,7 @@ pub use roundtable_cli as cli;
 #[doc(hidden)]
 pub use roundtable_client::wasm;
 #[doc(hidden)]
-pub use roundtable_client::{blocks, client, invite, jobs, net};
+pub use roundtable_client::{blocks, client, invite, net};
 #[cfg(feature = "mutations")]
 #[doc(hidden)]
 pub use roundtable_core::mutation;
@@ -286,6 +286,12 @@ pub use roundtable_core::{
 #[cfg(feature = "sim")]
 #[doc(hidden)]
 pub use roundtable_node::sim;
+
+#[doc(hidden)]
+pub mod jobs {
+    pub use roundtable_client::jobs::*;
+    pub use roundtable_node::{Launcher, Offer, Offers};
+}
 
 #[doc(hidden)]
 pub mod node {

@@ -40,6 +40,8 @@ pub mod connection;
 pub mod recovery;
 #[doc(hidden)]
 pub mod report;
+#[doc(hidden)]
+pub use shards::rules as shard_rules;
 
 mod admin;
 mod handle;
@@ -95,8 +97,7 @@ pub mod client {
     pub use crate::routing::map::{Map, PartitionRef};
     pub use crate::routing::send_windows::{SendPermit, SendWindows};
     pub use crate::shards::{
-        MAX_SHARD_BODY_BYTES, Owner, PoolMember, Serve, Shard, ShardError, ShardQueues, ShardRequest,
-        ShardResult, Shards,
+        MAX_SHARD_BODY_BYTES, Owner, PoolMember, Serve, Shard, ShardError, ShardRequest, ShardResult, Shards,
     };
     pub use crate::transactions::{Attempt, Committed, Transaction, TransactionError};
     pub use crate::transactions::{Basis, Draft, Engine, LockGrant};

@@ -20,6 +20,8 @@ const CRATES: &[(&str, &str)] = &[
     ("roundtable_core::gossip", "roundtable::membership"),
     ("roundtable_node::protocol::swarm::routing", "roundtable::node::core::swarm::requests"),
     ("roundtable_node::protocol", "roundtable::node::core"),
+    ("roundtable_node::services::jobs", "roundtable::jobs::worker"),
+    ("roundtable_node::services", "roundtable"),
     ("roundtable_core", "roundtable"),
     ("roundtable_net", "roundtable::net"),
     ("roundtable_client", "roundtable"),

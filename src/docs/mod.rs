@@ -81,7 +81,7 @@ mod tests {
     use std::path::{Path, PathBuf};
 
     /// The crates that define limits.
-    const WITH_LIMITS: [&str; 4] = ["core", "client", "ports", "net"];
+    const WITH_LIMITS: [&str; 5] = ["core", "client", "ports", "net", "node"];
 
     /// rustdoc checks the links of `links.md`; these are the web page's.
     #[test]

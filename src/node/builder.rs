@@ -18,14 +18,14 @@ use super::local_nodes::LocalNodes;
 use super::machine::{self, MIN_MEMORY_LIMIT, Machine, Shares};
 use super::restoring::{Restoring, missing_backup};
 use super::runtime::{NodeSignals, Runtime};
+use super::services::{Offers, Programs, Services, WorkerSetup};
 use super::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES, Node, Parts, StartError};
 use crate::protocol::{Core, CoreConfig, Creation, Seeds, TakesData};
-use roundtable_client::blocks::Blocks;
 use roundtable_client::connection::rendezvous::{
     Registered, RegisteredStage, Registration, Rendezvous, may_create,
 };
 use roundtable_client::connection::{addresses_in, split};
-use roundtable_client::jobs::{MIN_JOB_MEMORY, Offers, Programs, WorkQueue};
+use roundtable_client::jobs::MIN_JOB_MEMORY;
 use roundtable_client::net::{
     DEFAULT_PORT, Guests, Identity, Interfaces, LinkBudget, Net, NetConfig, NetError, NetEvent, PortPolicy,
     Secret, Ticket, canonical,
@@ -435,15 +435,14 @@ impl NodeBuilder {
         };
         let programs = self.all_programs(secret.is_none())?;
 
-        let (work, assignments) = WorkQueue::new();
-        let (inlet, inbox) =
-            inlet(Blocks::new(self.block_store(&machine, shares.blocks)), work, memory_limit);
-        inlet.invitations.set_swarm(&swarm, kept_swarm);
+        let (services, assignments) = Services::new(self.block_store(&machine, shares.blocks));
+        let (inlet, inbox) = inlet(services, memory_limit);
+        inlet.services.invitations.set_swarm(&swarm, kept_swarm);
         inlet.restoring.begin(self.backup, data.as_ref().map(Data::directory));
         let config = NetConfig {
             secret: secret.clone(),
             access: kept.as_ref().and_then(|kept| Some(kept.access.clone()?.resume(secret.as_ref()?))),
-            guests: Some(Arc::clone(&inlet.invitations) as Arc<dyn Guests>),
+            guests: Some(Arc::clone(&inlet.services.invitations) as Arc<dyn Guests>),
             listen: listen(&reach, &seeds),
             ..self.net_config(identity, &swarm, &reach, memory_limit)
         };
@@ -500,9 +499,7 @@ impl NodeBuilder {
             restoring: Arc::clone(&inlet.restoring),
             reach,
             runtime,
-            assignments,
-            programs,
-            job_memory: self.job_memory.unwrap_or(shares.jobs),
+            worker: WorkerSetup { assignments, programs, memory: self.job_memory.unwrap_or(shares.jobs) },
         });
         if let Some(local_nodes) = local_nodes {
             node.keep_registered(local_nodes);

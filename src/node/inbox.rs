@@ -1,7 +1,7 @@
 //! The queue into a node's core: requests, messages, and links that came up or went down.
 //!
 //! Frames are decoded on the tasks of their links and queued here, bounded in number and bytes. Requests about blocks,
-//! jobs, channels, shards and invitations don't enter the queue: their services answer them directly.
+//! jobs, channels, shards and invitations don't enter the queue: [`Services`] answers them directly.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -14,12 +14,8 @@ use super::dissolve::AttemptResult;
 use super::older_work::OlderWork;
 use super::relay::RelayedRequest;
 use super::rpc::NodeRpc;
+use super::services::{Requester, Services};
 use crate::protocol::WarningLimiter;
-use roundtable_client::blocks::Blocks;
-use roundtable_client::channels::Mailboxes;
-use roundtable_client::client::ShardQueues;
-use roundtable_client::invite::InvitationService;
-use roundtable_client::jobs::WorkQueue;
 use roundtable_client::net::{Inbound, LinkInfo, Net, Responder, Role, Unhandled};
 use roundtable_core::access::Rights;
 use roundtable_core::codec::{MAX_MESSAGE_BYTES, decode, encode};
@@ -29,7 +25,7 @@ use roundtable_core::state_machine::MAX_DEADLINE;
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Message, Refusal, Renewed, Request, Response, Rival, ShardMessage};
+use roundtable_core::wire::{Message, Refusal, Renewed, Request, Response, Rival};
 
 /// The most inputs queued for the core, per node. Beyond it, requests are refused and messages dropped.
 const MAX_QUEUED_INPUTS: usize = 16 * 1024;
@@ -110,6 +106,16 @@ impl Respond {
             Self::Here(caller) => drop(caller.send(response)),
             Self::RenewalBatch(others, at) => others.put(at, response.into()),
         }
+    }
+}
+
+impl Requester for Respond {
+    fn is_gone(&self) -> bool {
+        matches!(self, Self::There(peer) if peer.caller().is_none())
+    }
+
+    fn respond(self, response: Response) {
+        self.send(response);
     }
 }
 
@@ -208,11 +214,7 @@ pub(super) struct Inlet {
     relayed_bytes: Arc<Semaphore>,
     last_iteration: Arc<LastIteration>,
     older_work: Arc<OlderWork>,
-    blocks: Arc<Blocks>,
-    work: WorkQueue,
-    mailboxes: Arc<Mailboxes>,
-    shards: Arc<ShardQueues>,
-    pub(super) invitations: Arc<InvitationService>,
+    pub(super) services: Arc<Services>,
     pub(super) restoring: Arc<super::restoring::Restoring>,
     warnings: Arc<Mutex<WarningLimiter>>,
     refusals: Arc<Refusals>,
@@ -245,7 +247,7 @@ impl LastIteration {
 }
 
 /// Creates the queue into the core of a node with this memory limit.
-pub(super) fn inlet(blocks: Arc<Blocks>, work: WorkQueue, memory_limit: u64) -> (Inlet, Inbox) {
+pub(super) fn inlet(services: Arc<Services>, memory_limit: u64) -> (Inlet, Inbox) {
     let share = usize::try_from(memory_limit / QUEUED_SHARE).unwrap_or(usize::MAX).max(MIN_QUEUED_BYTES);
     let (sender, receiver) = mpsc::channel(MAX_QUEUED_INPUTS);
     let links = Arc::new(LinkChanges::default());
@@ -262,11 +264,7 @@ pub(super) fn inlet(blocks: Arc<Blocks>, work: WorkQueue, memory_limit: u64) -> 
         local_bytes: Arc::new(Semaphore::new(MAX_QUEUED_LOCAL_BYTES as usize)),
         last_iteration: Arc::clone(&last_iteration),
         older_work: Arc::clone(&older_work),
-        blocks,
-        work,
-        mailboxes: Arc::default(),
-        shards: Arc::default(),
-        invitations: Arc::default(),
+        services,
         restoring: Arc::default(),
         warnings: Arc::default(),
         refusals: Arc::clone(&refusals),
@@ -282,11 +280,7 @@ impl Inlet {
             inputs: self.inputs.clone(),
             bytes: Arc::clone(&self.local_bytes),
             net,
-            blocks: Arc::clone(&self.blocks),
-            work: self.work.clone(),
-            mailboxes: Arc::clone(&self.mailboxes),
-            shards: Arc::clone(&self.shards),
-            invitations: Arc::clone(&self.invitations),
+            services: Arc::clone(&self.services),
         }
     }
 
@@ -301,7 +295,7 @@ impl Inlet {
         from: NodeId,
         rights: &Rights,
         body: &Bytes,
-        mut respond: Respond,
+        respond: Respond,
         unhandled: Option<Unhandled>,
     ) {
         let arrived = Clock.now();
@@ -329,23 +323,10 @@ impl Inlet {
         {
             return respond.send(response);
         }
+        let Some((request, mut respond)) = self.services.serve(request, body.len(), level, respond) else {
+            return;
+        };
         let request = match request {
-            Request::Blocks { swarm, request } => {
-                return self
-                    .blocks
-                    .serve(swarm, request, body.len(), level, move |response| respond.send(response));
-            }
-            Request::Work { swarm, request } => {
-                let respond = move |response| respond.send(response);
-                return self.work.push_from_peer(swarm, request, body.len(), respond);
-            }
-            Request::Channels(request) => {
-                return self.mailboxes.serve(request, move |response| respond.send(response));
-            }
-            Request::Shards { pool, message } => return self.serve_shards(&pool, message, respond),
-            Request::Invite(request) => {
-                return self.invitations.serve(request, move |response| respond.send(response));
-            }
             Request::Relay { to, timeout_ms, request } => {
                 return match RelayedRequest::admit(to, timeout_ms, &request, rights, &self.relayed_bytes) {
                     Ok(request) => self.queue(Input::Relay { request, respond }),
@@ -368,15 +349,6 @@ impl Inlet {
         }
         let held = Some(InputBudget { bytes, _unhandled: unhandled });
         self.queue(Input::Request { request: Box::new(request), respond, arrived, held });
-    }
-
-    fn serve_shards(&self, pool: &Bytes, message: ShardMessage, respond: Respond) {
-        let respond = Arc::new(respond);
-        let sender = Arc::clone(&respond);
-        let is_gone = move || matches!(&*sender, Respond::There(peer) if peer.caller().is_none());
-        self.shards.serve(pool, message, is_gone, move |response| {
-            Arc::into_inner(respond).expect("`is_gone` was dropped").send(response);
-        });
     }
 
     fn queue(&self, input: Input) {

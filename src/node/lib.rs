@@ -8,7 +8,7 @@
 
 // `Core` is the whole node without I/O. `runtime` drives it with a clock, randomness, a disk (`data`) and the inputs
 // from links (`inbox`). `builder` creates both from the user's options, with the help of the machine's runtime directory
-// (`local_nodes`). A member's work for datasets and jobs runs beside them: `blocks` and `jobs` of the client's crate.
+// (`local_nodes`). Blocks, jobs, channels, shards and invitations are served beside the core, by `services`.
 
 #![forbid(unsafe_code)]
 
@@ -29,6 +29,7 @@ mod relay;
 mod restoring;
 mod rpc;
 mod runtime;
+mod services;
 mod share;
 mod signals;
 #[cfg(any(test, feature = "sim"))]
@@ -58,15 +59,17 @@ pub use roundtable_client::{
     connection::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES},
 };
 pub use rpc::NodeRpc;
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+pub use services::testing;
+pub use services::{Launcher, Offer, Offers};
 pub use test_swarm::TestSwarm;
 
 use data::Data;
 use ending::Holder;
 use inbox::Input;
 use local_nodes::LocalNodes;
-use roundtable_client::blocks::{Fetcher, Repair, Scrub};
 use roundtable_client::connection::new_client;
-use roundtable_client::jobs::{Assignments, Programs, Worker};
 use roundtable_core::future::boxed;
 #[doc(inline)]
 pub use roundtable_core::ring::ReplicaCount;
@@ -138,9 +141,7 @@ struct Parts {
     owns_process: bool,
     restoring: Arc<restoring::Restoring>,
     runtime: Runtime,
-    assignments: Assignments,
-    programs: Arc<Programs>,
-    job_memory: u64,
+    worker: services::WorkerSetup,
 }
 
 impl Node {
@@ -164,33 +165,10 @@ impl Node {
         holder.note();
         let refusals = parts.runtime.refusals();
         tasks.spawn(boxed(holding.track_future(parts.runtime.run())));
-        let repair = Repair {
-            me: parts.rpc.me,
-            client: new_client(parts.rpc.clone()).into(),
-            blocks: Arc::clone(&parts.rpc.blocks),
-            stop: parts.signals.stop.clone(),
-        };
-        tasks.spawn(boxed(repair.run()));
-        let scrub = Scrub { blocks: Arc::clone(&parts.rpc.blocks), stop: parts.signals.stop.clone() };
-        tasks.spawn(boxed(scrub.run()));
-        let fetcher = Fetcher {
-            client: new_client(parts.rpc.clone()).into(),
-            blocks: Arc::clone(&parts.rpc.blocks),
-            stop: parts.signals.stop.clone(),
-        };
-        tasks.spawn(boxed(fetcher.run()));
-        let worker = Worker {
-            me: parts.rpc.me,
-            client: new_client(parts.rpc.clone()).into(),
-            blocks: Arc::clone(&parts.rpc.blocks),
-            programs: parts.programs,
-            memory: parts.job_memory,
-            assignments: parts.assignments,
-            stop: parts.signals.stop.clone(),
-        };
-        tasks.spawn(boxed(worker.run()));
-        let client = new_client(parts.rpc.clone()).into();
-        let ready = boxed(share::note_readiness(client, parts.rpc.me, parts.signals.swarm.subscribe()));
+        let task_client = || new_client(parts.rpc.clone()).into();
+        parts.rpc.services.spawn(&mut tasks, parts.rpc.me, task_client, parts.worker, &parts.signals.stop);
+        let ready =
+            boxed(share::note_readiness(task_client(), parts.rpc.me, parts.signals.swarm.subscribe()));
         let ready = parts.signals.stop.clone().run_until_cancelled_owned(ready);
         tasks.spawn(boxed(async { ready.await.unwrap_or_default() }));
         let twins = boxed(twins::watch(parts.rpc.clone(), parts.swarm.clone(), parts.has_mdns));
@@ -326,7 +304,7 @@ impl Node {
     /// a node in memory loses it ([`NodeEvent::Lost`]). A node with a data directory keeps it and stops as with
     /// [`Node::stop`] ([`NodeEvent::NotLeft`]).
     pub async fn leave(&self) {
-        self.rpc.shards.drain().await;
+        self.rpc.services.shards.drain().await;
         self.client.finish_clean_ups().await;
         if self.rpc.inputs.send(Input::Leave).await.is_ok() {
             self.left().await;
@@ -345,7 +323,7 @@ impl Node {
     #[doc(hidden)]
     pub async fn hand_over(&self) {
         self.unregister.cancel();
-        self.rpc.shards.drain().await;
+        self.rpc.services.shards.drain().await;
         self.client.finish_clean_ups().await;
         let (done, handed_over) = oneshot::channel();
         if self.rpc.inputs.send(Input::HandOver(done)).await.is_ok() {
@@ -358,14 +336,14 @@ impl Node {
     #[doc(hidden)]
     pub async fn end(&self) {
         self.unregister.cancel();
-        self.rpc.mailboxes.close().await;
+        self.rpc.services.mailboxes.close().await;
         self.client.end().await;
         // Close the links first, so that what is queued on them is still sent.
         self.rpc.net.shutdown().await;
         self.signals.stop.cancel();
         let tasks = std::mem::take(&mut *self.tasks());
         tasks.join_all().await;
-        self.rpc.shards.node_end.finish();
+        self.rpc.services.shards.node_end.finish();
     }
 
     fn tasks(&self) -> std::sync::MutexGuard<'_, JoinSet<()>> {
@@ -379,6 +357,6 @@ impl Drop for Node {
         self.client.end_at_once();
         self.signals.stop.cancel();
         self.rpc.net.abort();
-        self.rpc.shards.node_end.finish();
+        self.rpc.services.shards.node_end.finish();
     }
 }

@@ -7,11 +7,8 @@ use futures::future::Either;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::inbox::{Input, InputBudget, MAX_QUEUED_LOCAL_BYTES, Respond};
-use roundtable_client::blocks::Blocks;
-use roundtable_client::channels::Mailboxes;
-use roundtable_client::client::{Erasable, ShardQueues};
-use roundtable_client::invite::InvitationService;
-use roundtable_client::jobs::WorkQueue;
+use super::services::{Asked, Services};
+use roundtable_client::client::Erasable;
 use roundtable_client::net::Net;
 use roundtable_core::access::AccessList;
 use roundtable_core::codec::encoded_bytes;
@@ -28,31 +25,10 @@ pub struct NodeRpc {
     /// The byte budget of requests from within, in the queue.
     pub(super) bytes: Arc<Semaphore>,
     pub(super) net: Net,
-    pub(super) blocks: Arc<Blocks>,
-    pub(super) work: WorkQueue,
-    pub(super) mailboxes: Arc<Mailboxes>,
-    pub(super) shards: Arc<ShardQueues>,
-    pub(super) invitations: Arc<InvitationService>,
+    pub(super) services: Arc<Services>,
 }
 
 impl NodeRpc {
-    /// Lets a service of this node answer.
-    async fn beside_core(&self, request: Request) -> Result<Response, RpcError> {
-        match request {
-            Request::Blocks { swarm, request } => Ok(self.blocks.ask(swarm, request).await),
-            Request::Channels(request) => Ok(self.mailboxes.ask(request).await),
-            Request::Shards { pool, message } => Ok(self.shards.ask(&pool, message, || false).await),
-            Request::Invite(request) => Ok(self.invitations.ask(request).await),
-            Request::Work { swarm, request } => {
-                let (respond, response) = oneshot::channel();
-                // The caller may have given up.
-                self.work.push(swarm, request, |response| drop(respond.send(response)));
-                response.await.map_err(|_| RpcError::Lost("the node stopped"))
-            }
-            _ => Err(RpcError::NotSent("only the core answers this")),
-        }
-    }
-
     /// Asks this node.
     async fn call_here(
         &self,
@@ -63,18 +39,14 @@ impl NodeRpc {
         let bytes = encoded_bytes(&request);
         // This node may have to send it on.
         let timeout = patience.saturating_add(allowance(bytes)).min(limit);
-        if matches!(
-            *request,
-            Request::Blocks { .. }
-                | Request::Channels(_)
-                | Request::Invite(_)
-                | Request::Work { .. }
-                | Request::Shards { .. }
-        ) {
-            // Boxed, like the wait below: every request would otherwise copy their space.
-            let answer = Box::pin(tokio::time::timeout(timeout, self.beside_core(*request))).await;
-            return answer.map_err(|_| RpcError::Lost("timed out"))?;
-        }
+        let request = match self.services.ask(request) {
+            Asked::Core(request) => request,
+            Asked::Service(answer) => {
+                // Boxed, like the wait below: every request would otherwise copy their space.
+                let answer = Box::pin(tokio::time::timeout(timeout, answer)).await;
+                return answer.map_err(|_| RpcError::Lost("timed out"))?;
+            }
+        };
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(MAX_QUEUED_LOCAL_BYTES);
         let mut held = Arc::clone(&self.bytes).try_acquire_many_owned(bytes).ok();
         if held.is_none() {
@@ -137,7 +109,7 @@ impl Rpc for NodeRpc {
     }
 
     fn node_end(&self) -> Option<NodeEnd> {
-        Some(self.shards.node_end.clone())
+        Some(self.services.shards.node_end.clone())
     }
 
     fn runtime(&self) -> Option<tokio::runtime::Handle> {

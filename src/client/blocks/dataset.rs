@@ -62,7 +62,8 @@ impl<R: Rpc> Dataset<R> {
     }
 
     /// The dataset's blocks; `None` if it does not exist.
-    pub(crate) async fn manifest(&self) -> Result<Option<Manifest>, Error> {
+    #[doc(hidden)]
+    pub async fn manifest(&self) -> Result<Option<Manifest>, Error> {
         let Some(SealedDataset { summary, blocks, .. }) = self.ask(true).await? else { return Ok(None) };
         let blocks = blocks.ok_or_else(unexpected)?;
         Ok(Some(Manifest { id: summary.id, format: summary.format, blocks }))

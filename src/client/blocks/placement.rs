@@ -37,7 +37,8 @@ impl Placement {
     }
 
     /// The placement for this view and these hosts.
-    pub(crate) fn on(view: &SwarmView, layout: &Layout) -> Option<Self> {
+    #[doc(hidden)]
+    pub fn on(view: &SwarmView, layout: &Layout) -> Option<Self> {
         let partitions = PartitionCount::new(view.partitions).ok()?;
         let members = view.members.iter().filter(|member| member.on_ring);
         let members: Vec<_> = members.map(|member| (member.node, member.weight)).collect();
@@ -85,12 +86,14 @@ impl Placement {
         &self.workers
     }
 
-    pub(super) fn ring(&self) -> &Ring {
+    #[doc(hidden)]
+    pub fn ring(&self) -> &Ring {
         &self.ring
     }
 
     /// Whether blocks are elsewhere than clients of level 1 expect.
-    pub(super) fn has_own_ring(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_own_ring(&self) -> bool {
         self.earlier.is_some()
     }
 

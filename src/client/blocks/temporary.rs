@@ -69,7 +69,8 @@ pub(super) fn folder_of(name: &[u8]) -> Option<&str> {
 }
 
 /// Removes the temporary datasets without an owner, in the partitions that this member leads.
-pub(super) async fn remove_abandoned(client: &Client, me: NodeId) -> Infallible {
+#[doc(hidden)]
+pub async fn remove_abandoned(client: &Client, me: NodeId) -> Infallible {
     let mut looks = BTreeMap::new();
     loop {
         sleep(LOOK_INTERVAL).await;

@@ -27,7 +27,8 @@ const PUT_LIMIT: Duration = Duration::from_secs(30);
 /// The same for a block of a scratch dataset. No other node stands in for its only replica, so its writer begins anew.
 const SCRATCH_PUT_LIMIT: Duration = Duration::from_secs(5);
 /// The longest that a block may be on its way through a slow link.
-pub(crate) const BLOCK_LIMIT: Duration = Duration::from_secs(120);
+#[doc(hidden)]
+pub const BLOCK_LIMIT: Duration = Duration::from_secs(120);
 /// Pause before a node is asked again.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Longest time with one placement before it is refreshed.
@@ -38,13 +39,16 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 const LAGGARD_GRACE: Duration = Duration::from_millis(200);
 
 /// The state that all blocks of one writer or reader share.
-pub(crate) struct BlockTransfer {
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct BlockTransfer {
     pub(super) client: Client,
     placement: Mutex<(Arc<Placement>, Timestamp)>,
 }
 
 impl BlockTransfer {
-    pub(crate) async fn new(client: Client) -> Result<Arc<Self>, DatasetError> {
+    #[doc(hidden)]
+    pub async fn new(client: Client) -> Result<Arc<Self>, DatasetError> {
         let placement = fetch(&client).await?;
         let now = client.now();
         Ok(Arc::new(Self { client, placement: Mutex::new((placement, now)) }))
@@ -52,7 +56,8 @@ impl BlockTransfer {
 
     /// Where blocks belong. With `fresh`, or if it is too old, requests a new view; keeps the old placement if that
     /// fails.
-    pub(crate) async fn placement(&self, fresh: bool) -> Result<Arc<Placement>, DatasetError> {
+    #[doc(hidden)]
+    pub async fn placement(&self, fresh: bool) -> Result<Arc<Placement>, DatasetError> {
         let (known, at) = lock(&self.placement).clone();
         if !fresh && self.client.now().since(at) < PLACEMENT_TTL {
             return Ok(known);
@@ -154,7 +159,8 @@ impl BlockTransfer {
     }
 
     /// Fetches a block from any node that has it.
-    pub(crate) async fn get(&self, block: BlockId, info: BlockInfo) -> Result<Bytes, DatasetError> {
+    #[doc(hidden)]
+    pub async fn get(&self, block: BlockId, info: BlockInfo) -> Result<Bytes, DatasetError> {
         let deadline = self.client.now() + self.client.deadline();
         let (mut fresh, mut search) = (false, Search::Nearby);
         let is_right =
@@ -174,7 +180,8 @@ impl BlockTransfer {
     }
 
     /// Asks each node once, until one has the block. Returns its checksum and bytes.
-    pub(super) async fn look_for(
+    #[doc(hidden)]
+    pub async fn look_for(
         &self,
         placement: &Placement,
         block: BlockId,
@@ -245,7 +252,8 @@ impl BlockTransfer {
 
 /// Where a reader looks for a block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Search {
+#[doc(hidden)]
+pub enum Search {
     /// At its replicas, and at the linked nodes.
     Nearby,
     /// At all members, because a replica lacks it: it may still be where an earlier ring put it.

@@ -175,12 +175,8 @@ impl<R: Rpc> DatasetWriter<R> {
 
 impl BlockTransfer {
     /// Stores a new block of the dataset that will have this name.
-    pub(crate) async fn write(
-        &self,
-        id: BlockId,
-        name: &[u8],
-        block: Block,
-    ) -> Result<BlockInfo, DatasetError> {
+    #[doc(hidden)]
+    pub async fn write(&self, id: BlockId, name: &[u8], block: Block) -> Result<BlockInfo, DatasetError> {
         let Block { bytes, records } = block;
         let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         let (checksum, bytes) = (crc32c::crc32c(&bytes), Bytes::from(bytes));

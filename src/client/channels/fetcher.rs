@@ -13,8 +13,7 @@ use futures::{Stream, StreamExt as _};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Topics;
-use super::index::MAX_TOPIC_BYTES;
-use super::mailboxes::{FAREWELL, MAILBOX_TTL, MAX_MAILBOXES};
+use super::rules::{FAREWELL, LOOK_INTERVAL, MAILBOX_TTL, MAX_MAILBOXES, MAX_TOPIC_BYTES};
 use super::topics::Changes;
 use crate::client::{Client, Error, MAX_DEADLINE, unexpected};
 use roundtable_core::future::boxed;
@@ -31,8 +30,6 @@ pub(super) const WAIT: Duration = Duration::from_secs(3);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause before a node that did not answer is asked again.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Longest time between two looks at the members: messages of a new one wait until it is asked.
-pub(super) const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// After this time without an answer, a mailbox has expired, unless it has got a request whose answer was lost.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(2 * MAILBOX_TTL.as_secs());
 /// No member of any release removes a mailbox sooner than this after a request.

@@ -5,34 +5,30 @@
 //! too long.
 //!
 //! **Method.** A message stays at the member with data to which its publisher is connected. Each client that listens has
-//! one *mailbox* at every member ([`Mailboxes`]), which knows the client's [`Topics`]. A message goes only into the mailboxes
+//! one *mailbox* at every member, which knows the client's [`Topics`]. A message goes only into the mailboxes
 //! that want it. The client asks each member for its messages, and the answer comes as soon as there is one (`fetcher`). So
 //! publishing costs one request, and nothing moves without a listener. The member of a publisher also knows how many get
 //! a message.
 //!
 //! **Loss.** A member keeps an answer until the client has confirmed it, so a broken link loses nothing while the mailbox
-//! lasts. A full mailbox drops messages of its busiest channels, and counts them (`backlog`). A new member keeps its first
-//! messages for clients that have yet to find it (`history`), and one that ends waits until its last ones are fetched, and
+//! lasts. A full mailbox drops messages of its busiest channels, and counts them. A new member keeps its first
+//! messages for clients that have yet to find it, and one that ends waits until its last ones are fetched, and
 //! says so. If a mailbox is gone all the same, the client knows of a *gap*: it may have missed any number. All subscribers
 //! learn of it, unless the member hung up on a request that waited at an idle mailbox: a program that ends at any error must
 //! survive the crash of a bystander.
+//!
+//! The members' side is in `node/services/channels`.
 
-mod backlog;
 mod counts;
 mod fetcher;
 pub mod glob;
-mod history;
-mod index;
-mod mailboxes;
 mod older;
+pub mod rules;
 mod subscribers;
 mod subscription;
-#[cfg(test)]
-mod tests;
 mod topics;
 
 pub use fetcher::Delivery;
-pub use mailboxes::Mailboxes;
 pub use subscription::{Message, Subscription, SubscriptionBuilder};
 pub use topics::Topics;
 

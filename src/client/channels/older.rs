@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::fetcher::{Delivery, Fetcher, WAIT, millis, too_many};
-use super::mailboxes::MAX_UNFILTERED;
+use super::rules::MAX_UNFILTERED;
 use crate::client::{Error, unexpected};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{ChannelRequest, ChannelResponse};

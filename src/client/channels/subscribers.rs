@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::backlog::length;
-use super::index::{candidates, channel_of, check};
+use super::rules::{candidates, channel_of, check, length};
 use super::{Delivery, Topics, glob};
 use crate::client::{Client, Error, KeyErrorKind};
 use roundtable_core::sync::lock;

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use futures::Stream;
 use futures::future::BoxFuture;
 
-use super::index::check;
+use super::rules::check;
 use super::subscribers::Subscriber;
 use crate::client::{Client, Error, KeyError};
 use roundtable_core::wire::{ChannelMessage, ChannelRequest, Request, Rpc, Topic, TopicKind};

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::Delivery;
-use super::mailboxes::MAILBOX_TTL;
+use super::rules::MAILBOX_TTL;
 use crate::client::Error;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;

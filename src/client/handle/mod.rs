@@ -426,7 +426,8 @@ impl<R: Rpc> Client<R> {
     }
 
     /// The client's clock.
-    pub(crate) fn clock(&self) -> Clock {
+    #[doc(hidden)]
+    pub fn clock(&self) -> Clock {
         Arc::clone(&self.shared.clock)
     }
 

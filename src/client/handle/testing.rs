@@ -18,7 +18,6 @@ use rand::SeedableRng;
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use crate::channels::Mailboxes;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::PartitionId;
 use roundtable_core::level::Level;
@@ -29,7 +28,9 @@ use roundtable_core::state_machine::{
     Transacted, Verdict, Want, Watch,
 };
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{MemberView, NodeRequest, NodeResponse, Recipient, Refusal, Response, RpcError};
+use roundtable_core::wire::{
+    ChannelRequest, MemberView, NodeRequest, NodeResponse, Recipient, Refusal, Response, RpcError,
+};
 
 pub(crate) const PARTITIONS: u32 = 8;
 /// Bytes in each piece of an export.
@@ -69,6 +70,9 @@ pub enum NodeBehaviour {
     Silent,
     Refusing(Refusal),
 }
+
+/// Answers a request about channels, as the given node.
+type ChannelService = dyn FnMut(NodeId, ChannelRequest) -> Boxed<'static, Response> + Send;
 
 pub(crate) struct World {
     pub(crate) swarm: SwarmId,
@@ -113,7 +117,7 @@ pub(crate) struct World {
     pub(crate) exports: Vec<Vec<u8>>,
     /// The next N requests for a piece of an export are refused.
     pub(crate) gone: usize,
-    pub(crate) mailboxes: BTreeMap<NodeId, Arc<Mailboxes>>,
+    channels: Option<Box<ChannelService>>,
     leases: BTreeMap<PartitionId, LeaseTable>,
     /// The index of the last change of each partition's contents.
     changed: BTreeMap<PartitionId, u64>,
@@ -172,8 +176,22 @@ impl Net {
             renewal_messages: 0,
             exports: Vec::new(),
             gone: 0,
-            mailboxes: BTreeMap::new(),
+            channels: None,
         })))
+    }
+
+    /// Lets `service` answer requests about channels. The real mailboxes are in the node's crate.
+    pub fn with_channels(
+        self,
+        service: impl FnMut(NodeId, ChannelRequest) -> Boxed<'static, Response> + Send + 'static,
+    ) -> Self {
+        self.world().channels = Some(Box::new(service));
+        self
+    }
+
+    /// Leaves clients with links to only these nodes.
+    pub fn link_only(&self, numbers: impl Iterator<Item = u8>) {
+        self.world().linked = numbers.map(node).collect();
     }
 
     pub(crate) fn world(&self) -> MutexGuard<'_, World> {
@@ -658,8 +676,9 @@ impl Rpc for Net {
         ));
         if let Request::Channels(request) = request {
             sleep(MS).await;
-            let mailboxes = Arc::clone(self.world().mailboxes.entry(to).or_default());
-            let answer = tokio::time::timeout(timeout, mailboxes.ask(request)).await;
+            let asked =
+                self.world().channels.as_mut().expect("the test has set `with_channels`")(to, request);
+            let answer = tokio::time::timeout(timeout, asked).await;
             return answer.map_err(|_| RpcError::Lost("timed out"));
         }
         let Request::Renew { swarm, renewals } = request else {
@@ -845,7 +864,7 @@ impl Net {
 }
 
 /// A client whose clock is `ahead` milliseconds ahead of the runtime's timers.
-pub(crate) fn client_over(rpc: impl Rpc, seed: u64, ahead: Arc<AtomicU64>) -> Client {
+pub fn client_over(rpc: impl Rpc, seed: u64, ahead: Arc<AtomicU64>) -> Client {
     let start = Instant::now();
     let clock =
         move || Timestamp::ZERO + start.elapsed() + Duration::from_millis(ahead.load(Ordering::Relaxed));

@@ -8,19 +8,22 @@ use rand::{Rng, RngExt};
 use super::words::{WORDS, number};
 
 /// Highest number of an invitation.
-pub(super) const MAX_NUMBER: u8 = 99;
+#[doc(hidden)]
+pub const MAX_NUMBER: u8 = 99;
 
 /// What a person reads on one machine and types on another. The number finds the invitation and is no secret; the two
 /// words are one of 65,536 passwords. `Debug` doesn't show them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Code {
-    pub(super) number: u8,
+    #[doc(hidden)]
+    pub number: u8,
     words: [u8; 2],
 }
 
 impl Code {
     /// A new code for the invitation with this number.
-    pub(super) fn random(number: u8, rng: &mut impl Rng) -> Self {
+    #[doc(hidden)]
+    pub fn random(number: u8, rng: &mut impl Rng) -> Self {
         Self { number, words: rng.random() }
     }
 

@@ -28,7 +28,7 @@ use roundtable_core::id::{NodeId, SwarmId};
 
 /// What a guest says to a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum FromGuest {
+pub enum FromGuest {
     /// Are you in a swarm of this name? Answered by [`FromMember::Swarm`].
     Find { name: String },
     /// I have the code of this invitation. Answered by [`FromMember::Element`].
@@ -39,7 +39,7 @@ pub(super) enum FromGuest {
 
 /// What a member answers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum FromMember {
+pub enum FromMember {
     /// Its swarm, if it has that name.
     Swarm(Option<SwarmId>),
     /// Its part of the exchange.
@@ -52,7 +52,7 @@ pub(super) enum FromMember {
 
 /// Why a guest gets no ticket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Denial {
+pub enum Denial {
     /// The member has no invitation with this number. It may have expired, or its code was used or is void.
     NoInvitation,
     /// The code is wrong, and void now.
@@ -63,14 +63,14 @@ pub(super) enum Denial {
 
 /// The two ends of a connection.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Ends {
-    pub(super) guest: NodeId,
-    pub(super) member: NodeId,
+pub struct Ends {
+    pub guest: NodeId,
+    pub member: NodeId,
 }
 
 /// One end's half of an exchange. Its randomness comes from the system: a guess of it would reveal the code.
 #[derive(Debug)]
-pub(super) struct Exchange(Spake2<Ed25519Group>);
+pub struct Exchange(Spake2<Ed25519Group>);
 
 impl Exchange {
     /// Begins as the guest. Returns what the member needs.
@@ -81,14 +81,14 @@ impl Exchange {
     }
 
     /// Begins as the member. Returns what the guest needs.
-    pub(super) fn member(code: Code, ends: Ends) -> (Self, Vec<u8>) {
+    pub fn member(code: Code, ends: Ends) -> (Self, Vec<u8>) {
         let (guest, member) = identities(code, ends);
         let (half, element) = Spake2::start_b(&Password::new(code.password()), &guest, &member);
         (Self(half), element)
     }
 
     /// The key, given what the other end has sent. `None`: that is malformed.
-    pub(super) fn finish(self, element: &[u8]) -> Option<Key> {
+    pub fn finish(self, element: &[u8]) -> Option<Key> {
         self.0.finish(element).ok().map(Key)
     }
 }
@@ -101,7 +101,8 @@ fn identities(code: Code, ends: Ends) -> (Identity, Identity) {
 }
 
 /// The key of an exchange. The other end has the same one if it had the same code.
-pub(super) struct Key(Vec<u8>);
+#[expect(missing_debug_implementations, reason = "it is a secret")]
+pub struct Key(Vec<u8>);
 
 impl Key {
     /// Proves to the member that the guest had the code.
@@ -109,12 +110,12 @@ impl Key {
         self.mac(b"guest", b"").finalize().into_bytes().into()
     }
 
-    pub(super) fn is_guest(&self, proof: &[u8; 32]) -> bool {
+    pub fn is_guest(&self, proof: &[u8; 32]) -> bool {
         self.mac(b"guest", b"").verify_slice(proof).is_ok()
     }
 
     /// Proves to the guest that the ticket comes from the member that issued the code.
-    pub(super) fn prove_member(&self, ticket: &Hidden<String>) -> [u8; 32] {
+    pub fn prove_member(&self, ticket: &Hidden<String>) -> [u8; 32] {
         self.mac(b"member", ticket.0.as_bytes()).finalize().into_bytes().into()
     }
 
@@ -123,7 +124,7 @@ impl Key {
     }
 
     /// Two words that are the same at both ends, for people to compare.
-    pub(super) fn words(&self) -> [&'static str; 2] {
+    pub fn words(&self) -> [&'static str; 2] {
         let bytes = self.mac(b"words", b"").finalize().into_bytes();
         words([bytes[0], bytes[1]])
     }

@@ -1,7 +1,7 @@
 //! Invitations: a machine gets into a swarm by a short code, as `4-violin-harbor`, that a person reads on another one.
 //!
 //! **Guarantee.** Who has the code gets the ticket, once. Nobody else does, except with a probability of 1 in 65,536
-//! for each guess. A member allows few guesses (`invitations`), and a guest up to three each time that somebody types the
+//! for each guess. A member allows few guesses, and a guest up to three each time that somebody types the
 //! code (`guest`). Listening to the exchange, or standing in its middle, doesn't help.
 //!
 //! **No guarantee.** Somebody on the same network can keep others out by guessing. A ticket needs no code.
@@ -10,20 +10,20 @@
 //! ([`Client::invite`](crate::client::Client::invite)). The member draws the code. A guest finds the member by
 //! multicast DNS, talks to it before it knows any secret ([`Guests`](crate::net::Guests)), and exchanges the code for
 //! the ticket with SPAKE2 (`exchange`). What happens next is the same as with a ticket that somebody typed.
+//!
+//! The member's side is in `node/services/invite`.
 
 mod code;
-mod exchange;
+#[doc(hidden)]
+pub mod exchange;
 mod guest;
-mod invitations;
 mod inviter;
-mod member;
-#[cfg(test)]
-mod tests;
 mod words;
 
-pub use code::{Code, CodeError};
+pub use code::{Code, CodeError, MAX_NUMBER};
 pub use guest::{Admission, RedeemError, SwarmNearby, look_for, redeem, swarm_at};
-#[doc(hidden)]
-pub use invitations::MAX_INVITATIONS;
 pub use inviter::Invitation;
-pub use member::InvitationService;
+
+/// The most open invitations, per node.
+#[doc(hidden)]
+pub const MAX_INVITATIONS: usize = 16;

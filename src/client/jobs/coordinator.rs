@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
+use super::limits::{CALLS_PER_TASK, MAX_SLOTS};
 use super::plan::{Attempt, GivenUp, Made, Parts, Plan, Progress};
-use super::worker::{CALLS_PER_TASK, MAX_SLOTS};
 use crate::blocks::{BlockTransfer, DatasetError, Placement};
 use crate::client::{Client, Error};
 use roundtable_core::dataset::{BlockId, Manifest};

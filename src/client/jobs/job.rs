@@ -19,10 +19,10 @@ use serde_bytes::ByteBuf;
 
 use super::commands::{CommandInput, CommandJob, Journal};
 use super::coordinator::{self, JobFailure, REST};
+use super::limits::MAX_COMMAND_TIME_MS;
 use super::map_reduce::{JobSource, MapReduce, Reduced, Slicing, job_progress, summary};
 use super::plan::{GivenUp, Plan};
 use super::slices::records_per_task;
-use super::worker::MAX_COMMAND_TIME_MS;
 use crate::blocks::{BlockTransfer, DatasetError, give_up, seal};
 use crate::client::{AnyRpc, Client, Error, Outcome};
 use crate::handle::Via;

@@ -4,29 +4,35 @@
 //! chooses the next task and its node, and `coordinator` assigns tasks until all are done. A command that
 //! members offer runs record by record instead (`commands`).
 //!
-//! On each member, a `worker` runs tasks: it sorts or maps blocks into sorted runs, and merges or reduces one range of
-//! all runs, which it fetches from the workers that store them. It runs over any [`Rpc`](roundtable_core::wire::Rpc), so also
-//! without a node.
+//! On each member, a worker (`node/services/jobs`) runs tasks: it sorts or maps blocks into sorted runs, and merges or
+//! reduces one range of all runs. With `stream`, the caller of a sort merges the runs itself; with `alone`, it also
+//! makes them. Workers and callers share `shuffle`, which fetches runs, and `merge`.
 //!
 //! The algorithms are in [`sort`](roundtable_core::sort) and [`compute`](roundtable_core::compute), which use no network.
 
+mod alone;
 mod commands;
 mod coordinator;
 mod job;
+mod limits;
 mod map_reduce;
+#[doc(hidden)]
+pub mod merge;
 mod plan;
+mod programs;
 mod scratch;
+#[doc(hidden)]
+pub mod shuffle;
 mod slices;
 mod sort;
-#[cfg(test)]
-mod tests;
+mod stream;
 mod upload;
-mod worker;
 
 pub use commands::{CommandInput, CommandJob, CommandNotice, Journal, offered_commands};
 pub use job::{FailedRecord, Job, JobError, JobProgress, JobStage, JobSummary};
+pub use limits::{CALLS_PER_TASK, DEFAULT_JOB_MEMORY, MAX_COMMAND_TIME_MS, MAX_SLOTS, MIN_JOB_MEMORY};
+pub use programs::ProgramsError;
 pub use sort::Rows;
 pub use sort::{Sort, SortError, SortProgress, SortStage, SortSummary};
+pub use stream::SortStream;
 pub use upload::UploadError;
-pub use worker::{Assignment, Assignments, Launcher, MAX_SLOTS, Offer, Offers, Programs, WorkQueue, Worker};
-pub use worker::{DEFAULT_JOB_MEMORY, MIN_JOB_MEMORY, ProgramsError, SortStream};

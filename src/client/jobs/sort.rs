@@ -23,7 +23,7 @@ use super::SortStream;
 use super::coordinator::{self, JobFailure, PlanOf, REST, Work};
 use super::plan::{Attempt, GivenUp, Made, Next, Parts, Plan, Sizes, cut_blocks};
 use super::scratch::lost_member;
-use super::worker::MadeRuns;
+use super::stream::MadeRuns;
 use crate::blocks::{BlockTransfer, DatasetError, Placement, give_up, seal};
 use crate::client::{AnyRpc, Client, Error, Outcome};
 use crate::handle::Via;

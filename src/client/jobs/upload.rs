@@ -81,7 +81,8 @@ impl Client {
 
     /// The component with this hash.
     #[cfg(feature = "wasm")]
-    pub(crate) async fn uploaded(&self, sha256: &[u8; 32]) -> Result<Vec<u8>, UploadError> {
+    #[doc(hidden)]
+    pub async fn uploaded(&self, sha256: &[u8; 32]) -> Result<Vec<u8>, UploadError> {
         use futures::TryStreamExt as _;
 
         let reader = self.dataset(name(sha256)).read().await?;

@@ -57,7 +57,7 @@ pub fn version_json(version: Option<Version>) -> Value {
 }
 
 /// A value's JSON is at most this many times as long as the value: one byte can become `\u0000`.
-pub(crate) const MAX_READABLE_TIMES: usize = 6;
+pub const MAX_READABLE_TIMES: usize = 6;
 
 /// A value as people can read it: a string as it is, a hash as a JSON object, any other collection as an array. If some of
 /// it is not UTF-8, an object with one member `base64` has it all in Base64. Of a collection that is too long, an object

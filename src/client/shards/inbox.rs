@@ -8,7 +8,7 @@ use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::pool::shard_of;
-use super::queues::{CALL_BYTES, MAX_OPEN_CALLS, take_room};
+use super::rules::{CALL_BYTES, MAX_OPEN_CALLS, take_room};
 use roundtable_core::id::{FencingToken, NodeId};
 use roundtable_core::ring::PartitionCount;
 use roundtable_core::sync::lock;

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::inbox::{Inbox, Unsent};
 use super::pool::Pool;
-use super::queues::BATCH_BYTES;
+use super::rules::BATCH_BYTES;
 use super::watched::Watched;
 use super::{RETRY_PAUSE, millis};
 use roundtable_core::future::boxed;

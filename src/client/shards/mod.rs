@@ -16,9 +16,10 @@
 //! gives it. An owner keeps a shard until the plan's choice is first in line for it ([`owner`]). Views that differ only
 //! delay that. A member declines shards whose functions keep failing ([`failures`]).
 //!
-//! A caller ([`caller`]) sends its request to the node in the note, which queues it ([`queues`]). The owner fetches it
+//! A caller ([`caller`]) sends its request to the node in the note, which queues it. The owner fetches it
 //! ([`link`]), and keeps it until the function asks for it ([`inbox`]). Each of these steps either refuses the request,
 //! and the caller tries again, or passes it on. A request whose fate is unknown is never sent again.
+//! The node's queues are in `node/services/shards`.
 
 mod caller;
 mod error;
@@ -29,7 +30,8 @@ mod member;
 mod owner;
 mod plan;
 mod pool;
-mod queues;
+#[doc(hidden)]
+pub mod rules;
 mod shard;
 mod status;
 #[cfg(test)]
@@ -43,7 +45,6 @@ pub(super) use caller::KnownPools;
 pub use error::ShardError;
 pub use member::Serve;
 pub use pool::Owner;
-pub use queues::ShardQueues;
 pub use shard::{Shard, ShardRequest};
 pub use status::PoolMember;
 
@@ -52,6 +53,7 @@ use crate::locks::LockError;
 use pool::Pool;
 use roundtable_core::future::{boxed, try_join_all};
 use roundtable_core::wire::Rpc;
+use rules::millis;
 
 /// The number of shards of a new pool, unless its first member names another.
 const DEFAULT_SHARDS: u32 = 64;
@@ -166,9 +168,4 @@ impl Shards {
 /// The start of a text, up to so many bytes.
 fn shortened(text: &str, bytes: usize) -> &str {
     &text[..text.floor_char_boundary(bytes)]
-}
-
-/// A duration as the wire has it, rounded down.
-fn millis(duration: Duration) -> u32 {
-    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }

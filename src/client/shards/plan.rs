@@ -7,7 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::pool::{Note, member_of};
+use super::pool::Note;
+use super::rules::member_of;
 use super::shortened;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::ring::Ring;

@@ -4,7 +4,6 @@ use std::fmt;
 
 use bytes::Bytes;
 use rand::RngExt as _;
-use sha2::{Digest as _, Sha256};
 
 use super::ShardError;
 use super::plan::Seat;
@@ -103,12 +102,6 @@ impl Pool {
 /// The shard of a key. Applications store their data by it, so it never changes.
 pub(super) fn shard_of(key: &[u8], count: PartitionCount) -> u32 {
     count.partition_of(RingPosition::of_key(KeyRule::Tag.placed_by(key))).0
-}
-
-/// The public number of the member with this secret. It tells nothing about the secret.
-pub(super) fn member_of(secret: u128) -> u128 {
-    let digest = Sha256::digest(secret.to_be_bytes());
-    u128::from_be_bytes(std::array::from_fn(|at| digest[at]))
 }
 
 /// A number of shards that a program has named.

@@ -486,7 +486,7 @@ impl Runtime {
             self.core.note_storage(data.status());
         }
         if matches!(*request, Request::Node(NodeRequest::Metrics(_))) {
-            self.core.note_counts(self.counters.report(), self.rpc.work.jobs());
+            self.core.note_counts(self.counters.report(), self.rpc.services.work.jobs());
         }
         if matches!(
             *request,
@@ -510,8 +510,8 @@ impl Runtime {
     /// Carries out the core's outputs. An error says why the disk failed.
     fn carry_out(&mut self) -> Result<(), String> {
         let now = self.clock.now();
-        self.core.note_blocks(self.rpc.blocks.store().count());
-        self.rpc.blocks.set_delays_moves(self.core.delays_moves());
+        self.core.note_blocks(self.rpc.services.blocks.store().count());
+        self.rpc.services.blocks.set_delays_moves(self.core.delays_moves());
         self.core.note_untried(|known| self.net.has_untried() || self.net.linked().len() > known);
         while let Some(output) = self.core.poll_output(now) {
             match output {
@@ -556,7 +556,7 @@ impl Runtime {
                 Output::SetAside(copy) => set_aside(self.data.as_mut(), *copy),
                 Output::Left => {
                     self.signals.left.cancel();
-                    self.rpc.shards.node_end.finish();
+                    self.rpc.services.shards.node_end.finish();
                 }
                 Output::Begin { .. }
                 | Output::Abandon { .. }
@@ -594,7 +594,7 @@ impl Runtime {
         if std::mem::replace(&mut self.swarm, swarm) != swarm {
             self.signals.swarm.send_replace(swarm);
             self.core.set_ticket(self.ticket());
-            self.rpc.invitations.set_swarm(&self.name, swarm);
+            self.rpc.services.invitations.set_swarm(&self.name, swarm);
         }
         Ok(())
     }
@@ -604,10 +604,10 @@ impl Runtime {
     fn tend_pools(&mut self) {
         let Some(swarm) = self.core.serving() else { return };
         let Some(leaving) = swarm.leaving_mut() else { return };
-        leaving.has_pools = self.rpc.shards.needs_drain();
+        leaving.has_pools = self.rpc.services.shards.needs_drain();
         if leaving.awaits_pools && !std::mem::replace(&mut self.drains_pools, true) {
-            let shards = Arc::clone(&self.rpc.shards);
-            self.errands.spawn(boxed(async move { shards.drain().await }));
+            let services = Arc::clone(&self.rpc.services);
+            self.errands.spawn(boxed(async move { services.shards.drain().await }));
         }
     }
 

@@ -5,8 +5,7 @@ use bytes::Bytes;
 use super::*;
 use crate::inbox::{self, Inlet, MAX_QUEUED_LOCAL_BYTES, MAX_QUEUED_MESSAGE_BYTES, MAX_QUEUED_REQUEST_BYTES};
 use crate::protocol::{CoreConfig, Creation};
-use roundtable_client::blocks::Blocks;
-use roundtable_client::jobs::WorkQueue;
+use crate::services::Services;
 use roundtable_client::net::{Identity, Inbound, NetConfig, Role};
 use roundtable_core::access::Rights;
 use roundtable_core::codec::{decode, encode};
@@ -18,14 +17,14 @@ use roundtable_core::wire::{
     Consistency, Hello, JoinTicket, Message, NodeResponse, Renewal, Renewed, Rpc, SwarmState,
 };
 
-fn blocks() -> Arc<Blocks> {
+fn services() -> Arc<Services> {
     let location = storage::BlockLocation::Temporary(std::env::temp_dir());
-    Blocks::new(storage::BlockStore::new(location, 0))
+    Services::new(storage::BlockStore::new(location, 0)).0
 }
 
 /// A queue into the core, without a worker for jobs.
 fn inlet() -> (Inlet, Inbox) {
-    inbox::inlet(blocks(), WorkQueue::new().0, u64::MAX)
+    inbox::inlet(services(), u64::MAX)
 }
 
 fn config_of_a_node() -> CoreConfig {

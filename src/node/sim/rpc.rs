@@ -14,7 +14,8 @@ use tokio::time::timeout;
 
 use super::clock::MachineClock;
 use super::world::World;
-use roundtable_client::client::{Client, Clock, ShardQueues};
+use crate::services::ShardQueues;
+use roundtable_client::client::{Client, Clock};
 use roundtable_core::codec::encoded_bytes;
 use roundtable_core::future::{ALL_AT_ONCE, boxed, finish_anyway, try_join_all};
 use roundtable_core::id::NodeId;

@@ -13,8 +13,8 @@ use super::lock_tests::answer;
 use super::server::ServerState;
 use super::session::Session;
 use roundtable_client::client::Client;
-use roundtable_client::client::testing::Net;
 use roundtable_core::time::Timestamp;
+use roundtable_node::testing::net_with_mailboxes;
 
 /// A server and the tasks of its connections.
 pub(super) struct Server {
@@ -53,7 +53,7 @@ async fn expect(stream: &mut DuplexStream, expected: &str) {
 
 #[tokio::test(start_paused = true)]
 async fn a_message_reaches_all_who_listen_at_any_server() {
-    let net = Net::new();
+    let net = net_with_mailboxes();
     let (mut here, mut there) = (Server::start(net.client_drawing(1)), Server::start(net.client_drawing(2)));
     let (mut one, mut two, mut publisher) = (here.connect(), there.connect(), there.connect());
     talk(&mut publisher, "publish news early", ":0|").await;
@@ -90,7 +90,7 @@ async fn a_message_reaches_all_who_listen_at_any_server() {
 
 #[tokio::test(start_paused = true)]
 async fn a_server_counts_its_clients() {
-    let mut server = Server::start(Net::new().client());
+    let mut server = Server::start(net_with_mailboxes().client());
     let (mut one, mut two) = (server.connect(), server.connect());
     talk(&mut one, "subscribe a", "*3|$9|subscribe|$1|a|:1|").await;
     talk(&mut one, "psubscribe a*", "*3|$10|psubscribe|$2|a*|:2|").await;
@@ -108,7 +108,7 @@ async fn a_server_counts_its_clients() {
 
 #[tokio::test(start_paused = true)]
 async fn a_server_counts_the_clients_of_others_until_they_are_gone() {
-    let net = Net::new();
+    let net = net_with_mailboxes();
     let [mut here, mut there, mut third] = [1, 2, 3].map(|seed| Server::start(net.client_drawing(seed)));
     let (mut asker, mut one, mut two) = (here.connect(), there.connect(), third.connect());
     for listener in [&mut one, &mut two] {
@@ -137,7 +137,7 @@ async fn a_server_counts_the_clients_of_others_until_they_are_gone() {
 #[ignore = "slow"]
 async fn only_those_who_listen_to_keys_wait_for_their_events() {
     // Nobody tells this server about keys, so who waits for that waits until it is too long.
-    let mut server = Server::start(Net::new().client());
+    let mut server = Server::start(net_with_mailboxes().client());
     let (mut one, mut two) = (server.connect(), server.connect());
     let mut start = Instant::now();
     let mut took = || std::mem::replace(&mut start, Instant::now()).elapsed() >= Duration::from_secs(1);
@@ -151,7 +151,7 @@ async fn only_those_who_listen_to_keys_wait_for_their_events() {
 
 #[tokio::test(start_paused = true)]
 async fn messages_of_a_transaction_are_sent_after_it() {
-    let mut server = Server::start(Net::new().client());
+    let mut server = Server::start(net_with_mailboxes().client());
     let (mut one, mut two) = (server.connect(), server.connect());
     talk(&mut one, "subscribe a", "*3|$9|subscribe|$1|a|:1|").await;
     talk(&mut two, "multi", "+OK|").await;
@@ -164,7 +164,7 @@ async fn messages_of_a_transaction_are_sent_after_it() {
 #[tokio::test(start_paused = true)]
 #[ignore = "slow"]
 async fn a_client_that_does_not_read_its_messages_is_cut_off() {
-    let mut server = Server::start(Net::new().client());
+    let mut server = Server::start(net_with_mailboxes().client());
     let (mut slow, mut publisher) = (server.connect(), server.connect());
     talk(&mut slow, "subscribe a", "*3|$9|subscribe|$1|a|:1|").await;
     let long = "x".repeat(60_000);

@@ -116,7 +116,7 @@ mod scripts {
     use super::*;
     use crate::redis::channel_tests::Server;
     use crate::redis::lock_tests::answer;
-    use roundtable_client::blocks::testing::Members;
+    use roundtable_node::testing::Members;
 
     #[tokio::test]
     async fn each_script_and_each_command_of_a_pipeline_is_told_another_time() {

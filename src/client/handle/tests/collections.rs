@@ -1,6 +1,4 @@
-//! The handles of collections, and channels.
-
-use futures::StreamExt as _;
+//! The handles of collections.
 
 use super::*;
 
@@ -103,25 +101,6 @@ async fn workers_move_each_job_once_while_messages_are_lost() {
     let mut moved = moved.concat();
     moved.sort_unstable();
     assert_eq!(moved, (0..60).collect::<Vec<_>>());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_subscriber_gets_its_channels_and_learns_what_it_has_missed() -> Result<(), KeyError> {
-    let client = Net::new().client();
-    let (mut named, mut fitting) =
-        (client.subscribe("a*").and("b").await?, client.subscribe("a*").patterns().await?);
-    for channel in ["c", "ab", "b"] {
-        client.publish(channel, "hello").await?;
-    }
-    assert_eq!(named.next().await.unwrap()?.channel, b"b");
-    assert_eq!(fitting.next().await.unwrap()?.channel, b"ab");
-    for _ in 0..35 {
-        client.publish("b", vec![0; (1 << 20) - 1]).await?;
-        sleep(5 * MS).await;
-    }
-    assert_eq!(named.next().await.unwrap().unwrap_err().kind, KeyErrorKind::Missed(3));
-    assert!(named.next().await.unwrap().is_ok() && client.publish("b", vec![0; 1 << 20]).await.is_err());
-    Ok(())
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,7 +8,6 @@ mod load;
 mod outages;
 mod refusals;
 mod registrations;
-mod runtimes;
 mod transactions;
 mod values;
 mod watches;

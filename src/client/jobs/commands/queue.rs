@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use super::journal::Entry;
 use crate::jobs::coordinator::REST;
-use crate::jobs::worker::MAX_SLOTS;
+use crate::jobs::limits::MAX_SLOTS;
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;

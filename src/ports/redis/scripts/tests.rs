@@ -16,9 +16,9 @@ use crate::redis::reply::Reply;
 use crate::redis::session::Session;
 use crate::redis::tests::{answers_in, converse, session};
 use crate::redis::transaction_tests::said;
-use roundtable_client::blocks::testing::Members;
 use roundtable_client::client::{Client, MAX_DEADLINE};
 use roundtable_core::dataset::Format;
+use roundtable_node::testing::Members;
 
 /// What Redis 7.2.11 answers, one command a line: the version of the protocol, its words, and the answer. One word
 /// alone is a script with a key and two arguments.

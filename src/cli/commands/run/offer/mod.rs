@@ -18,9 +18,10 @@ use crate::output::render::note;
 use guard::Risk;
 use line::CommandLine;
 use process::Processes;
-use roundtable_client::jobs::{MAX_SLOTS, Offer, Offers};
+use roundtable_client::jobs::MAX_SLOTS;
 use roundtable_core::compute::ProgramName;
 use roundtable_core::wire::Callers;
+use roundtable_node::{Offer, Offers};
 
 /// The word of a command that stands for the record.
 const RECORD: &str = "{}";

@@ -22,11 +22,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::line::CommandLine;
 use crate::supervisor::{Supervised, Watchdog, exit_code};
-use roundtable_client::jobs::Launcher;
 use roundtable_core::compute::ProgramError;
 use roundtable_core::future::{Boxed, boxed, spawn_blocking};
 use roundtable_core::table::Cells;
 use roundtable_core::wire::{CommandCall, CommandEnd, Site, WorkError};
+use roundtable_node::Launcher;
 
 /// The variables that a command inherits, beside those that begin with `LC_`. Any other may hold a secret.
 const INHERITED: [&str; 8] = ["PATH", "HOME", "USER", "LOGNAME", "LANG", "TZ", "TMPDIR", "XDG_RUNTIME_DIR"];

@@ -1,0 +1,8 @@
+//! A member's side of invitations. `client/invite` explains the method.
+
+mod invitations;
+mod member;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use member::InvitationService;

@@ -1,0 +1,158 @@
+//! What a member serves beside its partitions: blocks, jobs, channels, shards and invitations.
+//!
+//! Requests for these services don't enter the core's queue, so consensus never waits for them. Each service bounds its
+//! own work. Those that ask other members use a client, so tests run them without a node. The callers' side of each
+//! module has the same name in `roundtable-client`.
+
+mod blocks;
+mod channels;
+mod invite;
+mod jobs;
+mod shards;
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+pub mod testing;
+
+use std::sync::Arc;
+
+use futures::{FutureExt as _, TryFutureExt as _};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+pub(crate) use jobs::Programs;
+pub use jobs::{Launcher, Offer, Offers};
+pub(crate) use shards::ShardQueues;
+
+use blocks::{Blocks, Fetcher, Repair, Scrub};
+use channels::Mailboxes;
+use invite::InvitationService;
+use jobs::{Assignments, WorkQueue, Worker};
+use roundtable_client::Client;
+use roundtable_core::future::{Boxed, boxed};
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_core::storage::BlockStore;
+use roundtable_core::wire::{Request, Response, RpcError};
+
+/// The services of one node.
+#[derive(Debug)]
+pub(crate) struct Services {
+    pub(crate) blocks: Arc<Blocks>,
+    pub(crate) work: WorkQueue,
+    pub(crate) mailboxes: Arc<Mailboxes>,
+    pub(crate) shards: ShardQueues,
+    pub(crate) invitations: Arc<InvitationService>,
+}
+
+/// What the worker of a node needs to start.
+pub(crate) struct WorkerSetup {
+    pub(crate) assignments: Assignments,
+    pub(crate) programs: Arc<Programs>,
+    /// Bytes of memory for all tasks together.
+    pub(crate) memory: u64,
+}
+
+/// The sender of a request, who waits for the response.
+pub(crate) trait Requester: Send + Sync + 'static {
+    /// Whether the link with the sender has ended.
+    fn is_gone(&self) -> bool;
+
+    fn respond(self, response: Response);
+}
+
+/// Who answers a request from within this process.
+pub(crate) enum Asked<'a> {
+    Service(Boxed<'a, Result<Response, RpcError>>),
+    Core(Box<Request>),
+}
+
+impl Services {
+    /// Creates the services, and the worker's end of its queue.
+    pub(crate) fn new(store: BlockStore) -> (Arc<Self>, Assignments) {
+        let (work, assignments) = WorkQueue::new();
+        let services = Self {
+            blocks: Blocks::new(store),
+            work,
+            mailboxes: Arc::default(),
+            shards: ShardQueues::default(),
+            invitations: Arc::default(),
+        };
+        (Arc::new(services), assignments)
+    }
+
+    /// Starts the background tasks, which run until `stop`. Each that needs a client gets its own.
+    pub(crate) fn spawn(
+        &self,
+        tasks: &mut JoinSet<()>,
+        me: NodeId,
+        new_client: impl Fn() -> Client,
+        WorkerSetup { assignments, programs, memory }: WorkerSetup,
+        stop: &CancellationToken,
+    ) {
+        let (blocks, stop) = (|| Arc::clone(&self.blocks), || stop.clone());
+        tasks.spawn(boxed(Repair { me, client: new_client(), blocks: blocks(), stop: stop() }.run()));
+        tasks.spawn(boxed(Scrub { blocks: blocks(), stop: stop() }.run()));
+        tasks.spawn(boxed(Fetcher { client: new_client(), blocks: blocks(), stop: stop() }.run()));
+        let worker = Worker {
+            me,
+            client: new_client(),
+            blocks: blocks(),
+            programs,
+            memory,
+            assignments,
+            stop: stop(),
+        };
+        tasks.spawn(boxed(worker.run()));
+    }
+
+    /// Answers the request of a peer of this level in the background, and counts its encoded `bytes` against the
+    /// service's budget. Returns a request that is for no service.
+    pub(crate) fn serve<R: Requester>(
+        &self,
+        request: Request,
+        bytes: usize,
+        level: Level,
+        peer: R,
+    ) -> Option<(Request, R)> {
+        let respond_to = |peer: R| move |response| peer.respond(response);
+        match request {
+            Request::Blocks { swarm, request } => {
+                self.blocks.serve(swarm, request, bytes, level, respond_to(peer));
+            }
+            Request::Work { swarm, request } => {
+                self.work.push_from_peer(swarm, request, bytes, respond_to(peer));
+            }
+            Request::Channels(request) => self.mailboxes.serve(request, respond_to(peer)),
+            Request::Shards { pool, message } => {
+                let peer = Arc::new(peer);
+                let watched = Arc::clone(&peer);
+                let is_gone = move || watched.is_gone();
+                self.shards.serve(&pool, message, is_gone, move |response| {
+                    Arc::into_inner(peer).expect("`is_gone` was dropped").respond(response);
+                });
+            }
+            Request::Invite(request) => self.invitations.serve(request, respond_to(peer)),
+            request => return Some((request, peer)),
+        }
+        None
+    }
+
+    /// As [`serve`](Self::serve), for a request from within this process. It takes nothing from the budgets of peers,
+    /// and its caller runs the future.
+    pub(crate) fn ask(&self, request: Box<Request>) -> Asked<'_> {
+        Asked::Service(match *request {
+            Request::Blocks { swarm, request } => boxed(self.blocks.ask(swarm, request).map(Ok)),
+            Request::Work { swarm, request } => {
+                let (respond, response) = oneshot::channel();
+                // The caller may have given up.
+                self.work.push(swarm, request, |response| drop(respond.send(response)));
+                boxed(response.map_err(|_| RpcError::Lost("the node stopped")))
+            }
+            Request::Channels(request) => boxed(self.mailboxes.ask(request).map(Ok)),
+            Request::Shards { pool, message } => boxed(self.shards.ask(&pool, message, || false).map(Ok)),
+            Request::Invite(request) => boxed(self.invitations.ask(request).map(Ok)),
+            _ => return Asked::Core(request),
+        })
+    }
+}

@@ -1,0 +1,119 @@
+//! Members without nodes: their blocks and mailboxes, over a network in memory.
+
+#![allow(
+    missing_debug_implementations,
+    clippy::new_without_default,
+    clippy::unwrap_used,
+    reason = "a test double"
+)]
+#![cfg_attr(not(test), allow(dead_code, reason = "this crate's tests use more of it"))]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tempfile::TempDir;
+
+use super::{Blocks, Mailboxes};
+use roundtable_client::client::Client;
+use roundtable_client::client::testing::{Net, client_over, node};
+use roundtable_core::future::boxed;
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::level::Level;
+use roundtable_core::storage::{BlockLocation, BlockStore};
+use roundtable_core::sync::lock;
+use roundtable_core::wire::{
+    Description, Facts, NodeRequest, NodeResponse, Request, Response, Rpc, RpcError,
+};
+
+/// The swarm of a [`Net`].
+pub(super) const SWARM: SwarmId = SwarmId(7);
+
+/// A [`Net`] whose nodes have mailboxes.
+pub fn net_with_mailboxes() -> Net {
+    let mut by_node = BTreeMap::<NodeId, Arc<Mailboxes>>::new();
+    Net::new().with_channels(move |to, request| {
+        let mailboxes = Arc::clone(by_node.entry(to).or_default());
+        boxed(async move { mailboxes.ask(request).await })
+    })
+}
+
+/// Members 1, 2 and 3, each with its blocks. The partitions of a [`Net`] hold the keys and datasets.
+#[derive(Clone)]
+pub struct Members {
+    /// The member that sends the requests; `None`: an outside client.
+    pub(super) me: Option<NodeId>,
+    pub net: Net,
+    pub(super) blocks: Arc<BTreeMap<NodeId, Arc<Blocks>>>,
+    /// Unreachable members.
+    pub(super) away: Arc<Mutex<BTreeSet<NodeId>>>,
+    pub(super) directory: Arc<TempDir>,
+}
+
+impl Members {
+    pub fn new() -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let blocks = (1..=3).map(|number| {
+            let store =
+                BlockStore::new(BlockLocation::Kept(directory.path().join(number.to_string())), 1 << 30);
+            store.enter(SWARM).unwrap();
+            (node(number), Blocks::new(store))
+        });
+        Self {
+            me: None,
+            net: net_with_mailboxes(),
+            blocks: Arc::new(blocks.collect()),
+            away: Arc::default(),
+            directory: Arc::new(directory),
+        }
+    }
+
+    /// The same network as this member sees it.
+    pub(super) fn seen_by(&self, member: NodeId) -> Self {
+        Self { me: Some(member), ..self.clone() }
+    }
+
+    pub(super) fn blocks(&self, member: NodeId) -> &Arc<Blocks> {
+        &self.blocks[&member]
+    }
+
+    pub fn client(&self) -> Client {
+        client_over(self.clone(), 1, Arc::default())
+    }
+}
+
+impl Rpc for Members {
+    async fn call(&self, to: NodeId, request: Request, timeout: Duration) -> Result<Response, RpcError> {
+        if !self.is_linked(to) {
+            return Err(RpcError::NotSent("no link"));
+        }
+        match request {
+            Request::Blocks { swarm, request } => Ok(self.blocks[&to].ask(swarm, request).await),
+            Request::Node(NodeRequest::Describe(_)) => {
+                Ok(Response::Node(NodeResponse::Describe(Description {
+                    program: Level::LATEST,
+                    facts: Facts::default(),
+                    partitions: Vec::new(),
+                    hosts: Vec::new(),
+                    disk_hangs: false,
+                    has_older_clients: false,
+                })))
+            }
+            Request::Node(NodeRequest::GetPolicy(_)) => {
+                Ok(Response::Node(NodeResponse::GetPolicy(roundtable_core::ring::PlacementPolicy::default())))
+            }
+            request => self.net.call(to, request, timeout).await,
+        }
+    }
+
+    fn linked(&self) -> Vec<NodeId> {
+        let away = lock(&self.away);
+        self.net.linked().into_iter().filter(|member| !away.contains(member)).collect()
+    }
+
+    fn home(&self) -> Option<NodeId> {
+        self.me
+    }
+
+    fn request_link(&self, _node: NodeId, _addresses: &[String]) {}
+}
