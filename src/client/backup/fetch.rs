@@ -184,10 +184,10 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
     let view = client.map().await?;
     let header = Header::of(&view);
     let logs = Logs { client: client.clone(), reader: lock(&client.shared.router.rng).random() };
-    let (places, level) = survey(client, view.places().collect()).await?;
-    let is_split = places.len() > view.partitions as usize;
+    let (surveyed, level) = survey(client, view.places().collect()).await?;
+    let is_split = surveyed.len() > view.partitions as usize;
     let format = match level {
-        // The older formats have no place for a partition that is split.
+        // The older formats have no section for a partition that is split.
         Level::ONE if is_split => return Err(Error::Split.into()),
         Level::ONE => FORMAT_WITHOUT_SECTIONS,
         Level::TWO if !is_split => FORMAT_WITHOUT_CONTENTS,
@@ -199,7 +199,7 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
         writer: Writer::begin_with(file, &header, format, tickets).await?,
         logs,
         has_logs: level > Level::ONE,
-        partitions: places.into_iter().map(|place| (place, Partition::default())).collect(),
+        partitions: surveyed.into_iter().map(|partition| (partition, Partition::default())).collect(),
         logs_due: client.now() + LOG_PAUSE,
         log_batch: MIN_LOG_BATCH,
         progress,
@@ -218,11 +218,11 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
         }
     };
     if fetch.has_logs {
-        fetch.logs.release(fetch.places()).await;
+        fetch.logs.release(fetch.partition_refs()).await;
     }
     let BackupFetch { mut writer, partitions, .. } = fetch;
     let contents = BackupContents {
-        order: partitions.keys().map(|place| place.span.id()).collect(),
+        order: partitions.keys().map(|partition| partition.span.id()).collect(),
         ..BackupContents::new(fetched?)
     };
     let snapshots: Vec<_> = partitions.into_values().filter_map(|partition| partition.snapshot).collect();
@@ -236,7 +236,7 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
 /// Replaces each partition that has been split by its parts. Also returns the lowest level among them.
 async fn survey(
     client: &Client,
-    places: Vec<PartitionRef>,
+    partitions: Vec<PartitionRef>,
 ) -> Result<(Vec<PartitionRef>, Level), BackupError> {
     let client = &client.clone().telling_unfinished();
     let level = move |part| async move {
@@ -246,16 +246,17 @@ async fn survey(
             other => Err(other.err().unwrap_or_else(unexpected)),
         }
     };
-    let parts =
-        move |place: PartitionRef| async move { place.in_parts(level).await.map_err(failed_at(place)) };
-    let mut parts = try_join_all(MAX_BATCH, places.into_iter().map(parts)).await?;
+    let parts = move |partition: PartitionRef| async move {
+        partition.in_parts(level).await.map_err(failed_at(partition))
+    };
+    let mut parts = try_join_all(MAX_BATCH, partitions.into_iter().map(parts)).await?;
     if planted(Mutation::BackupIgnoresSplit) {
         for halves in &mut parts {
             halves.truncate(1);
         }
     }
-    let (places, levels): (Vec<_>, Vec<_>) = parts.into_iter().flatten().unzip();
-    Ok((places, levels.into_iter().min().unwrap_or_default()))
+    let (partitions, levels): (Vec<_>, Vec<_>) = parts.into_iter().flatten().unzip();
+    Ok((partitions, levels.into_iter().min().unwrap_or_default()))
 }
 
 /// How many partitions a batch should have, if each brings this many bytes.
@@ -263,8 +264,8 @@ pub(super) fn batch_size(bytes: u64) -> usize {
     usize::try_from(BATCH_BYTES / bytes.max(1)).unwrap_or(MAX_BATCH).clamp(1, MAX_BATCH)
 }
 
-fn failed_at(place: PartitionRef) -> impl Fn(Error) -> BackupError + Copy {
-    move |error| BackupError::Partition { partition: place.span.number(), error }
+fn failed_at(partition: PartitionRef) -> impl Fn(Error) -> BackupError + Copy {
+    move |error| BackupError::Partition { partition: partition.span.number(), error }
 }
 
 /// The partitions of a swarm on their way into a file.
@@ -300,72 +301,74 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
                 return Ok(BackupMethod::Snapshots);
             }
             if let Some((method, cut)) = self.cut().await? {
-                for (place, index) in self.places().into_iter().zip(cut) {
-                    self.writer.section(&Section::Cut(place.span.id(), index)).await?;
+                for (partition, index) in self.partition_refs().into_iter().zip(cut) {
+                    self.writer.section(&Section::Cut(partition.span.id(), index)).await?;
                 }
                 return Ok(method);
             }
         }
     }
 
-    fn places(&self) -> Vec<PartitionRef> {
+    fn partition_refs(&self) -> Vec<PartitionRef> {
         self.partitions.keys().copied().collect()
     }
 
     /// Replaces the partitions that were split by their parts.
     async fn follow_splits(&mut self) -> Result<(), BackupError> {
-        let places = self.places();
-        let (parts, _) = survey(&self.logs.client, places.clone()).await?;
-        if parts == places {
+        let partitions = self.partition_refs();
+        let (parts, _) = survey(&self.logs.client, partitions.clone()).await?;
+        if parts == partitions {
             return Err(Error::Split.into());
         }
         let mut before = std::mem::take(&mut self.partitions);
-        self.partitions =
-            parts.into_iter().map(|place| (place, before.remove(&place).unwrap_or_default())).collect();
-        for place in before.into_keys() {
-            self.writer.begin_again(place.span.id()).await?;
+        self.partitions = parts
+            .into_iter()
+            .map(|partition| (partition, before.remove(&partition).unwrap_or_default()))
+            .collect();
+        for partition in before.into_keys() {
+            self.writer.begin_again(partition.span.id()).await?;
         }
         Ok(())
     }
 
     /// At most so many of the partitions that the file lacks.
     fn next_batch(&self, most: usize) -> Vec<PartitionRef> {
-        let lacks = |partition: &Partition| {
-            partition.snapshot.is_none() || (self.has_logs && partition.log.is_none())
-        };
-        let mut lacking = self.partitions.iter().filter(|(_, partition)| lacks(partition)).peekable();
+        let lacks = |state: &Partition| state.snapshot.is_none() || (self.has_logs && state.log.is_none());
+        let mut lacking = self.partitions.iter().filter(|(_, state)| lacks(state)).peekable();
         // A file without logs needs its partitions in order. A second try has the link and the node to itself.
-        let is_alone = !self.has_logs || lacking.peek().is_some_and(|(_, partition)| partition.tries > 0);
-        let batch = lacking.filter(|(_, partition)| is_alone || partition.tries == 0);
-        batch.take(if is_alone { 1 } else { most }).map(|(place, _)| *place).collect()
+        let is_alone = !self.has_logs || lacking.peek().is_some_and(|(_, state)| state.tries > 0);
+        let batch = lacking.filter(|(_, state)| is_alone || state.tries == 0);
+        batch.take(if is_alone { 1 } else { most }).map(|(partition, _)| *partition).collect()
     }
 
     /// One try to add the snapshots of these partitions to the file. Returns the bytes of the largest.
-    async fn copy(&mut self, places: &[PartitionRef]) -> Result<u64, BackupError> {
-        let (logs, has_logs, is_alone) = (&self.logs, self.has_logs, places.len() == 1);
-        let prepare = move |place| async move {
+    async fn copy(&mut self, partitions: &[PartitionRef]) -> Result<u64, BackupError> {
+        let (logs, has_logs, is_alone) = (&self.logs, self.has_logs, partitions.len() == 1);
+        let prepare = move |partition| async move {
             // Before the export, so that no command is missed.
-            let log = if has_logs { logs.read(place, None, true).await? } else { None };
-            advance_time(&logs.client, place).await.map_err(failed_at(place))?;
-            Ok::<_, BackupError>((place, log))
+            let log = if has_logs { logs.read(partition, None, true).await? } else { None };
+            advance_time(&logs.client, partition).await.map_err(failed_at(partition))?;
+            Ok::<_, BackupError>((partition, log))
         };
-        for (place, log) in try_join_all(MAX_BATCH, places.iter().copied().map(prepare)).await? {
-            let tries = self.partitions[&place].tries;
+        for (partition, log) in try_join_all(MAX_BATCH, partitions.iter().copied().map(prepare)).await? {
+            let tries = self.partitions[&partition].tries;
             if tries == MAX_TRIES {
-                return Err(failed_at(place)(Error::TimedOut));
+                return Err(failed_at(partition)(Error::TimedOut));
             }
             if tries > 0 {
-                self.writer.begin_again(place.span.id()).await?;
+                self.writer.begin_again(partition.span.id()).await?;
             }
-            self.partitions.insert(place, Partition { snapshot: None, log, tries: tries + 1 });
+            self.partitions.insert(partition, Partition { snapshot: None, log, tries: tries + 1 });
         }
         let ahead = if is_alone { 0 } else { MAX_PIECE_BYTES as u64 };
-        let begin = move |place| async move { (place, export(&logs.client, place, has_logs, ahead).await) };
+        let begin = move |partition| async move {
+            (partition, export(&logs.client, partition, has_logs, ahead).await)
+        };
         let mut largest = 0;
-        for (place, begun) in join_all(CONCURRENT_EXPORTS, places.iter().copied().map(begin)).await {
+        for (partition, begun) in join_all(CONCURRENT_EXPORTS, partitions.iter().copied().map(begin)).await {
             match begun {
-                Ok(Some(download)) => largest = largest.max(self.write_snapshot(place, download).await?),
-                Err(error) if is_alone => return Err(failed_at(place)(error)),
+                Ok(Some(download)) => largest = largest.max(self.write_snapshot(partition, download).await?),
+                Err(error) if is_alone => return Err(failed_at(partition)(error)),
                 // The batch may have been too much for the link or the node.
                 Ok(None) | Err(_) => largest = BATCH_BYTES,
             }
@@ -376,18 +379,18 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
     /// Writes an export to the file as it arrives. Returns its bytes.
     async fn write_snapshot(
         &mut self,
-        place: PartitionRef,
+        partition: PartitionRef,
         mut download: Download,
     ) -> Result<u64, BackupError> {
-        while let Some(piece) = download.next(&self.logs.client).await.map_err(failed_at(place))? {
-            self.writer.piece(place.span.id(), piece).await?;
+        while let Some(piece) = download.next(&self.logs.client).await.map_err(failed_at(partition))? {
+            self.writer.piece(partition.span.id(), piece).await?;
             self.report();
             self.keep_up().await?;
         }
         // Only a snapshot that arrived whole ends with its checksum.
         if let Ok(snapshot) = download.verifying.finish() {
             self.writer.end_snapshot().await?;
-            self.partitions.entry(place).or_default().snapshot = Some(snapshot);
+            self.partitions.entry(partition).or_default().snapshot = Some(snapshot);
             self.report();
         }
         Ok(download.offset)
@@ -421,22 +424,22 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
         mut cutter: Option<&mut Cutter>,
     ) -> Result<bool, BackupError> {
         let mut reads = Vec::new();
-        for (place, Partition { log, .. }) in &self.partitions {
+        for (partition, Partition { log, .. }) in &self.partitions {
             if let Some(log) = log.as_ref().filter(|log| wanted(log)) {
-                reads.push((*place, log.last));
+                reads.push((*partition, log.last));
             }
         }
         let logs = &self.logs;
-        let read = move |(place, after): (PartitionRef, u64)| async move {
-            (place, logs.read(place, Some(after), true).await)
+        let read = move |(partition, after): (PartitionRef, u64)| async move {
+            (partition, logs.read(partition, Some(after), true).await)
         };
         let mut has_more = false;
         // In batches: the deadline of a request must not run out while the file is slow.
         while !reads.is_empty() {
             let pages = join_all(MAX_BATCH, reads.drain(..self.log_batch.min(reads.len())).map(read));
             self.log_batch = MAX_BATCH;
-            for (place, page) in pages.await {
-                let (partition, log) = (place.span.id(), &mut self.partitions.entry(place).or_default().log);
+            for (partition, page) in pages.await {
+                let (id, log) = (partition.span.id(), &mut self.partitions.entry(partition).or_default().log);
                 // A split counts as a gap, so that it doesn't interrupt the copy of another partition.
                 let page = page.or_else(|error| match error {
                     BackupError::Partition { error: Error::Split, .. } => Ok(None),
@@ -449,9 +452,9 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
                 self.log_batch = batch_size(log.commands.len() as u64).clamp(MIN_LOG_BATCH, self.log_batch);
                 let commands = std::mem::take(&mut log.commands);
                 if let Some(cutter) = &mut cutter {
-                    cutter.note(partition, &commands).map_err(|_| unexpected())?;
+                    cutter.note(id, &commands).map_err(|_| unexpected())?;
                 }
-                self.writer.section(&Section::Log(partition, commands)).await?;
+                self.writer.section(&Section::Log(id, commands)).await?;
             }
         }
         Ok(has_more)
@@ -464,17 +467,21 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
             has_more = self.read_logs(|log| log.more, cutter.as_deref_mut()).await?;
         }
         self.report();
-        Ok(self.partitions.iter().map(|(place, it)| Some((place.span.id(), it.log.as_ref()?.last))).collect())
+        Ok(self
+            .partitions
+            .iter()
+            .map(|(partition, it)| Some((partition.span.id(), it.log.as_ref()?.last)))
+            .collect())
     }
 
     /// Where the logs end, along the ring. `None`: a partition must be copied again first.
     async fn cut(&mut self) -> Result<Option<(BackupMethod, Vec<u64>)>, BackupError> {
-        let places = self.places();
+        let partitions = self.partition_refs();
         let (client, mut fastest) = (self.logs.client.clone(), Duration::MAX);
         for tries in 0..MAX_MOMENTS {
             let needed = u32::try_from(fastest.as_millis() * 3 / 2).ok().filter(|_| tries >= SHORT_MOMENTS);
             let began = client.now();
-            let moment = client.common_moment(&places, needed.unwrap_or(0).max(KEY_LEASE_MS)).await;
+            let moment = client.common_moment(&partitions, needed.unwrap_or(0).max(KEY_LEASE_MS)).await;
             fastest = fastest.min(client.now().since(began));
             if self.round(None).await?.is_none() {
                 return Ok(None);
@@ -495,7 +502,7 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
             if let Some(cut) = cutter.end_round(ends) {
                 return Ok(Some((
                     BackupMethod::Causes,
-                    places.iter().map(|place| cut[&place.span.id()]).collect(),
+                    partitions.iter().map(|partition| cut[&partition.span.id()]).collect(),
                 )));
             }
         }
@@ -512,21 +519,27 @@ struct Logs {
 impl Logs {
     async fn read(
         &self,
-        place: PartitionRef,
+        partition: PartitionRef,
         after: Option<u64>,
         keep: bool,
     ) -> Result<Option<LogPage>, BackupError> {
         let query = Query::Log { reader: self.reader, after, keep };
-        match self.client.read_at(place, query).await.map_err(failed_at(place))? {
+        match self.client.read_at(partition, query).await.map_err(failed_at(partition))? {
             Answer::Log(page) => Ok(page),
             _ => Err(unexpected().into()),
         }
     }
 
     /// Lets the leaders forget this reader.
-    async fn release(&self, places: Vec<PartitionRef>) {
+    async fn release(&self, partitions: Vec<PartitionRef>) {
         let logs = Self { client: self.client.with_deadline(RELEASE_TIMEOUT), ..*self };
-        drop(try_join_all(MAX_BATCH, places.into_iter().map(|place| logs.read(place, None, false))).await);
+        drop(
+            try_join_all(
+                MAX_BATCH,
+                partitions.into_iter().map(|partition| logs.read(partition, None, false)),
+            )
+            .await,
+        );
     }
 }
 
@@ -574,19 +587,19 @@ impl Download {
 }
 
 /// Advances the partition's time, which stands still without writes: an export counts the remaining times to live by it.
-async fn advance_time(client: &Client, place: PartitionRef) -> Result<(), Error> {
+async fn advance_time(client: &Client, partition: PartitionRef) -> Result<(), Error> {
     let operation = Operation::RaiseVersions { above: Version(0) };
-    Call::new(client, Action::WritePartition { place, operation }).run().await.map(drop)
+    Call::new(client, Action::WritePartition { partition, operation }).run().await.map(drop)
 }
 
 /// Creates an export, and fetches `ahead` bytes of it. `None`: other exports use the node's capacity.
 async fn export(
     client: &Client,
-    place: PartitionRef,
+    partition: PartitionRef,
     is_whole: bool,
     ahead: u64,
 ) -> Result<Option<Download>, Error> {
-    match Call::new(client, Action::Export { place, is_whole }).run().await {
+    match Call::new(client, Action::Export { partition, is_whole }).run().await {
         Ok(CallOutcome::Exported { node, export }) => {
             let mut download = Download::new(node, export);
             download.fetch_to(ahead, client).await?;

@@ -171,11 +171,13 @@ impl<'a, R: AsyncRead + AsyncSeek + Unpin> BackupReader<'a, R> {
             let at = self.position;
             let Some(section) = self.section().await? else { return Ok(()) };
             // A section ends with its bytes.
-            let place = |bytes: &[u8]| self.position - bytes.len() as u64..self.position;
+            let extent = |bytes: &[u8]| self.position - bytes.len() as u64..self.position;
             match section {
                 Section::Again(partition) => *self.index.of(partition)? = PartitionIndex::default(),
-                Section::Piece(partition, piece) => self.index.of(partition)?.pieces.push_back(place(&piece)),
-                Section::Log(partition, commands) => self.index.of(partition)?.log.push(place(&commands)),
+                Section::Piece(partition, piece) => {
+                    self.index.of(partition)?.pieces.push_back(extent(&piece))
+                }
+                Section::Log(partition, commands) => self.index.of(partition)?.log.push(extent(&commands)),
                 Section::Cut(partition, cut) => self.index.of(partition)?.cut = Some(cut),
                 Section::Dataset(..) => dataset = Some(at),
                 Section::Block(_) => {}
@@ -310,9 +312,9 @@ impl<'a, R: AsyncRead + AsyncSeek + Unpin> BackupReader<'a, R> {
         Ok(count)
     }
 
-    async fn bytes_at(&mut self, place: &Range<u64>) -> Result<Vec<u8>, FileError> {
-        self.seek(place.start).await?;
-        self.take(place.end - place.start).await
+    async fn bytes_at(&mut self, extent: &Range<u64>) -> Result<Vec<u8>, FileError> {
+        self.seek(extent.start).await?;
+        self.take(extent.end - extent.start).await
     }
 
     pub(crate) async fn section_at(&mut self, at: u64) -> Result<Option<Section>, FileError> {

@@ -196,7 +196,7 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
     {
         return Err(RestoreError::NotEmpty);
     }
-    let begun = target.all(partitions, |target, place| target.begin(place, &verified)).await?;
+    let begun = target.all(partitions, |target, partition| target.begin(partition, &verified)).await?;
     let (begun, highest): (Vec<_>, Vec<_>) = begun.into_iter().unzip();
 
     let mut parts = ImportParts::new(Arc::clone(&view), &begun);
@@ -224,7 +224,9 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
             tokio::time::sleep(REMIND_AFTER).await;
             // A repeated part has no effect. If a partition fails, the restore finds that out.
             drop(
-                target.all(partitions, |target, place| target.import(place, 0, verified.first_part())).await,
+                target
+                    .all(partitions, |target, partition| target.import(partition, 0, verified.first_part()))
+                    .await,
             );
         }
     };
@@ -397,11 +399,12 @@ impl RestoreTarget {
     where
         Asking: Future<Output = Result<T, RestoreError>> + Send,
     {
-        try_join_all(CONCURRENT_PARTITIONS, partitions.places().map(|place| ask(self.clone(), place))).await
+        try_join_all(CONCURRENT_PARTITIONS, partitions.places().map(|partition| ask(self.clone(), partition)))
+            .await
     }
 
-    async fn contents(self, place: PartitionRef) -> Result<(bool, Option<ImportState>), RestoreError> {
-        match self.client.read_at(place, Query::Contents).await? {
+    async fn contents(self, partition: PartitionRef) -> Result<(bool, Option<ImportState>), RestoreError> {
+        match self.client.read_at(partition, Query::Contents).await? {
             Answer::Contents { empty, import, .. } => Ok((empty, import)),
             _ => Err(unexpected().into()),
         }
@@ -410,25 +413,25 @@ impl RestoreTarget {
     /// Sends part 0. Also returns a version below all that the partition will issue.
     async fn begin(
         self,
-        place: PartitionRef,
+        partition: PartitionRef,
         backup: &Verified,
     ) -> Result<(ImportState, Version), RestoreError> {
         let generation =
             Imported::Generation { above: backup.highest, longest_lease_ms: backup.longest_lease_ms };
         let items = backup.first_part().into_iter().chain([generation]).collect();
         let newer = Self { client: self.client.clone().telling_unfinished(), ..self };
-        match newer.import(place, 0, items).await {
+        match newer.import(partition, 0, items).await {
             Err(RestoreError::Store(Error::Unfinished | Error::Refused(_))) => {
-                let highest = self.raise(place, backup.above).await?;
-                Ok((self.import(place, 0, backup.first_part()).await?, highest))
+                let highest = self.raise(partition, backup.above).await?;
+                Ok((self.import(partition, 0, backup.first_part()).await?, highest))
             }
-            state => Ok((state?, self.raise(place, Version(0)).await?)),
+            state => Ok((state?, self.raise(partition, Version(0)).await?)),
         }
     }
 
     /// Returns the highest version of the partition.
-    async fn raise(&self, place: PartitionRef, above: Version) -> Result<Version, RestoreError> {
-        match self.write(place, Operation::RaiseVersions { above }).await? {
+    async fn raise(&self, partition: PartitionRef, above: Version) -> Result<Version, RestoreError> {
+        match self.write(partition, Operation::RaiseVersions { above }).await? {
             Reply::VersionsRaised { highest } if highest >= above => Ok(highest),
             Reply::VersionsRaised { .. } => Err(RestoreError::Exhausted),
             _ => Err(unexpected().into()),
@@ -437,41 +440,41 @@ impl RestoreTarget {
 
     async fn import(
         self,
-        place: PartitionRef,
+        partition: PartitionRef,
         number: u64,
         items: Vec<Imported>,
     ) -> Result<ImportState, RestoreError> {
         let backup = self.backup;
-        match self.write(place, Operation::Import { backup, number, items }).await? {
+        match self.write(partition, Operation::Import { backup, number, items }).await? {
             Reply::Imported { state } if state.backup == backup && state.next > number => Ok(state),
             Reply::NotEmpty => Err(RestoreError::NotEmpty),
             _ => Err(unexpected().into()),
         }
     }
 
-    async fn write(&self, place: PartitionRef, operation: Operation) -> Result<Reply, Error> {
-        Call::new(&self.client, Action::WritePartition { place, operation }).run().await?.reply()
+    async fn write(&self, partition: PartitionRef, operation: Operation) -> Result<Reply, Error> {
+        Call::new(&self.client, Action::WritePartition { partition, operation }).run().await?.reply()
     }
 
     /// Sends all closed parts; those of one partition one after the other.
     async fn send(&self, parts: &mut ImportParts) -> Result<(), RestoreError> {
         parts.bytes = 0;
-        let queues = std::mem::take(&mut parts.closed).into_iter().map(|(place, queue)| {
-            let (target, partition) = (self.clone(), place.span.number());
+        let queues = std::mem::take(&mut parts.closed).into_iter().map(|(partition, queue)| {
+            let (target, partition_number) = (self.clone(), partition.span.number());
             let send = move |(number, items): (u64, Vec<Imported>)| {
                 let target = target.clone();
                 async move {
                     let sent = keys(&items);
-                    let state = target.import(place, number, items).await?;
-                    Ok::<_, RestoreError>((partition, sent, state.kept))
+                    let state = target.import(partition, number, items).await?;
+                    Ok::<_, RestoreError>((partition_number, sent, state.kept))
                 }
             };
             stream::iter(queue).then(send).boxed()
         });
         let mut sent = stream::iter(queues).flatten_unordered(CONCURRENT_PARTITIONS);
-        while let Some((partition, keys, kept)) = sent.try_next().await? {
+        while let Some((partition_number, keys, kept)) = sent.try_next().await? {
             parts.put_back += keys;
-            parts.kept.insert(partition, kept);
+            parts.kept.insert(partition_number, kept);
         }
         Ok(())
     }

@@ -87,11 +87,11 @@ pub async fn remove_abandoned(client: &Client, me: NodeId) -> Infallible {
 
 async fn unowned(client: &Client, me: NodeId) -> Result<Vec<Vec<u8>>, Error> {
     let (map, mut names) = (client.map().await?, Vec::new());
-    for (place, _) in map.places().zip(&map.leaders).filter(|(_, leader)| **leader == Some(me)) {
+    for (partition, _) in map.places().zip(&map.leaders).filter(|(_, leader)| **leader == Some(me)) {
         let mut next = Some(b".".to_vec());
         while let Some(after) = next.filter(|after| after.starts_with(b".")) {
             let query = Query::Datasets { after: after.clone(), limit: MAX_LISTED_DATASETS };
-            let (page, more) = client.read_page(place, &after, &query, page_of_datasets).await?;
+            let (page, more) = client.read_page(partition, &after, &query, page_of_datasets).await?;
             next = page.last().filter(|_| more).map(|(last, _)| last.clone());
             for (name, _) in page {
                 if let Some(folder) = folder_of(&name).filter(|folder| folder.ends_with(LEASED))

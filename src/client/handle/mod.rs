@@ -360,9 +360,9 @@ impl<R: Rpc> Client<R> {
     /// Sends a write of several keys or locks to their partition. After [`Error::Split`], the caller must group them by
     /// partition again.
     #[doc(hidden)]
-    pub async fn write_within(&self, place: PartitionRef, operation: Operation) -> Result<Reply, Error> {
+    pub async fn write_within(&self, partition: PartitionRef, operation: Operation) -> Result<Reply, Error> {
         operation.check()?;
-        Call::new(self, Action::Write(operation)).within(place).run().await?.reply()
+        Call::new(self, Action::Write(operation)).within(partition).run().await?.reply()
     }
 
     /// Queries the partition of the query's key.
@@ -374,8 +374,8 @@ impl<R: Rpc> Client<R> {
 
     /// Queries the given partition.
     #[doc(hidden)]
-    pub async fn read_at(&self, place: PartitionRef, query: Query) -> Result<Answer, Error> {
-        Call::new(self, Action::Scan { place, query }).run().await?.answer()
+    pub async fn read_at(&self, partition: PartitionRef, query: Query) -> Result<Answer, Error> {
+        Call::new(self, Action::Scan { partition, query }).run().await?.answer()
     }
 
     /// Tells all linked nodes something about the swarm. Waits for each at most `limit`.

@@ -313,7 +313,7 @@ impl Net {
     }
 
     /// Locks in a partition that are held or waited for.
-    pub(crate) fn places(&self, partition: u32) -> usize {
+    pub(crate) fn claims(&self, partition: u32) -> usize {
         let query = Query::Locks { after: Vec::new(), limit: MAX_LISTED };
         match self.world().partitions[partition as usize].query(&query) {
             Answer::Locks { locks, .. } => locks.len(),

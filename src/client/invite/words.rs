@@ -281,8 +281,8 @@ mod tests {
     /// How many letters must be added, left out or replaced.
     fn distance(one: &str, other: &str) -> usize {
         let mut row: Vec<usize> = (0..=other.len()).collect();
-        for (place, letter) in one.bytes().enumerate() {
-            let mut next = vec![place + 1];
+        for (position, letter) in one.bytes().enumerate() {
+            let mut next = vec![position + 1];
             for (at, with) in other.bytes().enumerate() {
                 let replaced = row[at] + usize::from(letter != with);
                 next.push(replaced.min(row[at + 1] + 1).min(next[at] + 1));
@@ -295,9 +295,9 @@ mod tests {
     #[test]
     fn no_two_words_are_alike() {
         assert!(WORDS.is_sorted());
-        for (place, one) in WORDS.iter().enumerate() {
+        for (position, one) in WORDS.iter().enumerate() {
             assert!(one.bytes().all(|letter| letter.is_ascii_lowercase()) && one.len() < 10, "{one}");
-            for other in &WORDS[place + 1..] {
+            for other in &WORDS[position + 1..] {
                 assert!(distance(one, other) >= 3 && one[..BEGINNING] != other[..BEGINNING], "{one} {other}");
             }
         }

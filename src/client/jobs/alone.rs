@@ -50,7 +50,7 @@ struct Runs {
     order: Order,
     format: Format,
     file: File,
-    places: Vec<Range<u64>>,
+    extents: Vec<Range<u64>>,
     /// The pieces of the input so far, and their bytes.
     pieces: u32,
     bytes: u64,
@@ -84,12 +84,12 @@ impl Runs {
         let file = private::file().read(true).write(true).create_new(true).open(&path)?;
         std::fs::remove_file(path)?;
         let (input, dropped) = Default::default();
-        Ok(Self { order, format, file, places: Vec::new(), pieces: 0, bytes: 0, input, dropped })
+        Ok(Self { order, format, file, extents: Vec::new(), pieces: 0, bytes: 0, input, dropped })
     }
 
     /// Adds a run. Blocks the thread.
     fn with(mut self, pieces: &[Vec<u8>]) -> io::Result<Self> {
-        if self.places.len() >= MAX_RUNS {
+        if self.extents.len() >= MAX_RUNS {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         let blocks = pieces.iter().zip(self.pieces..).map(|(bytes, position)| InputBlock { position, bytes });
@@ -98,8 +98,8 @@ impl Runs {
         let run = sort_into_run(self.order, self.format, &[], &blocks, &mut out)?;
         out.flush()?;
         drop(out);
-        let start = self.places.last().map_or(0, |last| last.end);
-        self.places.push(start..start + run.parts.iter().map(|part| part.bytes).sum::<u64>());
+        let start = self.extents.last().map_or(0, |last| last.end);
+        self.extents.push(start..start + run.parts.iter().map(|part| part.bytes).sum::<u64>());
         self.pieces = blocks.last().map_or(self.pieces, |last| last.position + 1);
         self.bytes += pieces.iter().map(|piece| piece.len() as u64).sum::<u64>();
         (self.input, self.dropped) = (self.input.and(run.input), self.dropped.and(run.dropped));
@@ -107,20 +107,20 @@ impl Runs {
     }
 
     fn merged(self) -> SortStream {
-        let Self { order, format, file, places, bytes, input, dropped, .. } = self;
+        let Self { order, format, file, extents, bytes, input, dropped, .. } = self;
         let summary = SortSummary {
             output: DatasetSummary { id: DatasetId(rand::random()), format, blocks: 0, records: 0, bytes: 0 },
             records: input.records,
             dropped: 0,
-            tasks: (places.len(), 1),
+            tasks: (extents.len(), 1),
             again: 0,
             fetched_blocks: 0,
             moved_bytes: 0,
             tally: Tally::default(),
         };
-        let (file, most) = (Arc::new(file), (MERGED_BYTES / places.len().max(1)).min(PIECE_BYTES));
+        let (file, most) = (Arc::new(file), (MERGED_BYTES / extents.len().max(1)).min(PIECE_BYTES));
         // One thread reads them all, so they can share the file's position.
-        let sources = places.into_iter().map(|Range { start, end }| {
+        let sources = extents.into_iter().map(|Range { start, end }| {
             let file = Arc::clone(&file);
             (start..end).step_by(most).map(move |at| {
                 let (mut file, mut piece) = (&*file, Vec::with_capacity(most));

@@ -190,7 +190,7 @@ impl Work for MapReduce {
                 WorkRequest::Map { job, task, call, input, ranges: self.ranges, cut: self.cut }
             }
             Next::Range(_) => {
-                let range = attempt.place();
+                let range = attempt.task_number();
                 let destination = match &self.output {
                     Some((id, name)) => {
                         // Each attempt uses its own block numbers.

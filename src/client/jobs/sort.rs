@@ -440,7 +440,7 @@ impl Work for Sorting<'_> {
             },
             (Next::Range(_), Some(keying)) => WorkRequest::MergeRows {
                 job,
-                range: attempt.place(),
+                range: attempt.task_number(),
                 keying,
                 runs: plan.sources(attempt).to_vec(),
                 output: self.sort.id,
@@ -456,7 +456,7 @@ impl Work for Sorting<'_> {
             },
             (Next::Range(_), None) => WorkRequest::Merge {
                 job,
-                range: attempt.place(),
+                range: attempt.task_number(),
                 order,
                 format,
                 runs: plan.sources(attempt).to_vec(),

@@ -124,19 +124,19 @@ impl Client {
     }
 
     async fn read_by_partition(&self, view: &Map, keys: &[&Key]) -> Vec<Option<Answer>> {
-        let mut by_place = VecMap::<_, Vec<usize>>::new();
+        let mut by_partition = VecMap::<_, Vec<usize>>::new();
         for (number, key) in keys.iter().enumerate().filter(|(_, key)| key.check().is_ok()) {
-            by_place.entry(view.place_of(&key.name)).or_default().push(number);
+            by_partition.entry(view.place_of(&key.name)).or_default().push(number);
         }
         let mut pages = Vec::new();
-        for (place, numbers) in by_place {
-            pages.extend(numbers.chunks(MAX_GLANCED).map(|page| (place, page.to_vec())));
+        for (partition, numbers) in by_partition {
+            pages.extend(numbers.chunks(MAX_GLANCED).map(|page| (partition, page.to_vec())));
         }
         // The caller's own reads wait for a failover.
         let client = &self.with_deadline(self.deadline() / 2).with_quorum_wait(Duration::ZERO);
-        let ask = |(place, page): (PartitionRef, Vec<usize>)| async move {
+        let ask = |(partition, page): (PartitionRef, Vec<usize>)| async move {
             let keys = page.iter().map(|number| keys[*number].clone()).collect();
-            (page, client.read_at(place, Query::GetMany { keys }).await)
+            (page, client.read_at(partition, Query::GetMany { keys }).await)
         };
         let mut answers = vec![None; keys.len()];
         for (page, answer) in join_all(PARALLEL, pages.into_iter().map(ask)).await {

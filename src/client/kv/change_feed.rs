@@ -51,37 +51,37 @@ impl ChangeFeeds {
 
     /// Gives the reader the name of each key with its prefix that changes from now on.
     async fn join(&self, reader: &Arc<FeedReader>) -> Result<(), Error> {
-        let (place, mut begin) = (reader.place, None);
+        let (partition, mut begin) = (reader.partition, None);
         loop {
             {
                 let mut readers = lock(&self.readers);
-                if !readers.contains_key(&place)
+                if !readers.contains_key(&partition)
                     && let Some(position) = begin
                 {
-                    readers.insert(place, Vec::new());
+                    readers.insert(partition, Vec::new());
                     let mut tasks = lock(&self.tasks);
                     while tasks.try_join_next().is_some() {}
-                    let feed = feed(self.client.clone(), place, position, Arc::clone(&self.readers));
+                    let feed = feed(self.client.clone(), partition, position, Arc::clone(&self.readers));
                     self.client.spawn_in(&mut tasks, feed);
                 }
-                if let Some(others) = readers.get_mut(&place) {
+                if let Some(others) = readers.get_mut(&partition) {
                     *lock(&reader.unread) = Some(VecDeque::new());
                     others.push(Arc::downgrade(reader));
                     return Ok(());
                 }
             }
-            begin = self.client.events_at(place, None, |after| Watch::AllEvents { after }).await?.0;
+            begin = self.client.events_at(partition, None, |after| Watch::AllEvents { after }).await?.0;
         }
     }
 }
 
 /// Passes on the names of a partition's changed keys, until it loses some or has no reader.
-async fn feed(client: Client, place: PartitionRef, mut position: Position, readers: Arc<Readers>) {
+async fn feed(client: Client, partition: PartitionRef, mut position: Position, readers: Arc<Readers>) {
     loop {
-        let answer = client.events_at(place, Some(position), |after| Watch::AllEvents { after }).await;
+        let answer = client.events_at(partition, Some(position), |after| Watch::AllEvents { after }).await;
         {
             let mut readers = lock(&readers);
-            let own = readers.entry(place).or_default();
+            let own = readers.entry(partition).or_default();
             match answer {
                 Ok((Some(next), events)) if next == position || !events.is_empty() => {
                     position = next;
@@ -93,7 +93,7 @@ async fn feed(client: Client, place: PartitionRef, mut position: Position, reade
                 _ => own.drain(..).filter_map(|reader| reader.upgrade()).for_each(|reader| reader.lose()),
             }
             if own.is_empty() {
-                readers.remove(&place);
+                readers.remove(&partition);
                 return;
             }
         }
@@ -115,10 +115,10 @@ impl SharedWatch {
         Self { feeds: Arc::clone(feeds), turn: Arc::new(Semaphore::new(1)) }
     }
 
-    pub(crate) fn reader(&self, place: PartitionRef, prefix: Vec<u8>) -> Arc<FeedReader> {
+    pub(crate) fn reader(&self, partition: PartitionRef, prefix: Vec<u8>) -> Arc<FeedReader> {
         Arc::new(FeedReader {
             watch: self.clone(),
-            place,
+            partition,
             prefix,
             unread: Mutex::default(),
             news: Notify::new(),
@@ -130,7 +130,7 @@ impl SharedWatch {
 #[derive(Debug)]
 pub(crate) struct FeedReader {
     watch: SharedWatch,
-    place: PartitionRef,
+    partition: PartitionRef,
     prefix: Vec<u8>,
     /// The changed keys, oldest first. `None`: it is not among the readers of a feed.
     unread: Mutex<Option<VecDeque<Arc<[u8]>>>>,

@@ -46,7 +46,7 @@ impl Client {
         }
     }
 
-    /// A place for [`Client::wait_for_elements`].
+    /// A queue position for [`Client::wait_for_elements`].
     #[doc(hidden)]
     pub fn place_since(&self, unix_us: u64) -> (u64, u32) {
         (unix_us, lock(&self.shared.router.rng).random())
@@ -58,9 +58,9 @@ impl Client {
         &self,
         key: Key,
         want: Option<Want>,
-        place: (u64, u32),
+        position: (u64, u32),
     ) -> Result<bool, Error> {
-        let watch = Watch::Elements { key, want, place };
+        let watch = Watch::Elements { key, want, place: position };
         watch.check()?;
         Ok(!matches!(Call::new(self, Action::Wait(watch)).run().await?, CallOutcome::Unchanged))
     }

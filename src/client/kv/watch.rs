@@ -100,11 +100,11 @@ impl Client {
     #[doc(hidden)]
     pub async fn events_at(
         &self,
-        place: PartitionRef,
+        partition: PartitionRef,
         after: Option<Position>,
         watch: fn(Option<Position>) -> Watch,
     ) -> Result<(Option<Position>, Vec<(Key, KeyEvent)>), Error> {
-        let action = Action::WaitAt { place, watch: watch(after) };
+        let action = Action::WaitAt { partition, watch: watch(after) };
         match Call::new(self, action).run().await? {
             CallOutcome::Unchanged => Ok((after, Vec::new())),
             CallOutcome::Answer(Answer::Events { position, events }) => Ok((Some(position), events)),
@@ -234,20 +234,20 @@ impl Watcher {
             let known = mem::take(&mut self.inherited);
             self.begin(view.places(), known);
         }
-        let (place, mut news, _) =
+        let (partition, mut news, _) =
             self.requests.join_next().await.and_then(Result::ok).ok_or(Error::Unreachable)?;
-        let mut part = self.parts.remove(&place).ok_or_else(unexpected)?;
-        self.behind.remove(&place);
+        let mut part = self.parts.remove(&partition).ok_or_else(unexpected)?;
+        self.behind.remove(&partition);
         if let Ok(PartitionNews::Page(page)) = &mut news {
             self.room = page.hand_over();
         }
         if matches!(news, Ok(PartitionNews::Page(Page { rest: None, .. })) | Err(Error::Split)) {
-            self.new.remove(&place);
+            self.new.remove(&partition);
         }
         part.is_interrupted = matches!(news, Err(_) | Ok(PartitionNews::Interrupted));
         let changes = match news {
             Err(Error::Split) => {
-                self.begin(place.halves()?, part.known);
+                self.begin(partition.halves()?, part.known);
                 return Ok(Vec::new());
             }
             Err(Error::Dissolved) => {
@@ -259,7 +259,7 @@ impl Watcher {
             }
             news => news.and_then(|news| self.learn(&mut part, news)),
         };
-        self.ask(place, part);
+        self.ask(partition, part);
         let mut changes = changes?;
         if self.new.is_empty() && !mem::replace(&mut self.is_listed, true) {
             changes.push(KeyChange::Listed);
@@ -268,29 +268,29 @@ impl Watcher {
     }
 
     /// Begins to watch these partitions, each with its share of the known keys.
-    fn begin(&mut self, places: impl IntoIterator<Item = PartitionRef>, mut known: Known) {
-        for place in places {
-            if !self.is_key || place.holds(&self.prefix) {
+    fn begin(&mut self, partitions: impl IntoIterator<Item = PartitionRef>, mut known: Known) {
+        for partition in partitions {
+            if !self.is_key || partition.holds(&self.prefix) {
                 let is_here =
-                    |key: &Vec<u8>, _: &mut _| place.holds(key) || planted(Mutation::WatchNotDivided);
+                    |key: &Vec<u8>, _: &mut _| partition.holds(key) || planted(Mutation::WatchNotDivided);
                 let known = known.extract_if(.., is_here).collect();
-                self.new.insert(place);
-                let reader = self.shared.as_ref().map(|shared| shared.reader(place, self.prefix.clone()));
-                self.ask(place, PartitionWatch { known, reader, ..PartitionWatch::default() });
+                self.new.insert(partition);
+                let reader = self.shared.as_ref().map(|shared| shared.reader(partition, self.prefix.clone()));
+                self.ask(partition, PartitionWatch { known, reader, ..PartitionWatch::default() });
             }
         }
     }
 
     /// Sends the next request to a partition.
-    fn ask(&mut self, place: PartitionRef, part: PartitionWatch) {
+    fn ask(&mut self, partition: PartitionRef, part: PartitionWatch) {
         let (client, prefix, is_key) = (self.client.of_all_kinds(), self.prefix.clone(), self.is_key);
         let (after, unlisted, is_interrupted) = (part.position, part.unlisted.clone(), part.is_interrupted);
         if after.is_none() || unlisted.is_some() || is_interrupted {
-            self.behind.insert(place);
+            self.behind.insert(partition);
         }
         let reader = part.reader.clone().filter(|_| unlisted.is_none());
         let turn = OptionFuture::from(reader.clone().map(|it| async move { it.turn().await }));
-        self.parts.insert(place, part);
+        self.parts.insert(partition, part);
         let lister = Arc::clone(&self.lister);
         // Any partition may need a first page at any time. Only those that are behind share the room for further pages.
         let partitions =
@@ -299,11 +299,11 @@ impl Watcher {
             match unlisted {
                 // If the one key exists, it is the first with that prefix.
                 Some(rest) if is_key => {
-                    let page = lister.page(place, &rest, PageSize::new(1, usize::MAX)).await?;
+                    let page = lister.page(partition, &rest, PageSize::new(1, usize::MAX)).await?;
                     return Ok(PartitionNews::Page(Page { rest: None, ..page }));
                 }
                 Some(rest) => {
-                    return match lister.next_page(place, &rest, partitions).await {
+                    return match lister.next_page(partition, &rest, partitions).await {
                         // As after a wait, the outage begins now: the pages of other partitions may have held this one up.
                         Err(Error::TimedOut) if !is_interrupted => Ok(PartitionNews::Interrupted),
                         page => page.map(PartitionNews::Page),
@@ -315,7 +315,7 @@ impl Watcher {
                 return reader.read(&client).await.map(PartitionNews::Read);
             }
             let mut call =
-                Call::new(&client, Action::WaitAt { place, watch: Watch::Prefix { prefix, after } });
+                Call::new(&client, Action::WaitAt { partition, watch: Watch::Prefix { prefix, after } });
             match if is_interrupted { call.resume().await } else { call.listen().await } {
                 Err(error) if error.is_outage() && !is_interrupted => Ok(PartitionNews::Interrupted),
                 outcome => outcome.map(PartitionNews::Waited),
@@ -323,7 +323,7 @@ impl Watcher {
         };
         self.client.spawn_in(&mut self.requests, async move {
             let turn = turn.await.flatten();
-            (place, request.await, turn)
+            (partition, request.await, turn)
         });
     }
 

@@ -18,8 +18,9 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::{Claim, LockMode, Operation, Reply, Watch};
 use roundtable_core::time::Timestamp;
 
-/// The lease of a waiter's place: how long a dead waiter can block a lock, and how soon a repeated request must come.
-const PLACE: Duration = Duration::from_secs(5);
+/// The lease of a waiter's queue position: how long a dead waiter can block a lock, and how soon a repeated request
+/// must come.
+const QUEUE_LEASE: Duration = Duration::from_secs(5);
 /// A waiter renews its position after this part of its lease.
 const RENEW_SHARE: u32 = 3;
 
@@ -81,11 +82,11 @@ impl Client {
         loop {
             let ClaimTerms { name, claim, mode, lease, note, .. } = terms.clone();
             let (mut sent, wait) = (self.now(), until.since(self.now()));
-            let (lease_ms, place_ms, wait_ms) = (ttl_ms(lease), short_ms(PLACE), Some(short_ms(wait)));
+            let (lease_ms, place_ms, wait_ms) = (ttl_ms(lease), short_ms(QUEUE_LEASE), Some(short_ms(wait)));
             let contend = Operation::Contend { name, claim, mode, lease_ms, place_ms, wait_ms, note };
             let reply = match self.write_if_known(contend).await {
                 Some(reply) => reply?,
-                None => Box::pin(self.acquire_without_place(terms, until)).await?,
+                None => Box::pin(self.acquire_without_queue_lease(terms, until)).await?,
             };
             match reply {
                 // The answer to an earlier attempt can be old.
@@ -106,12 +107,12 @@ impl Client {
                 Reply::Queued { .. } => {}
                 _ => return Err(unexpected()),
             }
-            // After a recovery or a restore, a long lease gets no place in the queue until it has been waited out.
+            // After a recovery or a restore, a long lease gets no position in the queue until it has been waited out.
             let may_be_deferred = reply == Reply::Queued { ahead: 0 } && lease > DEFAULT_LEASE;
             // The wait counts from the answer, so that it ends at the partition first, and no grant comes after it.
             let token = self.wait_in_queue(terms, self.now() + wait, &mut sent).await?;
             // A claim that is gone before its lease could end was released by its owner, and must not come back.
-            let may_have_lapsed = self.now().since(sent) >= lease.min(PLACE);
+            let may_have_lapsed = self.now().since(sent) >= lease.min(QUEUE_LEASE);
             if token.is_some() || self.now() >= until || !(may_have_lapsed || may_be_deferred) {
                 return Ok(token);
             }
@@ -128,7 +129,7 @@ impl Client {
     ) -> Result<Option<FencingToken>, Error> {
         let (name, claim) = (&terms.name, terms.claim);
         loop {
-            let slice = until.since(self.now()).min(terms.lease.min(PLACE) / RENEW_SHARE);
+            let slice = until.since(self.now()).min(terms.lease.min(QUEUE_LEASE) / RENEW_SHARE);
             self.await_change(Watch::Claim { name: name.clone(), claim }, slice).await;
             let sent = self.now();
             match self.renewed(name, claim).await? {

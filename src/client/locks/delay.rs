@@ -26,8 +26,8 @@ impl<R: Rpc> Client<R> {
     /// Without admin rights, or if a partition doesn't answer. The others have ended their delay then.
     pub async fn skip_lock_delay(&self) -> Result<(), Error> {
         let client = &self.erased().telling_unfinished();
-        let end = move |place| async move {
-            match Call::new(client, Action::WritePartition { place, operation: Operation::EndLockDelay })
+        let end = move |partition| async move {
+            match Call::new(client, Action::WritePartition { partition, operation: Operation::EndLockDelay })
                 .run()
                 .await
             {
@@ -36,7 +36,7 @@ impl<R: Rpc> Client<R> {
                 Err(error) => Err(error),
             }
         };
-        let ends = client.map().await?.places().map(|place| place.in_parts(end)).collect::<Vec<_>>();
+        let ends = client.map().await?.places().map(|partition| partition.in_parts(end)).collect::<Vec<_>>();
         join_all(ALL_AT_ONCE, ends).await.into_iter().try_for_each(|ended| ended.map(drop))
     }
 }
@@ -45,7 +45,7 @@ impl Client {
     /// The longest lock delay of the partitions that answer. `None`: the swarm is below level 6, and has none.
     #[doc(hidden)]
     pub async fn lock_delay(&self) -> Result<Option<Duration>, Error> {
-        let delays = self.map().await?.places().map(|place| self.delay_in(place)).collect::<Vec<_>>();
+        let delays = self.map().await?.places().map(|partition| self.delay_in(partition)).collect::<Vec<_>>();
         let mut delays = join_all(ALL_AT_ONCE, delays).await;
         if delays.contains(&Err(Error::Unfinished)) {
             return Ok(None);
@@ -61,9 +61,9 @@ impl Client {
         self.delay_in(view.place_of(name)).await.unwrap_or_default()
     }
 
-    async fn delay_in(&self, place: PartitionRef) -> Result<Duration, Error> {
+    async fn delay_in(&self, partition: PartitionRef) -> Result<Duration, Error> {
         let client = &self.with_deadline(self.deadline().min(ASK_LIMIT)).telling_unfinished();
-        let answers = place.in_parts(|part| client.read_at(part, Query::LockDelay)).await?;
+        let answers = partition.in_parts(|part| client.read_at(part, Query::LockDelay)).await?;
         answers.into_iter().try_fold(Duration::ZERO, |longest, answer| match answer {
             Answer::LockDelay { left_ms } => Ok(longest.max(Duration::from_millis(left_ms))),
             _ => Err(unexpected()),

@@ -125,15 +125,15 @@ impl Held {
     /// Changes one key, and returns the change's result.
     async fn change(&self, key: Vec<u8>, change: Change) -> Result<Option<i64>, Error> {
         let (view, LockGrant { name, token }) = (self.client.known_view().await?, &*self.grant);
-        let place = view.place_of(name);
+        let partition = view.place_of(name);
         // A shortcut past the engine of transactions, for the cost of a put.
-        if place == view.place_of(&key) && !planted(Mutation::LostHolderWrites) {
+        if partition == view.place_of(&key) && !planted(Mutation::LostHolderWrites) {
             let conditions = vec![(name.clone().into(), Condition::Holding(*token))];
             let mut part = Part { conditions, changes: vec![(key.clone().into(), change.clone())] };
             if self.client.may_fence() {
                 part.add_fence(*token);
             }
-            match self.client.write_within(place, Operation::Transact { part }).await {
+            match self.client.write_within(partition, Operation::Transact { part }).await {
                 Ok(Reply::Transaction(Transacted::Committed { mut results })) => return Ok(results.pop()),
                 // Nothing changed. The engine finds another way, or names the reason.
                 Ok(_) | Err(Error::Split | Error::Unfinished | Error::Refused(_)) => {}

@@ -21,7 +21,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use tokio::sync::{Notify, watch};
 
-use super::{CLOCK_SLICE, LockSession, MAX_PLACE, Subject};
+use super::{CLOCK_SLICE, LockSession, MAX_QUEUE_LEASE, Subject};
 use crate::handle::watchdog::{Watchdog, free_woken_task};
 use crate::handle::{CallOptions, Client, ClientState, Error};
 use crate::routing::call::{Action, Call, CallOutcome};
@@ -95,7 +95,7 @@ impl LeaseView {
 struct RenewedClaim {
     subject: Subject,
     name: Vec<u8>,
-    /// The lease that it has: at first that of its place, if it waits.
+    /// The lease that it has: at first that of its queue position, if it waits.
     lease: Duration,
     /// The lease that a renewal gives a holder.
     full_lease: Duration,
@@ -148,7 +148,7 @@ impl Keeper {
         now: Timestamp,
     ) -> bool {
         let number = session.claim.number;
-        let lease = if token.is_some() { session.lease } else { session.lease.min(MAX_PLACE) };
+        let lease = if token.is_some() { session.lease } else { session.lease.min(MAX_QUEUE_LEASE) };
         let until = trusted_until(sent, lease, session.subject);
         let token = token.filter(|_| now < until);
         let mut claims = lock(&self.claims);
@@ -239,7 +239,7 @@ impl Keeper {
         &self,
         now: Timestamp,
         under_way: &BTreeSet<ClaimPartition>,
-        place: impl Fn(&[u8]) -> (ClaimPartition, Option<NodeId>),
+        locate: impl Fn(&[u8]) -> (ClaimPartition, Option<NodeId>),
     ) -> (Vec<ClaimBatch>, Option<Duration>) {
         let mut claims = lock(&self.claims);
         let Claims { kept, trust, .. } = &mut *claims;
@@ -257,7 +257,7 @@ impl Keeper {
         let mut soon = BTreeMap::new();
         let mut wake = Timestamp::NEVER;
         for (number, one) in &*kept {
-            let (partition, leader) = place(&one.name);
+            let (partition, leader) = locate(&one.name);
             if !under_way.contains(&partition) {
                 if one.next <= now {
                     due.insert(leader);
@@ -277,7 +277,7 @@ impl Keeper {
         soon.retain(|_, leader| due.contains(leader));
         let mut batches: VecMap<ClaimPartition, Vec<ClaimBatch>> = VecMap::new();
         for (number, one) in kept {
-            let (partition, _) = place(&one.name);
+            let (partition, _) = locate(&one.name);
             if !soon.contains_key(&partition) {
                 continue;
             }
@@ -399,12 +399,12 @@ async fn renew(renewer: Renewer, news: Arc<Notify>) {
         let pause = {
             let Some(shared) = shared.upgrade() else { return };
             let view = shared.router.cached();
-            let place = |name: &[u8]| {
+            let locate = |name: &[u8]| {
                 let partition = view.as_ref().map(|view| view.place_of(name));
                 (partition, partition.and_then(|partition| shared.router.leader(partition.span.id())))
             };
             let busy: BTreeSet<ClaimPartition> = under_way.keys().copied().collect();
-            let (batches, pause) = shared.keeper.plan((shared.clock)(), &busy, place);
+            let (batches, pause) = shared.keeper.plan((shared.clock)(), &busy, locate);
             for batch in batches {
                 *under_way.entry(batch.partition).or_default() += 1;
                 renewals.push(Box::pin(renew_batch(Arc::clone(&shared), Arc::clone(&outbox), batch)));
@@ -451,8 +451,8 @@ async fn renew_batch(
     let attempt_timeout = (client.deadline() / ATTEMPT_SHARE).clamp(MIN_DEADLINE, MAX_ATTEMPT);
     let sent = client.now();
     let mut call = Call::new(&client, Action::Write(operation)).through(&outbox, attempt_timeout);
-    if let Some(place) = batch.partition.filter(|_| !planted(Mutation::RenewalsNotRegrouped)) {
-        call = call.within(place);
+    if let Some(partition) = batch.partition.filter(|_| !planted(Mutation::RenewalsNotRegrouped)) {
+        call = call.within(partition);
     }
     let answer = call.run().await.and_then(CallOutcome::reply);
     client.shared.keeper.renewed(&batch, sent, answer, client.now());

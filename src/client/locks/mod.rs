@@ -59,10 +59,11 @@ use roundtable_core::wire::Rpc;
 /// The default lease of a lock: how long others wait after its holder has crashed.
 pub const DEFAULT_LEASE: Duration = Duration::from_secs(10);
 
-/// The longest lease of a waiter's place. A longer lease of holding begins with the first renewal after the grant.
-const MAX_PLACE: Duration = DEFAULT_LEASE;
-/// A request for a lock is repeated after this part of its lease, but no sooner than [`MIN_ASK`]. Nothing renews its place
-/// until it is answered, so three lost answers must fit into the lease.
+/// The longest lease of a waiter's queue position. A longer lease of holding begins with the first renewal after the
+/// grant.
+const MAX_QUEUE_LEASE: Duration = DEFAULT_LEASE;
+/// A request for a lock is repeated after this part of its lease, but no sooner than [`MIN_ASK`]. Nothing renews its
+/// queue position until it is answered, so three lost answers must fit into the lease.
 const ASK_SHARE: u32 = 9;
 const MIN_ASK: Duration = Duration::from_millis(200);
 /// Pause before a failed watch is retried.
@@ -101,7 +102,7 @@ pub struct Lock<R: Rpc = AnyRpc> {
 impl<R: Rpc> Lock<R> {
     /// Sets how long the lock stays taken after its holder falls silent. The client renews the lease after a third of
     /// it. A shorter lease frees the lock sooner after a crash; a longer one survives longer pauses of the holder or the
-    /// network. A silent waiter keeps its place for as long, but at most for 10 s.
+    /// network. A silent waiter keeps its queue position for as long, but at most for 10 s.
     /// From 100 ms to an hour; default [`DEFAULT_LEASE`].
     #[must_use]
     pub fn lease(mut self, lease: Duration) -> Self {
@@ -348,7 +349,7 @@ impl LockSession {
         operation.check().map_err(Error::from)?;
         let sent = self.client.now();
         let write = std::pin::pin!(async {
-            if let Some(reply) = self.ask_with_place(&client, terms, wait).await {
+            if let Some(reply) = self.ask_with_queue_lease(&client, terms, wait).await {
                 return reply;
             }
             let limit = (self.lease / ASK_SHARE).max(MIN_ASK);
@@ -379,18 +380,19 @@ impl LockSession {
         }
     }
 
-    /// Requests the lock with a place of a shorter lease. `None`: it needs none, or the swarm knows no places.
-    async fn ask_with_place(
+    /// Requests the lock with a shorter lease while it queues. `None`: it needs none, or the swarm knows no queue
+    /// leases.
+    async fn ask_with_queue_lease(
         &self,
         client: &Client,
         terms: &LockTerms,
         wait: bool,
     ) -> Option<Result<Reply, Error>> {
-        if !wait || self.lease <= MAX_PLACE {
+        if !wait || self.lease <= MAX_QUEUE_LEASE {
             return None;
         }
         let LockTerms { name, mode, note, .. } = terms.clone();
-        let (claim, lease_ms, place_ms) = (self.claim, ttl_ms(self.lease), short_ms(MAX_PLACE));
+        let (claim, lease_ms, place_ms) = (self.claim, ttl_ms(self.lease), short_ms(MAX_QUEUE_LEASE));
         let contend = Operation::Contend { name, claim, mode, lease_ms, place_ms, wait_ms: None, note };
         Box::pin(client.write_if_known(contend)).await
     }
@@ -419,8 +421,8 @@ impl LockSession {
                     if self.client.shared.keeper.granted(self.claim.number, token, self.client.now()) {
                         return state;
                     }
-                    // The client was out of touch for too long, or has only the lease of its place. A renewal is under
-                    // way, and will tell whether the claim still holds.
+                    // The client was out of touch for too long, or has only the lease of its queue position. A renewal
+                    // is under way, and will tell whether the claim still holds.
                     let told = tokio::time::timeout(remaining, changed(&mut trust)).await;
                     return told.unwrap_or(ClaimState::Waiting { ahead: 0 });
                 }

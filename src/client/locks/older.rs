@@ -2,9 +2,9 @@
 //!
 //! **Below level 6** there is no lock delay. A client that follows its swarm into a restored one waits for a lease by itself.
 //!
-//! **Below level 5** a waiter's place has the lease of holding. A named claim must not queue there. Its request may not
-//! withdraw it, so it would get the lock after its client has given up, and block it for a whole lease. It tries again
-//! whenever the holders change instead, which is safe but not fair.
+//! **Below level 5** a waiter's queue position has the lease of holding. A named claim must not queue there. Its
+//! request may not withdraw it, so it would get the lock after its client has given up, and block it for a whole lease.
+//! It tries again whenever the holders change instead, which is safe but not fair.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ impl Client {
     }
 
     /// Requests a lock once. A named claim first waits for a change of the holders, at most until `until`.
-    pub(super) async fn acquire_without_place(
+    pub(super) async fn acquire_without_queue_lease(
         &self,
         terms: &ClaimTerms,
         until: Timestamp,

@@ -107,7 +107,7 @@ async fn a_partition_that_is_stuck_takes_no_other_along() {
         }
     }
     let lost = guards.iter().filter(|guard| !guard.is_held()).count();
-    assert_eq!(lost, net.places(3), "its own are lost, and no others");
+    assert_eq!(lost, net.claims(3), "its own are lost, and no others");
     // Two thirds of the lease were left, less the margin and one lost attempt.
     least.retain(|least| !least.is_zero());
     assert!(least.iter().all(|least| *least > LEASE * 2 / 5), "{:?}", least.iter().min());

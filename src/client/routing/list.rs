@@ -21,29 +21,30 @@ impl Client {
     ) -> impl Stream<Item = Result<(Vec<u8>, T), Error>> + Send + use<T> {
         let client = self.for_bulk();
         stream::once(async move {
-            let places: Vec<_> = client.known_view().await?.places().collect();
-            let page = move |place, after: Vec<u8>| {
+            let partitions: Vec<_> = client.known_view().await?.places().collect();
+            let page = move |partition, after: Vec<u8>| {
                 let client = client.clone();
                 async move {
                     let (entries, more) =
-                        client.read_page(place, &after, &query(after.clone()), read).await?;
-                    let next = entries.last().filter(|_| more).map(|(last, _)| (place, last.clone()));
+                        client.read_page(partition, &after, &query(after.clone()), read).await?;
+                    let next = entries.last().filter(|_| more).map(|(last, _)| (partition, last.clone()));
                     Ok::<_, Error>((entries, next))
                 }
             };
             // Whole batches: the deadline of a request must not run out while the caller is slow.
             let first_page = page.clone();
-            let batches = stream::iter(places).chunks(CONCURRENT_PARTITIONS).then(move |batch| {
-                join_all(batch.len(), batch.into_iter().map(|place| first_page(place, Vec::new())))
+            let batches = stream::iter(partitions).chunks(CONCURRENT_PARTITIONS).then(move |batch| {
+                join_all(batch.len(), batch.into_iter().map(|partition| first_page(partition, Vec::new())))
             });
-            let partitions = batches.flat_map(stream::iter).map_ok(move |(first, next)| {
+            let listings = batches.flat_map(stream::iter).map_ok(move |(first, next)| {
                 let page = page.clone();
                 let rest = stream::try_unfold(next, move |next| {
-                    OptionFuture::from(next.map(|(place, after)| page(place, after))).map(Option::transpose)
+                    OptionFuture::from(next.map(|(partition, after)| page(partition, after)))
+                        .map(Option::transpose)
                 });
                 stream::iter([Ok(first)]).chain(rest).map_ok(|page| stream::iter(page).map(Ok)).try_flatten()
             });
-            Ok::<_, Error>(partitions.try_flatten())
+            Ok::<_, Error>(listings.try_flatten())
         })
         .try_flatten()
     }

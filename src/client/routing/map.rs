@@ -120,10 +120,10 @@ impl PartitionRef {
         F: Future<Output = Result<T, Error>>,
     {
         let (mut open, mut done) = (vec![self], Vec::new());
-        while let Some(place) = open.pop() {
-            match work(place).await {
-                Err(Error::Split) if planted(Mutation::UpperHalfSkipped) => open.push(place.halves()?[0]),
-                Err(Error::Split) => open.extend(place.halves()?.into_iter().rev()),
+        while let Some(partition) = open.pop() {
+            match work(partition).await {
+                Err(Error::Split) if planted(Mutation::UpperHalfSkipped) => open.push(partition.halves()?[0]),
+                Err(Error::Split) => open.extend(partition.halves()?.into_iter().rev()),
                 result => done.push(result?),
             }
         }
@@ -135,12 +135,12 @@ impl Client {
     /// Reads a page of a partition, even if that has been split. `query` asks for the names after `after`.
     pub(crate) async fn read_page<T>(
         &self,
-        place: PartitionRef,
+        partition: PartitionRef,
         after: &[u8],
         query: &Query,
         read: ReadPage<T>,
     ) -> Result<Page<T>, Error> {
-        let answers = place.in_parts(|part| self.read_at(part, query.clone())).await?;
+        let answers = partition.in_parts(|part| self.read_at(part, query.clone())).await?;
         let (mut all, mut end, parts) = (Vec::new(), None, answers.len());
         for answer in answers {
             let (entries, more) = read(answer).ok_or_else(unexpected)?;

@@ -316,16 +316,16 @@ impl Router {
     }
 
     /// A partition has said that it is split.
-    pub(crate) fn note_split(&self, place: PartitionRef) {
+    pub(crate) fn note_split(&self, partition: PartitionRef) {
         let mut routes = lock(&self.routes);
-        let is_news = |view: &&mut Arc<Map>| view.swarm == place.swarm && !view.is_split(place.span);
-        let (Some(view), Some([_, child])) = (routes.view.as_mut().filter(is_news), place.span.halves())
+        let is_news = |view: &&mut Arc<Map>| view.swarm == partition.swarm && !view.is_split(partition.span);
+        let (Some(view), Some([_, child])) = (routes.view.as_mut().filter(is_news), partition.span.halves())
         else {
             return;
         };
-        Arc::make_mut(view).split.insert(place.span);
+        Arc::make_mut(view).split.insert(partition.span);
         // The parent's leader has a replica of the child, too.
-        *routes.leader_mut(child.id()) = *routes.leader_mut(place.span.id());
+        *routes.leader_mut(child.id()) = *routes.leader_mut(partition.span.id());
     }
 
     /// The leader of a partition, if known.

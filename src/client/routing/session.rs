@@ -68,13 +68,17 @@ impl Session {
     }
 
     /// Assigns a number to a new write. While too many are unsettled, waits for at most `timeout`.
-    pub(crate) async fn begin(self: &Arc<Self>, place: PartitionRef, timeout: Duration) -> Option<InFlight> {
+    pub(crate) async fn begin(
+        self: &Arc<Self>,
+        partition: PartitionRef,
+        timeout: Duration,
+    ) -> Option<InFlight> {
         let wait = async {
             loop {
                 // Register before checking, or a write settled in between would wake no task.
                 let mut settled = std::pin::pin!(self.settled.notified());
                 settled.as_mut().enable();
-                if let Some(in_flight) = self.try_begin(place) {
+                if let Some(in_flight) = self.try_begin(partition) {
                     return in_flight;
                 }
                 settled.await;
@@ -83,12 +87,12 @@ impl Session {
         tokio::time::timeout(timeout, wait).await.ok()
     }
 
-    pub(crate) fn try_begin(self: &Arc<Self>, place: PartitionRef) -> Option<InFlight> {
+    pub(crate) fn try_begin(self: &Arc<Self>, partition: PartitionRef) -> Option<InFlight> {
         let mut windows = lock(&self.windows);
-        let window = windows.entry(place.span.id()).or_default();
-        window.next = window.next.max(place.span.first_sequence());
+        let window = windows.entry(partition.span.id()).or_default();
+        window.next = window.next.max(partition.span.first_sequence());
         let sequence = window.begin()?;
-        Some(InFlight { session: Arc::clone(self), place, sequence })
+        Some(InFlight { session: Arc::clone(self), partition, sequence })
     }
 }
 
@@ -96,27 +100,27 @@ impl Session {
 #[derive(Debug)]
 pub(crate) struct InFlight {
     session: Arc<Session>,
-    place: PartitionRef,
+    partition: PartitionRef,
     sequence: u64,
 }
 
 impl InFlight {
     /// The partition for which the number was assigned.
-    pub(crate) fn place(&self) -> PartitionRef {
-        self.place
+    pub(crate) fn partition(&self) -> PartitionRef {
+        self.partition
     }
 
     /// The origin to send with the next attempt.
     pub(crate) fn origin(&self) -> Origin {
         let settled_below =
-            lock(&self.session.windows).get(&self.place.span.id()).map_or(0, Window::settled_below);
+            lock(&self.session.windows).get(&self.partition.span.id()).map_or(0, Window::settled_below);
         Origin { session: self.session.id, sequence: self.sequence, settled_below }
     }
 }
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        let frees = lock(&self.session.windows).get_mut(&self.place.span.id()).is_some_and(|window| {
+        let frees = lock(&self.session.windows).get_mut(&self.partition.span.id()).is_some_and(|window| {
             let was_full = window.is_full();
             if let Ok(at) = window.unsettled.binary_search(&self.sequence) {
                 window.unsettled.remove(at);
@@ -137,7 +141,7 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_millis(1);
 
-    fn place(swarm: u128, number: u32) -> PartitionRef {
+    fn partition(swarm: u128, number: u32) -> PartitionRef {
         let span = Division::of(8, 0).and_then(|all| all.numbered(PartitionId(number))).unwrap();
         PartitionRef { swarm: SwarmId(swarm), span }
     }
@@ -145,7 +149,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn settled_below_follows_the_oldest_unsettled_write() {
         let session = Arc::new(Session::new(SessionId(1)));
-        let begin = || async { session.begin(place(1, 0), TIMEOUT).await.unwrap() };
+        let begin = || async { session.begin(partition(1, 0), TIMEOUT).await.unwrap() };
         let (a, b) = (begin().await, begin().await);
         drop(b);
         assert_eq!(begin().await.origin().settled_below, 0);
@@ -157,16 +161,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn numbers_go_on_in_the_next_swarm() {
         let session = Arc::new(Session::new(SessionId(1)));
-        let first = session.begin(place(1, 0), TIMEOUT).await.unwrap();
-        let next = session.begin(place(2, 0), TIMEOUT).await.unwrap();
-        assert_eq!((first.place(), first.origin().sequence), (place(1, 0), 0));
-        assert_eq!((next.place(), next.origin().sequence), (place(2, 0), 1));
+        let first = session.begin(partition(1, 0), TIMEOUT).await.unwrap();
+        let next = session.begin(partition(2, 0), TIMEOUT).await.unwrap();
+        assert_eq!((first.partition(), first.origin().sequence), (partition(1, 0), 0));
+        assert_eq!((next.partition(), next.origin().sequence), (partition(2, 0), 1));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_stuck_write_blocks_only_its_own_partition() {
         let session = Arc::new(Session::new(SessionId(1)));
-        let begin = |partition| session.begin(place(1, partition), TIMEOUT);
+        let begin = |number| session.begin(partition(1, number), TIMEOUT);
         let stuck = begin(0).await.unwrap();
         for _ in 1..MAX_REMEMBERED {
             begin(0).await.unwrap();

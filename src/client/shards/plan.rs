@@ -84,7 +84,7 @@ impl Plan {
     /// The plan as the member with the note `own` sees it.
     pub(super) fn new(seats: &[Seat], own: &Note) -> Self {
         let ring_of = |is_in: &dyn Fn(&&Seat) -> bool| {
-            Ring::new(seats.iter().filter(is_in).map(|seat| (place_of(&seat.note), 1)), own.count, 1)
+            Ring::new(seats.iter().filter(is_in).map(|seat| (ring_id(&seat.note), 1)), own.count, 1)
         };
         let are_all_out = seats.iter().all(|seat| seat.is_out);
         let is_in = |seat: &&Seat| !seat.is_out || are_all_out;
@@ -103,7 +103,7 @@ impl Plan {
                 let willing = seats.iter().filter(|it| !it.is_out && it.declines(shard) == Some(false));
                 // By a hash, so that the shards of one member spread over the others.
                 let chosen = willing.max_by_key(|it| member_of(it.note.member ^ u128::from(shard)));
-                stand_ins.extend(chosen.map(|chosen| (shard, place_of(&chosen.note))));
+                stand_ins.extend(chosen.map(|chosen| (shard, ring_id(&chosen.note))));
             }
         }
         Self { ring, stand_ins, share }
@@ -111,7 +111,7 @@ impl Plan {
 
     /// Whether the member with this note should own the shard.
     pub(super) fn gives(&self, shard: u32, to: &Note) -> bool {
-        self.stand_ins.get(&shard).map_or_else(|| ring_gives(&self.ring, shard, to), |it| *it == place_of(to))
+        self.stand_ins.get(&shard).map_or_else(|| ring_gives(&self.ring, shard, to), |it| *it == ring_id(to))
     }
 
     /// Whether this member steps out if it declines these shards. A single shard may itself be the cause.
@@ -125,10 +125,10 @@ impl Plan {
 }
 
 fn ring_gives(ring: &Ring, shard: u32, to: &Note) -> bool {
-    ring.owner(PartitionId(shard)) == Some(place_of(to))
+    ring.owner(PartitionId(shard)) == Some(ring_id(to))
 }
 
 /// A member as the ring knows it.
-fn place_of(note: &Note) -> NodeId {
+fn ring_id(note: &Note) -> NodeId {
     NodeId::from_public_key(std::array::from_fn(|at| note.member.to_be_bytes()[at % 16]))
 }

@@ -107,7 +107,7 @@ impl Client {
             let is_beside_keys = |grant: &LockGrant| parts.keys().eq([&view.place_of(&grant.name).span]);
             let reads_grant = grant.is_some_and(|grant| !log_checks_grants || !is_beside_keys(grant));
             let stages = is_large || (reads_grant && fits.is_ok());
-            let places =
+            let partitions =
                 parts.keys().filter(|_| !stages).map(|span| PartitionRef { swarm, span: *span }).collect();
             let result = match fits {
                 _ if stages => {
@@ -135,7 +135,7 @@ impl Client {
                     Some(_) if !reads_grant => log_checks_grants = false,
                     _ => return Err(self.options.unfinished().into()),
                 },
-                result => return Ok((result?, places)),
+                result => return Ok((result?, partitions)),
             }
         }
     }
@@ -224,8 +224,8 @@ impl Client {
             return Err(error.into());
         }
         let home = coordinator.home();
-        let place = PartitionRef { swarm, span: home };
-        let commit = Action::Commit { place, operation: coordinator.commit() };
+        let partition = PartitionRef { swarm, span: home };
+        let commit = Action::Commit { partition, operation: coordinator.commit() };
         let refusal = match Call::new(&self.until(until), commit).run().await {
             Ok(call::CallOutcome::Reply(Reply::Transaction(reply))) => match reply {
                 Transacted::Committed { results } => return Ok(coordinator.results(results)),
@@ -256,17 +256,17 @@ impl Client {
         coordinator: &mut Coordinator,
         numbers: &Numbers,
     ) -> Result<Next, TransactionError> {
-        let send = |(partition, operation)| async move {
-            let place = PartitionRef { swarm, span: partition };
-            (partition, self.write_partition(place, operation).await)
+        let send = |(span, operation)| async move {
+            let partition = PartitionRef { swarm, span };
+            (span, self.write_partition(partition, operation).await)
         };
         let mut replies: FuturesUnordered<_> = coordinator.prepares().into_iter().map(send).collect();
-        while let Some((partition, reply)) = replies.next().await {
+        while let Some((span, reply)) = replies.next().await {
             let refusal = match reply {
-                Ok(Reply::Transaction(reply)) => match coordinator.prepared(partition, reply) {
+                Ok(Reply::Transaction(reply)) => match coordinator.prepared(span, reply) {
                     Next::Wait => continue,
                     next @ (Next::Prepare | Next::Commit) => return Ok(next),
-                    Next::Release(abort) => failure(abort, partition, numbers, coordinator.is_staged()),
+                    Next::Release(abort) => failure(abort, span, numbers, coordinator.is_staged()),
                 },
                 Ok(_) => unexpected().into(),
                 Err(error) => error.into(),
@@ -288,20 +288,20 @@ impl Client {
         join_all(ALL_AT_ONCE, releases).await;
     }
 
-    async fn write_partition(&self, place: PartitionRef, operation: Operation) -> Result<Reply, Error> {
-        Call::new(self, Action::WritePartition { place, operation }).run().await?.reply()
+    async fn write_partition(&self, partition: PartitionRef, operation: Operation) -> Result<Reply, Error> {
+        Call::new(self, Action::WritePartition { partition, operation }).run().await?.reply()
     }
 
     /// A new id, which expires soon after the client's deadline.
     async fn transaction_id(&self, swarm: SwarmId, home: Span) -> Result<TransactionId, Error> {
-        let place = PartitionRef { swarm, span: home };
+        let partition = PartitionRef { swarm, span: home };
         let known = lock(&self.shared.home_clocks).get(&(swarm, home.id())).copied();
         let fresh = known.filter(|(read_at, _)| self.now().since(*read_at) < CLOCK_FRESH);
         let (read_at, clock) = if let Some(fresh) = fresh {
             fresh
         } else {
             let read_at = self.now();
-            let Answer::HomeClock(clock) = self.read_at(place, Query::HomeClock).await? else {
+            let Answer::HomeClock(clock) = self.read_at(partition, Query::HomeClock).await? else {
                 return Err(unexpected());
             };
             lock(&self.shared.home_clocks).insert((swarm, home.id()), (read_at, clock));

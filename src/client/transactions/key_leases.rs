@@ -30,7 +30,7 @@ pub(crate) struct KeyLeases {
     client: Client,
     holder: u32,
     /// The partitions in which it may have a key lease.
-    places: BTreeSet<PartitionRef>,
+    partitions: BTreeSet<PartitionRef>,
     /// The holder's rank; `None` before its first key lease.
     rank: Option<u64>,
     /// The fallback for a leader that knows no key leases: the key at which this holder has a turn, and whether that is
@@ -44,14 +44,14 @@ impl KeyLeases {
         Self {
             client: client.clone().telling_unfinished(),
             holder,
-            places: BTreeSet::new(),
+            partitions: BTreeSet::new(),
             rank: None,
             turn: None,
         }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.places.is_empty() && self.turn.is_none()
+        self.partitions.is_empty() && self.turn.is_none()
     }
 
     /// The `turn` to send with its writes; 0 if it has a turn at only one of several keys. Otherwise clients with turns
@@ -93,27 +93,27 @@ impl KeyLeases {
         }
         let (holder, duration_ms) = (self.holder, u32::try_from(duration.as_millis()).unwrap_or(u32::MAX));
         let client = &self.client;
-        let lease = |place, mut rank, keys| async move {
+        let lease = |partition, mut rank, keys| async move {
             for scope in scopes_of(keys) {
                 let request = LeaseRequest { holder, rank, duration_ms, scope };
-                rank = Some(client.ask_leader(place, Watch::Lease(request)).await?.0);
+                rank = Some(client.ask_leader(partition, Watch::Lease(request)).await?.0);
             }
             Ok::<_, Error>(rank)
         };
         // Transactions on the same keys queue in their first partition, and so don't meet in the others.
-        if let Some((place, keys)) = parts.pop_first() {
-            self.places.insert(place);
-            self.rank = lease(place, self.rank, keys).await?;
+        if let Some((partition, keys)) = parts.pop_first() {
+            self.partitions.insert(partition);
+            self.rank = lease(partition, self.rank, keys).await?;
         }
-        self.places.extend(parts.keys());
-        let others = parts.into_iter().map(|(place, keys)| lease(place, self.rank, keys));
+        self.partitions.extend(parts.keys());
+        let others = parts.into_iter().map(|(partition, keys)| lease(partition, self.rank, keys));
         try_join_all(PARALLEL, others).await.map(drop)
     }
 
     /// Notes that the holder's writes have ended its key leases in these partitions.
-    pub(crate) fn note_ended(&mut self, places: &[PartitionRef]) {
-        for place in places {
-            self.places.remove(place);
+    pub(crate) fn note_ended(&mut self, partitions: &[PartitionRef]) {
+        for partition in partitions {
+            self.partitions.remove(partition);
         }
     }
 
@@ -124,11 +124,13 @@ impl KeyLeases {
 
     fn ending(&mut self) -> Boxed<'static, ()> {
         let (client, holder) = (self.client.with_deadline(END_TIMEOUT), self.holder);
-        let (places, turn) = (take(&mut self.places), self.turn.take());
+        let (partitions, turn) = (take(&mut self.partitions), self.turn.take());
         // Take a new number: a leader would refuse the next request with the old one as a late copy.
         self.holder = holder.checked_add(1).unwrap_or(1);
         boxed(async move {
-            let ends = places.into_iter().map(|place| client.ask_leader(place, Watch::EndLease { holder }));
+            let ends = partitions
+                .into_iter()
+                .map(|partition| client.ask_leader(partition, Watch::EndLease { holder }));
             join_all(PARALLEL, ends).await;
             if let Some((key, _)) = turn {
                 drop(
@@ -179,25 +181,28 @@ impl Client {
     /// [`Error::Unfinished`] if a leader runs a program without leases.
     pub(crate) async fn common_moment(
         &self,
-        places: &[PartitionRef],
+        partitions: &[PartitionRef],
         lease_ms: u32,
     ) -> Result<Option<Vec<PartitionMark>>, Error> {
         let mut leases = KeyLeases::new(self);
-        leases.places.extend(places);
+        leases.partitions.extend(partitions);
         let (client, holder) = (&leases.client, leases.holder);
         let look = |watch: Watch| {
-            try_join_all(PARALLEL, places.iter().map(|place| client.ask_leader(*place, watch.clone())))
+            try_join_all(
+                PARALLEL,
+                partitions.iter().map(|partition| client.ask_leader(*partition, watch.clone())),
+            )
         };
         let first = look(Watch::Lease(LeaseRequest::of_partition(holder, lease_ms))).await?;
         let second = look(Watch::EndLease { holder }).await?;
-        leases.places.clear();
+        leases.partitions.clear();
         let looks = first.into_iter().zip(second);
         Ok(looks.map(|((_, first), (_, second))| first.is_unchanged_at(second).then_some(first)).collect())
     }
 
     /// Begins or ends a key lease. Returns its rank, and the partition's mark.
-    async fn ask_leader(&self, place: PartitionRef, watch: Watch) -> Result<(u64, PartitionMark), Error> {
-        let mut call = Call::new(self, Action::WaitAt { place, watch });
+    async fn ask_leader(&self, partition: PartitionRef, watch: Watch) -> Result<(u64, PartitionMark), Error> {
+        let mut call = Call::new(self, Action::WaitAt { partition, watch });
         match tokio::time::timeout(self.deadline(), call.run()).await.map_err(|_| Error::TimedOut)?? {
             CallOutcome::Answer(Answer::Lease { rank, mark }) => Ok((rank, mark)),
             CallOutcome::Unchanged => Err(Error::TimedOut),

@@ -68,12 +68,12 @@ impl Client {
             }
         }
         let mut pages = Vec::new();
-        for (place, numbers) in numbers {
-            pages.extend(numbers.chunks(PAGE_KEYS).map(|page| (place, page.to_vec())));
+        for (partition, numbers) in numbers {
+            pages.extend(numbers.chunks(PAGE_KEYS).map(|page| (partition, page.to_vec())));
         }
-        let ask = |(place, page): (PartitionRef, Vec<usize>)| async move {
+        let ask = |(partition, page): (PartitionRef, Vec<usize>)| async move {
             let keys = page.iter().map(|number| conditions[*number].0.clone()).collect();
-            match self.read_at(place, Query::Stamps { keys }).await? {
+            match self.read_at(partition, Query::Stamps { keys }).await? {
                 Answer::Stamps { term, stamps } if stamps.len() == page.len() => Ok(page
                     .into_iter()
                     .zip(stamps)

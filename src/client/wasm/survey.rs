@@ -83,13 +83,13 @@ fn weigh(body: &FunctionBody<'_>) -> Result<u64, LoadError> {
         }
     }
     let bytes = body.range().len() as u64;
-    let places = blocks + branches;
+    let flow_points = blocks + branches;
     let weight = FUNCTION
         + BYTE * bytes
-        + BLOCK * places
+        + BLOCK * flow_points
         + all_loops * all_loops / 4
-        + places * places / 40
-        + locals * places
+        + flow_points * flow_points / 40
+        + locals * flow_points
         + TARGET * targets;
     if weight > MAX_FUNCTION_WEIGHT {
         return Err(LoadError::TooComplex("one of its functions"));

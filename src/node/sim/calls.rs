@@ -132,17 +132,21 @@ impl Calls {
 impl Call {
     async fn run(self, client: &Client) -> Result<Done, Error> {
         let view = client.known_view().await?;
-        let place = self.span.map(|span| PartitionRef { swarm: view.swarm, span });
-        Ok(match (self.ask, place) {
+        let partition = self.span.map(|span| PartitionRef { swarm: view.swarm, span });
+        Ok(match (self.ask, partition) {
             (Ask::Write(operation), None) => Done::Reply(client.write(operation).await?),
-            (Ask::Write(operation), Some(place)) => {
-                Done::Reply(client.write_at(place, turn_of(self.number), operation).await?)
+            (Ask::Write(operation), Some(partition)) => {
+                Done::Reply(client.write_at(partition, turn_of(self.number), operation).await?)
             }
             (Ask::Read(query), None) => Done::Answer(client.read(query).await?),
-            (Ask::Read(query), Some(place)) => Done::Answer(client.read_at(place, query).await?),
-            (Ask::Wait(watch, wait), place) => {
-                let place = place.unwrap_or_else(|| view.place_of(watch.key().unwrap_or_default()));
-                client.with_deadline(wait).wait_at(place, watch).await?.map_or(Done::Unchanged, Done::Answer)
+            (Ask::Read(query), Some(partition)) => Done::Answer(client.read_at(partition, query).await?),
+            (Ask::Wait(watch, wait), partition) => {
+                let partition = partition.unwrap_or_else(|| view.place_of(watch.key().unwrap_or_default()));
+                client
+                    .with_deadline(wait)
+                    .wait_at(partition, watch)
+                    .await?
+                    .map_or(Done::Unchanged, Done::Answer)
             }
         })
     }

@@ -74,7 +74,7 @@ impl Contenders {
         lock(&self.0).sections.clone()
     }
 
-    /// The times in which contenders could not renew their places, because they had not heard of them.
+    /// The times in which contenders could not renew their queue positions, because they had not heard of them.
     pub(super) fn away(&self) -> Vec<Away> {
         lock(&self.0).away.clone()
     }

@@ -189,8 +189,8 @@ impl GreedyWriter {
     }
 
     async fn put_as_released(&self, key: Vec<u8>, value: Vec<u8>, sequence: u64) -> bool {
-        let place = self.map.place_of(&key);
-        let (swarm, partition) = (place.swarm, place.span.id());
+        let target = self.map.place_of(&key);
+        let (swarm, partition) = (target.swarm, target.span.id());
         let timeout = Duration::from_secs(1) + allowance(value.len());
         let leader = self.map.leaders[partition.0 as usize].expect("the swarm has settled");
         let origin = Origin { session: SessionId(1), sequence, settled_below: 0 };
@@ -263,8 +263,8 @@ mod tests {
             let versions = run.run_task(boxed(async move {
                 let first = client.put("key", "first").await.unwrap();
                 let map = client.map().await.unwrap();
-                let place = map.place_of(b"key");
-                let (swarm, partition) = (place.swarm, place.span.id());
+                let target = map.place_of(b"key");
+                let (swarm, partition) = (target.swarm, target.span.id());
                 let origin = Origin { session: SessionId(1), sequence: 0, settled_below: 0 };
                 let operation = Operation::Put { key: b"key".to_vec(), value: Vec::new(), ttl_ms: None };
                 let request =

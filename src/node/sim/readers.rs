@@ -55,9 +55,9 @@ type Keys = BTreeMap<PartitionRef, Vec<Key>>;
 /// Applies a change to all keys, as one transaction in pieces. `None`: it may not have happened.
 async fn stage(client: &Client, keys: &Keys, change: &Change, random: u64) -> Option<()> {
     let mut parts = Parts::new();
-    for (place, keys) in keys {
+    for (partition, keys) in keys {
         parts
-            .entry(place.span)
+            .entry(partition.span)
             .or_default()
             .changes
             .extend(keys.iter().map(|key| (key.clone(), change.clone())));
@@ -142,12 +142,20 @@ fn exist(answer: &Answer, mut all: usize) -> bool {
 }
 
 /// Repeats a query; `None`: watches the partition. It must see the keys both present and absent.
-async fn read(client: Client, place: PartitionRef, all: usize, query: Option<Query>, end: CancellationToken) {
+async fn read(
+    client: Client,
+    partition: PartitionRef,
+    all: usize,
+    query: Option<Query>,
+    end: CancellationToken,
+) {
     let (mut seen, mut after, mut has_begun) = (BTreeSet::new(), None, false);
     while !end.is_cancelled() {
         let answer = match &query {
-            Some(query) => client.read_at(place, query.clone()).await.ok(),
-            None => client.wait_at(place, Watch::Prefix { prefix: Vec::new(), after }).await.ok().flatten(),
+            Some(query) => client.read_at(partition, query.clone()).await.ok(),
+            None => {
+                client.wait_at(partition, Watch::Prefix { prefix: Vec::new(), after }).await.ok().flatten()
+            }
         };
         let mut is_whole = true;
         if let Some(Answer::Changes { position, changes }) = &answer {
@@ -170,8 +178,9 @@ async fn staging(rpc: SimulatedRpc, mut rng: StdRng, closing: CancellationToken)
         keys.entry(view.place_of(name.as_bytes())).or_default().push(name.into());
     }
     let nodes = rpc.nodes();
-    for (place, keys) in &keys {
-        let mut add = |client, query| readers.push(read(client, *place, keys.len(), query, closing.clone()));
+    for (partition, keys) in &keys {
+        let mut add =
+            |client, query| readers.push(read(client, *partition, keys.len(), query, closing.clone()));
         add(client.clone(), None);
         for (query, node) in queries(keys).into_iter().zip(nodes.iter().cycle()) {
             add(client.clone(), Some(query.clone()));

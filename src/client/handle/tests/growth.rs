@@ -141,11 +141,11 @@ fn locks_stay_held_and_their_queues_keep_their_order() {
 #[tokio::test(start_paused = true)]
 async fn a_page_without_progress_ends_a_list() {
     let (_net, client) = filled(1, 3).await;
-    let place = client.known_view().await.unwrap().place_of(b"");
+    let partition = client.known_view().await.unwrap().place_of(b"");
     let query = Query::Scan { prefix: Vec::new(), after: Vec::new(), limit: 1 };
     let read =
         |answer| if let Answer::Page { entries, more } = answer { Some((entries, more)) } else { None };
-    assert!(client.read_page(place, b"", &query, read).await.is_ok());
-    assert!(client.read_page(place, b"key00000", &query, read).await.is_err());
-    assert!(client.read_page::<()>(place, b"", &query, |_| Some((Vec::new(), true))).await.is_err());
+    assert!(client.read_page(partition, b"", &query, read).await.is_ok());
+    assert!(client.read_page(partition, b"key00000", &query, read).await.is_err());
+    assert!(client.read_page::<()>(partition, b"", &query, |_| Some((Vec::new(), true))).await.is_err());
 }

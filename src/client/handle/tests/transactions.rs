@@ -175,13 +175,13 @@ async fn partitions_have_a_common_moment_while_clients_write() {
     let client = Net::new().client();
     let view = client.map().await.unwrap();
     let (a, b) = apart();
-    let places = [&a, &b].map(|key| view.place_of(key.as_bytes()));
+    let partitions = [&a, &b].map(|key| view.place_of(key.as_bytes()));
     let writes = async {
         for _ in 0..20 {
             client.increment(a.as_str(), 1).await.unwrap();
         }
     };
-    let ((), marks) = tokio::join!(writes, client.common_moment(&places, 1000));
+    let ((), marks) = tokio::join!(writes, client.common_moment(&partitions, 1000));
     assert_eq!(marks.unwrap().map(|marks| marks.len()), Some(2));
 }
 

@@ -37,16 +37,16 @@ impl CommandInput {
     /// Copies pieces of whole records to a temporary file.
     pub async fn copy(format: Format, mut pieces: mpsc::Receiver<Vec<u8>>) -> io::Result<Self> {
         let file = Arc::new(unnamed_file()?);
-        let (mut records, mut bytes, mut checksum, mut places) = (0, 0, Sha256::new(), Vec::new());
+        let (mut records, mut bytes, mut checksum, mut extents) = (0, 0, Sha256::new(), Vec::new());
         while let Some(piece) = pieces.recv().await {
             let (file, start) = (Arc::clone(&file), bytes);
-            places.push((start, piece.len()));
+            extents.push((start, piece.len()));
             records += format.records(&piece).count() as u64;
             bytes += piece.len() as u64;
             checksum.update(&piece);
             spawn_blocking(move || file.write_all_at(&piece, start)).await??;
         }
-        let blocks = stream::iter(places).then(move |(start, length)| {
+        let blocks = stream::iter(extents).then(move |(start, length)| {
             let (file, mut piece) = (Arc::clone(&file), vec![0; length]);
             async move {
                 let read = spawn_blocking(move || file.read_exact_at(&mut piece, start).map(|()| piece));

@@ -36,7 +36,7 @@ struct Header {
 /// How a record has ended.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Entry {
-    /// Its place in the input, counted from 0.
+    /// Its position in the input, counted from 0.
     pub(super) record: usize,
     pub(super) exit_code: Option<i32>,
     /// The name of the member, and the end of its id.
@@ -51,7 +51,7 @@ pub(super) struct Entry {
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-enum Place {
+enum RecordState {
     #[default]
     Missing,
     /// The record has failed, and the job goes on without it.
@@ -64,7 +64,7 @@ enum Place {
 
 #[derive(Debug, Default)]
 struct Index {
-    places: Vec<Place>,
+    states: Vec<RecordState>,
     /// Where the next entry begins.
     end: u64,
     results: u64,
@@ -76,13 +76,13 @@ struct Index {
 }
 
 impl Index {
-    fn place(&self, record: usize) -> Place {
-        self.places.get(record).copied().unwrap_or_default()
+    fn state(&self, record: usize) -> RecordState {
+        self.states.get(record).copied().unwrap_or_default()
     }
 
-    fn set(&mut self, record: usize, place: Place) {
-        self.places.resize(self.places.len().max(record + 1), Place::Missing);
-        self.places[record] = place;
+    fn set(&mut self, record: usize, state: RecordState) {
+        self.states.resize(self.states.len().max(record + 1), RecordState::Missing);
+        self.states[record] = state;
     }
 
     /// Adds the entry that ends at `end`.
@@ -93,7 +93,7 @@ impl Index {
             return;
         }
         let bytes = u32::try_from(entry.bytes).expect("an output fits into a message");
-        self.set(entry.record, Place::Output { start: end - 1 - u64::from(bytes), bytes });
+        self.set(entry.record, RecordState::Output { start: end - 1 - u64::from(bytes), bytes });
         self.results += 1;
         self.output_bytes += u64::from(bytes);
         self.versions.extend(entry.version.map(|version| (entry.machine, version)));
@@ -162,12 +162,13 @@ impl Journal {
     /// Waits for the output of a record, which is empty if the job goes on without it. `None`: the job has ended
     /// before it.
     pub async fn output(&self, record: usize) -> io::Result<Option<Vec<u8>>> {
-        let is_known = |index: &Index| index.is_closed || !matches!(index.place(record), Place::Missing);
-        let place = self.index.subscribe().wait_for(is_known).await.map(|index| index.place(record));
-        match place.unwrap_or_default() {
-            Place::Missing => Ok(None),
-            Place::Skipped | Place::Output { bytes: 0, .. } => Ok(Some(Vec::new())),
-            Place::Output { start, bytes } => {
+        let is_known =
+            |index: &Index| index.is_closed || !matches!(index.state(record), RecordState::Missing);
+        let state = self.index.subscribe().wait_for(is_known).await.map(|index| index.state(record));
+        match state.unwrap_or_default() {
+            RecordState::Missing => Ok(None),
+            RecordState::Skipped | RecordState::Output { bytes: 0, .. } => Ok(Some(Vec::new())),
+            RecordState::Output { start, bytes } => {
                 let (file, mut output) = (Arc::clone(&self.file), vec![0; bytes as usize]);
                 spawn_blocking(move || file.read_exact_at(&mut output, start).map(|()| Some(output))).await?
             }
@@ -181,7 +182,7 @@ impl Journal {
     }
 
     pub(super) fn has_result(&self, record: usize) -> bool {
-        matches!(self.index.borrow().place(record), Place::Output { .. })
+        matches!(self.index.borrow().state(record), RecordState::Output { .. })
     }
 
     /// Whether the results are of another command than members have now. Machines may differ from each other, so a new
@@ -211,7 +212,7 @@ impl Journal {
 
     /// Lets the reader pass a failed record.
     pub(super) fn skip(&self, record: usize) {
-        self.index.send_modify(|index| index.set(record, Place::Skipped));
+        self.index.send_modify(|index| index.set(record, RecordState::Skipped));
     }
 
     /// Tells the reader that no more entries come.

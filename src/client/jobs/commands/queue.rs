@@ -34,7 +34,7 @@ pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 /// A record, and what has happened to it.
 #[derive(Debug, Default)]
 pub(super) struct Task {
-    /// Its place in the input.
+    /// Its position in the input.
     pub(super) number: usize,
     pub(super) record: Bytes,
     /// How its last attempt has ended, with the output.

@@ -473,7 +473,7 @@ impl Attempt {
     }
 
     /// The number of the task.
-    pub(in crate::jobs) fn place(self) -> u32 {
+    pub(in crate::jobs) fn task_number(self) -> u32 {
         let (Next::Run(task) | Next::Range(task)) = self.task;
         u32::try_from(task).unwrap_or(u32::MAX)
     }

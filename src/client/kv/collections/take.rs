@@ -63,9 +63,10 @@ impl Take {
                 return Err(self.list.refused("a transaction cannot wait for an element"));
             }
             let began = client.now();
-            let place = client.place_since(Clock::unix_ms().saturating_mul(1000));
-            let _waiting = ListWait { list: &self.list, place };
-            let element = Watch::Elements { key: key.clone(), want: Some(Want::Element(Kind::List)), place };
+            let position = client.place_since(Clock::unix_ms().saturating_mul(1000));
+            let _waiting = ListWait { list: &self.list, position };
+            let element =
+                Watch::Elements { key: key.clone(), want: Some(Want::Element(Kind::List)), place: position };
             while let Some(left) = self.wait.checked_sub(client.now().since(began))
                 && let Ok(woken) = timeout(left, client.wait_until(&element)).await
             {
@@ -97,16 +98,19 @@ impl IntoFuture for Take {
     }
 }
 
-/// A place among the clients that wait for a list. Dropping it gives the place up, so that no element waits for it.
+/// A position among the clients that wait for a list. Dropping it gives the position up, so that no element waits for
+/// it.
 struct ListWait<'a> {
     list: &'a KeyHandle,
-    place: (u64, u32),
+    position: (u64, u32),
 }
 
 impl Drop for ListWait<'_> {
     fn drop(&mut self) {
-        let (key, place) = (self.list.key.clone(), self.place);
-        self.list.client.clean_up(async move |client| drop(client.wait_for_elements(key, None, place).await));
+        let (key, position) = (self.list.key.clone(), self.position);
+        self.list
+            .client
+            .clean_up(async move |client| drop(client.wait_for_elements(key, None, position).await));
     }
 }
 

@@ -131,15 +131,17 @@ impl Lister {
     /// The next page of one of so many partitions, as large as the budget and the window allow.
     pub(crate) async fn next_page(
         &self,
-        place: PartitionRef,
+        partition: PartitionRef,
         rest: &Rest,
         partitions: usize,
     ) -> Result<Page, Error> {
         if !rest.is_asked() {
-            return self.page(place, rest, PageSize::new(usize::MAX, FIRST_PAGES_BYTES / partitions)).await;
+            return self
+                .page(partition, rest, PageSize::new(usize::MAX, FIRST_PAGES_BYTES / partitions))
+                .await;
         }
         let mut room = self.reserve(rest.needed(), partitions).await.counted_in(&self.tally);
-        let page = self.page(place, rest, PageSize::new(usize::MAX, room.bytes())).await?;
+        let page = self.page(partition, rest, PageSize::new(usize::MAX, room.bytes())).await?;
         room.shrink(page.entries.iter().map(bytes_of).sum());
         Ok(Page { room: Some(room), ..page })
     }
@@ -163,14 +165,19 @@ impl Lister {
     }
 
     /// The next page of a partition. Fails with [`Error::Split`] if that is split.
-    pub(crate) async fn page(&self, place: PartitionRef, rest: &Rest, size: PageSize) -> Result<Page, Error> {
+    pub(crate) async fn page(
+        &self,
+        partition: PartitionRef,
+        rest: &Rest,
+        size: PageSize,
+    ) -> Result<Page, Error> {
         if planted(Mutation::ListingIgnoresTime) {
-            return self.request_page(&self.client, place, rest, size).await;
+            return self.request_page(&self.client, partition, rest, size).await;
         }
         let (start, mut client) =
             (lock(&self.progress).window.begin(self.client.now()), self.client.for_bulk());
         loop {
-            let result = self.request_page(&client, place, rest, size).await;
+            let result = self.request_page(&client, partition, rest, size).await;
             let (mut progress, now) = (lock(&self.progress), client.now());
             let left = (progress.last_page_at + self.client.deadline()).since(now);
             match result {
@@ -191,21 +198,21 @@ impl Lister {
     async fn request_page(
         &self,
         client: &Client,
-        place: PartitionRef,
+        partition: PartitionRef,
         rest: &Rest,
         size: PageSize,
     ) -> Result<Page, Error> {
         if self.meets_released.load(Ordering::Relaxed) {
-            return self.page_of_released(client, place, rest, size).await;
+            return self.page_of_released(client, partition, rest, size).await;
         }
         let (prefix, after, with_values) = (self.prefix.clone(), rest.after.clone(), self.with_values);
         let (entries, next) =
-            match client.read_at(place, Query::List { prefix, after, size, with_values }).await {
+            match client.read_at(partition, Query::List { prefix, after, size, with_values }).await {
                 Ok(Answer::Listed { entries, next }) => (entries, next),
                 Ok(_) => return Err(unexpected()),
                 Err(Error::Unfinished) => {
                     self.meets_released.store(true, Ordering::Relaxed);
-                    return self.page_of_released(client, place, rest, size).await;
+                    return self.page_of_released(client, partition, rest, size).await;
                 }
                 Err(error) => return Err(error),
             };
@@ -231,13 +238,13 @@ impl Lister {
     async fn page_of_released(
         &self,
         client: &Client,
-        place: PartitionRef,
+        partition: PartitionRef,
         rest: &Rest,
         size: PageSize,
     ) -> Result<Page, Error> {
         let each = if rest.next_bytes == 0 { GUESSED_BYTES } else { rest.next_bytes };
         let limit = PageSize::new(size.bytes as usize / each, 0).entries.min(size.entries).max(1);
-        let (entries, more) = client.page_of(place, &self.prefix, &rest.after, limit).await?;
+        let (entries, more) = client.page_of(partition, &self.prefix, &rest.after, limit).await?;
         let rest = entries.last().filter(|_| more).map(|(last, _)| Rest {
             after: last.clone(),
             next: [last, &[0][..]].concat(),
@@ -253,7 +260,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn page_of(
         &self,
-        place: PartitionRef,
+        partition: PartitionRef,
         prefix: &[u8],
         after: &[u8],
         limit: u32,
@@ -263,7 +270,7 @@ impl Client {
         let (client, mut after) = (self.of_all_kinds(), after.to_vec());
         loop {
             let query = Query::Scan { prefix: prefix.to_vec(), after: after.clone(), limit };
-            let (mut entries, more) = client.read_page(place, &after, &query, read).await?;
+            let (mut entries, more) = client.read_page(partition, &after, &query, read).await?;
             after = entries.last().map(|(key, _)| key.clone()).unwrap_or_default();
             entries.retain(|(_, entry)| self.can_show(entry));
             if !entries.is_empty() || !more {

@@ -48,7 +48,7 @@ pub(crate) fn sorted(client: Client, prefix: Vec<u8>, options: ListOptions) -> E
 /// What is known of one partition.
 // Invariant: it holds an entry, or has a rest.
 struct Part {
-    place: PartitionRef,
+    partition: PartitionRef,
     held: VecDeque<(Vec<u8>, Entry)>,
     rest: Option<Rest>,
 }
@@ -113,7 +113,7 @@ impl Merge {
     async fn begin(client: Client, prefix: Vec<u8>, options: ListOptions) -> Result<Self, Error> {
         let ListOptions { after, limit, names_only, budget } = options;
         Query::Scan { prefix: prefix.clone(), after: after.clone(), limit: 1 }.check()?;
-        let part = |place| Part { place, held: VecDeque::new(), rest: Some(Rest::default()) };
+        let part = |partition| Part { partition, held: VecDeque::new(), rest: Some(Rest::default()) };
         Ok(Self {
             parts: client.known_view().await?.places().map(part).collect(),
             lister: Lister::new(&client, prefix, !names_only, budget),
@@ -190,7 +190,7 @@ impl Merge {
         let (key_share, byte_share) = (keys / open, bytes / 4 * 3 / open);
         let mut free_keys = keys.saturating_sub(parts.iter().map(|part| part.held.len()).sum());
         let mut free_bytes = bytes.saturating_sub(parts.iter().map(Part::held_bytes).sum());
-        let awaited = Some(parts[0].place).filter(|_| parts[0].rest.as_ref().is_some_and(Rest::is_asked));
+        let awaited = Some(parts[0].partition).filter(|_| parts[0].rest.as_ref().is_some_and(Rest::is_asked));
         let is_in_a_row = awaited.is_some() && std::mem::replace(&mut self.awaited, awaited) == awaited;
         let size = |(rank, part): (usize, &Part)| {
             let (rest, held_bytes) = (part.rest.as_ref()?, part.held_bytes());
@@ -225,7 +225,7 @@ async fn refill(
     if rest.after[..] < *last {
         rest.after = last.to_vec();
     }
-    match lister.page(part.place, rest, size).await {
+    match lister.page(part.partition, rest, size).await {
         Ok(page) => {
             part.held.extend(page.entries);
             part.rest = page.rest;
@@ -233,12 +233,14 @@ async fn refill(
         }
         Err(Error::Split) => {
             part.forget();
-            let halves = part.place.halves()?.into_iter().take(if planted(Mutation::UpperHalfSkipped) {
+            let halves = part.partition.halves()?.into_iter().take(if planted(Mutation::UpperHalfSkipped) {
                 1
             } else {
                 2
             });
-            Ok(halves.map(|place| Part { place, held: VecDeque::new(), rest: part.rest.clone() }).collect())
+            Ok(halves
+                .map(|partition| Part { partition, held: VecDeque::new(), rest: part.rest.clone() })
+                .collect())
         }
         Err(error) => Err(error),
     }

@@ -84,7 +84,7 @@ pub(super) enum Lane<'a> {
 
 impl<'a> Call<'a> {
     /// Whether the request may be sent at once. If not, the call is queued from now on.
-    pub(super) fn goes_direct(&mut self, place: PartitionRef) -> bool {
+    pub(super) fn goes_direct(&mut self, partition: PartitionRef) -> bool {
         let Some(operation) = self.action.operation() else { return true };
         if let Lane::Undecided = self.lane {
             // Renewals share their messages, and never wait for room.
@@ -92,7 +92,7 @@ impl<'a> Call<'a> {
             let share = self.client.lanes.try_direct(cost).filter(|_| !self.options.is_bulk);
             self.lane = share.map_or(Lane::Queued, Lane::Direct);
         }
-        if matches!(self.lane, Lane::Direct(_)) && self.try_number(place) {
+        if matches!(self.lane, Lane::Direct(_)) && self.try_number(partition) {
             return true;
         }
         self.lane = Lane::Queued;
@@ -118,12 +118,12 @@ impl<'a> Call<'a> {
     pub(super) async fn await_admission(
         &mut self,
         node: NodeId,
-        place: PartitionRef,
+        partition: PartitionRef,
     ) -> Result<SendPermit<'a>, NextStep> {
-        let (router, partition) = (&self.client.router, place.span.id());
-        let leader = router.leader(partition);
+        let (router, id) = (&self.client.router, partition.span.id());
+        let leader = router.leader(id);
         let operation = self.action.operation().expect("only writes are queued");
-        let mut demand = Demand::new(self.options.caller.into(), partition, operation);
+        let mut demand = Demand::new(self.options.caller.into(), id, operation);
         // Later writes to its partition may be waiting for the number of a retry.
         demand.keeps_promise |= self.options.holds_keys || self.in_flight.is_some();
         let (latest, transfer) = (self.began + MAX_DEADLINE, allowance(demand.cost()));
@@ -131,7 +131,7 @@ impl<'a> Call<'a> {
         let limit = until.since(self.client.now());
         let permit = self.client.lanes.windows.enter(node, demand, limit).await.map_err(NextStep::Fail)?;
 
-        let has_moved = router.leader(partition).is_some_and(|now| now != node && Some(now) != leader);
+        let has_moved = router.leader(id).is_some_and(|now| now != node && Some(now) != leader);
         if has_moved && !planted(Mutation::QueuedWriteKeepsLeader) {
             return Err(NextStep::Move);
         }
@@ -150,19 +150,19 @@ impl<'a> Call<'a> {
             self.deadline = latest.min(self.client.now() + self.options.deadline + transfer);
         }
         // A write takes its number only now, because a partition remembers few.
-        if !self.try_number(place) {
-            let number = self.client.lanes.spare_session.begin(place, self.remaining()).await;
+        if !self.try_number(partition) {
+            let number = self.client.lanes.spare_session.begin(partition, self.remaining()).await;
             self.in_flight = Some(number.ok_or(NextStep::Fail(Error::Overloaded))?);
         }
         Ok(permit)
     }
 
     /// Gives a write its sequence number, unless it has one or needs none. `false`: the session has none free.
-    fn try_number(&mut self, place: PartitionRef) -> bool {
+    fn try_number(&mut self, partition: PartitionRef) -> bool {
         if !matches!(self.action, Action::Write(_)) || self.in_flight.is_some() {
             return true;
         }
-        self.in_flight = self.client.session.try_begin(place);
+        self.in_flight = self.client.session.try_begin(partition);
         self.in_flight.is_some()
     }
 }

@@ -66,30 +66,30 @@ pub(crate) enum Action {
     },
     /// A query to a given partition.
     Scan {
-        place: PartitionRef,
+        partition: PartitionRef,
         query: Query,
     },
     /// A change of a whole partition, which can safely be repeated. So the caller is told why it failed, not whether it
     /// may have been applied.
     WritePartition {
-        place: PartitionRef,
+        partition: PartitionRef,
         operation: Operation,
     },
     /// The commit of a transaction over several partitions, by its home. It can safely be repeated, but the caller must
     /// know whether it may have arrived.
     Commit {
-        place: PartitionRef,
+        partition: PartitionRef,
         operation: Operation,
     },
     Export {
-        place: PartitionRef,
+        partition: PartitionRef,
         /// With all databases, which only nodes of level 2 know.
         is_whole: bool,
     },
     Wait(Watch),
     /// Waits for a change in a given partition.
     WaitAt {
-        place: PartitionRef,
+        partition: PartitionRef,
         watch: Watch,
     },
     /// A request about a node, see [`ask`].
@@ -285,8 +285,8 @@ impl<'a> Call<'a> {
     }
 
     /// For a write that is about more than one name of this partition: fails with [`Error::Split`] if that is split.
-    pub(crate) fn within(self, place: PartitionRef) -> Self {
-        Self { whole: Some(place), ..self }
+    pub(crate) fn within(self, partition: PartitionRef) -> Self {
+        Self { whole: Some(partition), ..self }
     }
 
     /// Takes the write out of a call [in a task](Self::in_task) that has no reply. `None`: it was not applied.
@@ -419,8 +419,8 @@ impl<'a> Call<'a> {
         };
         self.refresh_view = false;
         let Some(view) = known else { return NextStep::Pause };
-        let place = match self.place_in(&view) {
-            Ok(place) => place,
+        let partition = match self.partition_in(&view) {
+            Ok(partition) => partition,
             Err(error) => return NextStep::Fail(error),
         };
         if self.options.granted_by.is_some_and(|swarm| swarm.depth_in(view.swarm).is_none()) {
@@ -431,7 +431,7 @@ impl<'a> Call<'a> {
             self.asked = Asked::default();
             self.reset_no_quorum();
         }
-        let node = match router.target(&view, place.span.id(), &self.asked) {
+        let node = match router.target(&view, partition.span.id(), &self.asked) {
             NextNode::Node(node) => node,
             NextNode::AllTried => return NextStep::Pause,
             NextNode::NoLink => {
@@ -439,17 +439,17 @@ impl<'a> Call<'a> {
                 return NextStep::Pause;
             }
         };
-        if self.in_flight.as_ref().is_some_and(|number| number.place() != place) {
+        if self.in_flight.as_ref().is_some_and(|number| number.partition() != partition) {
             if self.maybe_applied {
                 // The swarm that would recognise the retry is gone.
                 return NextStep::Fail(Error::Unknown);
             }
             self.in_flight = None;
         }
-        let permit = if self.goes_direct(place) {
+        let permit = if self.goes_direct(partition) {
             None
         } else if self.is_in_task {
-            match Box::pin(self.await_admission(node, place)).await {
+            match Box::pin(self.await_admission(node, partition)).await {
                 Ok(permit) => Some(permit),
                 Err(next) => return next,
             }
@@ -460,7 +460,7 @@ impl<'a> Call<'a> {
         if remaining.is_zero() {
             return NextStep::Pause;
         }
-        let answer = match self.send(node, place, remaining) {
+        let answer = match self.send(node, partition, remaining) {
             Ok(answer) => answer,
             Err(error) => return NextStep::Fail(error),
         };
@@ -473,7 +473,7 @@ impl<'a> Call<'a> {
         if !matches!(self.action, Action::Wait(_) | Action::WaitAt { .. }) {
             router.note_answer(remaining.saturating_sub(self.remaining()));
         }
-        let next = self.judge(node, place, answer);
+        let next = self.judge(node, partition, answer);
         if matches!(next, NextStep::Hop) {
             self.asked.tried.insert(node);
         }
@@ -481,30 +481,30 @@ impl<'a> Call<'a> {
     }
 
     /// The partition to ask.
-    fn place_in(&self, view: &Map) -> Result<PartitionRef, Error> {
+    fn partition_in(&self, view: &Map) -> Result<PartitionRef, Error> {
         Ok(match &self.action {
             Action::AskNode { .. } => unreachable!("a node is no partition"),
             Action::Write(operation) => {
                 let Some(key) = operation.key() else {
                     return Err(Error::Refused("not a client's operation".to_owned()));
                 };
-                let before = self.in_flight.as_ref().map(InFlight::place).or(self.whole);
-                before.filter(|place| place.swarm == view.swarm).unwrap_or_else(|| view.place_of(key))
+                let before = self.in_flight.as_ref().map(InFlight::partition).or(self.whole);
+                before.filter(|partition| partition.swarm == view.swarm).unwrap_or_else(|| view.place_of(key))
             }
             Action::Ask { query } => view.place_of(query.key().unwrap_or_default()),
             Action::Wait(watch) => view.place_of(watch.key().unwrap_or_default()),
-            Action::Scan { place, .. }
-            | Action::WritePartition { place, .. }
-            | Action::Commit { place, .. }
-            | Action::Export { place, .. }
-            | Action::WaitAt { place, .. } => {
-                if place.swarm != view.swarm {
+            Action::Scan { partition, .. }
+            | Action::WritePartition { partition, .. }
+            | Action::Commit { partition, .. }
+            | Action::Export { partition, .. }
+            | Action::WaitAt { partition, .. } => {
+                if partition.swarm != view.swarm {
                     return Err(Error::Dissolved);
                 }
-                if !self.action.is_write() && view.is_split(place.span) {
+                if !self.action.is_write() && view.is_split(partition.span) {
                     return Err(Error::Split);
                 }
-                *place
+                *partition
             }
         })
     }
@@ -554,10 +554,10 @@ impl<'a> Call<'a> {
     fn send(
         &mut self,
         node: NodeId,
-        place: PartitionRef,
+        partition: PartitionRef,
         remaining: Duration,
     ) -> Result<impl Future<Output = Result<Response, RpcError>> + use<'a>, Error> {
-        let (request, timeout) = self.request(place, remaining);
+        let (request, timeout) = self.request(partition, remaining);
         self.options.check_rights(&request)?;
         let is_page = self.options.is_bulk && !self.action.is_write();
         let limit = if is_page { MAX_DEADLINE } else { remaining.max(timeout) };
@@ -568,8 +568,8 @@ impl<'a> Call<'a> {
         })
     }
 
-    fn request(&self, place: PartitionRef, remaining: Duration) -> (Request, Duration) {
-        let (swarm, partition) = place.named();
+    fn request(&self, target: PartitionRef, remaining: Duration) -> (Request, Duration) {
+        let (swarm, partition) = target.named();
         let timeout = remaining.min(self.attempt_timeout);
         let forwarded = false;
         let consistency = self.options.consistency;
@@ -614,8 +614,13 @@ impl<'a> Call<'a> {
         }
     }
 
-    fn judge(&mut self, node: NodeId, place: PartitionRef, answer: Result<Response, RpcError>) -> NextStep {
-        let partition = place.span.id();
+    fn judge(
+        &mut self,
+        node: NodeId,
+        partition: PartitionRef,
+        answer: Result<Response, RpcError>,
+    ) -> NextStep {
+        let id = partition.span.id();
         let write = self.action.is_write();
         let export = matches!(self.action, Action::Export { .. });
         match answer {
@@ -639,20 +644,20 @@ impl<'a> Call<'a> {
                 NextStep::Pause
             }
             Ok(Response::Unknown) if write => {
-                self.lost(node, partition);
+                self.lost(node, id);
                 NextStep::Pause
             }
-            Ok(Response::Refused(refusal)) => self.judge_refusal(node, place, refusal),
+            Ok(Response::Refused(refusal)) => self.judge_refusal(node, partition, refusal),
             Ok(_) => NextStep::Fail(unexpected()),
             Err(RpcError::NotSent(_)) => {
                 self.last = Error::Unreachable;
-                self.silence(node, partition);
+                self.silence(node, id);
                 NextStep::Hop
             }
             Err(RpcError::Lost(_)) => {
                 self.asked.silent.insert(node);
                 self.attempt_timeout = (self.attempt_timeout * 2).min(MAX_DEADLINE);
-                self.lost(node, partition);
+                self.lost(node, id);
                 NextStep::Hop
             }
         }
@@ -684,11 +689,11 @@ impl<'a> Call<'a> {
         }
     }
 
-    fn judge_refusal(&mut self, node: NodeId, place: PartitionRef, refusal: Refusal) -> NextStep {
-        let (router, swarm, partition) = (&self.client.router, place.swarm, place.span.id());
+    fn judge_refusal(&mut self, node: NodeId, partition: PartitionRef, refusal: Refusal) -> NextStep {
+        let (router, swarm, id) = (&self.client.router, partition.swarm, partition.span.id());
         match refusal {
             Refusal::Split => {
-                router.note_split(place);
+                router.note_split(partition);
                 (self.in_flight, self.maybe_applied, self.asked) = (None, false, Asked::default());
                 self.last = Error::NotServing;
                 self.reset_no_quorum();
@@ -702,7 +707,7 @@ impl<'a> Call<'a> {
             }
             Refusal::NotLeader { leader: Some(leader) } if leader != node => {
                 self.last = Error::NoQuorum;
-                router.set_leader(partition, leader);
+                router.set_leader(id, leader);
                 if router.rpc.is_linked(leader) {
                     self.no_leader_since = None;
                 } else {
@@ -713,14 +718,14 @@ impl<'a> Call<'a> {
             Refusal::NotLeader { .. } => {
                 self.last = Error::NoQuorum;
                 self.no_leader_since.get_or_insert(self.client.now());
-                router.forget_leader(partition, node);
+                router.forget_leader(id, node);
                 self.refresh_view = true;
                 NextStep::Pause
             }
             Refusal::NoQuorum => {
                 self.last = Error::NoQuorum;
                 self.no_quorum_since.get_or_insert(self.client.now());
-                router.forget_leader(partition, node);
+                router.forget_leader(id, node);
                 self.refresh_view = true;
                 NextStep::Hop
             }
@@ -749,7 +754,7 @@ impl<'a> Call<'a> {
             Refusal::MemoryFull => NextStep::Fail(Error::MemoryFull),
             Refusal::NotServing => {
                 self.last = Error::NotServing;
-                self.silence(node, partition);
+                self.silence(node, id);
                 NextStep::Hop
             }
             Refusal::OtherSwarm => {
@@ -812,20 +817,20 @@ impl Client {
     /// Writes to the given partition, as the lease holder with the number `turn`.
     pub async fn write_at(
         &self,
-        place: PartitionRef,
+        partition: PartitionRef,
         turn: u32,
         operation: Operation,
     ) -> Result<Reply, Error> {
         let client = self.with(|options| options.turn = turn);
         if !operation.is_idempotent() {
-            return client.write_within(place, operation).await;
+            return client.write_within(partition, operation).await;
         }
-        Call::new(&client, Action::Commit { place, operation }).run().await?.reply()
+        Call::new(&client, Action::Commit { partition, operation }).run().await?.reply()
     }
 
     /// Waits for a change in the given partition. `None`: there was none until the deadline.
-    pub async fn wait_at(&self, place: PartitionRef, watch: Watch) -> Result<Option<Answer>, Error> {
-        Ok(Call::new(self, Action::WaitAt { place, watch }).run().await?.answer().ok())
+    pub async fn wait_at(&self, partition: PartitionRef, watch: Watch) -> Result<Option<Answer>, Error> {
+        Ok(Call::new(self, Action::WaitAt { partition, watch }).run().await?.answer().ok())
     }
 }
 

@@ -139,7 +139,7 @@ impl Blocks {
             match (wanted, response) {
                 (Some((fetcher, block)), Response::Blocks(BlockResponse::Refused(BlockRefusal::NoBlock))) => {
                     match fetcher.try_reserve() {
-                        Ok(place) => place.send(Wanted { block, respond: Box::new(respond) }),
+                        Ok(permit) => permit.send(Wanted { block, respond: Box::new(respond) }),
                         Err(_) => respond(Response::Refused(Refusal::Overloaded)),
                     }
                 }

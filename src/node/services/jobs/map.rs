@@ -218,8 +218,8 @@ async fn map_keys(
     prefix: Vec<u8>,
 ) -> Result<(RunFile, Mapped, u32), WorkError> {
     let not_read = |error: Error| WorkError::NotRead { partition, reason: error.to_string() };
-    let place = service.client.known_view().await.map_err(not_read)?.numbered(depth, partition);
-    let place = place.ok_or(WorkError::Limit)?;
+    let source = service.client.known_view().await.map_err(not_read)?.numbered(depth, partition);
+    let source = source.ok_or(WorkError::Limit)?;
     let (sender, mut pages) = mpsc::channel(WAITING_PAGES);
     let runs = Arc::clone(&service.runs);
     let map = move || {
@@ -237,7 +237,7 @@ async fn map_keys(
     let reading = async {
         let mut after = Vec::new();
         loop {
-            let page = service.client.page_of(place, &prefix, &after, MAX_SCAN_ENTRIES).await;
+            let page = service.client.page_of(source, &prefix, &after, MAX_SCAN_ENTRIES).await;
             let (entries, more) = page.map_err(not_read)?;
             after = entries.last().map(|(key, _)| key.clone()).unwrap_or_default();
             // The receiver is gone if the program has failed.

@@ -150,7 +150,7 @@ pub(crate) struct Fairness {
 pub(crate) fn fairness(sections: &[Section], away: &[Away]) -> Fairness {
     let mut fairness = Fairness::default();
     // Each position of each request, and when it was first and last seen there.
-    let mut places: BTreeMap<LockRequest, BTreeMap<Version, (Duration, Duration)>> = BTreeMap::new();
+    let mut positions: BTreeMap<LockRequest, BTreeMap<Version, (Duration, Duration)>> = BTreeMap::new();
     let mut by_arrival: BTreeMap<Version, &Section> = BTreeMap::new();
     for section in sections {
         let Some(queue) = &section.queue else { continue };
@@ -163,7 +163,7 @@ pub(crate) fn fairness(sections: &[Section], away: &[Away]) -> Fairness {
             }
         }
         for (arrival, request) in queue.waiters.iter().chain([&(queue.holder, section.request)]) {
-            let seen = places.entry(*request).or_default().entry(*arrival).or_insert((queue.at, queue.at));
+            let seen = positions.entry(*request).or_default().entry(*arrival).or_insert((queue.at, queue.at));
             *seen = (seen.0.min(queue.at), seen.1.max(queue.at));
         }
         if let Some(other) = by_arrival.insert(queue.holder, section) {
@@ -176,9 +176,9 @@ pub(crate) fn fairness(sections: &[Section], away: &[Away]) -> Fairness {
             fairness.found.push(format!("a later request was served first: {:?} and {:?}", pair[0], pair[1]));
         }
     }
-    for (request, places) in places {
-        let places: Vec<_> = places.into_iter().collect();
-        for pair in places.windows(2) {
+    for (request, positions) in positions {
+        let positions: Vec<_> = positions.into_iter().collect();
+        for pair in positions.windows(2) {
             let ((first, (_, last_seen)), (second, (seen_again, _))) = (pair[0], pair[1]);
             let was_away = away.iter().any(|away| {
                 away.process == request.process && away.from <= seen_again && away.to >= last_seen
