@@ -33,12 +33,12 @@ impl NodeRpc {
     async fn call_here(
         &self,
         request: Box<Request>,
-        patience: Duration,
+        soft_timeout: Duration,
         limit: Duration,
     ) -> Result<Response, RpcError> {
         let bytes = encoded_bytes(&request);
         // This node may have to send it on.
-        let timeout = patience.saturating_add(allowance(bytes)).min(limit);
+        let timeout = soft_timeout.saturating_add(allowance(bytes)).min(limit);
         let request = match self.services.ask(request) {
             Asked::Core(request) => request,
             Asked::Service(answer) => {
@@ -50,7 +50,7 @@ impl NodeRpc {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(MAX_QUEUED_LOCAL_BYTES);
         let mut held = Arc::clone(&self.bytes).try_acquire_many_owned(bytes).ok();
         if held.is_none() {
-            // Requests beyond the budget wait for their turn.
+            // Requests beyond the budget wait for a permit.
             let share = Arc::clone(&self.bytes).acquire_many_owned(bytes);
             held = Box::pin(tokio::time::timeout(timeout, share)).await.ok().and_then(Result::ok);
         }
@@ -79,13 +79,13 @@ impl Rpc for NodeRpc {
         &self,
         to: NodeId,
         request: Request,
-        patience: Duration,
+        soft_timeout: Duration,
         limit: Duration,
     ) -> impl Future<Output = Result<Response, RpcError>> {
         if to == self.me {
-            Either::Left(self.call_here(Box::new(request), patience, limit))
+            Either::Left(self.call_here(Box::new(request), soft_timeout, limit))
         } else {
-            Either::Right(self.net.call_patiently(to, request, patience, limit))
+            Either::Right(self.net.call_patiently(to, request, soft_timeout, limit))
         }
     }
 

@@ -49,11 +49,11 @@ async fn proxy(listener: TcpListener, port: u16, round_trips: &Cell<u32>) {
     round_trips.set(1);
     let (mut asked, mut answered) = (Vec::new(), Vec::new());
     loop {
-        let mut quiet_turns = 0;
-        while quiet_turns < 50 {
+        let mut quiet_rounds = 0;
+        while quiet_rounds < 50 {
             tokio::time::sleep(Duration::from_millis(1)).await;
             let is_heard = [receive(&client, &mut asked), receive(&node, &mut answered)].contains(&true);
-            quiet_turns = if is_heard { 0 } else { quiet_turns + 1 };
+            quiet_rounds = if is_heard { 0 } else { quiet_rounds + 1 };
             node.write_all(&std::mem::take(&mut asked)).await.unwrap();
         }
         round_trips.set(round_trips.get() + u32::from(!answered.is_empty()));

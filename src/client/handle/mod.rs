@@ -82,9 +82,9 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 /// # Overload
 ///
 /// Start as many writes at once as you like. The client sends them as fast as the swarm answers, and renewals and releases
-/// first. A write whose turn doesn't come within its deadline fails with [`Error::Overloaded`], and is not applied. Each
-/// `client()` of a node or a connection has its own turns, which its clones share. A write that you stop polling holds up
-/// no other.
+/// first. A write that can't be sent within its deadline fails with [`Error::Overloaded`], and is not applied. Each
+/// `client()` of a node or a connection has its own queue, which its clones share. A write that you stop polling holds
+/// up no other.
 ///
 /// # Blocking
 ///
@@ -174,10 +174,10 @@ pub(crate) struct CallOptions {
     pub(crate) timeout: Duration,
     pub(crate) consistency: Consistency,
     /// The client's number as the holder of key leases; 0: it doesn't recompute a refused write.
-    pub(crate) turn: u32,
+    pub(crate) lease_holder: u32,
     /// The holder has key leases, so others wait for its write.
     pub(crate) holds_keys: bool,
-    /// Identifies one `client()` with its clones, or one connection of a port. Each has its own turns in a send window.
+    /// Identifies one `client()` with its clones, or one connection of a port. Each has its own queue in a send window.
     pub(crate) caller: u64,
     /// The requests are part of a long transfer, which should slow down rather than fail: see [`Client::for_bulk`].
     pub(crate) is_bulk: bool,
@@ -199,7 +199,7 @@ impl CallOptions {
         granted_by: None,
         timeout: DEFAULT_TIMEOUT,
         consistency: Consistency::Linearizable,
-        turn: 0,
+        lease_holder: 0,
         holds_keys: false,
         caller: 0,
         is_bulk: false,
@@ -284,7 +284,7 @@ impl<R: Rpc> Client<R> {
     }
 
     /// A clone that waits for a quorum until its deadline.
-    pub(crate) fn patient(&self) -> Self {
+    pub(crate) fn with_full_quorum_wait(&self) -> Self {
         self.with_quorum_wait(self.deadline())
     }
 

@@ -36,7 +36,7 @@ pub(crate) const PARTITIONS: u32 = 8;
 /// Bytes in each piece of an export.
 const PIECE_BYTES: usize = 1000;
 /// A participant asks for a decision after this many log entries.
-const PATIENCE: u64 = 100;
+const DECISION_TIMEOUT_ENTRIES: u64 = 100;
 pub const MS: Duration = Duration::from_millis(1);
 
 pub fn node(number: u8) -> NodeId {
@@ -446,7 +446,8 @@ impl World {
                 self.run(home, None, operation);
             }
             let asked = self.partitions[home.0 as usize].undecided();
-            let asked: Vec<_> = asked.filter(|(lock, _)| lock.0 + PATIENCE < self.index).collect();
+            let asked: Vec<_> =
+                asked.filter(|(lock, _)| lock.0 + DECISION_TIMEOUT_ENTRIES < self.index).collect();
             for (lock, id) in asked {
                 let inquiry = self.run(id.home, None, Operation::Inquire { id, from: home });
                 let Reply::Transaction(Transacted::Decided(verdict)) = inquiry else {
@@ -806,7 +807,7 @@ impl Net {
     /// Waits for the response to a request in a table of leases.
     async fn served(&self, partition: PartitionId, tag: u64, timeout_ms: u32) -> Response {
         for waited_ms in 0..=timeout_ms {
-            // Participants count their patience in entries.
+            // Participants count their timeout in entries.
             if waited_ms % 16 == 15 {
                 self.world().advance(partition);
                 self.world().settle();

@@ -46,7 +46,7 @@ type Readers = Mutex<VecMap<PartitionRef, Vec<Weak<FeedReader>>>>;
 impl ChangeFeeds {
     /// The client needs the right to read all keys.
     pub fn new(client: &Client) -> Self {
-        Self { client: client.patient(), readers: Arc::default(), tasks: Mutex::default() }
+        Self { client: client.with_full_quorum_wait(), readers: Arc::default(), tasks: Mutex::default() }
     }
 
     /// Gives the reader the name of each key with its prefix that changes from now on.
@@ -107,12 +107,12 @@ pub(crate) struct SharedWatch {
     feeds: Arc<ChangeFeeds>,
     /// Held from a request until the watch has taken the answer. So a slow caller holds one answer, not one for each
     /// partition.
-    turn: Arc<Semaphore>,
+    reading: Arc<Semaphore>,
 }
 
 impl SharedWatch {
     pub(crate) fn new(feeds: &Arc<ChangeFeeds>) -> Self {
-        Self { feeds: Arc::clone(feeds), turn: Arc::new(Semaphore::new(1)) }
+        Self { feeds: Arc::clone(feeds), reading: Arc::new(Semaphore::new(1)) }
     }
 
     pub(crate) fn reader(&self, partition: PartitionRef, prefix: Vec<u8>) -> Arc<FeedReader> {
@@ -139,11 +139,11 @@ pub(crate) struct FeedReader {
 
 impl FeedReader {
     /// Waits until the watch may call [`FeedReader::read`].
-    pub(crate) async fn turn(&self) -> Option<OwnedSemaphorePermit> {
+    pub(crate) async fn read_permit(&self) -> Option<OwnedSemaphorePermit> {
         while lock(&self.unread).as_ref().is_some_and(VecDeque::is_empty) {
             self.news.notified().await;
         }
-        Arc::clone(&self.watch.turn).acquire_owned().await.ok()
+        Arc::clone(&self.watch.reading).acquire_owned().await.ok()
     }
 
     /// The present state of some changed keys. `None`: any key may have changed, so list them all.

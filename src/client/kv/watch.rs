@@ -81,7 +81,7 @@ impl Client {
     /// Waits for the answer to a watch, however long that takes. Only an outage has the client's deadline.
     pub(crate) async fn wait_until(&self, watch: &Watch) -> Result<Answer, Error> {
         watch.check()?;
-        let client = self.patient();
+        let client = self.with_full_quorum_wait();
         let call = || Call::new(&client, Action::Wait(watch.clone()));
         loop {
             let heard = call().listen().await;
@@ -169,7 +169,7 @@ impl Watcher {
     pub fn new(mut client: Client, prefix: Vec<u8>, is_key: bool) -> Self {
         // A stale listing could miss a change from before the leader began to record changes.
         client.options.consistency = Consistency::Linearizable;
-        let client = client.patient();
+        let client = client.with_full_quorum_wait();
         Self {
             lister: Arc::new(Lister::new(&client, prefix.clone(), true, ListBudget::default())),
             room: None,
@@ -289,7 +289,7 @@ impl Watcher {
             self.behind.insert(partition);
         }
         let reader = part.reader.clone().filter(|_| unlisted.is_none());
-        let turn = OptionFuture::from(reader.clone().map(|it| async move { it.turn().await }));
+        let permit = OptionFuture::from(reader.clone().map(|it| async move { it.read_permit().await }));
         self.parts.insert(partition, part);
         let lister = Arc::clone(&self.lister);
         // Any partition may need a first page at any time. Only those that are behind share the room for further pages.
@@ -322,8 +322,8 @@ impl Watcher {
             }
         };
         self.client.spawn_in(&mut self.requests, async move {
-            let turn = turn.await.flatten();
-            (partition, request.await, turn)
+            let permit = permit.await.flatten();
+            (partition, request.await, permit)
         });
     }
 

@@ -76,17 +76,20 @@ impl Client {
         &self,
         name: Vec<u8>,
     ) -> impl Stream<Item = Result<Option<LockView>, Error>> + Send + use<> {
-        stream::try_unfold((self.patient(), name, SeenVersion::Nothing), |(client, name, seen)| async move {
-            let answer = match seen {
-                SeenVersion::Nothing => client.read(Query::Lock { name: name.clone() }).await,
-                SeenVersion::Version(seen) => {
-                    client.wait_until(&Watch::Lock { name: name.clone(), seen }).await
-                }
-            };
-            let Answer::Lock(view) = answer? else { return Err(unexpected()) };
-            let seen = SeenVersion::Version(view.as_ref().map(|view| view.version));
-            Ok(Some((view, (client, name, seen))))
-        })
+        stream::try_unfold(
+            (self.with_full_quorum_wait(), name, SeenVersion::Nothing),
+            |(client, name, seen)| async move {
+                let answer = match seen {
+                    SeenVersion::Nothing => client.read(Query::Lock { name: name.clone() }).await,
+                    SeenVersion::Version(seen) => {
+                        client.wait_until(&Watch::Lock { name: name.clone(), seen }).await
+                    }
+                };
+                let Answer::Lock(view) = answer? else { return Err(unexpected()) };
+                let seen = SeenVersion::Version(view.as_ref().map(|view| view.version));
+                Ok(Some((view, (client, name, seen))))
+            },
+        )
     }
 }
 

@@ -92,7 +92,12 @@ impl IntoFuture for RegistrationBuilder {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             let key = Arc::new(RegisteredKey {
-                session: LockSession::of(self.client.patient(), Subject::Key, self.key, self.lease),
+                session: LockSession::of(
+                    self.client.with_full_quorum_wait(),
+                    Subject::Key,
+                    self.key,
+                    self.lease,
+                ),
                 value: tokio::sync::Mutex::default(),
                 version: AtomicU64::new(0),
                 heals: AtomicBool::new(self.heals),

@@ -319,11 +319,11 @@ async fn contenders_are_alone_and_come_in_turn() {
     }
     let mut grants: Vec<_> = contenders.join_all().await.concat();
     grants.sort_unstable();
-    // All ask again at once: after the first turn the order repeats itself.
+    // All ask again at once: after the first round the order repeats itself.
     let order: Vec<u64> = grants.iter().map(|(_, number)| *number).collect();
     let passed_over = order[16..order.len() - 16]
         .windows(16)
-        .filter(|turn| turn.iter().collect::<std::collections::BTreeSet<_>>().len() < 16)
+        .filter(|round| round.iter().collect::<std::collections::BTreeSet<_>>().len() < 16)
         .count();
     assert_eq!(passed_over, 0, "{order:?}");
 }

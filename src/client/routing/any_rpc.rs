@@ -36,7 +36,7 @@ trait DynRpc: Send + Sync {
         &self,
         to: NodeId,
         request: Request,
-        patience: Duration,
+        soft_timeout: Duration,
         limit: Duration,
     ) -> Boxed<'_, Answered>;
     fn linked(&self) -> Vec<NodeId>;
@@ -97,10 +97,10 @@ impl<R: Rpc> DynRpc for Boxing<R> {
         &self,
         to: NodeId,
         request: Request,
-        patience: Duration,
+        soft_timeout: Duration,
         limit: Duration,
     ) -> Boxed<'_, Answered> {
-        boxed(self.0.call_patiently(to, request, patience, limit))
+        boxed(self.0.call_patiently(to, request, soft_timeout, limit))
     }
 
     delegate!();
@@ -121,10 +121,10 @@ impl Rpc for AnyRpc {
         &self,
         to: NodeId,
         request: Request,
-        patience: Duration,
+        soft_timeout: Duration,
         limit: Duration,
     ) -> impl Future<Output = Answered> {
-        self.0.call_patiently(to, request, patience, limit)
+        self.0.call_patiently(to, request, soft_timeout, limit)
     }
 
     delegate!();

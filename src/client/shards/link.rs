@@ -23,7 +23,7 @@ use roundtable_core::wire::{MAX_SHARD_CALLS, Refusal, Response, Rpc as _, ShardM
 /// A fetch waits this long for a call.
 const FETCH_WAIT: Duration = Duration::from_secs(10);
 /// How long a node may be silent when it has something to say.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SOFT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest pause between two searches for a node that queues calls.
 const MAX_SEARCH_PAUSE: Duration = Duration::from_secs(5);
 /// How often calls are checked for their deadlines, while some wait.
@@ -46,7 +46,7 @@ impl Link {
     /// `None`: the node did not answer, or refused.
     async fn ask(&self, node: NodeId, message: ShardMessage, wait: Duration) -> Option<ShardResponse> {
         let request = self.pool.request(message);
-        match self.pool.client.rpc().call_patiently(node, request, wait + PATIENCE, MAX_DEADLINE).await {
+        match self.pool.client.rpc().call_patiently(node, request, wait + SOFT_TIMEOUT, MAX_DEADLINE).await {
             Ok(Response::Shards(response)) => Some(response),
             Ok(Response::Refused(Refusal::BadRequest(why))) => {
                 warn!(%node, why, "a node refuses to queue the requests of a pool's member");
@@ -76,8 +76,8 @@ impl Link {
         let is_fit = |node| rpc.home() == Some(node) || rpc.is_linked(node);
         let mut members: Vec<_> = map.view.members.iter().filter(|member| is_fit(member.node)).collect();
         // Different members choose different nodes.
-        let turn = usize::try_from(self.pool.random() % members.len().max(1) as u128).unwrap_or(0);
-        members.rotate_left(turn);
+        let offset = usize::try_from(self.pool.random() % members.len().max(1) as u128).unwrap_or(0);
+        members.rotate_left(offset);
         let last = *self.node.get();
         members.sort_by_key(|it| (Some(it.node) != rpc.home(), Some(it.node) != last, !it.holds_data()));
         for member in members {
@@ -106,7 +106,7 @@ impl Link {
                     pause = RETRY_PAUSE;
                 } else if !closing.is_cancelled() && !self.open(inbox).await {
                     closing.run_until_cancelled(sleep(pause)).await;
-                    pause = (2 * pause).min(if node.is_some() { PATIENCE } else { MAX_SEARCH_PAUSE });
+                    pause = (2 * pause).min(if node.is_some() { SOFT_TIMEOUT } else { MAX_SEARCH_PAUSE });
                 }
                 fetched.notify_one();
             }

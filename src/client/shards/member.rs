@@ -371,7 +371,7 @@ impl Member {
         note: String,
         wait: Duration,
     ) -> Result<LockGuard, Error> {
-        let lock = self.pool.client.patient().rw_lock(name);
+        let lock = self.pool.client.with_full_quorum_wait().rw_lock(name);
         let lock = lock.lease(self.terms.lease).note(note).wait(wait);
         lock.read().await.map_err(|error| match error {
             LockError::Store(error) => error,

@@ -90,7 +90,7 @@ pub struct Engine {
     extra_time: Duration,
     max_attempts: u32,
     /// Longest wait for the key leases of an attempt.
-    patience: Duration,
+    lease_timeout: Duration,
     may_stage: bool,
     key_leases: KeyLeases,
     /// The keys on which the next attempt needs key leases.
@@ -113,7 +113,7 @@ impl Engine {
             deadline: client.now() + client.deadline(),
             extra_time: Duration::ZERO,
             max_attempts: u32::MAX,
-            patience: Duration::MAX,
+            lease_timeout: Duration::MAX,
             may_stage: false,
             key_leases: KeyLeases::new(&client),
             wanted: BTreeMap::new(),
@@ -133,8 +133,8 @@ impl Engine {
 
     /// Gives up if it must wait longer than this for key leases.
     #[must_use]
-    pub fn with_patience(self, patience: Duration) -> Self {
-        Self { patience, ..self }
+    pub fn with_patience(self, lease_timeout: Duration) -> Self {
+        Self { lease_timeout, ..self }
     }
 
     /// Sends a transaction in pieces if it exceeds the limits of one log entry.
@@ -199,7 +199,8 @@ impl Engine {
 
     fn client(&self) -> Client {
         self.client.with_deadline(self.left()).with(|options| {
-            (options.turn, options.holds_keys) = (self.key_leases.turn(), !self.key_leases.is_empty());
+            (options.lease_holder, options.holds_keys) =
+                (self.key_leases.holder_of_writes(), !self.key_leases.is_empty());
         })
     }
 
@@ -218,7 +219,8 @@ impl Engine {
                 let share = lock(&self.client.shared.router.rng).random_range(0.2..1.0);
                 tokio::time::sleep(pause.mul_f64(share).min(self.left())).await;
             }
-            let limit = self.left().saturating_sub(self.client.deadline() / RESERVE_SHARE).min(self.patience);
+            let limit =
+                self.left().saturating_sub(self.client.deadline() / RESERVE_SHARE).min(self.lease_timeout);
             if limit.is_zero() {
                 return Err(TransactionError::Contended);
             }

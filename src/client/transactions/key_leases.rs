@@ -33,9 +33,9 @@ pub(crate) struct KeyLeases {
     partitions: BTreeSet<PartitionRef>,
     /// The holder's rank; `None` before its first key lease.
     rank: Option<u64>,
-    /// The fallback for a leader that knows no key leases: the key at which this holder has a turn, and whether that is
+    /// The fallback for a leader that leases only single keys: the key that this holder has leased, and whether that is
     /// its only key.
-    turn: Option<(Vec<u8>, bool)>,
+    single_key: Option<(Vec<u8>, bool)>,
 }
 
 impl KeyLeases {
@@ -46,18 +46,18 @@ impl KeyLeases {
             holder,
             partitions: BTreeSet::new(),
             rank: None,
-            turn: None,
+            single_key: None,
         }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.partitions.is_empty() && self.turn.is_none()
+        self.partitions.is_empty() && self.single_key.is_none()
     }
 
-    /// The `turn` to send with its writes; 0 if it has a turn at only one of several keys. Otherwise clients with turns
-    /// at different keys would block each other's writes.
-    pub(crate) fn turn(&self) -> u32 {
-        if matches!(self.turn, Some((_, false))) { 0 } else { self.holder }
+    /// The holder number to send with its writes; 0 if it has a lease on only one of several keys. Otherwise clients
+    /// with leases on different keys would block each other's writes.
+    pub(crate) fn holder_of_writes(&self) -> u32 {
+        if matches!(self.single_key, Some((_, false))) { 0 } else { self.holder }
     }
 
     /// Waits until it has key leases on these keys.
@@ -66,19 +66,19 @@ impl KeyLeases {
         keys: &BTreeMap<Vec<u8>, LeaseMode>,
         duration: Duration,
     ) -> Result<(), Error> {
-        while self.turn.is_none() {
+        while self.single_key.is_none() {
             match self.take_by_partition(keys, duration).await {
                 Err(Error::Split) => {}
                 Err(Error::Unfinished) => {
                     self.end().await;
-                    self.turn = keys.keys().next().map(|first| (first.clone(), keys.len() == 1));
+                    self.single_key = keys.keys().next().map(|first| (first.clone(), keys.len() == 1));
                 }
                 result => return result,
             }
         }
-        let Some((key, _)) = self.turn.clone() else { return Ok(()) };
-        let turn = Watch::Turn { key, turn: self.holder, is_over: false };
-        Call::new(&self.client, Action::Wait(turn)).run().await.map(drop)
+        let Some((key, _)) = self.single_key.clone() else { return Ok(()) };
+        let watch = Watch::Turn { key, turn: self.holder, is_over: false };
+        Call::new(&self.client, Action::Wait(watch)).run().await.map(drop)
     }
 
     async fn take_by_partition(
@@ -124,7 +124,7 @@ impl KeyLeases {
 
     fn ending(&mut self) -> Boxed<'static, ()> {
         let (client, holder) = (self.client.with_deadline(END_TIMEOUT), self.holder);
-        let (partitions, turn) = (take(&mut self.partitions), self.turn.take());
+        let (partitions, single_key) = (take(&mut self.partitions), self.single_key.take());
         // Take a new number: a leader would refuse the next request with the old one as a late copy.
         self.holder = holder.checked_add(1).unwrap_or(1);
         boxed(async move {
@@ -132,7 +132,7 @@ impl KeyLeases {
                 .into_iter()
                 .map(|partition| client.ask_leader(partition, Watch::EndLease { holder }));
             join_all(PARALLEL, ends).await;
-            if let Some((key, _)) = turn {
+            if let Some((key, _)) = single_key {
                 drop(
                     Call::new(&client, Action::Wait(Watch::Turn { key, turn: holder, is_over: true }))
                         .run()

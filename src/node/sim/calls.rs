@@ -136,7 +136,7 @@ impl Call {
         Ok(match (self.ask, partition) {
             (Ask::Write(operation), None) => Done::Reply(client.write(operation).await?),
             (Ask::Write(operation), Some(partition)) => {
-                Done::Reply(client.write_at(partition, turn_of(self.number), operation).await?)
+                Done::Reply(client.write_at(partition, holder_of(self.number), operation).await?)
             }
             (Ask::Read(query), None) => Done::Answer(client.read(query).await?),
             (Ask::Read(query), Some(partition)) => Done::Answer(client.read_at(partition, query).await?),
@@ -153,6 +153,6 @@ impl Call {
 }
 
 /// Few clients have the same number, and some have none.
-pub(super) fn turn_of(number: u64) -> u32 {
+pub(super) fn holder_of(number: u64) -> u32 {
     u32::try_from(number % 4).unwrap_or_default()
 }

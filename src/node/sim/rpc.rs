@@ -210,12 +210,12 @@ impl Rpc for SimulatedRpc {
         &self,
         to: NodeId,
         request: Request,
-        patience: Duration,
+        soft_timeout: Duration,
         limit: Duration,
     ) -> Result<Response, RpcError> {
         let bytes =
             if let Request::Write { operation, .. } = &request { encoded_bytes(operation) } else { 0 };
-        let timeout = if bytes > SMALL_BYTES { patience + allowance(bytes) } else { patience };
+        let timeout = if bytes > SMALL_BYTES { soft_timeout + allowance(bytes) } else { soft_timeout };
         self.call(to, request, timeout.min(limit)).await
     }
 

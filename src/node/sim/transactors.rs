@@ -13,7 +13,7 @@ use std::time::Duration;
 use rand::RngExt as _;
 use rand::seq::IteratorRandom as _;
 
-use super::calls::{Ask, Calls, Done, turn_of};
+use super::calls::{Ask, Calls, Done, holder_of};
 use super::checker::transactions::{Name, Seen};
 use super::features::Feature;
 use super::world::{Alarm, World};
@@ -48,7 +48,7 @@ const ASKS_AGAIN: f64 = 0.1;
 const ARRIVES_TWICE: f64 = 0.3;
 /// A commit that met a lock always arrives again, and this soon: when its keys are free, but often still unchanged.
 const SOON_MS: u64 = 100;
-/// How long a client waits for its turn at a key.
+/// How long a client waits for a lease on a key.
 const MAX_WAIT: Duration = Duration::from_millis(200);
 /// How long a commit may be on its way. Participants begin to ask their home within this time.
 const MAX_DELAY_MS: u64 = 2_500;
@@ -217,7 +217,7 @@ impl Transactors {
         transactor.writes = keys.iter().filter(|_| world.rng.random_bool(0.7)).cloned().collect();
         transactor.step = Step::Read;
         if let Some(key) = keys.first().filter(|_| self.names.is_multiple_of(3)) {
-            let (key, turn) = (key.clone().into_bytes(), turn_of(self.names / 3));
+            let (key, turn) = (key.clone().into_bytes(), holder_of(self.names / 3));
             let partition = world.span_of(&key);
             let watch = if self.stages && world.rng.random() {
                 let mode = if world.rng.random() { LeaseMode::Shared } else { LeaseMode::Exclusive };
@@ -434,7 +434,7 @@ impl Transactors {
         }
     }
 
-    /// Writes when all keys are read, and it is its turn.
+    /// Writes when all keys are read, and its wait for a lease is over.
     fn has_begun(&mut self, world: &mut World, calls: &mut Calls, index: usize) {
         if self.all[index].waiting == 0 && matches!(self.all[index].step, Step::Read) {
             self.write(world, calls, index);

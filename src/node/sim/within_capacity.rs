@@ -227,12 +227,13 @@ impl Rpc for Downlink {
         &self,
         to: NodeId,
         request: Request,
-        patience: Duration,
+        soft_timeout: Duration,
         limit: Duration,
     ) -> Result<Response, RpcError> {
-        let response = self.rpc.call(to, request, patience).await?;
+        let response = self.rpc.call(to, request, soft_timeout).await?;
         let bytes = encoded_bytes(&response);
-        let arrival = timeout(if bytes > SMALL_BYTES { limit } else { patience }, sleep(self.carry(bytes)));
+        let arrival =
+            timeout(if bytes > SMALL_BYTES { limit } else { soft_timeout }, sleep(self.carry(bytes)));
         arrival.await.map(|()| response).map_err(|_| RpcError::Lost("timed out"))
     }
 

@@ -146,7 +146,7 @@ impl Rpc for Slow {
 }
 
 #[tokio::test(start_paused = true)]
-async fn transactions_whose_turns_run_out_do_not_wait_for_each_other_in_a_circle() {
+async fn transactions_whose_leases_run_out_do_not_wait_for_each_other_in_a_circle() {
     let net = Slow(Net::new(), Arc::new(Mutex::new(StdRng::seed_from_u64(1))));
     let work = async |seed| {
         let client = client_over(net.clone(), seed, Arc::default()).with_deadline(MAX_DEADLINE);

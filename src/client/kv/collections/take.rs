@@ -43,7 +43,7 @@ pub(super) enum Taking {
 impl Take {
     pub(super) fn new(list: &KeyHandle, taking: Taking) -> Self {
         Self {
-            list: KeyHandle { client: list.client.patient(), ..list.clone() },
+            list: KeyHandle { client: list.client.with_full_quorum_wait(), ..list.clone() },
             taking,
             wait: Duration::ZERO,
         }

@@ -47,14 +47,14 @@ impl ListBudget {
     pub(super) fn try_read_ahead(&self, needed: usize, wanted: usize) -> Option<Room> {
         let bytes = Some(wanted.max(needed).min(self.spare())).filter(|bytes| *bytes >= needed)?;
         let permit = Arc::clone(&self.free).try_acquire_many_owned(u32::try_from(bytes).ok()?).ok()?;
-        Some(Room { permit, uncounted: 0, turn: None, tallied: None })
+        Some(Room { permit, uncounted: 0, page_permit: None, tallied: None })
     }
 
     /// At least `needed` bytes, and up to `wanted`. `None`: so many are not free.
     pub(super) fn try_reserve(&self, needed: usize, wanted: usize) -> Option<Room> {
         let bytes = wanted.min(self.spare()).max(needed);
         let permit = Arc::clone(&self.free).try_acquire_many_owned(counted(bytes)).ok()?;
-        Some(Room { permit, uncounted: OWN_BYTES, turn: None, tallied: None })
+        Some(Room { permit, uncounted: OWN_BYTES, page_permit: None, tallied: None })
     }
 
     /// As [`ListBudget::try_reserve`], but waits.
@@ -63,7 +63,12 @@ impl ListBudget {
             return room;
         }
         let permit = Arc::clone(&self.free).acquire_many_owned(counted(needed.min(PORT_BYTES))).await;
-        Room { permit: permit.expect("nobody closes it"), uncounted: OWN_BYTES, turn: None, tallied: None }
+        Room {
+            permit: permit.expect("nobody closes it"),
+            uncounted: OWN_BYTES,
+            page_permit: None,
+            tallied: None,
+        }
     }
 
     #[cfg(test)]
@@ -92,7 +97,7 @@ pub(crate) struct Room {
     permit: OwnedSemaphorePermit,
     /// Its bytes beside those of the permit.
     uncounted: usize,
-    turn: Option<OwnedSemaphorePermit>,
+    page_permit: Option<OwnedSemaphorePermit>,
     tallied: Option<(Tally, usize)>,
 }
 
@@ -111,9 +116,9 @@ impl Room {
         self
     }
 
-    /// Keeps a turn as long as the bytes.
-    pub(super) fn with_turn(mut self, turn: Option<OwnedSemaphorePermit>) -> Self {
-        self.turn = turn;
+    /// Keeps the permit of a listing's page as long as the bytes.
+    pub(super) fn with_page_permit(mut self, page_permit: Option<OwnedSemaphorePermit>) -> Self {
+        self.page_permit = page_permit;
         self
     }
 

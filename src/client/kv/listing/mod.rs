@@ -101,7 +101,7 @@ pub(crate) struct Lister {
     with_values: bool,
     budget: ListBudget,
     /// Held by the one page of [`Lister::next_page`] that may wait for the budget. Others only read ahead.
-    turn: Arc<Semaphore>,
+    waiting_page: Arc<Semaphore>,
     /// The bytes of those pages, on their way or held.
     tally: Tally,
     progress: Mutex<Progress>,
@@ -116,7 +116,7 @@ impl Lister {
             prefix,
             with_values,
             budget,
-            turn: Semaphore::new(1).into(),
+            waiting_page: Semaphore::new(1).into(),
             tally: Tally::default(),
             progress: Mutex::default(),
             meets_released: AtomicBool::new(false),
@@ -157,10 +157,10 @@ impl Lister {
         if let Some(room) = read_ahead() {
             return room;
         }
-        let turn = Arc::clone(&self.turn).acquire_owned().await.ok();
+        let page_permit = Arc::clone(&self.waiting_page).acquire_owned().await.ok();
         match read_ahead() {
             Some(room) => room,
-            None => self.budget.reserve(needed, wanted()).await.with_turn(turn),
+            None => self.budget.reserve(needed, wanted()).await.with_page_permit(page_permit),
         }
     }
 

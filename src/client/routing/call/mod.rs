@@ -5,7 +5,7 @@
 //! without quorum for longer than a failover takes. The error then says whether the write may have been applied: once
 //! the answer to one attempt is lost, no later refusal can rule that out.
 //!
-//! Under load, a write first waits for its turn: see `admission`.
+//! Under load, a write first waits for a permit: see `admission`.
 //!
 //! Every attempt names its swarm, and nodes of other swarms refuse it. If the swarm has dissolved, a write that may
 //! have been applied there ends as unknown; any other goes to the next swarm.
@@ -573,8 +573,9 @@ impl<'a> Call<'a> {
         let timeout = remaining.min(self.attempt_timeout);
         let forwarded = false;
         let consistency = self.options.consistency;
-        // If an earlier attempt was applied, the leader knows the answer, even during the turn of another client.
-        let turn = if self.maybe_applied { 0 } else { self.options.turn };
+        // If an earlier attempt was applied, the leader knows the answer, even while another client has a lease on the
+        // key.
+        let turn = if self.maybe_applied { 0 } else { self.options.lease_holder };
         let read = |query| Request::Read { swarm, partition, consistency, query, forwarded };
         match (&self.action, &self.in_flight) {
             (Action::Write(operation), Some(in_flight)) => {
@@ -814,14 +815,14 @@ impl<'a> Call<'a> {
 #[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
 impl Client {
-    /// Writes to the given partition, as the lease holder with the number `turn`.
+    /// Writes to the given partition, as the lease holder with the number `holder`.
     pub async fn write_at(
         &self,
         partition: PartitionRef,
-        turn: u32,
+        holder: u32,
         operation: Operation,
     ) -> Result<Reply, Error> {
-        let client = self.with(|options| options.turn = turn);
+        let client = self.with(|options| options.lease_holder = holder);
         if !operation.is_idempotent() {
             return client.write_within(partition, operation).await;
         }

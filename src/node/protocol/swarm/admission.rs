@@ -91,7 +91,8 @@ impl Default for WriteAdmission {
 }
 
 impl WriteAdmission {
-    /// Returns a request if it may be served now. A write with such a `turn` as `holds_keys` keeps others waiting.
+    /// Returns a request if it may be served now. `holds_keys` tells whether a holder has key leases, so that others
+    /// wait for its write.
     pub(super) fn enter(
         &mut self,
         request_id: u64,

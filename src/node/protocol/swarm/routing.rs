@@ -143,7 +143,7 @@ impl JoinedSwarm {
         let stale = matches!(recipient, Recipient::Replica(..));
         match self.route(partition, stale, may_forward) {
             Route::Here => {
-                let holds_keys = |turn| self.driver.has_key_lease(partition, turn);
+                let holds_keys = |holder| self.driver.has_key_lease(partition, holder);
                 let admitted = self.admission.enter(request_id, span, request, holds_keys, now);
                 admitted.map_or(Ok(()), |request| self.serve_at(span, request_id, request, now))
             }

@@ -125,9 +125,8 @@ impl Users {
                 3 => self.write_both(user, client, [key, KEYS[(at + 1) % KEYS.len()]], &value).await,
                 _ => {
                     let pending = self.invoke(user, key, Op::Put(value.clone()));
-                    let patience = Duration::from_millis(if rng.random_bool(0.2) { 100 } else { 60_000 });
-                    let written =
-                        timeout(patience, client.put(key, value)).await.unwrap_or(Err(Error::Unknown));
+                    let limit = Duration::from_millis(if rng.random_bool(0.2) { 100 } else { 60_000 });
+                    let written = timeout(limit, client.put(key, value)).await.unwrap_or(Err(Error::Unknown));
                     self.settle(key, pending, written.map(Ret::Written));
                 }
             }
