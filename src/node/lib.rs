@@ -15,6 +15,7 @@
 mod builder;
 mod counters;
 mod data;
+mod disk_stalls;
 mod dissolve;
 mod ending;
 mod inbox;
@@ -23,7 +24,6 @@ mod local_nodes;
 mod machine;
 mod older_work;
 mod own_client;
-mod pace;
 mod protocol;
 mod relay;
 mod restoring;

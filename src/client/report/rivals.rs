@@ -62,12 +62,12 @@ pub fn warning(rival: &Rival, has_swarm: bool) -> String {
     format!("{}; {}", cause(rival), cure(rival, has_swarm))
 }
 
-/// A line for each rival, each after a line break.
+/// A line for each conflict, each after a line break.
 pub fn lines(diagnosis: &Diagnosis, has_swarm: bool) -> String {
     diagnosis.rivals.iter().map(|rival| "\nWARNING: ".to_owned() + &warning(rival, has_swarm)).collect()
 }
 
-/// Adds the rivals to a JSON report.
+/// Adds the conflicts to a JSON report.
 pub fn beside(diagnosis: &Diagnosis, mut report: Value) -> Value {
     let json =
         |rival: &Rival| json!({"reason": cause(rival), "host": rival.host, "prevails": rival.prevails});

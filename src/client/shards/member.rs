@@ -18,7 +18,7 @@ use super::failures::Failures;
 use super::inbox::Inbox;
 use super::link::Link;
 use super::owner::tend;
-use super::plan::{Plan, Seat};
+use super::plan::{Membership, Plan};
 use super::pool::{Note, Pool, checked};
 use super::rules::member_of;
 use super::watched::Watched;
@@ -43,14 +43,15 @@ pub(super) const MAX_MEMBER_NAME_BYTES: usize = 900;
 const SETTLE: Duration = Duration::from_millis(300);
 /// The ring changes after this time, also if members keep coming and going.
 const MAX_SETTLE: Duration = Duration::from_secs(2);
-/// Each member fetches the seats of all. Together they give their leader this long for each seat that it sends.
-const TIME_PER_SEAT: Duration = Duration::from_micros(4);
+/// Each member fetches the memberships of all. Together they give their leader this long for each membership that it
+/// sends.
+const TIME_PER_MEMBERSHIP: Duration = Duration::from_micros(4);
 /// How long a leaving member serves a shard that no other member asks for.
 const SUCCESSOR_WAIT: Duration = Duration::from_secs(3);
 /// How long a leaving member tries to send its last results.
 const LAST_RESULTS: Duration = Duration::from_secs(3);
 /// How often a member checks which shards it declines.
-const SEAT_INTERVAL: Duration = Duration::from_millis(500);
+const NOTE_INTERVAL: Duration = Duration::from_millis(500);
 
 type Function = Arc<dyn Fn(Shard) -> Boxed<'static, ShardResult> + Send + Sync>;
 type Report = Box<dyn Fn(u32, &(dyn std::error::Error + 'static)) + Send + Sync>;
@@ -212,7 +213,7 @@ impl Serve {
             state: Watched::new(MemberState {
                 plan: Plan::new(&[], &note),
                 phase: Phase::Serving,
-                has_seat: true,
+                has_membership: true,
             }),
             note,
             failures: Mutex::default(),
@@ -259,10 +260,10 @@ impl Joining {
     }
 }
 
-/// The pause between two looks at a list of so many seats, if it matters. Without it, the members of a large pool would
-/// fetch the list for each one that joins, and their leader would have no time for their renewals.
-fn look_pause(seats: usize) -> Option<Duration> {
-    Some(TIME_PER_SEAT * u32::try_from(seats * seats).unwrap_or(u32::MAX))
+/// The pause between two looks at a list of so many memberships, if it matters. Without it, the members of a large pool
+/// would fetch the list for each one that joins, and their leader would have no time for their renewals.
+fn look_pause(memberships: usize) -> Option<Duration> {
+    Some(TIME_PER_MEMBERSHIP * u32::try_from(memberships * memberships).unwrap_or(u32::MAX))
         .filter(|pause| *pause > SETTLE / 10)
 }
 
@@ -314,8 +315,8 @@ pub(super) struct Member {
 pub(super) struct MemberState {
     pub(super) plan: Plan,
     pub(super) phase: Phase,
-    /// Without its seat a member takes no shard, because their number may change.
-    pub(super) has_seat: bool,
+    /// Without its membership lock a member takes no shard, because their number may change.
+    pub(super) has_membership: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -329,7 +330,7 @@ pub(super) enum Phase {
 
 impl Member {
     async fn serve(self: Arc<Self>, mut joining: Joining) -> Result<(), ShardError> {
-        let Some(seat) = joining.run(|client| boxed(self.join(client))).await? else { return Ok(()) };
+        let Some(membership) = joining.run(|client| boxed(self.join(client))).await? else { return Ok(()) };
         let mut shards = JoinSet::new();
         for shard in 0..self.note.count.get() {
             shards.spawn(boxed(tend(Arc::clone(&self), shard)));
@@ -342,7 +343,7 @@ impl Member {
         };
         let served = tokio::select! {
             biased;
-            ended = try_join(tending, self.stay(seat, joining.until)) => ended.map(drop),
+            ended = try_join(tending, self.stay(membership, joining.until)) => ended.map(drop),
             error = self.follow() => Err(error),
             never = self.end_without_successors() => match never {},
         };
@@ -351,16 +352,17 @@ impl Member {
         self.unsaved.get().cloned().map_or(Ok(()), Err)
     }
 
-    /// Takes a seat. The number of shards can't change while any member has one.
+    /// Takes a share of the membership lock. The number of shards can't change while any member has one.
     async fn join(&self, client: Client) -> Result<LockGuard, ShardError> {
-        let seat = self.share(self.pool.members_lock(), self.seat(), client.deadline()).await?;
+        let membership =
+            self.share(self.pool.members_lock(), self.membership_note(), client.deadline()).await?;
         match self.pool.through(client).count().await? {
             Some(count) if count != self.note.count => {
                 // If the release fails, the lease ends.
-                drop(seat.release().await);
+                drop(membership.release().await);
                 Err(ShardError::OtherCount { pool: count.get(), named: self.note.count.get() })
             }
-            _ => Ok(seat),
+            _ => Ok(membership),
         }
     }
 
@@ -384,41 +386,42 @@ impl Member {
         })
     }
 
-    /// The note that this member's seat should have now.
-    fn seat(&self) -> String {
+    /// The note that this member's membership lock should have now.
+    fn membership_note(&self) -> String {
         let (now, mut failures) = (self.pool.client.now(), lock(&self.failures));
         failures.forget(now, |shard| self.inbox.is_served(shard));
         let declined = failures.declined(now);
         let is_out = self.state.get().plan.steps_out(&declined);
-        Seat { note: self.note.clone(), declined: Some(declined), is_out }.to_string()
+        Membership { note: self.note.clone(), declined: Some(declined), is_out }.to_string()
     }
 
-    /// Keeps the note of the seat current. `told` is the note that it has, if that is known.
-    async fn keep_seat(&self, seat: &LockGuard, mut told: Option<String>) -> Infallible {
+    /// Rewrites the note on the membership lock when the declined shards change. `stored` is the note that the swarm
+    /// has; `None` if that is unknown, as after a failed write.
+    async fn update_note(&self, membership: &LockGuard, mut stored: Option<String>) -> Infallible {
         loop {
-            sleep(SEAT_INTERVAL).await;
-            let note = self.seat();
-            if told.as_ref() != Some(&note) {
-                told = boxed(seat.set_note(note.clone().into())).await.ok().map(|()| note);
+            sleep(NOTE_INTERVAL).await;
+            let note = self.membership_note();
+            if stored.as_ref() != Some(&note) {
+                stored = boxed(membership.set_note(note.clone().into())).await.ok().map(|()| note);
             }
         }
     }
 
     /// Stays a member until the signal comes, and then leaves.
-    async fn stay(&self, mut seat: LockGuard, until: Boxed<'static, ()>) -> Result<(), ShardError> {
-        let (mut told, mut report) = (Some(self.seat()), None);
+    async fn stay(&self, mut membership: LockGuard, until: Boxed<'static, ()>) -> Result<(), ShardError> {
+        let (mut stored, mut report) = (Some(self.membership_note()), None);
         let keeping = async {
             loop {
                 tokio::select! {
                     biased;
-                    () = seat.lost() => self.state.change(|state| state.has_seat = false),
-                    never = self.keep_seat(&seat, told.take()) => match never {},
+                    () = membership.lost() => self.state.change(|state| state.has_membership = false),
+                    never = self.update_note(&membership, stored.take()) => match never {},
                 }
                 // The lost claim is released only after that, so others may see no gap.
                 match boxed(self.join(self.pool.client.clone())).await {
                     Ok(again) => {
-                        seat = again;
-                        self.state.change(|state| state.has_seat = true);
+                        membership = again;
+                        self.state.change(|state| state.has_membership = true);
                     }
                     Err(
                         error @ (ShardError::Store(Error::Denied(_) | Error::Revoked | Error::Closed)
@@ -436,7 +439,7 @@ impl Member {
         }
         self.state.change(|state| state.phase = Phase::Leaving);
         // If a release fails, the lease ends.
-        let released = join(seat.release(), OptionFuture::from(report.map(LockGuard::release)));
+        let released = join(membership.release(), OptionFuture::from(report.map(LockGuard::release)));
         drop(timeout(SUCCESSOR_WAIT, boxed(released)).await);
         Ok(())
     }
@@ -449,7 +452,7 @@ impl Member {
         std::future::pending().await
     }
 
-    /// Keeps the plan in step with the seats. Returns only if it cannot go on.
+    /// Keeps the plan in step with the memberships. Returns only if it cannot go on.
     async fn follow(&self) -> ShardError {
         let (seen, mut members) = watch::channel(None::<LockView>);
         let watching = async {
@@ -474,13 +477,16 @@ impl Member {
                 drop(members.changed().await);
                 let until = Instant::now() + MAX_SETTLE;
                 while timeout_at(until.min(Instant::now() + SETTLE), members.changed()).await.is_ok() {}
-                let seats = Seat::all(members.borrow_and_update().as_ref());
+                let memberships = Membership::all(members.borrow_and_update().as_ref());
                 let count = self.note.count;
-                if let Some(first) = seats.first().map(|seat| &seat.note).filter(|first| first.count != count)
+                if let Some(first) = memberships
+                    .first()
+                    .map(|membership| &membership.note)
+                    .filter(|first| first.count != count)
                 {
                     return ShardError::OtherCount { pool: first.count.get(), named: count.get() };
                 }
-                let plan = Plan::new(&seats, &self.note);
+                let plan = Plan::new(&memberships, &self.note);
                 self.state.change(|state| state.plan = plan);
             }
         };

@@ -151,7 +151,7 @@ impl Shards {
                 _ => ShardError::InUse,
             })?;
         let changed = async {
-            // A leaving member gives up its seat before it saves.
+            // A leaving member gives up its membership lock before it saves.
             if self.owners().await?.iter().any(Option::is_some) {
                 return Err(ShardError::InUse);
             }

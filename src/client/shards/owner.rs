@@ -95,7 +95,7 @@ pub(super) async fn tend(member: Arc<Member>, shard: u32) -> Result<(), Error> {
 
 impl Member {
     fn wants(&self, shard: u32, state: &MemberState) -> bool {
-        state.phase == Phase::Serving && state.has_seat && state.plan.gives(shard, &self.note)
+        state.phase == Phase::Serving && state.has_membership && state.plan.gives(shard, &self.note)
     }
 
     fn note_fault(&self, shard: u32, fault: &Fault, has_answered: bool) {

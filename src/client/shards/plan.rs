@@ -1,4 +1,4 @@
-//! Which member should own which shard. Every member computes that from the same list of seats.
+//! Which member should own which shard. Every member computes that from the same list of memberships.
 //!
 //! The ring gives each shard to a member. If that one *declines* the shard, because its function keeps failing, another
 //! stands in. If all decline it, it stays with the ring's choice. A member that declines its whole share *steps out* of the
@@ -17,28 +17,29 @@ use roundtable_core::state_machine::LockView;
 /// The most shards that a note lists. With [`MAX_NOTED_TEXT_BYTES`] beside them, it still fits a lock.
 const MAX_NOTED_SHARDS: usize = 100;
 pub(super) const MAX_NOTED_TEXT_BYTES: usize = 400;
-/// Begins the seat of a member that has stepped out. Members of 0.1.3 can't read that, so they leave it out too.
+/// Begins the membership of a member that has stepped out. Members of 0.1.3 can't read that, so they leave it out too.
 const OUT: &str = "out ";
 
 /// A member's note on the lock `members`: a [`Note`] that has the declined shards in place of the node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Seat {
+pub(super) struct Membership {
     pub(super) note: Note,
     /// `None`: a member of 0.1.3, which never stands in.
     pub(super) declined: Option<BTreeSet<u32>>,
     pub(super) is_out: bool,
 }
 
-impl Seat {
-    /// The seats of all members, in the order in which they have joined.
+impl Membership {
+    /// The memberships of all members, in the order in which they have joined.
     pub(super) fn all(members: Option<&LockView>) -> Vec<Self> {
         let holders = members.into_iter().flat_map(|lock| &lock.holders);
-        let seats = holders.rev().filter_map(|claim| Self::parse(str::from_utf8(&claim.note).ok()?));
-        // A member that has lost its seat may have the next one before the lease of the first has ended.
+        let memberships = holders.rev().filter_map(|claim| Self::parse(str::from_utf8(&claim.note).ok()?));
+        // A member that has lost its membership may have the next one before the lease of the first has ended.
         let mut seen = BTreeSet::new();
-        let mut seats: Vec<_> = seats.filter(|seat| seen.insert(seat.note.member)).collect();
-        seats.reverse();
-        seats
+        let mut memberships: Vec<_> =
+            memberships.filter(|membership| seen.insert(membership.note.member)).collect();
+        memberships.reverse();
+        memberships
     }
 
     pub(super) fn parse(whole: &str) -> Option<Self> {
@@ -52,7 +53,7 @@ impl Seat {
     }
 }
 
-impl fmt::Display for Seat {
+impl fmt::Display for Membership {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (out, Note { member, count, name, .. }) = (if self.is_out { OUT } else { "" }, &self.note);
         let declined = list_shards(self.declined.iter().flatten());
@@ -82,25 +83,29 @@ pub(super) struct Plan {
 
 impl Plan {
     /// The plan as the member with the note `own` sees it.
-    pub(super) fn new(seats: &[Seat], own: &Note) -> Self {
-        let ring_of = |is_in: &dyn Fn(&&Seat) -> bool| {
-            Ring::new(seats.iter().filter(is_in).map(|seat| (ring_id(&seat.note), 1)), own.count, 1)
+    pub(super) fn new(memberships: &[Membership], own: &Note) -> Self {
+        let ring_of = |is_in: &dyn Fn(&&Membership) -> bool| {
+            Ring::new(
+                memberships.iter().filter(is_in).map(|membership| (ring_id(&membership.note), 1)),
+                own.count,
+                1,
+            )
         };
-        let are_all_out = seats.iter().all(|seat| seat.is_out);
-        let is_in = |seat: &&Seat| !seat.is_out || are_all_out;
-        let is_own = |seat: &Seat| seat.note.member == own.member;
+        let are_all_out = memberships.iter().all(|membership| membership.is_out);
+        let is_in = |membership: &&Membership| !membership.is_out || are_all_out;
+        let is_own = |membership: &Membership| membership.note.member == own.member;
         let ring = ring_of(&is_in);
-        let is_out = seats.iter().any(|seat| is_own(seat) && seat.is_out);
-        let with_own = is_out.then(|| ring_of(&|seat| is_in(seat) || is_own(seat)));
+        let is_out = memberships.iter().any(|membership| is_own(membership) && membership.is_out);
+        let with_own = is_out.then(|| ring_of(&|membership| is_in(membership) || is_own(membership)));
         let share =
             (0..own.count.get()).filter(|shard| ring_gives(with_own.as_ref().unwrap_or(&ring), *shard, own));
         let share = share.collect();
 
         let mut stand_ins = BTreeMap::new();
-        for seat in seats {
-            let declined = seat.declined.iter().flat_map(|declined| declined.range(..own.count.get()));
-            for &shard in declined.filter(|shard| ring_gives(&ring, **shard, &seat.note)) {
-                let willing = seats.iter().filter(|it| !it.is_out && it.declines(shard) == Some(false));
+        for membership in memberships {
+            let declined = membership.declined.iter().flat_map(|declined| declined.range(..own.count.get()));
+            for &shard in declined.filter(|shard| ring_gives(&ring, **shard, &membership.note)) {
+                let willing = memberships.iter().filter(|it| !it.is_out && it.declines(shard) == Some(false));
                 // By a hash, so that the shards of one member spread over the others.
                 let chosen = willing.max_by_key(|it| member_of(it.note.member ^ u128::from(shard)));
                 stand_ins.extend(chosen.map(|chosen| (shard, ring_id(&chosen.note))));

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use rand::RngExt as _;
 
 use super::ShardError;
-use super::plan::Seat;
+use super::plan::Membership;
 use crate::handle::{Client, Error};
 use roundtable_core::id::{FencingToken, KeyRule, NodeId};
 use roundtable_core::ring::{PartitionCount, RingPosition};
@@ -68,7 +68,7 @@ impl Pool {
     pub(super) async fn count(&self) -> Result<Option<PartitionCount>, ShardError> {
         let Some(entry) = self.client.get(self.count_key()).await? else {
             // The key may have been deleted under running members, as by a `FLUSHALL`.
-            return Ok(self.seats().await?.first().map(|seat| seat.note.count));
+            return Ok(self.memberships().await?.first().map(|membership| membership.note.count));
         };
         let text = String::from_utf8_lossy(&entry.value);
         let count = text.trim().parse().ok().and_then(|count| PartitionCount::new(count).ok());
@@ -89,8 +89,8 @@ impl Pool {
         }
     }
 
-    pub(super) async fn seats(&self) -> Result<Vec<Seat>, Error> {
-        Ok(Seat::all(self.client.lock_state(self.members_lock()).await?.as_ref()))
+    pub(super) async fn memberships(&self) -> Result<Vec<Membership>, Error> {
+        Ok(Membership::all(self.client.lock_state(self.members_lock()).await?.as_ref()))
     }
 
     pub(super) async fn owner(&self, shard: u32) -> Result<Option<Owner>, Error> {

@@ -64,14 +64,14 @@ impl Shards {
     /// # Errors
     /// If no answer came before the deadline.
     pub async fn members(&self) -> Result<Vec<PoolMember>, ShardError> {
-        let seats = self.pool.seats().await?;
+        let memberships = self.pool.memberships().await?;
         let reports = self.pool.client.lock_state(self.pool.reports_lock()).await?;
         let reports =
             reports.iter().flat_map(|lock| &lock.holders).filter_map(|claim| PoolMember::parse(&claim.note));
         let mut reports: BTreeMap<_, _> = reports.map(|report| (report.id, report)).collect();
-        let members = seats.into_iter().map(|seat| {
-            let (id, name) = (seat.note.member, seat.note.name);
-            PoolMember { id, name, is_out: seat.is_out, ..reports.remove(&id).unwrap_or_default() }
+        let members = memberships.into_iter().map(|membership| {
+            let (id, name) = (membership.note.member, membership.note.name);
+            PoolMember { id, name, is_out: membership.is_out, ..reports.remove(&id).unwrap_or_default() }
         });
         Ok(members.collect())
     }

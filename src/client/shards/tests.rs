@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::failures::Failures;
 use super::inbox::{Inbox, MAX_WAITING_REQUESTS};
-use super::plan::{Plan, Seat};
+use super::plan::{Membership, Plan};
 use super::pool::{Note, shard_of};
 use super::rules::MAX_OPEN_CALLS;
 use super::*;
@@ -86,21 +86,21 @@ fn a_shard_is_declined_after_three_failures_and_for_longer_each_time() {
 }
 
 #[test]
-fn older_members_read_new_seats_and_never_stand_in() {
+fn older_members_read_new_memberships_and_never_stand_in() {
     let note = |member| Note {
         member,
         count: PartitionCount::new(4096).unwrap(),
         node: None,
         name: "é".repeat(450),
     };
-    let failing = Seat { note: note(1), declined: Some((1000..4096).collect()), is_out: false };
-    let out = Seat { is_out: true, ..failing.clone() };
+    let failing = Membership { note: note(1), declined: Some((1000..4096).collect()), is_out: false };
+    let out = Membership { is_out: true, ..failing.clone() };
     assert!(out.to_string().len() <= 1024);
     assert!(Note::parse(&failing.to_string()).is_some() && Note::parse(&out.to_string()).is_none());
 
     let of_older = |other: &dyn ToString| {
         let plan = Plan::new(
-            &[other.to_string(), note(2).to_string()].map(|it| Seat::parse(&it).unwrap()),
+            &[other.to_string(), note(2).to_string()].map(|it| Membership::parse(&it).unwrap()),
             &note(1),
         );
         (0..4096).filter(|shard| plan.gives(*shard, &note(2))).count()

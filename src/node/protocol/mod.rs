@@ -10,10 +10,10 @@ mod member_waits;
 mod older;
 mod other_swarms;
 mod remains;
-mod rivals;
 mod search;
 mod seeds;
 mod swarm;
+mod swarm_conflicts;
 mod warnings;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -31,7 +31,6 @@ pub(super) use warnings::WarningLimiter;
 
 use member_waits::MemberWaits;
 use remains::Relation;
-use rivals::Rivals;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId, Version};
 use roundtable_core::level::Level;
@@ -47,6 +46,7 @@ use roundtable_core::wire::{
 };
 use search::{SearchDecision, SwarmSearch};
 use swarm::{JoinedSwarm, LastCopies, LeaveProgress};
+use swarm_conflicts::SwarmConflicts;
 
 /// Interval between hellos. A hello may be lost in a full queue, and a peer without it ignores this node's messages.
 /// They also carry the highest number that any partition has issued.
@@ -230,7 +230,7 @@ pub(super) struct Core {
     deserted: bool,
     /// Swarms of the same name that also hold data, and were reported to the user.
     reported_apart: BTreeSet<SwarmId>,
-    rivals: Rivals,
+    swarm_conflicts: SwarmConflicts,
     /// What the other swarms of this name are to this one.
     relations: VecMap<SwarmId, Relation>,
     member_waits: MemberWaits,
@@ -279,7 +279,7 @@ impl Core {
             sealed_since: None,
             deserted: false,
             reported_apart: BTreeSet::new(),
-            rivals: Rivals::default(),
+            swarm_conflicts: SwarmConflicts::default(),
             relations: VecMap::new(),
             member_waits: MemberWaits::default(),
             unix_ms: 0,
@@ -390,7 +390,7 @@ impl Core {
     pub(super) fn link_up(&mut self, node: NodeId, level: Level, now: Timestamp) {
         self.peers.insert(node, None);
         self.link_levels.insert(node, level);
-        self.rivals.link_up(node);
+        self.swarm_conflicts.link_up(node);
         if let Stage::Searching(search) = &mut self.stage {
             search.peer_up(node, now);
         }

@@ -83,7 +83,11 @@ impl Core {
             }
             return;
         }
-        self.note_rival(Rival { kind: RivalKind::Swarm(theirs), host: None, prevails: true }, None, now);
+        self.note_swarm_conflict(
+            Rival { kind: RivalKind::Swarm(theirs), host: None, prevails: true },
+            None,
+            now,
+        );
         if is_news {
             warn!(
                 restored = %theirs,

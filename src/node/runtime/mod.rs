@@ -32,9 +32,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::counters::{Counted, Counters};
 use super::data::Data;
+use super::disk_stalls::StallDetector;
 use super::dissolve::{AttemptResult, DissolveAttempt};
 use super::inbox::{Inbox, Input, MAX_HELD, Refusals, RenewalBatch, Respond};
-use super::pace::DiskPace;
 use super::rpc::NodeRpc;
 use crate::protocol::{Core, NodeEvent, Output, SealPurpose};
 use access::AccessTasks;
@@ -135,7 +135,7 @@ pub(super) struct Runtime {
     last_act: Option<(String, Timestamp)>,
     /// The data directory, if the node has one.
     data: Option<Data>,
-    disk: DiskPace,
+    disk: StallDetector,
     inbox: Inbox,
     batching: Batching,
     net: Net,
@@ -178,7 +178,7 @@ impl Runtime {
             access: AccessTasks::default(),
             last_act: None,
             data: None,
-            disk: DiskPace::default(),
+            disk: StallDetector::default(),
             forwarder: Forwarder::new(Arc::clone(&inbox.refusals)),
             inbox,
             batching: Batching::default(),
@@ -422,7 +422,7 @@ impl Runtime {
                 }
             }
             Input::Origin { theirs, continues_ours } => self.core.note_origin(theirs, continues_ours, now),
-            Input::Twin(twin) => self.core.note_rival(twin, None, now),
+            Input::Twin(twin) => self.core.note_swarm_conflict(twin, None, now),
             Input::Leave => self.core.leave(now),
             Input::HandOver(done) => {
                 self.core.hand_over(now);
@@ -722,7 +722,9 @@ impl Runtime {
                 self.event(NodeEvent::DialFailed { address, reason });
             }
             NetEvent::Answered { node } => self.core.answered(node, self.clock.now()),
-            NetEvent::Rival { peer, rival } => self.core.note_rival(rival, Some(peer), self.clock.now()),
+            NetEvent::Rival { peer, rival } => {
+                self.core.note_swarm_conflict(rival, Some(peer), self.clock.now())
+            }
             NetEvent::Reached { node, .. } => self.core.reached(node),
             NetEvent::PortClosed { node } => self.core.port_closed(node, self.clock.now()),
             NetEvent::Expelled => self.event(NodeEvent::Expelled),

@@ -248,11 +248,11 @@ impl World {
         match output {
             Output::Begin { swarm, partitions, level } => {
                 disk.level = level;
-                machine.pace.begin();
+                machine.stall_detector.begin();
                 disk.begin(swarm, partitions);
             }
             Output::Abandon { .. } => {
-                machine.pace.begin();
+                machine.stall_detector.begin();
                 disk.abandon();
             }
             Output::Remember { members, hosts, notes } => {
@@ -263,7 +263,7 @@ impl World {
             Output::Grown(growth) if self.rng.random_bool(0.7) => disk.growth = growth,
             Output::SavePolicy(policy) => disk.policy = policy,
             Output::Persist { batch, writes } => {
-                machine.pace.note_given(batch);
+                machine.stall_detector.note_given(batch);
                 let done = disk.persist(batch, writes, &mut self.rng, now);
                 self.schedule(done.since(now), Event::Persisted { node, life, batch });
             }
@@ -302,7 +302,7 @@ impl World {
             disk.written(batch);
             disk.longest_sync.take()
         });
-        machine.pace.note_written(batch);
+        machine.stall_detector.note_written(batch);
         self.with(node, |core, now| core.persisted(batch, longest_sync, now));
     }
 
@@ -318,9 +318,10 @@ impl World {
         let now = self.now;
         let Some(machine) = self.machines.get_mut(&node) else { return };
         let (Some(disk), Some(core)) = (&mut machine.disk, &mut machine.core) else { return };
-        let (was_stalled, was_waited_for) = (machine.pace.is_stalled(), machine.pace.timeout().is_some());
-        machine.takes_in = machine.pace.look(disk.can_accept(), now);
-        let (is_stalled, timeout) = (machine.pace.is_stalled(), machine.pace.timeout());
+        let (was_stalled, was_waited_for) =
+            (machine.stall_detector.is_stalled(), machine.stall_detector.timeout().is_some());
+        machine.takes_in = machine.stall_detector.look(disk.can_accept(), now);
+        let (is_stalled, timeout) = (machine.stall_detector.is_stalled(), machine.stall_detector.timeout());
         let look = Event::LookAtDisk { node, life: machine.life };
         let lets_in = machine.takes_in && !machine.held.is_empty();
         core.set_stalled(is_stalled);

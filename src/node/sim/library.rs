@@ -124,7 +124,8 @@ impl Library {
         }
     }
 
-    /// Passes a response to its caller; `None`: the connection broke. Behind a cut, the caller notices neither.
+    /// Passes a response to its caller; `None`: the connection broke. Behind a network partition, the caller notices
+    /// neither.
     pub(crate) fn answered(&mut self, world: &mut World, id: CallId, response: Option<Response>) {
         if self.open.get(&id).is_some_and(|sent| !world.reaches(sent.anchor, sent.to)) {
             return;

@@ -7,7 +7,7 @@ use super::clock::MachineClock;
 use super::disk::Disk;
 use super::network::Transmission;
 use super::world::Event;
-use crate::pace::DiskPace;
+use crate::disk_stalls::StallDetector;
 use crate::protocol::{Core, TakesData};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
@@ -62,7 +62,7 @@ pub(crate) struct Machine {
     /// When the core must be called next, in world time.
     pub(crate) due: Timestamp,
     /// Whether the disk keeps up, and whether the node takes inputs meanwhile.
-    pub(super) pace: DiskPace,
+    pub(super) stall_detector: StallDetector,
     pub(super) takes_in: bool,
     /// The inputs that arrived while the node takes none, and when.
     pub(super) held: VecDeque<(Timestamp, Event)>,
@@ -104,7 +104,7 @@ impl Machine {
             lowest: Level::ONE,
             disk,
             due: Timestamp::NEVER,
-            pace: DiskPace::default(),
+            stall_detector: StallDetector::default(),
             takes_in: true,
             held: VecDeque::new(),
             is_paused: false,

@@ -52,7 +52,7 @@ impl Simulation {
         }
         self.settle(CONVERGED)?;
         self.run_for(NOTICED)?;
-        self.check_promise(sizes.len())?;
+        self.check_fault_tolerance(sizes.len())?;
         for _ in 0..ROUNDS {
             self.trouble(durable)?;
             let wait = NOTICED + self.world.ms(0, 15_000);
@@ -92,7 +92,7 @@ impl Simulation {
         self.world.health(node)
     }
 
-    fn check_promise(&mut self, machines: usize) -> Result<(), Failure> {
+    fn check_fault_tolerance(&mut self, machines: usize) -> Result<(), Failure> {
         let health = self.health();
         let is_kept =
             |verdict: &DomainVerdict| verdict.may_stop == Some(true) || verdict.text.contains("very unequal");

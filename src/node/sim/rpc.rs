@@ -169,7 +169,7 @@ impl SimulatedRpc {
     }
 
     /// Asks a node's queues for pools, which the world lacks. A request to the node's core before it, and another after it,
-    /// stand for the way there and back: they meet the same delays, cuts, pauses and crashes.
+    /// stand for the way there and back: they meet the same delays, network partitions, pauses and crashes.
     async fn ask_queues(
         self,
         to: NodeId,

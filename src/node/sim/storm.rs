@@ -102,7 +102,7 @@ const ALL: [Fault; 20] = [
 #[derive(Debug, Clone, Copy)]
 enum Lasting {
     Cut,
-    /// When the cut heals, this node is paused.
+    /// When the network partition heals, this node is paused.
     CutThenPause(NodeId),
     /// At the end, readers connect to this node, which led this key.
     Deposed(NodeId, &'static str),
@@ -121,7 +121,7 @@ enum Lasting {
 pub(super) struct Storm {
     kinds: Vec<Fault>,
     /// The longest time between two faults.
-    pace_ms: u64,
+    max_interval_ms: u64,
     durable: Durability,
     max_nodes: usize,
     /// By the number of the alarm that ends the fault.
@@ -162,10 +162,10 @@ impl Storm {
             kinds.retain(|kind| !matches!(kind, Fault::Join | Fault::Leave | Fault::Storm));
             kinds.extend([Fault::Wipe; 3]);
         }
-        let pace_ms = world.rng.random_range(400..2500);
+        let max_interval_ms = world.rng.random_range(400..2500);
         world.network.conditions = LinkConditions::usual();
         world.alarm(Duration::from_millis(500), Alarm::Fault);
-        Self { kinds, pace_ms, durable, max_nodes, lasting: BTreeMap::new(), next: 0, is_over: false }
+        Self { kinds, max_interval_ms, durable, max_nodes, lasting: BTreeMap::new(), next: 0, is_over: false }
     }
 
     /// Lets nodes stop often, as in a swarm of two that is upgraded again and again.
@@ -184,7 +184,7 @@ impl Storm {
         if self.is_over {
             return;
         }
-        let next = world.ms(50, self.pace_ms);
+        let next = world.ms(50, self.max_interval_ms);
         world.alarm(next, Alarm::Fault);
         let Some(fault) = self.kinds.choose(&mut world.rng).copied() else { return };
         let up = world.up();
@@ -300,8 +300,8 @@ impl Storm {
         self.join(world);
     }
 
-    /// Loses a disk at the worst moment: while another node is behind after a cut. When that node is back, a third
-    /// one, which may lead, is paused.
+    /// Loses a disk at the worst moment: while another node is behind after a network partition. When that node is
+    /// back, a third one, which may lead, is paused.
     fn wipe(&mut self, world: &mut World, up: &[NodeId]) {
         let is_durable = |node: &&NodeId| world.machines[*node].is_durable();
         let durable: Vec<NodeId> = up.iter().filter(is_durable).copied().collect();

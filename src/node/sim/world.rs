@@ -16,7 +16,7 @@ use super::disk::Disk;
 use super::invariants::{Judge, Violation, within_level, within_memory, without_data};
 use super::machine::{Forwarded, Machine, Spot};
 use super::network::{Lane, Network, SILENCE_MS, Transmission};
-use crate::pace::DiskPace;
+use crate::disk_stalls::StallDetector;
 use crate::protocol::{Core, CoreConfig, Creation, NodeEvent, Output};
 use roundtable_client::report::health::Health;
 use roundtable_client::report::layout::Layout;
@@ -367,7 +367,7 @@ impl World {
         machine.is_paused = false;
         machine.deferred.clear();
         machine.held.clear();
-        (machine.pace, machine.takes_in) = (DiskPace::default(), true);
+        (machine.stall_detector, machine.takes_in) = (StallDetector::default(), true);
         machine.forwarded.clear();
         machine.links.clear();
         machine.keeps.clear();

@@ -53,7 +53,7 @@ struct TestMember {
     id: NodeId,
     /// `None`: it has stopped or crashed.
     node: Option<Node>,
-    /// It reaches only the members on the same side of all cuts.
+    /// It reaches only the members on the same side of all network partitions.
     side: usize,
     port: u16,
     thread: NodeThread,
@@ -100,7 +100,7 @@ impl TestSwarm {
     /// As [`NodeBuilder::start`].
     pub async fn add_node(&mut self) -> Result<usize, StartError> {
         let number = self.start_member().await?;
-        self.apply_cuts().await;
+        self.apply_network_partitions().await;
         self.node(number).ready().await;
         Ok(number)
     }
@@ -163,7 +163,7 @@ impl TestSwarm {
         // A node that has left comes back as a new one.
         (member.id, member.port) = (node.id(), port_of(&node));
         member.node = Some(node);
-        self.apply_cuts().await;
+        self.apply_network_partitions().await;
         Ok(())
     }
 
@@ -173,15 +173,15 @@ impl TestSwarm {
         for number in numbers {
             self.members[*number].side = side;
         }
-        self.apply_cuts().await;
+        self.apply_network_partitions().await;
     }
 
-    /// Ends all cuts. The nodes need a moment to link again: [`Node::healthy`] waits for that.
+    /// Ends all network partitions. The nodes need a moment to link again: [`Node::healthy`] waits for that.
     pub async fn heal(&mut self) {
         for member in &mut self.members {
             member.side = 0;
         }
-        self.apply_cuts().await;
+        self.apply_network_partitions().await;
     }
 
     async fn start_member(&mut self) -> Result<usize, StartError> {
@@ -204,7 +204,7 @@ impl TestSwarm {
         thread.run(boxed(builder.port(port).start())).await
     }
 
-    async fn apply_cuts(&self) {
+    async fn apply_network_partitions(&self) {
         for member in &self.members {
             let Some(node) = &member.node else { continue };
             let beyond = self.members.iter().filter(|other| other.side != member.side);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{PARTITIONS, Scenario, for_seeds, keys, partition_of, read};
-use crate::pace::STALL_TIMEOUT;
+use crate::disk_stalls::STALL_TIMEOUT;
 use crate::protocol::Core;
 use crate::sim::disk::Remains;
 use crate::sim::world::CallId;

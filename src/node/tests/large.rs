@@ -108,8 +108,8 @@ impl Scenario {
     }
 }
 
-/// Joins, crashes, a cut in halves and a lost zone. Returns the links of a member, and its bytes of gossip per second:
-/// when idle, and with a join and a crash in each 10 s.
+/// Joins, crashes, a network partition into halves and a lost zone. Returns the links of a member, and its bytes of
+/// gossip per second: when idle, and with a join and a crash in each 10 s.
 fn weather(seed: u64, size: usize) -> (usize, [u64; 2]) {
     let (mut scenario, nodes) = Scenario::large(seed, size);
     let links = scenario.world.machines.values().map(|machine| machine.links.len()).sum::<usize>() / size;
@@ -157,7 +157,7 @@ fn weather(seed: u64, size: usize) -> (usize, [u64; 2]) {
 
 #[test]
 #[ignore = "slow"]
-fn forty_members_outlast_crashes_a_cut_and_a_lost_zone() {
+fn forty_members_outlast_crashes_a_network_partition_and_a_lost_zone() {
     for seed in seeds(1) {
         weather(seed, 40);
     }

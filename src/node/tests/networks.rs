@@ -120,7 +120,7 @@ fn a_distant_backup_of_small_partitions_takes_few_round_trips() {
 
 #[test]
 #[ignore = "slow"]
-fn idle_fellows_send_their_hellos_with_their_pings() {
+fn idle_replica_peers_send_their_hellos_with_their_pings() {
     for_seeds(|scenario| {
         scenario.swarm(3);
         scenario.run(Duration::from_secs(10));

@@ -50,7 +50,7 @@ async fn a_guard_leaves_what_another_client_wrote_and_returns_when_that_is_gone(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failover_longer_than_the_lease_loses_no_key_but_a_cut_does() {
+async fn a_failover_longer_than_the_lease_loses_no_key_but_a_network_partition_does() {
     let net = Net::new().upgraded();
     let client = net.client();
     let mut guard = client.register("k", "a").lease(LEASE).await.unwrap();

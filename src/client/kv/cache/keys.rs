@@ -47,7 +47,8 @@ impl KeyCopy {
 enum Holding {
     #[default]
     Nothing,
-    /// Reads with this number ask for a grant. A recall may overtake their answers: it ends this state, and so voids them.
+    /// Reads with this number ask for a grant. An invalidation may overtake their answers: it ends this state, and so
+    /// voids them.
     Asking(u64),
     Copy(Box<KeyCopy>),
 }
@@ -185,7 +186,7 @@ impl CachedKeys {
         }
     }
 
-    /// Keeps what was granted to a read, unless the key was recalled since that began.
+    /// Keeps what was granted to a read, unless the key was invalidated since that began.
     pub(super) fn keep(&mut self, key: &Key, read: u64, grant: CacheGrant, asked: Timestamp) {
         let fits = self.fits(key, grant.entry.as_ref());
         let Some(known) = self.known.get_mut(&KeyFingerprint::of(key)).filter(|_| fits) else { return };
@@ -213,7 +214,7 @@ impl CachedKeys {
             .known
             .get_mut(&KeyFingerprint::new(Database::FIRST, name))
             .filter(|known| has_copy(known))?;
-        // The cache's own put needs no recall, so the key stays cached even with the debt of one change.
+        // The cache's own put needs no invalidation, so the key stays cached even with the debt of one change.
         add_points(&mut known.points, -CHANGE_COST);
         if known.points < -CHANGE_COST {
             return None;
@@ -237,11 +238,11 @@ impl CachedKeys {
         self.keep(&copy.key, copy.read, CacheGrant { entry: Some(entry), ..copy.grant }, copy.asked);
     }
 
-    pub(super) fn recall(&mut self, id: KeyFingerprint) {
+    pub(super) fn invalidate(&mut self, id: KeyFingerprint) {
         if let Some(known) = self.known.get_mut(&id)
             && !matches!(known.holding.replace(Holding::Nothing, &mut self.copied_bytes), Holding::Nothing)
         {
-            // Charge for every recall: the write has waited, even if it changes nothing.
+            // Charge for every invalidation: the write has waited, even if it changes nothing.
             known.gain(-CHANGE_COST, &mut self.new_key_points);
             known.version = None;
         }

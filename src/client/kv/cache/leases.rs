@@ -53,7 +53,7 @@ struct NodeRenewals {
 }
 
 impl NodeRenewals {
-    fn note_pace(&mut self, answered: Timestamp) {
+    fn note_latency(&mut self, answered: Timestamp) {
         let is_slow = answered.since(self.sent_at) > SLOW_RENEWAL;
         self.slow_in_a_row = if is_slow { self.slow_in_a_row.saturating_add(1) } else { 0 };
         if self.slow_in_a_row >= BACK_OFF.0 {
@@ -103,7 +103,7 @@ impl CacheLeases {
         Some((now < lease.until, begins.then_some(lease.node)))
     }
 
-    /// Tells the leader with the next renewal. If it never learns of that, it only recalls the key without need.
+    /// Tells the leader with the next renewal. If it never learns of that, it only invalidates the key without need.
     pub(super) fn note_evicted(&mut self, copy: &KeyCopy) {
         if let Some(NodeRenewals { next, .. }) = self.nodes.get_mut(&copy.grant.node)
             && next.evicted.len() < MAX_CACHE_LIST
@@ -134,7 +134,7 @@ impl CacheLeases {
         let Some(renewals) = self.nodes.get_mut(&node) else { return };
         (renewals.next.confirmed, renewals.next.waits) =
             (renewed.recalls.last().map(|last| last.number), true);
-        renewals.note_pace(now);
+        renewals.note_latency(now);
         let from = if planted(Mutation::LeaseCountedFromAnswer) { now } else { renewals.sent_at };
         let lasting: VecMap<_, _> = renewed
             .leases
@@ -153,8 +153,8 @@ impl CacheLeases {
                 self.leases.remove(&partition);
             }
         }
-        for recall in renewed.recalls.iter().filter(|recall| recall.key.is_none()) {
-            self.leases.remove(&recall.partition);
+        for invalidation in renewed.recalls.iter().filter(|invalidation| invalidation.key.is_none()) {
+            self.leases.remove(&invalidation.partition);
         }
     }
 

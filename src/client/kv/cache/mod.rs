@@ -112,10 +112,14 @@ impl ReadCache {
         }
     }
 
-    /// The recalls and the leases take effect together, under the cache's lock.
+    /// The invalidations and the leases take effect together, under the cache's lock.
     fn note_renewed(&mut self, node: NodeId, renewed: &CacheRenewed, now: Timestamp) {
         self.stats.recalls += renewed.recalls.len() as u64;
-        renewed.recalls.iter().filter_map(|recall| recall.key).for_each(|key| self.keys.recall(key));
+        renewed
+            .recalls
+            .iter()
+            .filter_map(|invalidation| invalidation.key)
+            .for_each(|key| self.keys.invalidate(key));
         self.leases.note_renewed(node, renewed, now);
     }
 }
@@ -128,7 +132,7 @@ pub(crate) struct OwnPut<'a> {
 }
 
 impl<'a> OwnPut<'a> {
-    /// If the operation is such a put, makes it tell the leader that this cache needs no recall.
+    /// If the operation is such a put, makes it tell the leader that this cache needs no invalidation.
     pub(crate) fn begin(cache: &'a SharedCache, operation: &mut Operation) -> Option<Self> {
         let Operation::Put { key, value, ttl_ms: None } = operation else { return None };
         let (holder, copy) = {

@@ -114,12 +114,11 @@ impl NeededLinks {
         outputs.push_back(output);
     }
 
-    /// Keeps the links with the neighbours and with `fellows`, and says what has changed.
-    fn choose(&mut self, fellows: Vec<NodeId>, members: &KnownMembers, outputs: &mut VecDeque<Output>) {
-        let needed = members
-            .gossip()
-            .neighbours()
-            .map(|near| near.chain(self.beside.iter().copied()).chain(fellows).collect::<BTreeSet<_>>());
+    /// Keeps the links with the neighbours and with `replica_peers`, and says what has changed.
+    fn choose(&mut self, replica_peers: Vec<NodeId>, members: &KnownMembers, outputs: &mut VecDeque<Output>) {
+        let needed = members.gossip().neighbours().map(|near| {
+            near.chain(self.beside.iter().copied()).chain(replica_peers).collect::<BTreeSet<_>>()
+        });
         let changed: Vec<NodeId> = match (&self.needed, &needed) {
             (None, None) => return,
             (Some(before), Some(after)) => before.symmetric_difference(after).copied().collect(),
@@ -132,7 +131,7 @@ impl NeededLinks {
     }
 
     /// Says which links need heartbeats. In a large swarm, gossip itself relies on them; and a member without data has no
-    /// fellows that would notice its death.
+    /// replica peers that would notice its death.
     pub(super) fn watch(&self, members: &KnownMembers, peers: &mut Peers, outputs: &mut VecDeque<Output>) {
         let is_small = !self.is_sparse();
         let is_well = |member: &Member| is_small && member.state == MemberState::Alive && member.weight > 0;
@@ -280,26 +279,26 @@ impl JoinedSwarm {
     /// one, or should.
     pub(super) fn choose_links(&mut self) {
         let is_large = self.members.gossip().neighbours().is_some();
-        let mut fellows = Vec::new();
+        let mut replica_peers = Vec::new();
         for partition in self.leaders.partition_ids().take_while(|_| is_large) {
             let wanted = self.placement.placed_for(partition, &self.layout);
             if let Some(group) = self.driver.group(partition) {
-                fellows.extend(self.placement.with_room(
+                replica_peers.extend(self.placement.with_room(
                     self.targets(partition, &group.voters),
                     &group,
                     &self.members,
                 ));
-                fellows.extend(group.voters.iter().chain(&group.outgoing).chain(&group.learners));
+                replica_peers.extend(group.voters.iter().chain(&group.outgoing).chain(&group.learners));
             } else if wanted.contains(&self.me) {
-                fellows.extend(wanted);
+                replica_peers.extend(wanted);
             }
         }
         if self.members.gossip().needs_witnesses() {
             // Members with data must be able to dial each other, so this node can probably dial them too.
             let holders = self.placement.ring().members().iter().copied();
-            fellows.extend(neighbours(self.me, holders));
+            replica_peers.extend(neighbours(self.me, holders));
         }
-        self.links.choose(fellows, &self.members, &mut self.outputs);
+        self.links.choose(replica_peers, &self.members, &mut self.outputs);
     }
 
     /// This node has tried whether a linked member can be dialled.

@@ -621,7 +621,7 @@ impl JoinedSwarm {
             return Some(output);
         }
         if self.admission.has_waiting() {
-            self.peers.ping_fellows_soon();
+            self.peers.ping_replica_peers_soon();
             self.admission.set_max_latency(self.peers.slowest_commit());
         }
         let mut has_admitted = false;

@@ -2,7 +2,7 @@
 //!
 //! It hands over its leaderships first. **Of two voters, it also gives up its vote**: two need each other, so the other one
 //! would stop with it. The leader demotes it to a learner, and promotes it again when it is back. A crash gets no such
-//! help, because the survivor can't tell it from a cut.
+//! help, because the survivor can't tell it from a network partition.
 //!
 //! Three voters stay three. If they shrank with each stop, only the node that stopped last could start the swarm again.
 

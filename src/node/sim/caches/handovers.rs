@@ -1,4 +1,4 @@
-//! Changes a key the moment that another leader can, while a cache that hears no recall has it.
+//! Changes a key the moment that another leader can, while a cache that hears no invalidation has it.
 
 use std::time::Duration;
 
@@ -86,7 +86,8 @@ impl Simulation {
             |key: &String| child.is_some_and(|child| child.holds(RingPosition::of_key(key.as_bytes())));
         let key = (0..u32::MAX).map(|number| format!("c{number}")).find(moves).unwrap_or_default();
         let rpc = self.library.rpc();
-        let link = ReaderLink::new(&rpc, &mut self.world.rng, Delays { recalls: 1.0, ..Delays::default() });
+        let link =
+            ReaderLink::new(&rpc, &mut self.world.rng, Delays { invalidations: 1.0, ..Delays::default() });
         let (reader, writer) = (link.client(1 << 20), rpc.client(&mut self.world.rng).0);
         self.keep_cached(&key, &reader, &writer)?;
 

@@ -22,7 +22,7 @@ use roundtable_core::wire::{Refusal, Request, Response, Rpc, RpcError};
 pub(super) struct Delays {
     pub(super) grants: f64,
     pub(super) renewals: f64,
-    pub(super) recalls: f64,
+    pub(super) invalidations: f64,
     /// For the put of a cached key. Its request is as often late, and arrives even if its sender has given up.
     pub(super) puts: f64,
 }
@@ -92,7 +92,7 @@ impl Rpc for ReaderLink {
                 Answer::CacheRenewed(renewed) if renewed.recalls.is_empty() => {
                     self.delay(delays.renewals).await;
                 }
-                Answer::CacheRenewed(_) => self.delay(delays.recalls).await,
+                Answer::CacheRenewed(_) => self.delay(delays.invalidations).await,
                 _ => {}
             }
         }

@@ -43,7 +43,7 @@ struct Users {
 
 /// Returns how many reads the caches have answered.
 pub(super) async fn read_and_write(rpc: SimulatedRpc, mut rng: StdRng, closing: CancellationToken) -> Seen {
-    let delays = Delays { grants: 0.2, renewals: 0.02, recalls: 0.3, puts: 0.4 };
+    let delays = Delays { grants: 0.2, renewals: 0.02, invalidations: 0.3, puts: 0.4 };
     let readers = CACHE_BYTES.map(|bytes| ReaderLink::new(&rpc, &mut rng, delays).client(bytes));
     // The second writer has the keys in its own cache.
     let writers = [rpc.client(&mut rng).0, readers[0].clone()];

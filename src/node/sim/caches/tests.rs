@@ -46,14 +46,14 @@ fn a_write_waits_for_one_round_trip_or_once_for_the_lease() {
     assert_eq!(ms_to_put(&mut run, &writer, "{k}1"), 6);
 
     run.run_for(Duration::from_millis(500)).unwrap();
-    lock(&link.state).delays = Delays { grants: 1.0, renewals: 1.0, recalls: 1.0, puts: 0.0 };
+    lock(&link.state).delays = Delays { grants: 1.0, renewals: 1.0, invalidations: 1.0, puts: 0.0 };
     let waited = ms_to_put(&mut run, &writer, "{k}1") - 4;
     assert!((50..=120).contains(&waited), "{waited}");
     assert_eq!(ms_to_put(&mut run, &writer, "{k}1"), 4);
 }
 
 #[test]
-fn the_own_put_of_a_cache_waits_for_no_recall_and_leaves_the_key_cached() {
+fn the_own_put_of_a_cache_waits_for_no_invalidation_and_leaves_the_key_cached() {
     let (mut run, link, writer) = steady_swarm();
     let reader = link.client(1 << 20);
     run.keep_cached("k", &reader, &writer).unwrap();
@@ -158,7 +158,7 @@ fn a_cache_keeps_no_busy_key_and_stays_within_its_size() {
 fn a_distant_cache_stops_delaying_writers() {
     let (mut run, link, writer) = steady_swarm();
     run.keep_cached("k", &link.client(1 << 20), &writer).unwrap();
-    lock(&link.state).delays = Delays { grants: 0.0, renewals: 1.0, recalls: 1.0, puts: 0.0 };
+    lock(&link.state).delays = Delays { grants: 0.0, renewals: 1.0, invalidations: 1.0, puts: 0.0 };
     run.run_for(Duration::from_secs(2)).unwrap();
     for _ in 0..10 {
         assert_eq!(ms_to_put(&mut run, &writer, "k"), 4);

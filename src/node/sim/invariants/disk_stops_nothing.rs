@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::Violation;
-use crate::pace::STALL_TIMEOUT;
+use crate::disk_stalls::STALL_TIMEOUT;
 use crate::sim::world::Event;
 use roundtable_core::id::NodeId;
 

@@ -105,9 +105,9 @@ impl Peers {
                 > self.majority_sync_ms(voters) * 3 + 60
     }
 
-    /// How long this node's syncs take, if that is much longer than those of most fellows.
+    /// How long this node's syncs take, if that is much longer than those of most replica peers.
     pub(in crate::protocol::swarm) fn slow_sync_ms(&self) -> Option<u16> {
-        let nodes: Vec<_> = self.fellows.keys().copied().chain([self.me]).collect();
+        let nodes: Vec<_> = self.replica_peers.keys().copied().chain([self.me]).collect();
         self.told(self.me, self.me)
             .filter(|_| self.has_slow_disk(self.me, &nodes))
             .map(|disk| disk.distance_ms)

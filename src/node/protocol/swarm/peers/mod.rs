@@ -1,15 +1,16 @@
 //! One first-hand record for each peer: whether it is linked, can be dialled or is about to stop, how far away it is, and
 //! how often its link has stalled or broken. `choice` chooses leaders by these records.
 //!
-//! **Method.** Nodes that share a partition are *fellows*. With Raft's heartbeats, one of two fellows pings the
-//! other: a leader in the packet that it sends anyway, and of two followers the one with the lower id. A late answer is a
-//! *stall*. Each ping also names its sender's poor links, so a leader knows the links between its followers too. A node's
-//! disk is its link with itself.
+//! **Method.** Nodes that share a partition are *replica peers*. With Raft's heartbeats, one of two replica peers pings
+//! the other: a leader in the packet that it sends anyway, and of two followers the one with the lower id. A late
+//! answer is a *stall*. Each ping also names its sender's poor links, so a leader knows the links between its followers
+//! too. A node's disk is its link with itself.
 //!
 //! **Cost.** An idle leader and its follower exchange three packets every 400 ms: the heartbeats of all their partitions,
 //! the answers, and TCP's acknowledgement. Pings and repeated hellos travel in these, and the link needs no heartbeat of
-//! its own. Two followers exchange as many for their pings, so that a cut between them shows within 2 s. In a small
-//! swarm, members that are no fellows leave that to SWIM, until they use their link or suspect each other.
+//! its own. Two followers exchange as many for their pings, so that a network partition between them shows within 2 s.
+//! In a small swarm, members that share no partition leave that to SWIM, until they use their link or suspect each
+//! other.
 
 mod choice;
 mod record;
@@ -55,15 +56,15 @@ pub(super) struct Peers {
     me: NodeId,
     records: VecMap<NodeId, Peer>,
     syncs: SyncTimes,
-    /// The fellows, each with the least time between this node's pings while their link is calm.
-    fellows: VecMap<NodeId, Duration>,
+    /// The replica peers, each with the least time between this node's pings while their link is calm.
+    replica_peers: VecMap<NodeId, Duration>,
     /// The sum of the configurations of this node's groups, and the heartbeats since it has changed.
     configs: u64,
     settled_beats: usize,
     farthest_majority: Duration,
-    /// The next heartbeat pings all fellows.
+    /// The next heartbeat pings all replica peers.
     pings_soon: bool,
-    /// What this node tells its fellows. It judges by this too, so that all judge alike.
+    /// What this node tells its replica peers. It judges by this too, so that all judge alike.
     poor_links: PoorLinks,
     /// Whether a link has become unsteady or steady since [`Peers::take_change`].
     has_changed: bool,
@@ -104,7 +105,7 @@ impl Peers {
             me,
             records: VecMap::new(),
             syncs: SyncTimes::default(),
-            fellows: VecMap::new(),
+            replica_peers: VecMap::new(),
             configs: 0,
             settled_beats: 0,
             farthest_majority: Duration::ZERO,
@@ -128,7 +129,7 @@ impl Peers {
 
     /// Whether this node sends a member a ping or an answer every few heartbeats.
     pub(super) fn exchanges_pings(&self, node: NodeId) -> bool {
-        self.fellows.contains_key(&node) && self.samples(node) > 0
+        self.replica_peers.contains_key(&node) && self.samples(node) > 0
     }
 
     pub(super) fn is_stopping(&self, node: NodeId) -> bool {
@@ -152,7 +153,7 @@ impl Peers {
         }
     }
 
-    /// Whether the link with a fellow is down, or either end finds it unsteady.
+    /// Whether the link with a replica peer is down, or either end finds it unsteady.
     fn is_unsteady(&self, node: NodeId) -> bool {
         self.between(self.me, node).is_unsteady
     }
@@ -178,7 +179,7 @@ impl Peers {
         self.has_changed |= took >= STALL;
     }
 
-    /// The link between two fellows: in each respect, the worse of what its ends have told.
+    /// The link between two replica peers: in each respect, the worse of what its ends have told.
     fn between(&self, one: NodeId, other: NodeId) -> LinkQuality {
         let [one, other] = [self.told(one, other), self.told(other, one)].map(Option::unwrap_or_default);
         LinkQuality {
@@ -192,18 +193,18 @@ impl Peers {
         let peer = self.records.entry(node).or_default();
         peer.history.note_return(now);
         peer.link = Some(PeerLink::default());
-        if self.fellows.contains_key(&node) {
+        if self.replica_peers.contains_key(&node) {
             self.syncs.restart();
         }
         self.review(now);
         self.ping(node, now);
     }
 
-    /// The end of a link is a break, unless the peer has announced a stop or is no fellow.
+    /// The end of a link is a break, unless the peer has announced a stop or shares no partition with this node.
     pub(super) fn link_down(&mut self, node: NodeId, now: Timestamp) {
         if let Some(peer) = self.records.get_mut(&node)
             && peer.link.take().is_some_and(|link| !link.is_stopping)
-            && self.fellows.contains_key(&node)
+            && self.replica_peers.contains_key(&node)
         {
             peer.history.note_break(now);
         }
@@ -231,7 +232,7 @@ impl Peers {
             self.settled_beats = 0;
         }
         roles.remove(&self.me);
-        if roles.keys().any(|node| !self.fellows.contains_key(node)) {
+        if roles.keys().any(|node| !self.replica_peers.contains_key(node)) {
             self.syncs.restart();
         }
         let interval = |node: NodeId, role: (bool, bool)| match role {
@@ -240,7 +241,7 @@ impl Peers {
             (false, false) if self.me < node => Duration::ZERO,
             (false, _) => RARE_PINGS,
         };
-        self.fellows = roles.into_iter().map(|(node, role)| (node, interval(node, role))).collect();
+        self.replica_peers = roles.into_iter().map(|(node, role)| (node, interval(node, role))).collect();
     }
 
     /// The longest round trip that a commit of this node needs, as of [`Peers::set_groups`].
@@ -248,18 +249,18 @@ impl Peers {
         self.farthest_majority
     }
 
-    /// What the latest round trips and syncs would make a commit take, if it needed the slowest fellow.
+    /// What the latest round trips and syncs would make a commit take, if it needed the slowest replica peer.
     pub(super) fn slowest_commit(&self) -> Duration {
         let through = |node: &NodeId| {
-            // A fellow tells of its disk only after some seconds. Until then, it is taken to be like this node's.
+            // A replica peer tells of its disk only after some seconds. Until then, it is taken to be like this node's.
             let sync = Duration::from_millis(self.told(*node, *node)?.distance_ms.into());
             Some(self.link(*node)?.last_round_trip + sync.max(self.syncs.latest()))
         };
-        self.fellows.keys().filter_map(through).fold(self.syncs.latest(), Duration::max)
+        self.replica_peers.keys().filter_map(through).fold(self.syncs.latest(), Duration::max)
     }
 
     /// Writes wait, perhaps because a path has become longer.
-    pub(super) fn ping_fellows_soon(&mut self) {
+    pub(super) fn ping_replica_peers_soon(&mut self) {
         self.pings_soon = true;
     }
 
@@ -286,7 +287,8 @@ impl Peers {
         self.syncs.expire(now);
         self.records.retain(|_, peer| peer.link.is_some() || !peer.history.is_forgotten(now));
         if is_stall(now.since(due), now < self.busy_until) {
-            for (_, peer) in self.records.iter_mut().filter(|(node, _)| self.fellows.contains_key(node)) {
+            for (_, peer) in self.records.iter_mut().filter(|(node, _)| self.replica_peers.contains_key(node))
+            {
                 peer.history.note_stall(due, now);
             }
         }
@@ -300,7 +302,7 @@ impl Peers {
     fn is_ping_due(&self, node: NodeId, now: Timestamp) -> bool {
         let Some(link) = self.link(node) else { return false };
         let (trips, since) = (&link.round_trips, now.since(link.pinged_at));
-        let Some(interval) = self.fellows.get(&node) else {
+        let Some(interval) = self.replica_peers.get(&node) else {
             return trips.count() < FEW_SAMPLES || since >= RARE_PINGS;
         };
         // A link that may cost either end the lead is measured with every heartbeat.
@@ -325,7 +327,8 @@ impl Peers {
         let delay = took.saturating_sub(link.round_trips.shortest().unwrap_or(took));
         link.round_trips.note(took, is_busy);
         (link.last_round_trip, link.answered_ping) = (took, Some(sent));
-        if is_stall(delay, is_busy) && self.fellows.contains_key(&from) && history.note_stall(sent, now) {
+        if is_stall(delay, is_busy) && self.replica_peers.contains_key(&from) && history.note_stall(sent, now)
+        {
             if !history.is_unsteady(now) {
                 // A lossy link soon shows its next stall.
                 self.ping(from, now);
@@ -334,11 +337,12 @@ impl Peers {
         }
     }
 
-    /// Judges the links with all fellows.
+    /// Judges the links with all replica peers.
     fn review(&mut self, now: Timestamp) {
         let unknown = Peer::default();
         let judge = |node: &NodeId| (*node, self.records.get(node).unwrap_or(&unknown).quality(now));
-        let poor = self.fellows.keys().map(judge).filter(|(_, quality)| *quality != LinkQuality::default());
+        let poor =
+            self.replica_peers.keys().map(judge).filter(|(_, quality)| *quality != LinkQuality::default());
         let disk = LinkQuality {
             is_unsteady: false,
             faults: self.syncs.seconds().try_into().unwrap_or(u8::MAX),
@@ -384,12 +388,14 @@ impl Peers {
     }
 
     /// Decides which links need heartbeats, and returns those for which that has changed. A link with a member that is no
-    /// fellow needs none if gossip `vouches` for it, unless this node has lost a fellow, and so may be cut off itself.
+    /// replica peer needs none if gossip `vouches` for it, unless this node has lost a replica peer, and so may be cut
+    /// off itself.
     pub(super) fn watch(&mut self, vouches: impl Fn(NodeId) -> bool) -> impl Iterator<Item = (NodeId, bool)> {
-        let is_calm = !self.fellows.is_empty() && self.fellows.keys().all(|node| self.is_linked(*node));
-        let fellows = &self.fellows;
+        let is_calm =
+            !self.replica_peers.is_empty() && self.replica_peers.keys().all(|node| self.is_linked(*node));
+        let replica_peers = &self.replica_peers;
         self.records.iter_mut().filter_map(move |(node, peer)| {
-            let is_watched = !is_calm || fellows.contains_key(node) || !vouches(*node);
+            let is_watched = !is_calm || replica_peers.contains_key(node) || !vouches(*node);
             let before = peer.link.as_mut()?.is_watched.replace(is_watched);
             (before != Some(is_watched)).then_some((*node, is_watched))
         })
@@ -404,7 +410,7 @@ impl Peers {
             PeerView {
                 node,
                 round_trip_us: peer.round_trip().map(|it| it.as_micros().try_into().unwrap_or(u32::MAX)),
-                is_unsteady: self.fellows.contains_key(&node).then_some(is_unsteady),
+                is_unsteady: self.replica_peers.contains_key(&node).then_some(is_unsteady),
                 can_be_dialled: peer.can_be_dialled(now),
                 passed_over: owned
                     .find_map(|(_, voters)| self.handicap(node, voters))

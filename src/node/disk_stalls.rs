@@ -22,7 +22,7 @@ const MAX_UNWRITTEN: u64 = 16 * 1024;
 
 /// Tracks whether the disk keeps up.
 #[derive(Debug, Default)]
-pub(super) struct DiskPace {
+pub(super) struct StallDetector {
     /// Since when the disk has accepted nothing.
     busy_since: Option<Timestamp>,
     stalled: bool,
@@ -38,7 +38,7 @@ pub(super) struct DiskPace {
     pub(super) held: std::sync::Arc<std::sync::atomic::AtomicBool>,
 }
 
-impl DiskPace {
+impl StallDetector {
     /// Updates whether the disk has stalled. Returns whether the node may take inputs.
     pub(super) fn look(&mut self, can_accept: bool, now: Timestamp) -> bool {
         #[cfg(test)]
@@ -92,30 +92,30 @@ mod tests {
     use super::*;
 
     /// Looks at the disk every 100 ms in this time, and returns whether it has stalled.
-    fn stalls(pace: &mut DiskPace, ms: std::ops::Range<u64>) -> bool {
+    fn stalls(detector: &mut StallDetector, ms: std::ops::Range<u64>) -> bool {
         for ms in ms.step_by(100) {
-            assert!(pace.look(true, Timestamp::from_micros(ms * 1000)));
+            assert!(detector.look(true, Timestamp::from_micros(ms * 1000)));
         }
-        pace.is_stalled()
+        detector.is_stalled()
     }
 
     #[test]
     fn a_disk_hangs_when_it_finishes_nothing_and_not_when_it_is_behind() {
-        let mut pace = DiskPace::default();
-        pace.note_given(9);
+        let mut detector = StallDetector::default();
+        detector.note_given(9);
         for second in 0..5 {
-            assert!(!stalls(&mut pace, second * 1000..second * 1000 + 1000));
-            pace.note_written(second + 1);
+            assert!(!stalls(&mut detector, second * 1000..second * 1000 + 1000));
+            detector.note_written(second + 1);
         }
-        assert!(stalls(&mut pace, 5000..6600));
-        pace.note_written(9);
-        assert!(!stalls(&mut pace, 6600..20_000));
+        assert!(stalls(&mut detector, 5000..6600));
+        detector.note_written(9);
+        assert!(!stalls(&mut detector, 6600..20_000));
     }
 
     #[test]
     fn a_pause_of_the_process_is_no_hang() {
-        let mut pace = DiskPace::default();
-        pace.note_given(1);
-        assert!(!stalls(&mut pace, 0..100) && !stalls(&mut pace, 60_000..60_100));
+        let mut detector = StallDetector::default();
+        detector.note_given(1);
+        assert!(!stalls(&mut detector, 0..100) && !stalls(&mut detector, 60_000..60_100));
     }
 }

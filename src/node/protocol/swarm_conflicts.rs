@@ -1,4 +1,4 @@
-//! Keeps track of [`Rival`]s: second swarms, and second processes with one node id.
+//! Keeps track of conflicts ([`Rival`]): second swarms, and second processes with one node id.
 //!
 //! Nothing can merge them, so both sides report them, and one side stops being ready. Of two swarms, the one with more
 //! members prevails, and only then the older one: a machine that boots with a new disk often has a wrong clock, and must
@@ -19,14 +19,14 @@ use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Hello, MAX_RIVALS, Member as _, Message, Rival, RivalKind};
 
-/// How long a rival is remembered after a report. Reports repeat with each hello.
+/// How long a conflict is remembered after a report. Reports repeat with each hello.
 const SEEN_TTL: Duration = HELLO_INTERVAL.saturating_mul(3);
 /// How long a refused connection counts: longer than the longest pause between two dials.
 const REFUSED_TTL: Duration = Duration::from_secs(90);
 
 /// The evidence that a node has, the latest last; at most [`MAX_RIVALS`].
 #[derive(Debug, Default)]
-pub(super) struct Rivals(Vec<Evidence>);
+pub(super) struct SwarmConflicts(Vec<Evidence>);
 
 #[derive(Debug)]
 struct Evidence {
@@ -36,7 +36,7 @@ struct Evidence {
     until: Timestamp,
 }
 
-impl Rivals {
+impl SwarmConflicts {
     /// Returns whether it is news.
     fn note(&mut self, rival: Rival, peer: Option<NodeId>, now: Timestamp) -> bool {
         self.0.retain(|old| now < old.until);
@@ -60,11 +60,12 @@ impl Rivals {
 
     /// One of each kind, those that prevail first.
     pub(super) fn current(&self, now: Timestamp) -> Vec<Rival> {
-        let mut rivals: Vec<Rival> = self.0.iter().filter(|it| now < it.until).map(|it| it.rival).collect();
-        rivals.sort_by_key(|rival| (rival.kind, !rival.prevails, Reverse(rival.host)));
-        rivals.dedup_by_key(|rival| rival.kind);
-        rivals.sort_by_key(|rival| !rival.prevails);
-        rivals
+        let mut conflicts: Vec<Rival> =
+            self.0.iter().filter(|it| now < it.until).map(|it| it.rival).collect();
+        conflicts.sort_by_key(|rival| (rival.kind, !rival.prevails, Reverse(rival.host)));
+        conflicts.dedup_by_key(|rival| rival.kind);
+        conflicts.sort_by_key(|rival| !rival.prevails);
+        conflicts
     }
 }
 
@@ -74,15 +75,15 @@ fn rank(swarm: SwarmId, size: u32) -> impl Ord {
 }
 
 impl Core {
-    /// There is a rival. `peer`: a connection with this node was refused because of it.
-    pub(crate) fn note_rival(&mut self, rival: Rival, peer: Option<NodeId>, now: Timestamp) {
+    /// Notes a conflicting swarm or process. `peer`: a connection with this node was refused because of it.
+    pub(crate) fn note_swarm_conflict(&mut self, rival: Rival, peer: Option<NodeId>, now: Timestamp) {
         if let Stage::Searching(search) = &mut self.stage
             && rival.kind == RivalKind::NewerSecret
         {
             self.config.creation = Creation::Never;
             search.never_create();
         }
-        if self.rivals.note(rival, peer, now) {
+        if self.swarm_conflicts.note(rival, peer, now) {
             let warning = warning(&rival, self.swarm_id().is_some());
             self.outputs.push_back(Output::Event(NodeEvent::Rival { warning, prevails: rival.prevails }));
         }
@@ -117,7 +118,7 @@ impl Core {
     ) {
         let Some(ours) = self.joined_swarm().filter(|ours| *ours != swarm) else { return };
         let prevails = rank(swarm, size) < rank(ours, self.size(now));
-        self.note_rival(Rival { kind: RivalKind::Swarm(swarm), host, prevails }, None, now);
+        self.note_swarm_conflict(Rival { kind: RivalKind::Swarm(swarm), host, prevails }, None, now);
         // Pass on only first-hand reports, and only those of one member of that swarm, to avoid duplicates.
         if self.linked_members(swarm).first() == Some(&from) {
             for to in self.linked_members(ours) {
@@ -149,15 +150,15 @@ mod tests {
 
     #[test]
     fn evidence_is_reported_once_and_ends_with_its_cause() {
-        let (mut rivals, now) = (Rivals::default(), Timestamp::ZERO);
+        let (mut conflicts, now) = (SwarmConflicts::default(), Timestamp::ZERO);
         let swarm = Rival { kind: RivalKind::Swarm(SwarmId(1)), host: None, prevails: false };
         let secret = Rival { kind: RivalKind::NewerSecret, host: None, prevails: true };
-        assert!(rivals.note(swarm, None, now) && rivals.note(secret, Some(node(1)), now));
-        assert!(!rivals.note(secret, Some(node(2)), now));
-        assert_eq!(rivals.current(now), [secret, swarm]);
-        rivals.link_up(node(1));
-        assert_eq!(rivals.current(now + SEEN_TTL), [secret]);
-        rivals.link_up(node(2));
-        assert_eq!(rivals.current(now), [swarm]);
+        assert!(conflicts.note(swarm, None, now) && conflicts.note(secret, Some(node(1)), now));
+        assert!(!conflicts.note(secret, Some(node(2)), now));
+        assert_eq!(conflicts.current(now), [secret, swarm]);
+        conflicts.link_up(node(1));
+        assert_eq!(conflicts.current(now + SEEN_TTL), [secret]);
+        conflicts.link_up(node(2));
+        assert_eq!(conflicts.current(now), [swarm]);
     }
 }
