@@ -1,6 +1,6 @@
 //! The client of Roundtable, a peer-to-peer key-value store and lock service.
 //!
-//! Depend on this crate if your program only connects to a swarm. It builds no node, Raft, ports or command line.
+//! Depend on this crate if your application only connects to a swarm. It builds no node, Raft, ports or command line.
 //! Its names are those of the crate `roundtable`, whose documentation has the examples and the manual.
 //!
 //! ```no_run

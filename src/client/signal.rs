@@ -19,7 +19,7 @@ pub async fn shutdown_signal() -> io::Result<()> {
     }
 }
 
-/// Waits for SIGHUP, which a program gets when the window of its terminal closes. Under `nohup`, it waits for ever.
+/// Waits for SIGHUP, which a process gets when the window of its terminal closes. Under `nohup`, it waits for ever.
 ///
 /// [`shutdown_signal`] leaves SIGHUP out, because many servers take it as an order to reload. Once this has been awaited,
 /// SIGHUP no longer ends the process by itself. Mind that `println!` panics on a closed terminal.

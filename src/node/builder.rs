@@ -476,7 +476,7 @@ impl NodeBuilder {
             durable: data.is_some(),
             batch_snapshot_bytes: DriverConfig::default().batch_snapshot_bytes,
             incarnation: 1,
-            program: Level::LATEST,
+            binary: Level::LATEST,
             boot: machine::boot_id(),
             zone: self.zone_name()?,
         };

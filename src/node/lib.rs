@@ -1,7 +1,7 @@
 //! A node of Roundtable, a peer-to-peer key-value store and lock service.
 //!
-//! Depend on this crate if your program embeds a [`Node`]. It builds no command line, and no Redis or HTTP port. Its
-//! names are those of the crate `roundtable`, whose documentation has the examples and the manual.
+//! Depend on this crate if your application embeds a [`Node`]. It builds no command line, and no Redis or HTTP port.
+//! Its names are those of the crate `roundtable`, whose documentation has the examples and the manual.
 //!
 //! This crate uses `roundtable-client` and `roundtable-core`. What its documentation shows keeps compiling with every
 //! 0.1 release. What it hides is for the other crates of Roundtable, and is not promised.
@@ -115,7 +115,7 @@ const SHARE_LIMIT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Node {
     rpc: NodeRpc,
-    /// The program's client. The node's own tasks have others.
+    /// The application's client. The node's own tasks have others.
     client: Client<NodeRpc>,
     signals: Arc<NodeSignals>,
     swarm: String,

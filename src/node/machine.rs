@@ -23,9 +23,9 @@ const MIN_CLIENT_QUEUES: usize = 32 << 20;
 const MAX_ID_BYTES: usize = 64;
 /// A node's data uses at most this fraction (1/5) of the memory.
 const KEPT: u64 = 5;
-/// What a busy process needs beside its data: the program, and the queues of its clients and of its disk.
+/// What a busy process needs beside its data: the binary, and the queues of its clients and of its disk.
 const BESIDE_DATA: u64 = 100_000_000;
-/// Programs that only start the process of a container and wait for it.
+/// Executables that only start the process of a container and wait for it.
 const INITS: [&str; 5] = ["tini", "tini-static", "docker-init", "dumb-init", "catatonit"];
 /// Jobs use this fraction (1/20). So do dataset blocks, if temporary files are in memory.
 const JOBS: u64 = 20;

@@ -1,4 +1,4 @@
-//! Keeps the program's client in step with its node.
+//! Keeps the application's client in step with its node.
 
 use std::sync::Arc;
 use std::time::Duration;

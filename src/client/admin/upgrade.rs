@@ -24,7 +24,7 @@ pub struct UpgradeStatus {
     pub level: Level,
     /// The nodes that a finish needs: the members with data, and all that have a replica. `None`: the node didn't answer.
     pub nodes: BTreeMap<NodeId, Option<NodeProgram>>,
-    /// The partitions below the level of this program, or of which no replica answered.
+    /// The partitions below the level of this binary, or of which no replica answered.
     pub behind: Vec<PartitionId>,
     /// The partitions without a quorum: their replicas are not known for sure.
     pub without_quorum: Vec<PartitionId>,
@@ -33,7 +33,7 @@ pub struct UpgradeStatus {
     pub unanswered: usize,
 }
 
-/// The program of a node.
+/// The binary of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeProgram {
@@ -41,7 +41,7 @@ pub struct NodeProgram {
     pub version: String,
     /// The highest level that it knows.
     pub level: Level,
-    /// The lowest level of a program that may replace it.
+    /// The lowest level of a binary that may replace it.
     pub needs: Level,
 }
 
@@ -49,7 +49,7 @@ pub struct NodeProgram {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum UpgradeError {
-    /// Nothing was changed: a node runs an older program or is away, or a partition has no quorum.
+    /// Nothing was changed: a node runs an older binary or is away, or a partition has no quorum.
     #[error(
         "not finished, nothing was changed: every node must run the new program, and every partition needs a quorum"
     )]
@@ -80,7 +80,7 @@ impl UpgradeError {
 }
 
 impl UpgradeStatus {
-    /// The nodes whose program is older than this one.
+    /// The nodes whose binary is older than this one.
     pub fn older(&self) -> impl Iterator<Item = NodeId> {
         let is_older =
             |program: &Option<NodeProgram>| program.as_ref().is_some_and(|it| it.level < Level::LATEST);
@@ -97,7 +97,7 @@ impl UpgradeStatus {
         self.nodes.values().flatten().any(|program| program.needs >= Level::LATEST)
     }
 
-    /// Whether the swarm has the level of this program.
+    /// Whether the swarm has the level of this binary.
     pub fn is_finished(&self) -> bool {
         self.level >= Level::LATEST
     }
@@ -107,7 +107,7 @@ impl UpgradeStatus {
         self.older().chain(self.away()).next().is_none() && self.without_quorum.is_empty()
     }
 
-    /// Combines the answers of the members. Programs of level 1 give no description.
+    /// Combines the answers of the members. Binaries of level 1 give no description.
     fn of(view: &SwarmView, answers: &[(&NodeStatus, Option<Description>)]) -> Self {
         let members = view.members.iter().filter(|member| member.on_ring).chain(view.holders());
         let mut nodes: BTreeMap<_, _> = members.map(|member| (member.node, None)).collect();
@@ -143,7 +143,7 @@ impl UpgradeStatus {
 }
 
 impl<R: Rpc> Client<R> {
-    /// Each node's program, and the level of the swarm.
+    /// Each node's binary, and the level of the swarm.
     ///
     /// # Errors
     /// If no node answered before the deadline.
@@ -151,8 +151,8 @@ impl<R: Rpc> Client<R> {
         Ok(self.erased().look_at_upgrade().await?.1)
     }
 
-    /// Raises the swarm to the level of this program, once all nodes run it, and waits until all partitions have it.
-    /// **From then on, older programs refuse the data directories.** Older clients keep working. It can be repeated.
+    /// Raises the swarm to the level of this binary, once all nodes run it, and waits until all partitions have it.
+    /// **From then on, older binaries refuse the data directories.** Older clients keep working. It can be repeated.
     ///
     /// # Errors
     /// Each says whether the finish has begun.

@@ -7,7 +7,7 @@
 //!
 //! Meanwhile the client follows the log of each partition that it has begun, and writes that too. In the end, a short
 //! key lease on all partitions gives an index in each log, such that the swarm had exactly that state at one moment.
-//! Older programs have no key leases: see `cut`.
+//! Older binaries have no key leases: see `cut`.
 //!
 //! The two halves of a partition that is split start again. The file names partitions by their ids, as their logs do.
 
@@ -100,7 +100,7 @@ pub struct BackupSummary {
     pub scripts: u64,
     /// Number of datasets and scripts that the swarm has, and the backup doesn't.
     pub left_out: u64,
-    /// Whether all keys are of one moment. `false`: the backup is stale, a node runs an older program, or the leaders
+    /// Whether all keys are of one moment. `false`: the backup is stale, a node runs an older binary, or the leaders
     /// could not be reached within the time for which writers may wait.
     pub one_moment: bool,
     /// The partitions of which a stale backup has found no copy.

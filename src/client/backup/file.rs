@@ -9,7 +9,7 @@
 //! Each [`Section`] is written as it arrives, perhaps to a pipe. So the snapshot and the log of a partition are spread
 //! over the file, and the reader notes where.
 //!
-//! A swarm is written in a format that its older programs can restore. Only format 5 has tickets; it is for swarms of
+//! A swarm is written in a format that its older binaries can restore. Only format 5 has tickets; it is for swarms of
 //! level 6 that have any. At level 2 that is format 3, which lacks
 //! [`BackupContents`]. At level 1 it is format 2, which has only snapshots: of each
 //! partition, from the first to the last, any number of (length u64, piece), then [`END`]. [`AGAIN`] in the place of a
@@ -143,7 +143,7 @@ pub enum FileError {
     /// The file is something else.
     #[error("the file is not a backup")]
     NotABackup,
-    /// A later version of this program wrote the file.
+    /// A later version of Roundtable wrote the file.
     #[error(
         "the backup has format {0}, but this program reads format {FORMAT_WITH_TICKETS}: use a later version"
     )]

@@ -23,7 +23,7 @@ use roundtable_core::wire::{Describe, ExportCopy, ListCopies, MAX_PIECE_BYTES};
 
 /// Members that are asked at the same time.
 const CONCURRENT_MEMBERS: usize = 64;
-const OLDER_PROGRAM: &str = "a member runs an older program, which exports nothing without a quorum; if its data is on disk, upgrade it";
+const OLDER_BINARY: &str = "a member runs an older program, which exports nothing without a quorum; if its data is on disk, upgrade it";
 
 type Copies = Vec<(NodeId, ReplicaCopy)>;
 
@@ -136,7 +136,7 @@ async fn survey(client: &Client, view: &Map) -> Result<Copies, Error> {
         match answer {
             Ok(answer) => copies.extend(answer.0.into_iter().map(|copy| (node, copy))),
             Err(Error::Unreachable | Error::TimedOut | Error::NotServing) => {}
-            Err(Error::Unfinished) => return Err(Error::Refused(OLDER_PROGRAM.to_owned())),
+            Err(Error::Unfinished) => return Err(Error::Refused(OLDER_BINARY.to_owned())),
             Err(error) => return Err(error),
         }
     }

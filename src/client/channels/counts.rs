@@ -59,7 +59,7 @@ async fn counts(client: &Client, request: ChannelRequest) -> Result<Vec<usize>, 
     }
 }
 
-/// `None`: the member runs a program that does not count subscribers.
+/// `None`: the member runs a binary that does not count subscribers.
 async fn ask(client: &Client, request: ChannelRequest) -> Result<Option<ChannelResponse>, Error> {
     match client.ask_about_channels(request).await {
         Err(Error::Unfinished | Error::Refused(_)) => Ok(None),

@@ -134,7 +134,7 @@ impl Fetcher<'_> {
     /// Opens a mailbox, and fetches from it until it is gone. `in_touch` is when the last answered request was sent.
     ///
     /// # Errors
-    /// [`Error::Unfinished`] if the member runs a program before level 4.
+    /// [`Error::Unfinished`] if the member runs a binary before level 4.
     async fn keep_mailbox(&self, in_touch: &mut Option<Timestamp>) -> Result<(), Error> {
         let (mut received, mut answered) = (0, Instant::now());
         let (mut is_new, mut is_full, mut is_whole) = (true, false, None);

@@ -14,8 +14,8 @@
 //! lasts. A full mailbox drops messages of its busiest channels, and counts them. A new member keeps its first
 //! messages for clients that have yet to find it, and one that ends waits until its last ones are fetched, and
 //! says so. If a mailbox is gone all the same, the client knows of a *gap*: it may have missed any number. All subscribers
-//! learn of it, unless the member hung up on a request that waited at an idle mailbox: a program that ends at any error must
-//! survive the crash of a bystander.
+//! learn of it, unless the member hung up on a request that waited at an idle mailbox: an application that ends at any
+//! error must survive the crash of a bystander.
 //!
 //! The members' side is in `node/services/channels`.
 

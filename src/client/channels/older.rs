@@ -14,7 +14,7 @@ use roundtable_core::wire::{ChannelRequest, ChannelResponse};
 const LISTEN_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Fetcher<'_> {
-    /// Fetches until a request fails: the member may be back with a newer program. Or until there are no topics.
+    /// Fetches until a request fails: the member may be back with a newer binary. Or until there are no topics.
     pub(super) async fn keep_older_mailbox(&self, in_touch: &mut Option<Timestamp>) {
         let kept = async {
             // The mailbox may be left from earlier: what it has is not for new subscribers.

@@ -11,7 +11,7 @@ use roundtable_core::wire::{ChannelMessage, Refusal, Response, Topic, TopicKind}
 
 /// Maximum number of mailboxes, per node.
 pub const MAX_MAILBOXES: usize = 16 * 1024;
-/// How many of them may take all channels, as those of older programs do. Each costs every publisher.
+/// How many of them may take all channels, as those of older binaries do. Each costs every publisher.
 pub const MAX_UNFILTERED: usize = 256;
 /// A mailbox is removed when its client has not asked for this long after its last request was due to end. That covers an
 /// outage of 10 s, and the time to connect again.

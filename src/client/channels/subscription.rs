@@ -1,4 +1,4 @@
-//! The subscription of a Rust program.
+//! The subscription of a Rust application.
 
 use std::collections::BTreeSet;
 use std::pin::Pin;

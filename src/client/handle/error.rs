@@ -91,7 +91,7 @@ pub enum Error {
     #[error("the swarm is splitting its partitions")]
     Split,
     /// The request needs a higher level than the swarm has. Not applied. Only the crate's own clients get this variant:
-    /// others get [`Error::Refused`] with the same text, which released programs rely on.
+    /// others get [`Error::Refused`] with the same text, which existing applications rely on.
     #[doc(hidden)]
     #[error("refused: {}", roundtable_core::level::UNFINISHED)]
     Unfinished,

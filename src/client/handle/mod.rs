@@ -167,7 +167,7 @@ impl ClientState {
 #[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub(crate) struct CallOptions {
     pub(crate) deadline: Duration,
-    /// The program has chosen the deadline, so no request may extend it.
+    /// The application has chosen the deadline, so no request may extend it.
     pub(crate) is_deadline_firm: bool,
     /// The swarm that has granted the lock under which the calls run. Another one may give the same token to another holder.
     pub(crate) granted_by: Option<SwarmId>,
@@ -307,7 +307,7 @@ impl<R: Rpc> Client<R> {
     #[doc(hidden)]
     pub async fn map(&self) -> Result<Arc<Map>, Error> {
         let (view, growth) = match ask(self, None, Routes).await {
-            // The node runs a program of level 1.
+            // The node runs a binary of level 1.
             Err(Error::Unfinished | Error::Refused(_)) => (ask(self, None, View).await?, Growth::default()),
             answer => answer?,
         };
@@ -330,7 +330,7 @@ impl<R: Rpc> Client<R> {
     /// The names of the members that have one, as a linked node knows them.
     ///
     /// # Errors
-    /// If no node answered before the deadline. [`Error::Refused`] if the node runs a program without names.
+    /// If no node answered before the deadline. [`Error::Refused`] if the node runs a binary without names.
     pub async fn node_names(&self) -> Result<BTreeMap<NodeId, String>, Error> {
         let names = ask(self, None, Names).await?.0;
         Ok(names.into_iter().map(|(node, name)| (node, name.into())).collect())

@@ -1,4 +1,4 @@
-//! Keeps a program's runtime polling its sockets and timers while one task blocks.
+//! Keeps an application's runtime polling its sockets and timers while one task blocks.
 //!
 //! **Problem.** One idle worker of Tokio waits for sockets and timers, and the others sleep. If that one runs a task that
 //! blocks, no other takes its place (<https://github.com/tokio-rs/tokio/issues/4730>). Renewals and heartbeats then stop.

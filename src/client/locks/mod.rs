@@ -272,7 +272,7 @@ struct LockSession {
     trust: watch::Receiver<LeaseView>,
     /// The partition does not have the claim, or has dropped it.
     over: Mutex<bool>,
-    /// The swarm of the grant. A new swarm on disk, or one of older programs, may issue the same token again.
+    /// The swarm of the grant. A new swarm on disk, or one of older binaries, may issue the same token again.
     granted_by: Mutex<Option<SwarmId>>,
 }
 

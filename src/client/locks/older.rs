@@ -41,7 +41,7 @@ impl Client {
     /// Writes an operation of level 5. `None`: the swarm has a lower level, and nothing changed.
     pub(super) async fn write_if_known(&self, operation: Operation) -> Option<Result<Reply, Error>> {
         match self.clone().telling_unfinished().write(operation).await {
-            // A program of level 1 has no refusal of its own for this.
+            // A binary of level 1 has no refusal of its own for this.
             Err(Error::Unfinished | Error::Refused(_)) => None,
             result => Some(result),
         }

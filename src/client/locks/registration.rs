@@ -28,8 +28,8 @@ impl<R: Rpc> Client<R> {
     /// come and go, but no renewal. Readers see the rest of the lease as its time to live. No backup restores it.
     ///
     /// If the key lapses while the process lives, as in a long pause or outage, it comes back by itself. If another write
-    /// replaces or deletes it, it stays lost. A program that calls [`Registration::lost`] or [`Registration::restore`]
-    /// decides this itself:
+    /// replaces or deletes it, it stays lost. An application that calls [`Registration::lost`] or
+    /// [`Registration::restore`] decides this itself:
     ///
     /// ```no_run
     /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
@@ -78,7 +78,7 @@ impl RegistrationBuilder {
     }
 
     /// Sets whether the key comes back by itself after it has lapsed: no renewal was answered for a lease, and the key is
-    /// absent. By default it does, until the program calls [`Registration::lost`] or [`Registration::restore`].
+    /// absent. By default it does, until the application calls [`Registration::lost`] or [`Registration::restore`].
     pub fn healing(mut self, heals: bool) -> Self {
         self.heals = heals;
         self
@@ -261,7 +261,7 @@ impl RegisteredKey {
             && self.session.trust.borrow().has_lapsed(self.session.client.now())
     }
 
-    /// Registers the key again whenever it has lapsed, until it is lost otherwise or the program takes over.
+    /// Registers the key again whenever it has lapsed, until it is lost otherwise or the application takes over.
     async fn heal(self: Arc<Self>) {
         let mut trust = self.session.trust.clone();
         let why = loop {

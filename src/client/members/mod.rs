@@ -1,4 +1,4 @@
-//! The swarm's members for other programs: a list, and its changes as a stream.
+//! The swarm's members for applications: a list, and its changes as a stream.
 //!
 //! A watch leaves a request with one node, which answers when its list differs. The client computes the events from two
 //! lists. So it can go on through any other node, and no node keeps anything for it.
@@ -66,7 +66,7 @@ impl Members {
     /// The members as one node sees them, including those that have stopped, died or left recently.
     ///
     /// # Errors
-    /// If no node answered before the deadline. [`Error::Refused`] if the nodes run programs before 0.1.4.
+    /// If no node answered before the deadline. [`Error::Refused`] if the nodes run binaries before 0.1.4.
     pub async fn list(&self) -> Result<Vec<MemberInfo>, Error> {
         let list = ListSource::default().next(&self.client).await?;
         Ok(list.members.into_iter().filter(|member| self.wants(member)).collect())

@@ -1,4 +1,4 @@
-//! What people and programs read about a swarm: words, numbers with units, and JSON, for `cli` and `http`.
+//! What people and scripts read about a swarm: words, numbers with units, and JSON, for `cli` and `http`.
 
 pub mod differences;
 pub mod health;

@@ -72,7 +72,7 @@ pub async fn readiness(client: &Client, status: &NodeStatus) -> Result<(), Unrea
     let node = status.node;
     let phase = match client.ask(node, GetStartPhase).await {
         Ok(StartPhase::Started) => return Ok(()),
-        // It runs an older program, or is reached through one.
+        // It runs an older binary, or is reached through one.
         Err(Error::Unfinished | Error::Refused(_)) => StartPhase::Returning,
         phase => phase?,
     };

@@ -12,7 +12,7 @@ use roundtable_core::wire::{Diagnose, Diagnosis, Rival, RivalKind};
 /// How long the node has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
-/// Asks a node. One that runs an older program knows nothing.
+/// Asks a node. One that runs an older binary knows nothing.
 pub async fn diagnose(client: &Client, node: NodeId) -> Diagnosis {
     client.with_deadline(ANSWER_LIMIT).ask(node, Diagnose).await.unwrap_or_default()
 }

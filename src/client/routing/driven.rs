@@ -1,7 +1,7 @@
 //! Work that goes on while its caller doesn't poll it.
 //!
-//! A program may leave a future unpolled for any time, as `buffer_unordered` does during the body of its loop. So work that
-//! holds what other calls wait for runs in a task.
+//! An application may leave a future unpolled for any time, as `buffer_unordered` does during the body of its loop. So
+//! work that holds what other calls wait for runs in a task.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};

@@ -240,7 +240,7 @@ impl Router {
 
     async fn map_of(&self, node: NodeId) -> Option<Map> {
         let (view, growth) = match self.rpc.call(node, wire::Routes.into(), VIEW_TIMEOUT).await.ok()? {
-            // The node runs a program of level 1.
+            // The node runs a binary of level 1.
             Response::Refused(Refusal::Unfinished | Refusal::BadRequest(_)) => (
                 View::answer_in(self.rpc.call(node, View.into(), VIEW_TIMEOUT).await.ok()?)?,
                 Growth::default(),

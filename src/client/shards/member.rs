@@ -162,7 +162,7 @@ impl Serve {
         self
     }
 
-    /// Serves until the program's signal, or until the client's own node ends.
+    /// Serves until the application's signal, or until the client's own node ends.
     async fn run(mut self) -> Result<(), ShardError> {
         let Some(node) = self.pool.client.rpc().node_end() else { return boxed(self.serve()).await };
         let ends_with_node = Arc::new(AtomicBool::new(false));
@@ -176,7 +176,7 @@ impl Serve {
         });
         let served = node.delay(boxed(self.serve())).await;
         if ends_with_node.load(Ordering::Relaxed) {
-            // A program may end with the first of the two, and the node has yet to hand its data over.
+            // An application may end with the first of the two, and the node has yet to hand its data over.
             node.finished().await;
         }
         served

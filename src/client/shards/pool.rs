@@ -104,7 +104,7 @@ pub(super) fn shard_of(key: &[u8], count: PartitionCount) -> u32 {
     count.partition_of(RingPosition::of_key(KeyRule::Tag.placed_by(key))).0
 }
 
-/// A number of shards that a program has named.
+/// A number of shards that an application has named.
 pub(super) fn checked(count: u32) -> Result<PartitionCount, ShardError> {
     PartitionCount::new(count).map_err(|_| ShardError::BadCount(count.to_string()))
 }

@@ -178,7 +178,7 @@ impl Client {
     /// It looks at all partitions, and then again. If none has changed, the moment is between the two rounds.
     ///
     /// # Errors
-    /// [`Error::Unfinished`] if a leader runs a program without leases.
+    /// [`Error::Unfinished`] if a leader runs a binary without leases.
     pub(crate) async fn common_moment(
         &self,
         partitions: &[PartitionRef],

@@ -25,7 +25,7 @@ impl Client {
     /// Confirms that keys were all at these versions, or absent, at one moment. They were read before this call.
     ///
     /// # Errors
-    /// [`Error::Refused`] if a node runs a program of level 1.
+    /// [`Error::Refused`] if a node runs a binary of level 1.
     pub(super) async fn confirm(&self, conditions: &[(Key, Condition)]) -> Result<(), TransactionError> {
         let all = self.stamps(conditions).await?;
         for (number, (_, stamp)) in &all {

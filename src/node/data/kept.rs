@@ -16,7 +16,7 @@ use roundtable_core::storage::DataDir;
 const START_FILE: &str = "start";
 /// The file of the addresses that the node was told to announce, if any.
 const ANNOUNCE_FILE: &str = "announce";
-/// The file that says whether the node was started with the weight 0. Released programs write none.
+/// The file that says whether the node was started with the weight 0. Released binaries write none.
 const WEIGHTLESS_FILE: &str = "weightless";
 
 /// How a node was last started. The next start does the same, unless configured otherwise.

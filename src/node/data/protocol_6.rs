@@ -1,6 +1,6 @@
-//! Translates the logs of a directory that only a program of protocol 6 has run: see [`Translator`].
+//! Translates the logs of a directory that only a binary of protocol 6 has run: see [`Translator`].
 //!
-//! The swarms of that program have ids without a [`KeyRule`], and all later programs write the file `start` before they
+//! The swarms of that binary have ids without a [`KeyRule`], and all later binaries write the file `start` before they
 //! run a log. Each partition is translated whole or not at all, and to translate it again changes nothing.
 
 use std::io;
@@ -15,7 +15,7 @@ use roundtable_core::state_machine::Translator;
 use roundtable_core::storage::{Event, Store, StoreError};
 
 impl Data {
-    /// Whether no later program has run the swarm's logs.
+    /// Whether no later binary has run the swarm's logs.
     pub(super) fn is_of_protocol_6(&self, swarm: SwarmId) -> bool {
         swarm.key_rule() == KeyRule::WholeKey && !self.has_start()
     }

@@ -1,4 +1,4 @@
-//! Events that a node reports to the program that runs it.
+//! Events that a node reports to the application that runs it.
 
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 
@@ -67,12 +67,12 @@ pub enum NodeEvent {
         /// The reason, as text.
         reason: String,
     },
-    /// A client requested a restart, and the node is handing over its leaderships. The program should call
+    /// A client requested a restart, and the node is handing over its leaderships. The application should call
     /// [`Node::stop`](crate::Node::stop) and end.
     Stopping,
     /// The swarm has a new secret: earlier tickets of members are void.
     SecretChanged,
-    /// The other members have shut this node out. It keeps its data. The program should end.
+    /// The other members have shut this node out. It keeps its data. The application should end.
     Expelled,
     /// A member's state changed, as this node sees it.
     Member {
@@ -167,7 +167,7 @@ pub enum NodeEvent {
         until: NodeId,
     },
     /// An operator has removed this node while it was away. It has handed over what it held, and serves no more. The
-    /// program should stop it and start it again: with the same data directory, it joins its swarm as a new node.
+    /// application should stop it and start it again: with the same data directory, it joins its swarm as a new node.
     Removed,
     /// A member is missing because of an orderly stop, not a crash. This precedes the [`Member`](Self::Member) events that
     /// report it as suspected and as dead.

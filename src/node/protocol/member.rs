@@ -239,7 +239,7 @@ impl Member for Core {
 
     fn finish(&mut self, swarm: SwarmId, level: Level) -> Result<(), Refusal> {
         let older = self.linked_members(swarm).into_iter().find(|node| self.link_level(*node) < level);
-        if let Some(node) = older.or((self.config.program < level).then_some(self.me)) {
+        if let Some(node) = older.or((self.config.binary < level).then_some(self.me)) {
             return Err(Refusal::BadRequest(format!("{node} runs a program below level {level}")));
         }
         match &mut self.stage {

@@ -98,8 +98,8 @@ pub(super) struct CoreConfig {
     pub(super) batch_snapshot_bytes: usize,
     /// The node's incarnation as a member: higher than any before a restart.
     pub(super) incarnation: u64,
-    /// The level of the program: the latest, except in the simulator.
-    pub(super) program: Level,
+    /// The level of the binary: the latest, except in the simulator.
+    pub(super) binary: Level,
     /// The boot id of the machine's kernel, if it has one.
     pub(super) boot: Option<String>,
     /// The zone, if the node names one.
@@ -187,7 +187,7 @@ pub(super) enum Output {
     Watch { node: NodeId, is_watched: bool },
     /// Keep no links to this node.
     Forget { node: NodeId },
-    /// Report an event to the program that runs the node.
+    /// Report an event to the application that runs the node.
     Event(NodeEvent),
     /// Seal all partitions of this swarm, either to dissolve it into another or, unless it has dissolved already, to
     /// break all seals; report with [`Core::attempt_ended`].
@@ -836,7 +836,7 @@ impl Core {
         let deserted = swarm.is_deserted();
         if std::mem::replace(&mut self.deserted, deserted) && deserted {
             if !swarm.members().takes_data() && !swarm.is_undecided() {
-                // This node's program expects the data of others, not a new and empty swarm.
+                // This node's application expects the data of others, not a new and empty swarm.
                 self.config.creation = Creation::Never;
             }
             self.search(HeldData::Nothing, now);

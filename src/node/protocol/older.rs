@@ -1,4 +1,4 @@
-//! Peers whose program is older than this node's swarm.
+//! Peers whose binary is older than this node's swarm.
 //!
 //! They can't be members. But a node that starts before it finds the others creates a swarm of its own level, and that
 //! must still dissolve into theirs while it is empty. So such a peer gets a link at first, and hears of no swarm to join.
@@ -30,7 +30,7 @@ impl Core {
 
     /// The highest level that this node and all its peers know.
     pub(super) fn common_level(&self) -> Level {
-        self.link_levels.values().copied().fold(self.config.program, Level::min)
+        self.link_levels.values().copied().fold(self.config.binary, Level::min)
     }
 
     /// Fits a message to its link. `false`: the peer would not understand it.
@@ -73,7 +73,7 @@ impl Core {
         self.outputs.push_back(Output::Respond { request_id, response });
     }
 
-    /// Refuses links with older programs from now on, if one has said hello. The exception is one in another swarm,
+    /// Refuses links with older binaries from now on, if one has said hello. The exception is one in another swarm,
     /// into which this empty swarm may dissolve.
     pub(super) fn shut_out_older(&mut self) {
         let may_give_way =

@@ -33,7 +33,7 @@ const BUSY_GRACE: Duration = Duration::from_secs(20);
 /// How long a handshake with admission may take. Only a lost report of its end takes longer.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(60);
 /// How long nodes that haven't proved that they know the secret can prevent the creation of a swarm: on a network, any
-/// program can pretend to be a node that hangs.
+/// process can pretend to be a node that hangs.
 const UNPROVEN_LIMIT: Duration = Duration::from_secs(60);
 /// The most nodes to remember that didn't let this one in, and the most handshakes.
 const MAX_BUSY: usize = 64;
@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_without_the_secret_cannot_prevent_a_swarm() {
+    fn a_process_without_the_secret_cannot_prevent_a_swarm() {
         let mut search = SwarmSearch::new(node(1), true, WINDOW, Timestamp::ZERO);
         let mut now = Timestamp::ZERO;
         let mut created = None;

@@ -51,7 +51,7 @@ fn config_of_a_node() -> CoreConfig {
         incarnation: 1,
         boot: None,
         zone: None,
-        program: Level::LATEST,
+        binary: Level::LATEST,
     }
 }
 

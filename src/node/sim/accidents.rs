@@ -120,8 +120,8 @@ impl Simulation {
     /// Creates the swarm, at the `older` level if there is one. Returns its nodes with data.
     fn create_for(&mut self, change: Change, older: Option<Level>) -> Result<Vec<NodeId>, Failure> {
         let (world, has) = (&mut self.world, |feature| self.scenario.has(feature));
-        (world.program, world.expects_successors) = (older.unwrap_or(Level::LATEST), true);
-        let has_grown = has(Feature::Growth) && world.program >= Change::Grow.level();
+        (world.binary, world.expects_successors) = (older.unwrap_or(Level::LATEST), true);
+        let has_grown = has(Feature::Growth) && world.binary >= Change::Grow.level();
         world.setting.partitions = PARTITIONS >> u8::from(has_grown);
         let is_durable = world.rng.random() || change == Change::Stop || older.is_some();
         let (is_large, is_visited) = (has(Feature::LargeSwarm), has(Feature::Visitors));
@@ -157,7 +157,7 @@ impl Simulation {
         self.world.with(asked, |core, now| drop(core.grow(swarm, core.growth().depth() + 1, now)));
     }
 
-    /// Gives the new program to some nodes, one after the other.
+    /// Gives the new binary to some nodes, one after the other.
     fn replace_some(&mut self, nodes: &[NodeId]) -> Result<(), Failure> {
         for node in &nodes[..self.world.rng.random_range(1..=nodes.len())] {
             self.world.replace(*node, Level::LATEST);
@@ -180,7 +180,7 @@ impl Simulation {
             }
             Change::Stop => world.with(first, Core::hand_over),
             Change::Upgrade => {
-                world.program = Level::LATEST;
+                world.binary = Level::LATEST;
                 self.replace_some(nodes)?;
                 if self.world.older().is_empty() {
                     self.world.finish(asked);

@@ -1,4 +1,4 @@
-//! Programs start beside a single node, and stay quiet while the swarm grows. Then that node fails for good.
+//! Applications start beside a single node, and stay quiet while the swarm grows. Then that node fails for good.
 //!
 //! **Properties.** A holder keeps its lock, and a client that has sent nothing finds the other members. Pops and requests
 //! for a lock that are cancelled at random points lose no job, and keep no claim alive.
@@ -32,7 +32,9 @@ impl Simulation {
         self.world.setting.partitions = 2;
         let first = self.world.start(true, false);
         self.settle(CONVERGED)?;
-        self.start_program("early clients: locks kept", |rpc, rng, closing| hold(first, rpc, rng, closing));
+        self.start_application("early clients: locks kept", |rpc, rng, closing| {
+            hold(first, rpc, rng, closing)
+        });
         let (alone, quiet) = (self.world.ms(100, 10_000), self.world.ms(3_000, 30_000));
         self.run_for(alone)?;
         for _ in 0..2 {
@@ -40,12 +42,12 @@ impl Simulation {
         }
         self.settle(CONVERGED)?;
         self.run_for(quiet)?;
-        self.start_program("early clients: calls cancelled", cancel);
+        self.start_application("early clients: calls cancelled", cancel);
         let busy = self.world.ms(500, 2_000);
         self.run_for(busy)?;
         self.world.crash(first, true);
         self.run_for(busy)?;
-        self.end_programs()
+        self.end_applications()
     }
 }
 

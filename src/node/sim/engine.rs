@@ -157,14 +157,14 @@ impl Simulation {
     /// Eight clients contend without a pause while the swarm grows. Then one is cancelled at each await in turn.
     pub(super) fn contention(&mut self) -> Result<(), Failure> {
         self.create_small()?;
-        self.start_program("contention: transfers", |rpc, rng, closing| {
+        self.start_application("contention: transfers", |rpc, rng, closing| {
             tellers(8, false, &rpc, rng, &closing)
         });
         self.run_for(Duration::from_millis(500))?;
         self.world.grow();
         self.end_growth()?;
         self.run_for(Duration::from_millis(500))?;
-        self.end_programs()?;
+        self.end_applications()?;
 
         self.world.network.conditions = LinkConditions::fair();
         self.run_for(Duration::from_secs(10))?;

@@ -30,11 +30,11 @@ pub enum Feature {
     Machines,
     /// The swarm has five replicas: from its creation, or as soon as its upgrade is finished.
     FiveReplicas,
-    /// The swarm begins with the program of level 1, and is upgraded during the faults.
+    /// The swarm begins with the binary of level 1, and is upgraded during the faults.
     UpgradeFromOne,
-    /// The swarm begins with the program of level 2, and is upgraded during the faults.
+    /// The swarm begins with the binary of level 2, and is upgraded during the faults.
     UpgradeFromTwo,
-    /// The swarm begins with the program of level 3, and is upgraded during the faults.
+    /// The swarm begins with the binary of level 3, and is upgraded during the faults.
     UpgradeFromThree,
     /// The swarm begins with a quarter of its partitions, and grows.
     Growth,
@@ -52,9 +52,9 @@ pub enum Feature {
     Shards,
     /// All clients rest for minutes or hours, in the middle of the faults.
     Rest,
-    /// The swarm begins with the program of level 4, and is upgraded during the faults.
+    /// The swarm begins with the binary of level 4, and is upgraded during the faults.
     UpgradeFromFour,
-    /// The swarm begins with the program of level 5, and is upgraded during the faults.
+    /// The swarm begins with the binary of level 5, and is upgraded during the faults.
     UpgradeFromFive,
 }
 
@@ -245,7 +245,7 @@ impl Scenario {
         self.features.contains(&feature)
     }
 
-    /// The level of the old program, if the swarm begins with one.
+    /// The level of the old binary, if the swarm begins with one.
     pub(super) fn upgrades_from(&self) -> Option<Level> {
         self.features().find_map(Feature::upgrades_from)
     }
@@ -290,7 +290,8 @@ pub fn seeds_for(mutation: Mutation, count: u64) -> impl Iterator<Item = u64> {
     (0..).filter(fits).zip(0..count).map(|(seed, _)| seed)
 }
 
-/// The bits by which seeds of released versions chose features. They select nothing, and keep old programs compiling.
+/// The bits by which seeds of released versions chose features. They select nothing, and keep old applications
+/// compiling.
 pub(super) mod seed_bits {
     /// See [`Feature::LargeSwarm`](super::Feature::LargeSwarm).
     #[deprecated = "selects nothing: use `Scenario::with`"]

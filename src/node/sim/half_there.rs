@@ -1,7 +1,7 @@
 //! Members that are neither well nor dead, in a swarm of their own.
 //!
 //! **Properties.** Beside such a member, the healthy ones soon serve every request as fast as without it. Leaders change
-//! a bounded number of times, also if all members suffer or one runs an older program. No healthy member declares
+//! a bounded number of times, also if all members suffer or one runs an older binary. No healthy member declares
 //! another one dead. When the trouble ends, the owners lead again.
 
 use std::time::Duration;
@@ -39,7 +39,7 @@ enum Trouble {
     Far,
     /// One member pauses again and again, too briefly for an election.
     Stutters,
-    /// The same, while another one runs the program of level 4.
+    /// The same, while another one runs the binary of level 4.
     StuttersBesideOlder,
     /// Each member pauses now and then.
     AllLoaded,
@@ -120,7 +120,7 @@ impl Simulation {
     fn create_around_poor(&mut self, trouble: Trouble) -> Result<NodeId, Failure> {
         let (world, is_mixed) = (&mut self.world, trouble == Trouble::StuttersBesideOlder);
         (world.setting.partitions, world.setting.replace_after) = (PARTITIONS, FORGIVEN);
-        world.program = if is_mixed { Level::FOUR } else { Level::LATEST };
+        world.binary = if is_mixed { Level::FOUR } else { Level::LATEST };
         for _ in 0..world.replicas.get() + world.rng.random_range(0..2) {
             world.start(is_mixed || trouble.is_of_disks(), false);
         }
@@ -262,7 +262,7 @@ mod tests {
 
     #[test]
     #[ignore = "slow"]
-    fn old_and_new_programs_do_not_fight_over_the_lead() {
+    fn old_and_new_binaries_do_not_fight_over_the_lead() {
         holds_unless(Mutation::OlderVoterGetsLead, Trouble::StuttersBesideOlder);
     }
 

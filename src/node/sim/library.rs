@@ -20,17 +20,17 @@ use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Refusal, Response};
 
-/// The programs' timers ring at this interval. Answers wake them at once.
+/// The applications' timers ring at this interval. Answers wake them at once.
 pub(super) const TICK: Duration = Duration::from_millis(10);
 
-/// What a program returns: how often it saw what it is there for.
+/// What an application returns: how often it saw what it is there for.
 pub(super) type Seen = Result<u64, Violation>;
 
-/// The programs that use the library.
+/// The applications that use the library.
 pub(crate) struct Library {
     runtime: Runtime,
     /// Each with the name of its count.
-    programs: Vec<(&'static str, JoinHandle<Seen>)>,
+    applications: Vec<(&'static str, JoinHandle<Seen>)>,
     /// Tells them to end, and to make their checks.
     closing: CancellationToken,
     /// Its start, by the runtime's clock and by the world's.
@@ -49,7 +49,7 @@ impl Library {
         Self {
             began: (runtime.block_on(async { Instant::now() }), now),
             runtime,
-            programs: Vec::new(),
+            applications: Vec::new(),
             closing: CancellationToken::new(),
             rpc: SimulatedRpc::default(),
             open: BTreeMap::new(),
@@ -141,23 +141,23 @@ impl Library {
 }
 
 impl Simulation {
-    /// Starts a program, which runs until [`Simulation::end_programs`] cancels its token.
-    pub(super) fn start_program<F: Future<Output = Seen> + Send + 'static>(
+    /// Starts an application, which runs until [`Simulation::end_applications`] cancels its token.
+    pub(super) fn start_application<F: Future<Output = Seen> + Send + 'static>(
         &mut self,
         count: &'static str,
         main: impl FnOnce(SimulatedRpc, StdRng, CancellationToken) -> F,
     ) {
         let (rng, library) = (StdRng::from_rng(&mut self.world.rng), &mut self.library);
         let main = boxed(main(library.rpc(), rng, library.closing.clone()));
-        let program = library.spawn(&mut self.world, main);
-        library.programs.push((count, program));
+        let application = library.spawn(&mut self.world, main);
+        library.applications.push((count, application));
     }
 
-    /// Runs until all programs have ended and made their checks.
-    pub(super) fn end_programs(&mut self) -> Result<(), Failure> {
+    /// Runs until all applications have ended and made their checks.
+    pub(super) fn end_applications(&mut self) -> Result<(), Failure> {
         std::mem::take(&mut self.library.closing).cancel();
-        for (count, program) in std::mem::take(&mut self.library.programs) {
-            let seen = self.join(count, program)?;
+        for (count, application) in std::mem::take(&mut self.library.applications) {
+            let seen = self.join(count, application)?;
             *self.world.counts.entry(count).or_default() += seen;
         }
         Ok(())

@@ -31,7 +31,7 @@ impl World {
     }
 
     fn level_between(&self, a: NodeId, b: NodeId) -> Level {
-        self.machines[&a].program.min(self.machines[&b].program)
+        self.machines[&a].binary.min(self.machines[&b].binary)
     }
 
     /// `at` closes its links below this level, and refuses such links from now on.
@@ -81,7 +81,7 @@ impl World {
         }
         // A link that is not watched outlasts about ten such silences.
         let is_unwatched = self.machines[&at].watches.get(&peer) == Some(&false) && self.is_unused(at, peer);
-        if is_unwatched && self.machines[&at].program >= Level::FIVE && self.rng.random_bool(0.9) {
+        if is_unwatched && self.machines[&at].binary >= Level::FIVE && self.rng.random_bool(0.9) {
             return self.watch_silence(at, peer);
         }
         // The other end is told at once, if it can be reached.

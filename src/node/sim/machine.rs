@@ -53,8 +53,8 @@ pub(crate) struct Machine {
     pub(crate) size: Size,
     /// It must never hold data, and may end at any time.
     pub(crate) is_visitor: bool,
-    /// The level of the program that it runs, or starts next.
-    pub(crate) program: Level,
+    /// The level of the binary that it runs, or starts next.
+    pub(crate) binary: Level,
     /// The lowest level of a peer that it links with.
     pub(super) lowest: Level,
     /// `None`: the node keeps nothing across a restart.
@@ -93,14 +93,14 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    pub(super) fn new(clock: MachineClock, disk: Option<Disk>, program: Level) -> Self {
+    pub(super) fn new(clock: MachineClock, disk: Option<Disk>, binary: Level) -> Self {
         Self {
             core: None,
             clock,
             spot: Spot::default(),
             size: Size::default(),
             is_visitor: false,
-            program,
+            binary,
             lowest: Level::ONE,
             disk,
             due: Timestamp::NEVER,

@@ -17,7 +17,7 @@
 //!   `clock`: its parts;
 //! - `features`: what only some runs have; `coverage`: which pairs of them have occurred;
 //! - `storm`: which faults strike when; `disaster`: loss of majorities, after all other checks; `upgrade`:
-//!   machines change their programs meanwhile; `idle`: stretches without clients;
+//!   machines change their binaries meanwhile; `idle`: stretches without clients;
 //! - `policy`: five replicas, and an operator who removes nodes;
 //! - `outages`: whole machines and zones stop, whenever the health report allows it; `unequal`: small machines beside large
 //!   ones; `visitors`: members without data come and go; `recoveries`: nodes return after a forced recovery;
@@ -26,9 +26,9 @@
 //! - `overlay`: a switch reboots, a disk is rolled back, a laptop wakes, and all lists must come to equal the truth;
 //! - `overload`: a greedy client writes more than network or disk can take, and the others must not suffer;
 //! - `within_capacity`: clients ask for half of that while the conditions change, and nothing may be refused;
-//! - `early_clients`: programs start before the swarm grows, stay quiet, and cancel their calls;
+//! - `early_clients`: applications start before the swarm grows, stay quiet, and cancel their calls;
 //! - `accidents`: nodes are destroyed in the middle of a change; `operator` runs the real `recover`;
-//! - `library` runs the real client, over the links of `rpc`. Its programs are `clients` (keys), `contenders` and
+//! - `library` runs the real client, over the links of `rpc`. Its applications are `clients` (keys), `contenders` and
 //!   `claimants` (locks),
 //!   `registry` (registrations and mirrors), `pool` (shards), `caches` and `engine` (transactions);
 //! - `calls` runs single operations of that client, for `transactors`, `workers`, `backups` and the checks;

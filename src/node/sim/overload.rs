@@ -48,7 +48,7 @@ enum Shortage {
 /// Who writes too much.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Greed {
-    /// One client of this program.
+    /// One client of this binary.
     Library,
     /// The holder of the locks itself, or another client of the same port.
     Neighbour,
@@ -85,11 +85,11 @@ impl Simulation {
             }
         }
         let elections = self.elections();
-        self.start_program("overload: greedy writes", |rpc, rng, _| run_clients(overload, rpc, rng));
+        self.start_application("overload: greedy writes", |rpc, rng, _| run_clients(overload, rpc, rng));
         self.run_for(LASTS / 2)?;
-        // A client of this program may hold back enough by itself.
+        // A client of this binary may hold back enough by itself.
         let is_told = overload.greed != Greed::Released || self.says_overloaded();
-        self.end_programs()?;
+        self.end_applications()?;
         if self.elections() != elections {
             return Err(Violation::new("overload moves no leader", self.world.groups()).into());
         }

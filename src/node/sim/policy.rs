@@ -46,7 +46,7 @@ impl World {
         }
     }
 
-    /// Older programs create swarms with three replicas. Asks for five until a node has accepted that once.
+    /// Older binaries create swarms with three replicas. Asks for five until a node has accepted that once.
     pub(super) fn raise_replicas(&mut self, asked: NodeId) {
         const RAISED: &str = "replicas raised after an upgrade";
         if self.replicas == ReplicaCount::Five

@@ -30,22 +30,22 @@ const SECOND: Duration = Duration::from_secs(1);
 /// The pieces of a transaction in each partition.
 const PIECES: usize = 6;
 
-/// Returns what the program has counted.
+/// Returns what the application has counted.
 fn through_crashes<F: Future<Output = Seen> + Send + 'static>(
     seed: u64,
-    program: impl FnOnce(SimulatedRpc, StdRng, CancellationToken) -> F,
+    application: impl FnOnce(SimulatedRpc, StdRng, CancellationToken) -> F,
 ) -> u64 {
     let mut simulation = Simulation::new(Scenario::of(seed).without(&Feature::ALL), &Options::default());
     simulation.create_small().unwrap();
     simulation.world.network.conditions = LinkConditions::fair();
-    simulation.start_program("seen", program);
+    simulation.start_application("seen", application);
     for node in simulation.world.up() {
         simulation.run_for(2 * SECOND).unwrap();
         simulation.world.crash(node, false);
         simulation.world.restart_in(node, SECOND);
     }
     simulation.run_for(2 * SECOND).unwrap();
-    simulation.end_programs().unwrap();
+    simulation.end_applications().unwrap();
     simulation.world.counts["seen"]
 }
 

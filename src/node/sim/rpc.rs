@@ -45,7 +45,7 @@ struct ClientLinks {
     unsent: Vec<Outgoing>,
     /// The nodes that have handed their leaderships over, and are about to stop.
     stopping: Vec<NodeId>,
-    /// The nodes whose program knows pools: how often each has started, and its queues since then.
+    /// The nodes whose binary knows pools: how often each has started, and its queues since then.
     queues: BTreeMap<NodeId, (u64, Arc<ShardQueues>)>,
 }
 
@@ -127,7 +127,7 @@ impl SimulatedRpc {
             world.machines.iter().filter(|(_, it)| it.is_stopping).map(|(node, _)| *node).collect();
         let life = |node: &NodeId| {
             let machine = world.machines.get(node)?;
-            (machine.core.is_some() && machine.program >= Level::FOUR).then_some(machine.life)
+            (machine.core.is_some() && machine.binary >= Level::FOUR).then_some(machine.life)
         };
         let ClientLinks { nodes, queues, .. } = &mut *shared;
         queues.retain(|node, (known, _)| life(node) == Some(*known));

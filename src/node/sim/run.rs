@@ -281,7 +281,7 @@ impl Simulation {
         let is_pair = self.scenario.has(Feature::TwoNodes);
         let durable = if self.upgrades() || is_pair { Durability::All } else { durable };
         if let Some(level) = self.scenario.upgrades_from() {
-            (self.world.released, self.world.program) = (level, level);
+            (self.world.released, self.world.binary) = (level, level);
         }
         let is_large = self.scenario.has(Feature::LargeSwarm);
         let count = self.world.rng.random_range(if is_large { 16..=24 } else { 3..=6 });
@@ -328,28 +328,30 @@ impl Simulation {
     pub(super) fn start_workloads(&mut self) {
         let nodes = self.world.up();
         let (clients, anchors) = (self.clients.clone(), nodes.clone());
-        self.start_program("operations on keys", |rpc, rng, closing| clients.run(anchors, rpc, rng, closing));
+        self.start_application("operations on keys", |rpc, rng, closing| {
+            clients.run(anchors, rpc, rng, closing)
+        });
         let (contenders, anchor) = (self.contenders.clone(), nodes.first().copied());
-        self.start_program("operations under locks", |rpc, rng, closing| {
+        self.start_application("operations under locks", |rpc, rng, closing| {
             contenders.run(anchor, rpc, rng, closing)
         });
         self.transactors =
             Some(Transactors::new(&mut self.world, &nodes, self.scenario.has(Feature::Stages)));
         self.workers = self.scenario.has(Feature::Queue).then(|| Workers::new(&mut self.world, &nodes));
         if self.scenario.has(Feature::Registry) {
-            self.start_program(Feature::Registry.evidence(), registry::run);
+            self.start_application(Feature::Registry.evidence(), registry::run);
         }
         if self.scenario.has(Feature::Shards) {
-            self.start_program(Feature::Shards.evidence(), pool::run);
+            self.start_application(Feature::Shards.evidence(), pool::run);
         }
         if !is_searching() || planted(Mutation::EndedWaitReleases) || planted(Mutation::LostHolderWrites) {
-            self.start_program("sections under named claims", claimants::run);
+            self.start_application("sections under named claims", claimants::run);
         }
-        // The faults that these programs find have their own tests, so a search for another fault skips them.
+        // The faults that these applications find have their own tests, so a search for another fault skips them.
         if !is_searching() {
-            self.start_program("cached reads", caches::read_and_write);
+            self.start_application("cached reads", caches::read_and_write);
             if self.scenario.has(Feature::Stages) {
-                self.start_program("transfers by the engine", engine::transfer_in_storm);
+                self.start_application("transfers by the engine", engine::transfer_in_storm);
             }
         }
     }
@@ -363,7 +365,7 @@ impl Simulation {
         self.settle(CREATED)
     }
 
-    /// Whether the swarm begins with the old program.
+    /// Whether the swarm begins with the old binary.
     fn upgrades(&self) -> bool {
         self.scenario.upgrades_from().is_some()
     }
@@ -463,7 +465,7 @@ impl Simulation {
     /// Asks a node to finish the upgrade.
     pub(super) fn finish_upgrade(&mut self) -> Result<(), Failure> {
         if let Some(node) = self.world.up().pop() {
-            // A node refuses to finish while it has a link to an older program, also to one that has ended unnoticed.
+            // A node refuses to finish while it has a link to an older binary, also to one that has ended unnoticed.
             self.run_for(Duration::from_millis(super::network::SILENCE_MS.1))?;
             self.world.finish(node);
         }
@@ -477,7 +479,7 @@ impl Simulation {
         if let Some(workers) = &mut self.workers {
             workers.close();
         }
-        self.end_programs()
+        self.end_applications()
     }
 
     /// Checks the swarm after its clients have ended, and reads what they left for [`Self::judge`].

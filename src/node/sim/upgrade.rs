@@ -1,5 +1,5 @@
-//! A rolling upgrade in the middle of a storm, by an operator who waits for nothing: machines get the new program and the
-//! old one again, and the node that is asked to finish may crash right then.
+//! A rolling upgrade in the middle of a storm, by an operator who waits for nothing: machines get the new binary and
+//! the old one again, and the node that is asked to finish may crash right then.
 
 use std::time::Duration;
 
@@ -27,14 +27,14 @@ impl World {
         if all_are_new && self.machines[&node].core.as_ref().is_some_and(|core| core.level() < Level::LATEST)
         {
             self.count("finishes");
-            self.program = Level::LATEST;
+            self.binary = Level::LATEST;
             self.finish(node);
             if self.rng.random() {
                 self.replace(node, Level::LATEST);
             }
         }
         let may_go_back = self.machines[&node].disk.as_ref().is_some_and(|disk| disk.level <= self.released);
-        if may_go_back && self.machines[&node].program == Level::LATEST && self.rng.random_bool(0.15) {
+        if may_go_back && self.machines[&node].binary == Level::LATEST && self.rng.random_bool(0.15) {
             self.count("programs put back");
             self.replace(node, self.released);
         } else if let Some(older) = self.older().into_iter().find(|node| nodes.contains(node)) {
@@ -45,26 +45,26 @@ impl World {
         }
     }
 
-    /// The machines with the old program.
+    /// The machines with the old binary.
     pub(super) fn older(&self) -> Vec<NodeId> {
         let older =
-            self.machines.iter().filter(|(_, machine)| !machine.is_gone && machine.program < Level::LATEST);
+            self.machines.iter().filter(|(_, machine)| !machine.is_gone && machine.binary < Level::LATEST);
         older.map(|(node, _)| *node).collect()
     }
 
-    /// Restarts all machines that have the old program with the new one.
+    /// Restarts all machines that have the old binary with the new one.
     pub(super) fn replace_older(&mut self) {
-        self.program = Level::LATEST;
+        self.binary = Level::LATEST;
         for node in self.older() {
             self.replace(node, Level::LATEST);
         }
     }
 
-    /// Restarts a machine with another program.
-    pub(crate) fn replace(&mut self, node: NodeId, program: Level) {
+    /// Restarts a machine with another binary.
+    pub(crate) fn replace(&mut self, node: NodeId, binary: Level) {
         self.crash(node, false);
         if let Some(machine) = self.machines.get_mut(&node) {
-            machine.program = program;
+            machine.binary = binary;
         }
         let after = self.ms(20, 300);
         self.restart_in(node, after);

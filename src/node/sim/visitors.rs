@@ -14,7 +14,7 @@ use roundtable_core::level::Level;
 const MAX_VISITORS: usize = 14;
 
 impl World {
-    /// Starts a node in memory with the latest program. Beside members on disks it finds out by itself that it should
+    /// Starts a node in memory with the latest binary. Beside members on disks it finds out by itself that it should
     /// hold no data; otherwise it is told.
     pub(crate) fn start_visitor(&mut self) -> NodeId {
         self.count(Feature::Visitors.evidence());
@@ -22,7 +22,7 @@ impl World {
         let size =
             Size { weight: u32::from(is_on_disks), takes_data: TakesData::UnlessOnDisks, ..Size::default() };
         let (node, machine) = self.new_machine(None, false);
-        self.add(node, Machine { size, is_visitor: true, program: Level::LATEST, ..machine }, true)
+        self.add(node, Machine { size, is_visitor: true, binary: Level::LATEST, ..machine }, true)
     }
 
     /// The visitors that are up.

@@ -104,7 +104,7 @@ impl Simulation {
         let client = self.start_three(6)?;
         let rate = first.bytes_per_second.min(second.bytes_per_second) / 2;
         self.set_path(first);
-        self.start_program("within capacity: writes", |_, _, _| async move {
+        self.start_application("within capacity: writes", |_, _, _| async move {
             let interval_us = value_bytes as u64 * 1_000_000 / rate;
             let write = async |number: u64| {
                 sleep(Duration::from_micros(number * interval_us)).await;
@@ -115,7 +115,7 @@ impl Simulation {
         });
         self.run_for(FIRST_PATH_TIME)?;
         self.set_path(second);
-        self.end_programs()
+        self.end_applications()
     }
 
     /// Three times, a burst arrives just as a node stops for two thirds of the deadline.

@@ -172,13 +172,13 @@ pub(crate) struct World {
     pub(crate) split: BTreeSet<Span>,
     /// The calls of clients of level 1.
     pub(crate) older_calls: BTreeSet<CallId>,
-    /// The level of the program on new machines.
-    pub(crate) program: Level,
+    /// The level of the binary on new machines.
+    pub(crate) binary: Level,
     /// The replicas of a new swarm.
     pub(crate) replicas: ReplicaCount,
     /// Whether new nodes run without `--replace-after`, and so replace a member in memory when its successor joins.
     pub(crate) expects_successors: bool,
-    /// The level of the program that an upgrade starts from.
+    /// The level of the binary that an upgrade starts from.
     pub(super) released: Level,
     /// New nodes are told the address of this one; `None`: they discover all others.
     pub(crate) joins: Option<NodeId>,
@@ -217,7 +217,7 @@ impl World {
             setting,
             split: BTreeSet::new(),
             older_calls: BTreeSet::new(),
-            program: Level::LATEST,
+            binary: Level::LATEST,
             replicas: ReplicaCount::Three,
             expects_successors: false,
             released: Level::ONE,
@@ -288,10 +288,7 @@ impl World {
         let spot = spot.unwrap_or(Spot { zone: None, machine: me.public_key()[0] % self.physical });
         let most = self.setting.gain_ppm;
         let clock = MachineClock::new(self.rng.random_range(0..1 << 36), self.rng.random_range(-most..=most));
-        (
-            me,
-            Machine { spot, joins: self.joins, ..Machine::new(clock, durable.then(Disk::new), self.program) },
-        )
+        (me, Machine { spot, joins: self.joins, ..Machine::new(clock, durable.then(Disk::new), self.binary) })
     }
 
     /// Starts such a machine.
@@ -335,7 +332,7 @@ impl World {
             // Every other time, all of them count as large.
             batch_snapshot_bytes: if machine.life.is_multiple_of(2) { usize::MAX } else { 0 },
             incarnation: 1,
-            program: machine.program,
+            binary: machine.binary,
             boot: Some(format!("{} {:?}", machine.spot.machine, self.reboots.get(&machine.spot.machine))),
             zone: machine.spot.zone.and_then(|zone| zone.to_string().try_into().ok()),
         };
@@ -706,7 +703,7 @@ impl World {
     fn deliver(&mut self, from: NodeId, to: NodeId, transmission: Transmission) {
         match transmission {
             Transmission::Message(message) => {
-                match within_level::check(to, "a message", message.level(), self.machines[&to].program) {
+                match within_level::check(to, "a message", message.level(), self.machines[&to].binary) {
                     Ok(()) => self.with(to, |core, now| core.message(from, message, now)),
                     Err(violation) => self.violate(violation),
                 }

@@ -36,14 +36,14 @@ impl Scenario {
 #[ignore = "slow"]
 fn machines_count_only_when_the_upgrade_is_finished() {
     let mut scenario = Scenario::new(1);
-    scenario.world.program = Level::ONE;
+    scenario.world.binary = Level::ONE;
     let nodes = scenario.on_machines(&[0, 0, 1, 1, 2, 2]);
     scenario.settle();
     scenario.write_all(&nodes, "value");
     let before = scenario.voters(&nodes);
     for node in &nodes {
         scenario.world.crash(*node, false);
-        scenario.world.machines.get_mut(node).unwrap().program = Level::TWO;
+        scenario.world.machines.get_mut(node).unwrap().binary = Level::TWO;
         scenario.world.restart_in(*node, SECOND);
         scenario.run(5 * SECOND);
         assert_eq!(scenario.voters(&nodes), before);

@@ -1,4 +1,4 @@
-//! The list of members that other programs get.
+//! The list of members that other applications get.
 
 use std::time::Duration;
 

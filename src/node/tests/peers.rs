@@ -19,7 +19,7 @@ impl Scenario {
     /// Starts a node in memory that follows this rule, and waits until it has chosen its weight.
     fn start_by(&mut self, takes_data: TakesData) -> NodeId {
         let (node, mut machine) = self.world.new_machine(None, false);
-        (machine.size.takes_data, machine.program) = (takes_data, Level::LATEST);
+        (machine.size.takes_data, machine.binary) = (takes_data, Level::LATEST);
         self.world.add(node, machine, true);
         self.run_until(SOON, "it has joined", |it| it.core(node).joined_swarm().is_some());
         node
@@ -72,22 +72,23 @@ impl Scenario {
 
 #[test]
 #[ignore = "slow"]
-fn programs_beside_nodes_on_disks_hold_nothing_and_take_nothing_with_them() {
+fn applications_beside_nodes_on_disks_hold_nothing_and_take_nothing_with_them() {
     finds(Mutation::ProgramTakesData, || {
-        for (level, nodes, programs) in
+        for (level, nodes, applications) in
             [(Level::LATEST, 1, 1), (Level::THREE, 3, 4), (Level::TWO, 3, 4), (Level::ONE, 1, 3)]
         {
             let mut scenario = Scenario::new(0);
-            scenario.world.program = level;
+            scenario.world.binary = level;
             let nodes = scenario.on_disks(nodes);
-            let programs: Vec<NodeId> = (0..programs).map(|_| scenario.world.start_visitor()).collect();
+            let applications: Vec<NodeId> =
+                (0..applications).map(|_| scenario.world.start_visitor()).collect();
             scenario.run(3 * SECOND);
-            scenario.write_keys(&programs, "value");
+            scenario.write_keys(&applications, "value");
             let known = scenario.members_known_to(nodes[0]).len() - nodes.len();
-            assert_eq!(known, if level >= Level::THREE { programs.len() } else { 0 }, "level {level}");
-            for program in programs {
-                assert!(scenario.has_said(program, &NodeEvent::WithoutData), "level {level}");
-                scenario.kill(program);
+            assert_eq!(known, if level >= Level::THREE { applications.len() } else { 0 }, "level {level}");
+            for application in applications {
+                assert!(scenario.has_said(application, &NodeEvent::WithoutData), "level {level}");
+                scenario.kill(application);
             }
             scenario.read_keys(&nodes, "value");
         }
@@ -96,7 +97,7 @@ fn programs_beside_nodes_on_disks_hold_nothing_and_take_nothing_with_them() {
 
 #[test]
 #[ignore = "long"]
-fn thousands_of_programs_move_no_replica_and_leave_nothing_behind() {
+fn thousands_of_applications_move_no_replica_and_leave_nothing_behind() {
     const AT_ONCE: usize = 8;
     let mut scenario = Scenario::new(0);
     let nodes = scenario.on_disks(3);
@@ -106,10 +107,10 @@ fn thousands_of_programs_move_no_replica_and_leave_nothing_behind() {
     };
     let before = configs(&scenario);
     for round in 0..2000 / AT_ONCE {
-        let programs: Vec<NodeId> = (0..AT_ONCE).map(|_| scenario.visit()).collect();
-        scenario.put(&programs, "round", &round.to_string());
-        for program in programs {
-            scenario.world.end_visit(program);
+        let applications: Vec<NodeId> = (0..AT_ONCE).map(|_| scenario.visit()).collect();
+        scenario.put(&applications, "round", &round.to_string());
+        for application in applications {
+            scenario.world.end_visit(application);
         }
         scenario.run(5 * SECOND);
         let known = scenario.members_known_to(nodes[0]).len();
@@ -122,17 +123,17 @@ fn thousands_of_programs_move_no_replica_and_leave_nothing_behind() {
 }
 
 #[test]
-fn a_program_becomes_a_member_when_the_upgrade_is_finished() {
+fn an_application_becomes_a_member_when_the_upgrade_is_finished() {
     let mut scenario = Scenario::new(1);
-    scenario.world.program = Level::TWO;
+    scenario.world.binary = Level::TWO;
     let node = scenario.on_disks(1)[0];
-    let program = scenario.visit();
+    let application = scenario.visit();
     scenario.world.replace(node, Level::LATEST);
     scenario.run(3 * SECOND);
     assert_eq!(scenario.members_known_to(node).len(), 1);
     scenario.world.finish(node);
     scenario.run_until(SOON, "it is known", |it| it.members_known_to(node).len() == 2);
-    scenario.write_keys(&[program], "value");
+    scenario.write_keys(&[application], "value");
 }
 
 #[test]
@@ -150,7 +151,7 @@ fn a_joiner_takes_data_by_the_disks_that_it_finds() {
         (Level::TWO, 3, 0, UnlessOnThreeDisks, true),
     ] {
         let mut scenario = Scenario::new(2);
-        scenario.world.program = level;
+        scenario.world.binary = level;
         for number in 0..on_disks + in_memory {
             scenario.world.start(number < on_disks, false);
         }
@@ -173,10 +174,10 @@ fn many_short_lived_members_leave_no_trace() {
         |it: &Scenario| nodes.iter().map(|node| it.core(*node).metrics(it.now()).elections).sum::<u64>();
     let before = elections(&scenario);
     for batch in [1, 2, 15, 1, 3] {
-        let programs: Vec<NodeId> = (0..batch).map(|_| scenario.visit()).collect();
-        scenario.read_keys(&programs, "value");
-        for program in programs {
-            scenario.world.end_visit(program);
+        let applications: Vec<NodeId> = (0..batch).map(|_| scenario.visit()).collect();
+        scenario.read_keys(&applications, "value");
+        for application in applications {
+            scenario.world.end_visit(application);
         }
     }
     scenario.run(60 * SECOND);
@@ -191,31 +192,31 @@ fn many_short_lived_members_leave_no_trace() {
 fn a_member_without_data_waits_for_the_others_and_never_creates_a_swarm() {
     let mut scenario = Scenario::new(4);
     let node = scenario.on_disks(1)[0];
-    let (program, mut machine) = scenario.world.new_machine(None, false);
+    let (application, mut machine) = scenario.world.new_machine(None, false);
     (machine.size.takes_data, machine.is_visitor) = (TakesData::UnlessOnDisks, true);
-    scenario.world.add(program, machine, false);
-    scenario.write_keys(&[program], "value");
+    scenario.world.add(application, machine, false);
+    scenario.write_keys(&[application], "value");
     scenario.stop(node);
     scenario.run(2 * 3600 * SECOND);
     scenario.resume(node);
-    scenario.read_keys(&[program], "value");
+    scenario.read_keys(&[application], "value");
 
     scenario.call(node, Discard);
     scenario.run(60 * SECOND);
-    assert_eq!(scenario.core(program).swarm_id(), None);
+    assert_eq!(scenario.core(application).swarm_id(), None);
 }
 
 #[test]
-fn a_node_on_disk_says_that_it_depends_on_a_program_that_was_first() {
+fn a_node_on_disk_says_that_it_depends_on_an_application_that_was_first() {
     let mut scenario = Scenario::new(5);
-    let program = scenario.swarm(1)[0];
+    let application = scenario.swarm(1)[0];
     let node = scenario.start_durable();
     scenario.settle();
-    assert!(scenario.has_said(node, &NodeEvent::DependsOnMemory { nodes: vec![program] }));
+    assert!(scenario.has_said(node, &NodeEvent::DependsOnMemory { nodes: vec![application] }));
     // Writes must not go to memory alone.
     scenario.stop(node);
     scenario.run(3 * SECOND);
-    assert!(scenario.core(program).replicas().iter().all(|it| it.voters.len() == 2 && !it.has_quorum));
+    assert!(scenario.core(application).replicas().iter().all(|it| it.voters.len() == 2 && !it.has_quorum));
 }
 
 #[test]

@@ -87,7 +87,7 @@ fn a_removed_node_that_a_quorum_needs_serves_until_it_is_replaced() {
 #[test]
 fn the_policy_waits_for_the_end_of_an_upgrade() {
     let mut scenario = Scenario::new(1);
-    scenario.world.program = Level::TWO;
+    scenario.world.binary = Level::TWO;
     let nodes = scenario.swarm(1);
     assert!(!scenario.world.change_policy(nodes[0], Replicas(ReplicaCount::Five)));
 }

@@ -8,8 +8,8 @@ use roundtable_client::report::ready::Unready;
 const SECOND: Duration = Duration::from_secs(1);
 
 impl Scenario {
-    /// Three programs with nodes in memory, and 2 MB of data.
-    fn of_programs(seed: u64, expects_successors: bool) -> (Self, Vec<NodeId>) {
+    /// Three applications with nodes in memory, and 2 MB of data.
+    fn of_applications(seed: u64, expects_successors: bool) -> (Self, Vec<NodeId>) {
         let mut scenario = Self::new(seed);
         scenario.world.expects_successors = expects_successors;
         let nodes = scenario.swarm(3);
@@ -21,7 +21,7 @@ impl Scenario {
         (scenario, nodes)
     }
 
-    fn start_program(&mut self) -> NodeId {
+    fn start_application(&mut self) -> NodeId {
         let (node, mut machine) = self.world.new_machine(None, false);
         machine.size.takes_data = TakesData::UnlessOnDisks;
         self.world.add(node, machine, true)
@@ -44,12 +44,12 @@ impl Scenario {
 
 #[test]
 #[ignore = "slow"]
-fn programs_are_killed_as_soon_as_the_last_successor_is_healthy() {
-    let (mut scenario, nodes) = Scenario::of_programs(0, true);
+fn applications_are_killed_as_soon_as_the_last_successor_is_healthy() {
+    let (mut scenario, nodes) = Scenario::of_applications(0, true);
     scenario.world.network.conditions.latency_us = (1_000, 10_000);
     for node in nodes {
         scenario.kill(node);
-        let successor = scenario.start_program();
+        let successor = scenario.start_application();
         scenario.run_until(5 * SECOND, "it is healthy", |it| it.is_healthy(successor));
     }
     scenario.read_keys(&scenario.world.up(), "value");
@@ -57,19 +57,19 @@ fn programs_are_killed_as_soon_as_the_last_successor_is_healthy() {
 
 #[test]
 #[ignore = "slow"]
-fn programs_are_killed_five_seconds_after_the_last_successor_has_started() {
+fn applications_are_killed_five_seconds_after_the_last_successor_has_started() {
     // The successor starts this long before the kill, or after it.
     for (seed, (before, after)) in (0..).zip([(0, 0), (0, 1), (0, 10), (1, 0), (3, 0)]) {
-        let (mut scenario, nodes) = Scenario::of_programs(seed, true);
+        let (mut scenario, nodes) = Scenario::of_applications(seed, true);
         for node in nodes {
             if before > 0 {
-                scenario.start_program();
+                scenario.start_application();
                 scenario.run(before * SECOND);
             }
             scenario.kill(node);
             scenario.run(after * SECOND);
             if before == 0 {
-                scenario.start_program();
+                scenario.start_application();
             }
             scenario.run((5 - before) * SECOND);
         }

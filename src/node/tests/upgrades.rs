@@ -1,4 +1,4 @@
-//! Swarms with old and new programs.
+//! Swarms with old and new binaries.
 
 use super::*;
 use roundtable_core::level::{Level, UNFINISHED};
@@ -9,16 +9,16 @@ const SOON: Duration = Duration::from_secs(20);
 const RELEASED: [Level; 5] = [Level::ONE, Level::TWO, Level::THREE, Level::FOUR, Level::FIVE];
 
 impl Scenario {
-    /// Three durable nodes with the program of this level.
+    /// Three durable nodes with the binary of this level.
     fn old_swarm(&mut self, level: Level) -> Vec<NodeId> {
-        self.world.program = level;
+        self.world.binary = level;
         let nodes = (0..3).map(|_| self.start_durable()).collect();
         self.settle();
         nodes
     }
 
-    fn replace(&mut self, node: NodeId, program: Level) {
-        self.world.replace(node, program);
+    fn replace(&mut self, node: NodeId, binary: Level) {
+        self.world.replace(node, binary);
         self.run_until(SOON, "it is back", |scenario| scenario.world.core(node).is_some());
         self.settle();
     }
@@ -107,7 +107,7 @@ fn a_new_swarm_needs_no_finish_and_takes_no_older_member() {
     let mut scenario = Scenario::new(0);
     scenario.swarm(3);
     scenario.finished();
-    scenario.world.program = Level::ONE;
+    scenario.world.binary = Level::ONE;
     let old = scenario.world.start(true, true);
     scenario
         .run_until(SOON, "it is shut out", |it| it.world.counts.get("older members shut out") == Some(&3));
@@ -116,7 +116,7 @@ fn a_new_swarm_needs_no_finish_and_takes_no_older_member() {
 
 #[test]
 #[ignore = "slow"]
-fn old_and_new_programs_that_start_together_create_a_swarm_for_both() {
+fn old_and_new_binaries_that_start_together_create_a_swarm_for_both() {
     for seed in seeds(4) {
         let mut scenario = Scenario::new(seed);
         let new = scenario.start_durable();

@@ -68,7 +68,7 @@ async fn a_partition_that_is_full_names_its_limit() {
     });
     names(client.register("k", "").await, "65536 registered keys");
     let client = filled(MAX_SESSIONS, true, |_| Operation::Delete { key: b"k".to_vec() });
-    // Released programs match this variant, which has no room for a cause.
+    // Existing applications match this variant, which has no room for a cause.
     assert_eq!(client.put("k", "").await, Err(Error::Overloaded));
     names(Err::<(), _>(client.shared.sessions_warning.get().unwrap()), "65536 clients");
 

@@ -32,7 +32,7 @@ async fn a_change_that_is_denied_after_a_lost_answer_may_have_been_made() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn released_programs_and_callers_get_the_sentence_for_an_unfinished_upgrade() {
+async fn released_applications_and_callers_get_the_sentence_for_an_unfinished_upgrade() {
     let sentence = "this needs a newer level than the swarm has: start the new program on every node, then run \
                     `roundtable upgrade finish`";
     let (new, old) =

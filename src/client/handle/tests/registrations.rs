@@ -97,7 +97,7 @@ async fn keys_stay_through_a_growth_and_no_backup_brings_them_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lapsed_key_comes_back_unless_the_program_manages_that() {
+async fn a_lapsed_key_comes_back_unless_the_application_manages_that() {
     // The first outage ends before the client gives up its renewals.
     for outage in [LEASE + Duration::from_secs(1), 10 * LEASE] {
         let net = Net::new().upgraded();

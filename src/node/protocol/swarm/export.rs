@@ -178,7 +178,7 @@ impl JoinedSwarm {
         ReplicaCopies(self.driver.copies())
     }
 
-    /// Why a program of this level can't read an export. It would report a timeout.
+    /// Why a binary of this level can't read an export. It would report a timeout.
     pub(crate) fn refusal_of_older_backup(&self, reader: Level) -> Option<Refusal> {
         let mut states = self.driver.replicas().filter_map(|partition| self.driver.state(partition));
         let why = states.find_map(|state| {

@@ -18,9 +18,9 @@ use roundtable_core::wire::Facts;
 #[derive(Debug)]
 pub(super) struct MemberFacts {
     me: NodeId,
-    /// The level of this program.
-    program: Level,
-    // Invariant: own.level <= program. Neither the level nor the growth goes back.
+    /// The level of this binary.
+    binary: Level,
+    // Invariant: own.level <= binary. Neither the level nor the growth goes back.
     own: Facts,
     told: VecMap<NodeId, Facts>,
 }
@@ -29,16 +29,16 @@ impl MemberFacts {
     pub(super) fn new(me: NodeId, level: Level, host: Host, config: &CoreConfig) -> Self {
         let own =
             Facts { level, name: config.node_name.clone(), redis: None, host, growth: Growth::default() };
-        Self { me, program: config.program, own, told: VecMap::new() }
+        Self { me, binary: config.binary, own, told: VecMap::new() }
     }
 
     pub(super) fn check_invariants(&self) -> Checked {
-        ensure!(self.own.level <= self.program);
+        ensure!(self.own.level <= self.binary);
         Ok(())
     }
 
-    pub(super) fn program(&self) -> Level {
-        self.program
+    pub(super) fn binary(&self) -> Level {
+        self.binary
     }
 
     pub(super) fn own(&self) -> &Facts {
@@ -108,7 +108,7 @@ impl MemberFacts {
         driver: &mut Driver,
         now: Timestamp,
     ) -> bool {
-        let level = if planted(Mutation::EntryBeforeFinish) { self.program } else { self.own.level };
+        let level = if planted(Mutation::EntryBeforeFinish) { self.binary } else { self.own.level };
         let is_due = driver.state(partition).is_some_and(|state| state.level() < level)
             && group.voters.iter().chain(&group.learners).all(|node| self.has_level(*node));
         if is_due {

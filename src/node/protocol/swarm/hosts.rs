@@ -2,7 +2,7 @@
 //!
 //! Each member tells its own [`Host`] with its facts. Members also pass on what they know and keep it on their disks,
 //! so all compute the same ring, even with a member that is away. Hosts count only from level 2 on: a leader with an
-//! older program would move the replicas back.
+//! older binary would move the replicas back.
 //!
 //! **A member's own word wins.** Its host and its profile bear its incarnation in gossip, and the highest counts. A member
 //! that hears of another run with its incarnation or a higher one, as after a rollback of its disk, outbids that.
@@ -202,7 +202,7 @@ impl JoinedSwarm {
                 self.ask_to_refute(node, host);
                 continue;
             }
-            // An older program keeps no names on its disk.
+            // An older binary keeps no names on its disk.
             let is_newer = |(known, known_name): (&Host, Option<&NodeName>)| {
                 (known.start, known_name.is_some()) < (host.start, name.is_some())
                     && !self.peers.is_linked(node)

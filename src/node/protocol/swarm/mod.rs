@@ -259,7 +259,7 @@ impl JoinedSwarm {
 
     /// All batches up to this one are on the disk.
     pub(crate) fn persisted(&mut self, batch: u64, longest_sync: Option<Duration>, now: Timestamp) {
-        // An older program would give the lead back to a slow disk.
+        // An older binary would give the lead back to a slow disk.
         if let Some(took) = longest_sync.filter(|_| self.level() >= Level::SIX) {
             self.peers.note_sync(took, now);
         }

@@ -463,8 +463,8 @@ impl JoinedSwarm {
                 && progress(node).is_none_or(|replica| !replica.full && !replica.too_large)
                 && self.facts.has_level(node)
         };
-        // The simulator also runs this code as an older program, which always prefers the owner.
-        if self.facts.program() >= Level::FIVE {
+        // The simulator also runs this code as an older binary, which always prefers the owner.
+        if self.facts.binary() >= Level::FIVE {
             targets.retain(|node| progress(*node).is_none_or(|replica| !replica.lost));
             self.peers.put_leader_first(&mut targets, &group.voters, stays);
         }

@@ -142,8 +142,8 @@ impl JoinedSwarm {
         lost.len() > reached.len()
     }
 
-    /// The members for other programs. A new one is listed, and a dead one returns, as soon as its name and labels are
-    /// known.
+    /// The members for other applications. A new one is listed, and a dead one returns, as soon as its name and labels
+    /// are known.
     pub(crate) fn member_list(&self, now: Timestamp) -> MemberList {
         let is_new = |node| self.members.get(node).is_some_and(|it| now < it.since + LEARNING);
         let view = self.view(now);

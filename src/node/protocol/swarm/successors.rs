@@ -1,9 +1,9 @@
 //! Replaces a member in memory as soon as its successor is there.
 //!
-//! A deployment restarts programs one after the other. A node in memory returns as a new one, so if the old one kept its
-//! place on the ring, its partitions would have only two replicas when the next program ends. So a missing member in
-//! memory loses its place when another member joins. The ring changes then anyway. If the member was only cut off, it
-//! gets its place back, and the price is one move of its replicas.
+//! A deployment restarts applications one after the other. A node in memory returns as a new one, so if the old one
+//! kept its place on the ring, its partitions would have only two replicas when the next application ends. So a missing
+//! member in memory loses its place when another member joins. The ring changes then anyway. If the member was only cut
+//! off, it gets its place back, and the price is one move of its replicas.
 
 use std::time::Duration;
 

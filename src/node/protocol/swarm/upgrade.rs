@@ -1,7 +1,7 @@
 //! Finishes an upgrade, without a central node.
 //!
 //! 1. A member is asked to finish, or hears that another member has a higher level. It saves that level, so that no older
-//!    program starts with its directory any more, and then tells the others.
+//!    binary starts with its directory any more, and then tells the others.
 //! 2. Each leader raises its partition once all its replicas are on members that have told it so. It adds no replica on
 //!    another member. So no disk ever holds anything above its level.
 //!
@@ -23,9 +23,9 @@ impl JoinedSwarm {
         self.facts.own().level
     }
 
-    /// Starts to save a level, if it is higher and this program knows it.
+    /// Starts to save a level, if it is higher and this binary knows it.
     pub(crate) fn finish(&mut self, level: Level) {
-        if self.level() < level && level <= self.facts.program() {
+        if self.level() < level && level <= self.facts.binary() {
             self.outputs.push_back(Output::SaveLevel(level));
         }
     }
@@ -93,7 +93,7 @@ impl JoinedSwarm {
             |partition| Some((self.layout.number_of(partition), self.driver.state(partition)?.level()));
         let partitions = self.driver.replicas().filter_map(level_of).collect();
         Description {
-            program: self.facts.program(),
+            program: self.facts.binary(),
             facts: self.facts.own().clone(),
             partitions,
             hosts: self

@@ -1,6 +1,6 @@
 //! Finds replicas that differ, as etcd's corruption check does.
 //!
-//! **Problem.** Raft keeps replicas equal only if disks keep what they have acknowledged, and the program has no bug.
+//! **Problem.** Raft keeps replicas equal only if disks keep what they have acknowledged, and the code has no bug.
 //! Nothing in Raft notices when that fails.
 //!
 //! **Method.** A leader asks the voters for the digest of their state at its last index. The question travels ahead of all
@@ -221,7 +221,7 @@ impl Verifier {
 }
 
 impl super::JoinedSwarm {
-    /// Below level 5, a voter may run a program that never answers.
+    /// Below level 5, a voter may run a binary that never answers.
     pub(crate) fn verify(&mut self, now: Timestamp) -> Result<(), Refusal> {
         if self.level() < Level::FIVE {
             return Err(Refusal::Unfinished);

@@ -1,11 +1,11 @@
 //! Whether this node holds data.
 //!
 //! A member of weight 0 gossips, routes, serves ports and runs jobs, but is not on the ring. So it may vanish at any time.
-//! A program that runs for seconds must be such a member: as a voter, it would take a quorum with it.
+//! An application that runs for seconds must be such a member: as a voter, it would take a quorum with it.
 //!
 //! **The joiner decides, once, before any member knows it**, so no agreement is needed. It listens until it knows the
 //! members and which of them have disks. Without data it keeps listening until the swarm has level 3, because older
-//! programs take the weight 0 for 1.
+//! binaries take the weight 0 for 1.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 pub(crate) enum TakesData {
     /// In any swarm, by its weight.
     Always,
-    /// Unless at least half of the members with data have disks: for a program's node in memory.
+    /// Unless at least half of the members with data have disks: for an application's node in memory.
     UnlessOnDisks,
     /// Like `UnlessOnDisks`, but the node abstains only beside at least three disks, in a swarm of level 3. Beside two
     /// disks, `up --in-memory` is a useful third voter.
@@ -38,7 +38,7 @@ pub(super) struct Undecided {
     rule: TakesData,
     /// Its weight if it takes data.
     weight: u32,
-    /// The members that it has asked whether they have a disk, and their answers. Programs of level 1 tell no host.
+    /// The members that it has asked whether they have a disk, and their answers. Binaries of level 1 tell no host.
     asked: VecMap<NodeId, Option<bool>>,
     /// When it stops waiting for answers; `None`: it doesn't know the members yet.
     pub(super) waits_until: Option<Timestamp>,

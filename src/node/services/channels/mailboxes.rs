@@ -59,7 +59,7 @@ struct MailboxTable {
     closed_at: Option<Instant>,
 }
 
-/// Which messages a mailbox takes. A program before level 4 has two mailboxes: one for messages, and one to be counted.
+/// Which messages a mailbox takes. A binary before level 4 has two mailboxes: one for messages, and one to be counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Takes {
     ItsTopics,
@@ -181,7 +181,7 @@ impl Mailboxes {
                 }
                 mailbox.answer()
             }
-            // A program before level 4 can't read this answer.
+            // A binary before level 4 can't read this answer.
             None if takes == Takes::ItsTopics => ChannelResponse::NoMailbox,
             _ => takes.answer(&Backlog::default()),
         })

@@ -162,7 +162,7 @@ impl ShardQueues {
     /// move their queues to other nodes, and answer what they have fetched here.
     pub(crate) fn drain(&self) -> Boxed<'_, ()> {
         let drain = || async {
-            // Members have limits of their own, but a program may no longer poll one.
+            // Members have limits of their own, but an application may no longer poll one.
             drop(timeout(MAX_DEADLINE, self.node_end.begin()).await);
             let queues = self.close();
             if queues.is_empty() || planted(Mutation::ShardQueuesNotDrained) {

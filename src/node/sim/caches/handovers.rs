@@ -114,14 +114,14 @@ impl Simulation {
                 _ => Ok(0),
             }
         }))?;
-        self.end_programs()
+        self.end_applications()
     }
 
-    /// Writes a key, and returns when a program reads it from the cache.
+    /// Writes a key, and returns when an application reads it from the cache.
     pub(super) fn keep_cached(&mut self, key: &str, reader: &Client, writer: &Client) -> Result<(), Failure> {
         let (key, reader, writer, observed) =
             (key.to_owned(), reader.clone(), writer.clone(), reader.clone());
-        self.start_program("caches at handovers", async move |_, _, closing| {
+        self.start_application("caches at handovers", async move |_, _, closing| {
             writer.put(key.as_str(), "old").await.map_err(|error| unserved(&error))?;
             while !closing.is_cancelled() {
                 drop(reader.get(key.as_str()).await);

@@ -40,9 +40,9 @@ fn the_checker_finds_each_mistake_of_a_cache() {
         for disk in run.world.machines.values_mut().filter_map(|machine| machine.disk.as_mut()) {
             disk.latency_us = (1_000, 30_000);
         }
-        run.start_program("hits", super::read_and_write);
+        run.start_application("hits", super::read_and_write);
         run.run_for(Duration::from_secs(15))?;
-        run.end_programs()
+        run.end_applications()
     });
 }
 

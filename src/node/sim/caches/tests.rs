@@ -57,7 +57,7 @@ fn the_own_put_of_a_cache_waits_for_no_invalidation_and_leaves_the_key_cached() 
     let (mut run, link, writer) = steady_swarm();
     let reader = link.client(1 << 20);
     run.keep_cached("k", &reader, &writer).unwrap();
-    run.end_programs().unwrap();
+    run.end_applications().unwrap();
     assert_eq!(ms_to_put(&mut run, &reader, "k"), 4);
     let work = async move {
         let before = reader.cache_stats();
@@ -80,7 +80,7 @@ fn a_cache_gives_up_a_key_that_it_puts_as_often_as_it_reads() {
     let (mut run, link, writer) = steady_swarm();
     let reader = link.client(1 << 20);
     run.keep_cached("k", &reader, &writer).unwrap();
-    run.end_programs().unwrap();
+    run.end_applications().unwrap();
     let work = async move {
         let before = reader.cache_stats().hits;
         for _ in 0..50 {
@@ -118,7 +118,7 @@ fn an_idle_cache_sends_nothing_and_delays_nobody() {
     let (mut run, link, writer) = steady_swarm();
     let reader = link.client(1 << 20);
     run.keep_cached("k", &reader, &writer).unwrap();
-    run.end_programs().unwrap();
+    run.end_applications().unwrap();
     run.run_for(Duration::from_millis(500)).unwrap();
     let sent = lock(&link.state).sent;
     assert_eq!(ms_to_put(&mut run, &writer, "k"), 4);

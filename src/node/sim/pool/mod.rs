@@ -163,7 +163,7 @@ fn key_of(shard: u32) -> String {
     (0..u32::MAX).map(|key| key.to_string()).find(fits).expect("every shard has keys")
 }
 
-/// One process of the program.
+/// One process of the application.
 struct Process {
     rpc: SimulatedRpc,
     rng: StdRng,

@@ -28,7 +28,7 @@ fn small_swarm(seed: u64) -> Simulation {
 fn is_found_by(mutation: Mutation, property: &str) {
     finds_in_seeds(mutation, 0..1, |seed| {
         let mut simulation = small_swarm(seed);
-        simulation.start_program("answered", run);
+        simulation.start_application("answered", run);
         for node in simulation.world.up() {
             simulation.run_for(5 * SECOND).unwrap();
             simulation.world.crash(node, false);
@@ -36,7 +36,7 @@ fn is_found_by(mutation: Mutation, property: &str) {
         }
         simulation.run_for(5 * SECOND).unwrap();
         // A panic counts as finding the planted fault, so a violation of another property must not cause one.
-        match simulation.end_programs() {
+        match simulation.end_applications() {
             Ok(()) => assert!(planted(mutation) || simulation.world.counts["answered"] > 50),
             Err(failure) => assert!(planted(mutation) && failure.property != property, "{failure:?}"),
         }
@@ -206,7 +206,7 @@ fn a_slow_save_within_the_default_fails_no_request() {
 fn a_rolling_restart_of_the_nodes_fails_no_request() {
     finds_in_seeds(Mutation::ShardQueuesNotDrained, 0..1, |seed| {
         let mut run = small_swarm(seed);
-        run.start_program("answered", async |rpc, _, closing| {
+        run.start_application("answered", async |rpc, _, closing| {
             let mut pool = Pool::new(rpc, SHARDS);
             let _members = [(); 2].map(|()| pool.start());
             while !closing.is_cancelled() {
@@ -220,7 +220,7 @@ fn a_rolling_restart_of_the_nodes_fails_no_request() {
             run.world.crash(node, false);
             run.world.restart_in(node, SECOND / 10);
         }
-        run.end_programs().unwrap();
+        run.end_applications().unwrap();
     });
 }
 

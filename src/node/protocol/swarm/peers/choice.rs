@@ -6,7 +6,7 @@
 //! syncs took over three times as long as those of a majority, plus 60 ms, in five of its last 60 seconds with writes.
 //!
 //! **Leaders don't wander.** Voters are only compared with each other, so trouble that all of them have moves nothing.
-//! Giving the lead away takes far more evidence than keeping it, so the successor doesn't give it back. An older program
+//! Giving the lead away takes far more evidence than keeping it, so the successor doesn't give it back. An older binary
 //! would, so it gets the lead only as the owner.
 
 use super::record::SAMPLES;
@@ -61,7 +61,7 @@ impl Peers {
 
     fn is_much_better(&self, node: NodeId, voters: &[NodeId]) -> bool {
         let (ours, theirs) = (self.reach(self.me, voters), self.reach(node, voters));
-        // An older program answers no pings, so its links only seem flawless.
+        // An older binary answers no pings, so its links only seem flawless.
         let linked = voters.iter().filter(|voter| self.is_linked(**voter));
         let samples = linked.map(|voter| self.samples(*voter)).min().unwrap_or(0);
         if samples == 0 && !planted(Mutation::OlderVoterGetsLead) || planted(Mutation::PoorLeaderStays) {

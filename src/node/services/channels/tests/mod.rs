@@ -108,7 +108,7 @@ async fn a_full_mailbox_loses_its_oldest_messages_and_a_forgotten_one_all() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_older_program_can_read_the_answer_when_its_mailbox_has_expired_in_a_pause_of_the_node() {
+async fn an_older_binary_can_read_the_answer_when_its_mailbox_has_expired_in_a_pause_of_the_node() {
     let mailboxes = Mailboxes::default();
     let mut waiting = std::pin::pin!(receive(&mailboxes, 1, 10_000));
     assert!(futures::poll!(&mut waiting).is_pending());

@@ -33,7 +33,7 @@ enum Links {
     Paused,
     /// A relay has no room for them.
     Overloaded,
-    /// The members run a program of level 3.
+    /// The members run a binary of level 3.
     Older,
 }
 
