@@ -97,7 +97,7 @@ pub struct NodeBuilder {
     discovery_window: Duration,
     runtime_directory: RuntimeDirectory,
     data_dir: Option<PathBuf>,
-    loading: Option<Loading>,
+    on_loading: Option<LoadProgressCallback>,
     memory_limit: Option<u64>,
     /// The process does nothing but run this node.
     owns_process: bool,
@@ -109,9 +109,9 @@ pub struct NodeBuilder {
 
 /// Receives the progress of loading the data directory.
 #[derive(Clone)]
-struct Loading(Arc<dyn Fn(Progress) + Send + Sync>);
+struct LoadProgressCallback(Arc<dyn Fn(Progress) + Send + Sync>);
 
-impl fmt::Debug for Loading {
+impl fmt::Debug for LoadProgressCallback {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Loading")
     }
@@ -151,7 +151,7 @@ impl Default for NodeBuilder {
             discovery_window: Duration::from_secs(2),
             runtime_directory: RuntimeDirectory::Default,
             data_dir: None,
-            loading: None,
+            on_loading: None,
             memory_limit: None,
             owns_process: false,
             block_budget: None,
@@ -346,7 +346,7 @@ impl NodeBuilder {
 
     /// Reports the progress of loading the data directory from time to time, from another thread.
     pub fn on_loading(mut self, report: impl Fn(Progress) + Send + Sync + 'static) -> Self {
-        self.loading = Some(Loading(Arc::new(report)));
+        self.on_loading = Some(LoadProgressCallback(Arc::new(report)));
         self
     }
 
@@ -749,10 +749,10 @@ impl NodeBuilder {
             // To open a directory changes it.
             missing_backup(Some(&path), self.backup)?;
         }
-        let loading = self.loading.clone();
+        let on_loading = self.on_loading.clone();
         let open = move || {
             Data::open(&path, store, |progress| {
-                if let Some(Loading(report)) = &loading {
+                if let Some(LoadProgressCallback(report)) = &on_loading {
                     report(progress);
                 }
             })

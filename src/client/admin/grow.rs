@@ -35,7 +35,9 @@ pub enum GrowError {
     NoRoom(Vec<NodeId>),
     /// Nothing was changed: within the last minute, clients of level 1 have asked these nodes for a scan, a watch, a backup,
     /// a transaction, a dataset or a job. Those would fail once.
-    #[error("older clients use scans, watches, backups, transactions, datasets or jobs")]
+    #[error(
+        "the partitions cannot double until older clients pause their scans, watches, backups, transactions, datasets and jobs"
+    )]
     OlderClients(Vec<NodeId>),
     /// The growth may have begun. Then the members complete it as soon as they can, and it can't be undone.
     #[error("the growth may have begun, but is not complete ({0}); the members go on by themselves")]

@@ -146,7 +146,7 @@ impl<'a> Call<'a> {
             }
             permit.check_time(left, transfer).map_err(NextStep::Fail)?;
         }
-        if self.options.is_bulk && take(&mut self.has_met_load) {
+        if self.options.is_bulk && take(&mut self.may_renew_deadline) {
             self.deadline = latest.min(self.client.now() + self.options.deadline + transfer);
         }
         // A write takes its number only now, because a partition remembers few.

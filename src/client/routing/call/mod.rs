@@ -225,8 +225,8 @@ pub(crate) struct Call<'a> {
     is_in_task: bool,
     /// A write was sent and not answered.
     maybe_applied: bool,
-    /// Only overload has held the call up since its deadline was set.
-    has_met_load: bool,
+    /// A bulk write gets a new deadline with its next permit: with the first, and after each refusal as overloaded.
+    may_renew_deadline: bool,
     /// An attempt is waiting for its answer.
     is_sending: bool,
     /// A leader answered that nothing changed yet.
@@ -261,7 +261,7 @@ impl<'a> Call<'a> {
             lane: Lane::Undecided,
             is_in_task: false,
             maybe_applied: false,
-            has_met_load: true,
+            may_renew_deadline: true,
             is_sending: false,
             was_answered: false,
             only_slice: None,
@@ -735,7 +735,7 @@ impl<'a> Call<'a> {
                     // Thousands of waits may have been refused, and none of them is urgent.
                     self.pause = ATTEMPT_TIMEOUT;
                 }
-                (self.last, self.has_met_load) = (Error::Overloaded, true);
+                (self.last, self.may_renew_deadline) = (Error::Overloaded, true);
                 self.reset_no_quorum();
                 NextStep::Pause
             }
