@@ -187,7 +187,7 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
     let (surveyed, level) = survey(client, view.places().collect()).await?;
     let is_split = surveyed.len() > view.partitions as usize;
     let format = match level {
-        // The older formats have no section for a partition that is split.
+        // The older formats cannot hold a partition that is split.
         Level::ONE if is_split => return Err(Error::Split.into()),
         Level::ONE => FORMAT_WITHOUT_SECTIONS,
         Level::TWO if !is_split => FORMAT_WITHOUT_CONTENTS,
@@ -533,13 +533,8 @@ impl Logs {
     /// Lets the leaders forget this reader.
     async fn release(&self, partitions: Vec<PartitionRef>) {
         let logs = Self { client: self.client.with_deadline(RELEASE_TIMEOUT), ..*self };
-        drop(
-            try_join_all(
-                MAX_BATCH,
-                partitions.into_iter().map(|partition| logs.read(partition, None, false)),
-            )
-            .await,
-        );
+        let releases = partitions.into_iter().map(|partition| logs.read(partition, None, false));
+        drop(try_join_all(MAX_BATCH, releases).await);
     }
 }
 

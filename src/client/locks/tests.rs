@@ -398,7 +398,7 @@ async fn a_waiter_has_a_short_lease_until_it_has_collected_its_grant() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiter_keeps_its_place_although_answers_to_its_request_are_lost() {
+async fn a_waiter_keeps_its_position_although_answers_to_its_request_are_lost() {
     let (net, one, other) = two();
     let _holder = one.lock("a").lease(100 * LEASE).try_acquire().await.unwrap();
     net.script([Fault::LoseAnswer, Fault::Silence, Fault::Silence]);

@@ -1,8 +1,8 @@
 //! Sends writes to a node only as fast as it answers them: see [`roundtable_core::overload`].
 //!
 //! The others wait in this process. There they use no link, other callers can overtake them, and they are certainly not
-//! applied. A node queues what it forwards in the same way. Each `client()` and each connection of a port has its own
-//! queue here; at the leader, they are one client. Waits for a change count apart from work, on links and in nodes.
+//! applied. A node queues what it forwards in the same way. Each `client()` and each connection of a port has its own turns
+//! here; at the leader, they are one client. Waits for a change count apart from work, on links and in nodes.
 
 use std::sync::{Mutex, OnceLock};
 use std::time::Duration;

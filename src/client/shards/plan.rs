@@ -17,7 +17,7 @@ use roundtable_core::state_machine::LockView;
 /// The most shards that a note lists. With [`MAX_NOTED_TEXT_BYTES`] beside them, it still fits a lock.
 const MAX_NOTED_SHARDS: usize = 100;
 pub(super) const MAX_NOTED_TEXT_BYTES: usize = 400;
-/// Begins the membership of a member that has stepped out. Members of 0.1.3 can't read that, so they leave it out too.
+/// Begins the note of a member that has stepped out. Members of 0.1.3 can't read that, so they leave it out too.
 const OUT: &str = "out ";
 
 /// A member's note on the lock `members`: a [`Note`] that has the declined shards in place of the node.

@@ -274,7 +274,7 @@ impl Rpc for WatchedLink {
 }
 
 #[test]
-fn only_a_claim_without_an_answer_for_a_lease_may_lose_its_place() {
+fn only_a_claim_without_an_answer_for_a_lease_may_lose_its_position() {
     let (mut claims, at) = (Claims::default(), |seconds| Timestamp::ZERO + Duration::from_secs(seconds));
     claims.kept.insert(1, at(0));
     for (number, seconds) in [(1, 0), (1, 5), (2, 6), (2, 7), (2, 8)] {
