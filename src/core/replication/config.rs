@@ -123,7 +123,7 @@ impl ConfigStep {
     }
 }
 
-/// The voters and learners by id: what the Raft core calls its conf state.
+/// The voters and learners by id: what Raft calls its conf state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct VoterConfig {
     pub(crate) voters: Vec<u64>,
@@ -134,7 +134,7 @@ pub(crate) struct VoterConfig {
 }
 
 impl VoterConfig {
-    /// Whether the Raft core accepts it (the core panics on invalid configurations), the roster has every replica in
+    /// Whether Raft accepts it (it panics on invalid configurations), the roster has every replica in
     /// it, and it includes `me`.
     pub(crate) fn is_sound(&self, roster: &Roster, me: ReplicaId) -> bool {
         let unique = |ids: &[u64]| {

@@ -1,4 +1,4 @@
-//! The only code that accesses the fields of the Raft core's protobuf types, in the style that both of its codecs
+//! The only code that accesses the fields of Raft's protobuf types, in the style that both of its codecs
 //! support.
 
 #![allow(clippy::field_reassign_with_default, reason = "the two codecs share no other way to fill a message")]
@@ -17,8 +17,8 @@ pub(super) fn field<T: From<U>, U>(bytes: U) -> T {
     bytes.into()
 }
 
-/// Converts a message of the Raft core; `None` if its kind is not sent between nodes.
-pub(super) fn from_core(message: &mut eraftpb::Message) -> Option<RaftMessage> {
+/// Converts a message of Raft; `None` if its kind is not sent between nodes.
+pub(super) fn from_proto(message: &mut eraftpb::Message) -> Option<RaftMessage> {
     let kind = match message.get_msg_type() {
         MessageType::MsgAppend => RaftKind::Append,
         MessageType::MsgAppendResponse => RaftKind::AppendResponse,
@@ -32,7 +32,7 @@ pub(super) fn from_core(message: &mut eraftpb::Message) -> Option<RaftMessage> {
         _ => return None,
     };
     // By reference: `collect` would otherwise reuse the list, and then reallocate it for the smaller entries.
-    let entries = message.entries.iter_mut().map(take_core_entry).collect();
+    let entries = message.entries.iter_mut().map(take_proto_entry).collect();
     Some(RaftMessage {
         kind,
         term: message.term,
@@ -47,10 +47,10 @@ pub(super) fn from_core(message: &mut eraftpb::Message) -> Option<RaftMessage> {
     })
 }
 
-/// Converts a checked message for the Raft core.
-pub(super) fn to_core(from: ReplicaId, to: ReplicaId, message: RaftMessage) -> eraftpb::Message {
-    let mut core = eraftpb::Message::default();
-    core.set_msg_type(match message.kind {
+/// Converts a checked message for Raft.
+pub(super) fn to_proto(from: ReplicaId, to: ReplicaId, message: RaftMessage) -> eraftpb::Message {
+    let mut proto = eraftpb::Message::default();
+    proto.set_msg_type(match message.kind {
         RaftKind::Append => MessageType::MsgAppend,
         RaftKind::AppendResponse => MessageType::MsgAppendResponse,
         RaftKind::Vote => MessageType::MsgRequestVote,
@@ -61,65 +61,69 @@ pub(super) fn to_core(from: ReplicaId, to: ReplicaId, message: RaftMessage) -> e
         RaftKind::HeartbeatResponse => MessageType::MsgHeartbeatResponse,
         RaftKind::TimeoutNow => MessageType::MsgTimeoutNow,
     });
-    core.from = from.0;
-    core.to = to.0;
-    core.term = message.term;
-    core.log_term = message.log_term;
-    core.index = message.index;
-    core.commit = message.commit;
-    core.commit_term = message.commit_term;
-    core.reject = message.reject;
-    core.reject_hint = message.reject_hint;
-    core.context = message.context.into();
-    let entries: Vec<_> = to_core_entries(message.index + 1, message.entries).collect();
-    core.set_entries(entries.into());
-    core
+    proto.from = from.0;
+    proto.to = to.0;
+    proto.term = message.term;
+    proto.log_term = message.log_term;
+    proto.index = message.index;
+    proto.commit = message.commit;
+    proto.commit_term = message.commit_term;
+    proto.reject = message.reject;
+    proto.reject_hint = message.reject_hint;
+    proto.context = message.context.into();
+    let entries: Vec<_> = to_proto_entries(message.index + 1, message.entries).collect();
+    proto.set_entries(entries.into());
+    proto
 }
 
-/// Converts an entry of the Raft core.
-pub(super) fn from_core_entry(entry: &eraftpb::Entry) -> LogEntry {
-    take_core_entry(&mut entry.clone())
+/// Converts an entry of Raft.
+pub(super) fn from_proto_entry(entry: &eraftpb::Entry) -> LogEntry {
+    take_proto_entry(&mut entry.clone())
 }
 
-fn take_core_entry(entry: &mut eraftpb::Entry) -> LogEntry {
+fn take_proto_entry(entry: &mut eraftpb::Entry) -> LogEntry {
     let config = entry.get_entry_type() != EntryType::EntryNormal;
     LogEntry {
         term: entry.term,
         config,
-        // Drop the core's own encoding of a configuration change: `context` has all of it.
+        // Drop Raft's own encoding of a configuration change: `context` has all of it.
         data: if config { Bytes::new() } else { field(std::mem::take(&mut entry.data)) },
         context: field(std::mem::take(&mut entry.context)),
     }
 }
 
-/// Converts entries for the Raft core; the first has the index `first`.
-pub(super) fn to_core_entries(
+/// Converts entries for Raft; the first has the index `first`.
+pub(super) fn to_proto_entries(
     first: u64,
     entries: impl IntoIterator<Item = LogEntry>,
 ) -> impl Iterator<Item = eraftpb::Entry> {
     entries.into_iter().zip(first..).map(|(entry, index)| {
-        let mut core = eraftpb::Entry::default();
-        core.set_entry_type(if entry.config { EntryType::EntryConfChangeV2 } else { EntryType::EntryNormal });
-        core.term = entry.term;
-        core.index = index;
-        core.data = field(entry.data);
-        core.context = field(entry.context);
-        core
+        let mut proto = eraftpb::Entry::default();
+        proto.set_entry_type(if entry.config {
+            EntryType::EntryConfChangeV2
+        } else {
+            EntryType::EntryNormal
+        });
+        proto.term = entry.term;
+        proto.index = index;
+        proto.data = field(entry.data);
+        proto.context = field(entry.context);
+        proto
     })
 }
 
-/// Converts the term, vote and commit index of the Raft core.
-pub(super) fn from_core_hard_state(state: &eraftpb::HardState) -> HardState {
+/// Converts the term, vote and commit index of Raft.
+pub(super) fn from_proto_hard_state(state: &eraftpb::HardState) -> HardState {
     HardState { term: state.term, vote: state.vote, commit: state.commit }
 }
 
-/// Converts term, vote and commit index for the Raft core.
-pub(super) fn to_core_hard_state(state: HardState) -> eraftpb::HardState {
-    let mut core = eraftpb::HardState::default();
-    core.term = state.term;
-    core.vote = state.vote;
-    core.commit = state.commit;
-    core
+/// Converts term, vote and commit index for Raft.
+pub(super) fn to_proto_hard_state(state: HardState) -> eraftpb::HardState {
+    let mut proto = eraftpb::HardState::default();
+    proto.term = state.term;
+    proto.vote = state.vote;
+    proto.commit = state.commit;
+    proto
 }
 
 /// One message with all proposals of a pass, so that they are sent together.
@@ -138,7 +142,7 @@ pub(super) fn proposals(me: ReplicaId, commands: impl Iterator<Item = Bytes>) ->
     message
 }
 
-/// Converts a configuration change for the Raft core; no steps: leave the joint configuration.
+/// Converts a configuration change for Raft; no steps: leave the joint configuration.
 pub(super) fn conf_change(steps: &[ConfigStep]) -> eraftpb::ConfChangeV2 {
     let mut change = eraftpb::ConfChangeV2::default();
     let single = |id: &ReplicaId, kind: ConfChangeType| {
@@ -158,14 +162,14 @@ pub(super) fn conf_change(steps: &[ConfigStep]) -> eraftpb::ConfChangeV2 {
         })
         .collect();
     // Adding one learner changes no quorum, so a simple change is enough. Everything else uses joint consensus, which
-    // the core leaves by itself.
+    // Raft leaves by itself.
     let simple = matches!(steps, [] | [ConfigStep::AddLearner(..)]);
     change.set_transition(if simple { ConfChangeTransition::Auto } else { ConfChangeTransition::Implicit });
     change.set_changes(singles.into());
     change
 }
 
-/// Converts a configuration for the Raft core.
+/// Converts a configuration for Raft.
 pub(super) fn to_conf_state(voting: &VoterConfig) -> eraftpb::ConfState {
     let mut state = eraftpb::ConfState::default();
     state.set_voters(voting.voters.clone());
@@ -176,7 +180,7 @@ pub(super) fn to_conf_state(voting: &VoterConfig) -> eraftpb::ConfState {
     state
 }
 
-/// Converts a configuration of the Raft core, ids in ascending order.
+/// Converts a configuration of Raft, ids in ascending order.
 pub(super) fn from_conf_state(state: &eraftpb::ConfState) -> VoterConfig {
     let sorted = |ids: &[u64]| {
         let mut ids = ids.to_vec();
@@ -202,7 +206,7 @@ pub(super) fn snapshot(index: u64, term: u64, voting: &VoterConfig) -> eraftpb::
     snapshot
 }
 
-/// The message that offers the core a snapshot whose data has arrived and been checked.
+/// The message that offers Raft a snapshot whose data has arrived and been checked.
 pub(super) fn snapshot_message(
     from: ReplicaId,
     to: ReplicaId,

@@ -1,7 +1,7 @@
-//! The log of one replica, in memory: the Raft core's storage.
+//! The log of one replica, in memory: Raft's storage.
 //!
-//! The core writes only through [`ReplicaLog::append`], [`ReplicaLog::set_hard_state`] and [`ReplicaLog::install`],
-//! which are called together, once per pass and group. The writes are in memory at once, where the core reads them.
+//! Raft writes only through [`ReplicaLog::append`], [`ReplicaLog::set_hard_state`] and [`ReplicaLog::install`],
+//! which are called together, once per pass and group. The writes are in memory at once, where Raft reads them.
 //! When they are also on the disk is known later; whatever depends on that waits for it (`pass`).
 
 use std::collections::VecDeque;

@@ -1,6 +1,6 @@
 //! The messages between replicas of one group: our own types, encoded by our own codec.
 //!
-//! Bytes from the network never reach the Raft core's protobuf types: `convert` creates those from these types, after
+//! Bytes from the network never reach Raft's protobuf types: `convert` creates those from these types, after
 //! all checks.
 
 use bytes::Bytes;
@@ -170,7 +170,7 @@ impl RaftMessage {
         }
     }
 
-    /// Takes out the flag of [`RaftMessage::set_memory_full`], which the Raft core must not see. `None`: this kind of
+    /// Takes out the flag of [`RaftMessage::set_memory_full`], which Raft must not see. `None`: this kind of
     /// message has none.
     pub(super) fn take_memory_full(&mut self) -> Option<bool> {
         self.has_memory_full().then(|| std::mem::take(&mut self.reject_hint) != 0)

@@ -9,8 +9,9 @@
 //!
 //! **Method.** The caller feeds one [`Driver`] with proposals, reads, messages, links and time. Inputs only mark groups
 //! as touched; [`Driver::poll_output`] then handles each touched group once, and packs the messages of all groups to
-//! one node into one [`Output::Frame`]. Consensus is `TiKV`'s Raft core (Ongaro's dissertation: pre-vote 9.6, leader
-//! transfer 3.10, joint consensus 4.3, `ReadIndex` 6.4); only this module depends on it.
+//! one node into one [`Output::Frame`]. Consensus is `TiKV`'s raft-rs (Ongaro's dissertation: pre-vote 9.6, leader
+//! transfer 3.10, joint consensus 4.3, `ReadIndex` 6.4); only this module depends on it, and its comments call that
+//! library *Raft*.
 //!
 //! - **Leader leases** rest on `ReadIndex` rounds alone. A follower that hears from its leader supports no other node
 //!   for [`DriverConfig::lease`], by its own clock: its *vote guard*. A leader whose round a quorum confirmed serves

@@ -304,7 +304,7 @@ impl IncomingSnapshot {
     }
 }
 
-/// A snapshot that has arrived completely, is valid, and only needs the consent of the Raft core.
+/// A snapshot that has arrived completely, is valid, and only needs the consent of Raft.
 #[derive(Debug)]
 pub(super) struct ArrivedSnapshot {
     pub(super) header: SnapshotHeader,

@@ -15,7 +15,7 @@ use super::disk::Disk;
 use super::format::{SnapshotFile, StateDescription};
 use super::segment::WriteError;
 use super::snapshot::write_snapshot;
-use super::store::StoreCore;
+use super::store::SharedStore;
 use crate::replication::LargeSnapshot;
 use crate::vec_map::VecMap;
 
@@ -70,7 +70,7 @@ impl SaveQueue {
 
 /// The state of the thread.
 pub(super) struct Saver {
-    pub(super) shared: Arc<StoreCore>,
+    pub(super) shared: Arc<SharedStore>,
     pub(super) disk: Arc<dyn Disk>,
     /// The swarm's directory.
     pub(super) path: PathBuf,

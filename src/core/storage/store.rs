@@ -78,7 +78,7 @@ pub enum SubmitError {
 ///   block for one sync) and discards the queue, as a crash would.
 #[derive(Debug)]
 pub struct Store {
-    shared: Arc<StoreCore>,
+    shared: Arc<SharedStore>,
     config: StoreConfig,
     thread: Mutex<Option<JoinHandle<()>>>,
     /// The last thread that wrote large snapshots.
@@ -90,7 +90,7 @@ pub struct Store {
 }
 
 #[derive(Debug)]
-pub(super) struct StoreCore {
+pub(super) struct SharedStore {
     state: Mutex<StoreState>,
     /// Wakes the thread.
     work: Condvar,
@@ -153,7 +153,7 @@ impl StoreState {
     }
 }
 
-impl StoreCore {
+impl SharedStore {
     pub(super) fn state(&self) -> MutexGuard<'_, StoreState> {
         lock(&self.state)
     }
@@ -206,7 +206,7 @@ impl Store {
         let needs_end = dir.level().is_ok_and(|level| level >= Level::FIVE);
         let OpenedLog { writer, stored, findings, full } =
             LogWriter::open(dir.disk(), &path, config.clone(), rand::random(), needs_end, &mut progress)?;
-        let shared = Arc::new(StoreCore {
+        let shared = Arc::new(SharedStore {
             state: Mutex::new(StoreState {
                 stats: writer.stats(),
                 longest_sync: None,
@@ -433,14 +433,14 @@ fn weight(write: &Write) -> usize {
 
 /// The state of the writing thread.
 struct WriterThread {
-    shared: Arc<StoreCore>,
+    shared: Arc<SharedStore>,
     writer: LogWriter,
     config: StoreConfig,
 }
 
 /// Reports the end of the thread, even after a panic.
 struct EndGuard {
-    shared: Arc<StoreCore>,
+    shared: Arc<SharedStore>,
     failed: Option<io::Error>,
 }
 

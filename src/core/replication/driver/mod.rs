@@ -92,7 +92,7 @@ impl Driver {
     /// Creates all groups: this node becomes the only voter of each and leads it at once.
     ///
     /// # Panics
-    /// Never: the Raft core accepts the configuration of a first replica.
+    /// Never: Raft accepts the configuration of a first replica.
     pub fn create(&mut self, partitions: u32, now: Timestamp) {
         self.create_at(Level::ONE, partitions, now);
     }
@@ -100,7 +100,7 @@ impl Driver {
     /// [`Driver::create`] for a swarm of this level.
     ///
     /// # Panics
-    /// Never: the Raft core accepts the configuration of a first replica.
+    /// Never: Raft accepts the configuration of a first replica.
     pub fn create_at(&mut self, level: Level, partitions: u32, now: Timestamp) {
         self.advance_to(now);
         self.join(partitions);

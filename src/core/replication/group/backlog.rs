@@ -6,14 +6,14 @@
 //! **Rule.** The window is narrow from a snapshot on until the backlog fits into it. If the replica loses ground that
 //! way, it gets the usual window: a copy matters more than a pause.
 //!
-//! **Probes.** While the core doesn't know where a log ends, it repeats its append with every heartbeat. So a probe goes
+//! **Probes.** While Raft doesn't know where a log ends, it repeats its append with every heartbeat. So a probe goes
 //! without its entries if they are large, and they follow when it is accepted.
 
 use raft::ProgressState;
 use raft::eraftpb::MessageType;
 
 use super::followers::Followers;
-use super::{Group, MAX_APPEND_BYTES, MAX_INFLIGHT_APPENDS, RaftCore, SnapshotTransfers};
+use super::{Group, MAX_APPEND_BYTES, MAX_INFLIGHT_APPENDS, RawRaft, SnapshotTransfers};
 use crate::id::ReplicaId;
 use crate::pace::SMALL_BYTES;
 use crate::replication::message::RaftMessage;
@@ -26,9 +26,9 @@ const WINDOW_BYTES: u64 = 4 * 1024 * 1024;
 const LOST_WINDOWS: u64 = 8;
 
 impl Followers {
-    /// Ends the probing of a replica that has accepted an append up to `index`. The Raft core does that by itself only
+    /// Ends the probing of a replica that has accepted an append up to `index`. Raft does that by itself only
     /// if the index is higher than the one it knew.
-    pub(super) fn end_probing(&self, from: ReplicaId, index: u64, raw: &mut RaftCore) {
+    pub(super) fn end_probing(&self, from: ReplicaId, index: u64, raw: &mut RawRaft) {
         let (lacks, is_full) = (index < raw.raft.raft_log.last_index(), self.has_full_disk(from));
         let Some(progress) = raw.raft.mut_prs().get_mut(from.0) else { return };
         if progress.state != ProgressState::Probe || progress.next_idx != index + 1 || !lacks || is_full {
@@ -46,7 +46,7 @@ impl Followers {
     }
 
     /// Sets the windows of the replicas that were sent a snapshot.
-    pub(super) fn pace_backlogs(&mut self, raw: &mut RaftCore, snapshots: &SnapshotTransfers) {
+    pub(super) fn pace_backlogs(&mut self, raw: &mut RawRaft, snapshots: &SnapshotTransfers) {
         if !self.any_paced() {
             return;
         }
@@ -68,14 +68,14 @@ impl Followers {
 
 impl RaftMessage {
     /// Whether an append is a probe with too many bytes to repeat.
-    pub(super) fn is_large_probe(&self, to: ReplicaId, raw: &RaftCore) -> bool {
+    pub(super) fn is_large_probe(&self, to: ReplicaId, raw: &RawRaft) -> bool {
         raw.raft.prs().get(to.0).is_some_and(|progress| progress.state == ProgressState::Probe)
             && self.data_bytes() > SMALL_BYTES
     }
 }
 
 impl Group {
-    /// The core would keep a narrow window until this replica leads again, and beyond.
+    /// Raft would keep a narrow window until this replica leads again, and beyond.
     pub(super) fn stop_pacing(&mut self) {
         for (_, progress) in self.raw.raft.mut_prs().iter_mut() {
             progress.ins.set_cap(MAX_INFLIGHT_APPENDS);

@@ -91,14 +91,14 @@ impl Group {
             lead.lease.revoke();
         }
         if self.must_delete {
-            // The core's last messages.
+            // Raft's last messages.
             let messages = std::mem::take(&mut self.raw.raft.msgs);
             self.route(messages, cx);
         }
         Ok(())
     }
 
-    /// A replica can be elected before it applies the change that takes its vote. The core would let it lead on, and
+    /// A replica can be elected before it applies the change that takes its vote. Raft would let it lead on, and
     /// confirm its reads without asking, if one voter is left. But that voter can elect itself at any time.
     pub(super) fn resign_without_vote(&mut self) {
         if self.must_delete || !self.is_leader() || self.replicas.voting().votes(self.id.0) {

@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use super::{Group, GroupContext, RaftCore};
+use super::{Group, GroupContext, RawRaft};
 use crate::mutation::{Mutation, planted};
 use crate::replication::message::{RaftKind, RaftMessage};
 use crate::state_machine::{PartitionTime, StateMachine};
@@ -92,7 +92,7 @@ pub(super) struct ReportedTime {
 }
 
 impl ReportedTime {
-    /// Takes the time out of a message: the Raft core must not see it.
+    /// Takes the time out of a message: Raft must not see it.
     pub(super) fn take(message: &mut RaftMessage) -> Option<Self> {
         let term = match message.kind {
             RaftKind::Append | RaftKind::Heartbeat | RaftKind::TimeoutNow => message.term,
@@ -102,14 +102,14 @@ impl ReportedTime {
         Some(Self { term, time: PartitionTime(std::mem::take(&mut message.reject_hint)) })
     }
 
-    pub(super) fn learn(&mut self, reported: Option<ReportedTime>, raw: &RaftCore) {
+    pub(super) fn learn(&mut self, reported: Option<ReportedTime>, raw: &RawRaft) {
         if let Some(reported) = reported.filter(|reported| reported.term == raw.raft.raft_log.last_term()) {
             *self = reported.max(*self);
         }
     }
 
     /// The time from which this replica continues, now that it leads. Its log ends with the first entry of its term.
-    pub(super) fn inherited(self, raw: &RaftCore, machine: &StateMachine) -> PartitionTime {
+    pub(super) fn inherited(self, raw: &RawRaft, machine: &StateMachine) -> PartitionTime {
         let before = raw.raft.raft_log.term(raw.raft.raft_log.last_index().saturating_sub(1));
         let is_valid = before.is_ok_and(|term| term == self.term) && !planted(Mutation::IdleTimeForgotten);
         machine.time().max(if is_valid { self.time } else { PartitionTime(0) })

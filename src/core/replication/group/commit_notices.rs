@@ -4,7 +4,7 @@
 //! tick later.
 
 use super::replicas::Replicas;
-use super::{GroupContext, RaftCore};
+use super::{GroupContext, RawRaft};
 use crate::id::ReplicaId;
 use crate::invariant::{Checked, ensure};
 
@@ -30,7 +30,7 @@ impl CommitNotices {
     }
 
     /// Whether followers can learn more than at the last call. If so, the caller tells them.
-    pub(super) fn take_due(&mut self, raw: &RaftCore, replicas: &Replicas, cx: &GroupContext) -> bool {
+    pub(super) fn take_due(&mut self, raw: &RawRaft, replicas: &Replicas, cx: &GroupContext) -> bool {
         let sent = raw.raft.raft_log.committed;
         let followers = raw.raft.prs().iter().filter(|(id, _)| replicas.is_linked(ReplicaId(**id), cx));
         let sent_to_all = followers.map(|(_, progress)| progress.matched).fold(sent, u64::min);

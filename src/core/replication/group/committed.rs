@@ -18,7 +18,7 @@ use crate::state_machine::{Command, StateMachine};
 /// With more bytes of waiting entries, a group applies them at once: a slow follower must not fall behind without limit.
 const MAX_WAITING_BYTES: usize = 32 * 1024 * 1024;
 
-/// The entries that the core has handed over, and that are not applied yet.
+/// The entries that Raft has handed over, and that are not applied yet.
 #[derive(Debug, Default)]
 pub(super) struct CommittedEntries {
     entries: VecDeque<eraftpb::Entry>,

@@ -5,7 +5,7 @@
 //! transfer, before which the leader has given up that lease) nor campaigns.
 //!
 //! When the leader's link breaks, the survivors do not wait for election timeouts: the linked one with the lowest id
-//! campaigns as soon as its vote guard has passed, the next a step later. The core's own timeouts remain, for leaders
+//! campaigns as soon as its vote guard has passed, the next a step later. Raft's own timeouts remain, for leaders
 //! that fall silent while their links are up. They use the driver's random numbers, so that the same seed gives the
 //! same run.
 
@@ -15,7 +15,7 @@ use raft::StateRole;
 use rand::RngExt;
 
 use super::replicas::Replicas;
-use super::{Group, GroupContext, RaftCore};
+use super::{Group, GroupContext, RawRaft};
 use crate::id::{NodeId, ReplicaId};
 use crate::invariant::{Checked, ensure};
 use crate::replication::{DriverConfig, Output, Refusal};
@@ -31,7 +31,7 @@ pub(super) struct ElectionState {
     /// Until then this replica supports no other leader. Never decreases.
     vote_guard_until: Timestamp,
     /// The election timeout of this term.
-    // Invariant: within `election_bounds`, or the core would panic.
+    // Invariant: within `election_bounds`, or Raft would panic.
     timeout_ticks: usize,
     /// The leader in the last [`Output::LeaderChanged`].
     announced: Option<NodeId>,
@@ -63,7 +63,7 @@ impl ElectionState {
     }
 
     /// Without a leader: campaigns once the vote guard has passed, unless a survivor with a lower rank has done so.
-    pub(super) fn plan_campaign(&mut self, raw: &RaftCore, replicas: &Replicas, cx: &mut GroupContext) {
+    pub(super) fn plan_campaign(&mut self, raw: &RawRaft, replicas: &Replicas, cx: &mut GroupContext) {
         if !replicas.voting().votes(replicas.id().0) || raw.raft.state == StateRole::Leader {
             return;
         }
@@ -85,7 +85,7 @@ impl ElectionState {
     }
 
     /// Lets another candidate try first.
-    pub(super) fn postpone_campaign(&mut self, raw: &RaftCore, replicas: &Replicas, cx: &mut GroupContext) {
+    pub(super) fn postpone_campaign(&mut self, raw: &RawRaft, replicas: &Replicas, cx: &mut GroupContext) {
         if self.plans_campaign() {
             self.campaigns = self.campaigns.max(1);
             self.plan_campaign(raw, replicas, cx);
@@ -93,7 +93,7 @@ impl ElectionState {
     }
 
     /// Reports a change of the leader, and plans a campaign if there is none.
-    pub(super) fn announce(&mut self, raw: &RaftCore, replicas: &Replicas, cx: &mut GroupContext) {
+    pub(super) fn announce(&mut self, raw: &RawRaft, replicas: &Replicas, cx: &mut GroupContext) {
         let leader = replicas.leader(raw, cx);
         if leader != self.announced {
             self.announced = leader;
@@ -117,7 +117,7 @@ impl ElectionState {
     }
 
     /// A timer has fired. Returns whether it is time to campaign, and counts that campaign.
-    fn take_due_campaign(&mut self, raw: &mut RaftCore, replicas: &Replicas, cx: &mut GroupContext) -> bool {
+    fn take_due_campaign(&mut self, raw: &mut RawRaft, replicas: &Replicas, cx: &mut GroupContext) -> bool {
         let now = cx.now;
         let Some(at) = self.campaign_at else { return false };
         if raw.raft.state == StateRole::Leader {
@@ -192,7 +192,7 @@ impl Group {
         self.election.renew_vote_guard(cx);
     }
 
-    /// Lets the core write its unstable entries before a message that may decide an election: it must have none when it
+    /// Lets Raft write its unstable entries before a message that may decide an election: it must have none when it
     /// is elected.
     pub(super) fn write_unstable(&mut self, cx: &mut GroupContext) {
         let log = &self.raw.raft.raft_log;
@@ -205,7 +205,7 @@ impl Group {
     /// candidates have it there before they send their vote requests. And a replica must be able to apply every entry
     /// that it would commit.
     ///
-    /// The core reads all entries that were not reported as applied. A snapshot is reported only when it is on the
+    /// Raft reads all entries that were not reported as applied. A snapshot is reported only when it is on the
     /// disk; until then the entries before its end are missing.
     pub(super) fn may_campaign(&mut self, cx: &mut GroupContext) -> bool {
         let reported = self.raw.raft.raft_log.applied;

@@ -1,4 +1,4 @@
-//! What a leader knows about the other replicas, beside their progress in the Raft core.
+//! What a leader knows about the other replicas, beside their progress in Raft.
 //!
 //! **Rule.** A replica is *live* if it has responded recently and its link is up, and *caught up* only if it is live.
 //! An older record could make a dead learner a voter, and a group of two voters with a dead one has no quorum.
@@ -9,7 +9,7 @@ use std::time::Duration;
 use raft::ProgressState;
 
 use super::replicas::Replicas;
-use super::{GroupContext, RaftCore};
+use super::{GroupContext, RawRaft};
 use crate::id::ReplicaId;
 use crate::replication::ReplicaProgress;
 use crate::replication::snapshot::ABANDON_AFTER;
@@ -148,7 +148,7 @@ impl Followers {
     }
 
     /// Stops waiting for the replicas that have caught up after a snapshot, and for those that make no progress.
-    pub(super) fn watch_catching_up(&mut self, raw: &RaftCore, replicas: &Replicas, cx: &GroupContext) {
+    pub(super) fn watch_catching_up(&mut self, raw: &RawRaft, replicas: &Replicas, cx: &GroupContext) {
         let caught_up: Vec<_> =
             self.catching_up().filter(|id| self.is_caught_up(*id, raw, replicas, cx)).collect();
         let (progress, now) = (raw.raft.prs(), cx.now);
@@ -184,7 +184,7 @@ impl Followers {
     pub(super) fn is_caught_up(
         &self,
         id: ReplicaId,
-        raw: &RaftCore,
+        raw: &RawRaft,
         replicas: &Replicas,
         cx: &GroupContext,
     ) -> bool {
@@ -200,7 +200,7 @@ impl Followers {
     /// The progress of the other replicas; only on a leader.
     pub(super) fn progress(
         &self,
-        raw: &RaftCore,
+        raw: &RawRaft,
         replicas: &Replicas,
         cx: &GroupContext,
     ) -> Vec<ReplicaProgress> {

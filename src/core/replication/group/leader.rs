@@ -19,7 +19,7 @@ use super::reads::{PendingRead, ReadRound};
 use super::recent::{ChangeWait, RecentChanges};
 use super::split::SplitProgress;
 use super::watchers::KeyWatchers;
-use super::{Group, GroupContext, RaftCore};
+use super::{Group, GroupContext, RawRaft};
 use crate::id::{NodeId, ReplicaId};
 use crate::invariant::Checked;
 use crate::level::Level;
@@ -65,7 +65,7 @@ pub(super) struct LeaderState {
 }
 
 impl LeaderState {
-    pub(super) fn new(raw: &RaftCore, now: Timestamp, time: PartitionTime) -> Self {
+    pub(super) fn new(raw: &RawRaft, now: Timestamp, time: PartitionTime) -> Self {
         let (term, splitting) = (raw.raft.term, SplitProgress::inherited(raw));
         Self { term, splitting, since: now, clock: LeaderClock::new(time, now), ..Self::default() }
     }
@@ -172,7 +172,7 @@ impl Group {
             self.replicas.send(*node, *id, Body::Retired, cx);
         }
         if stuck && !pending_conf {
-            // The core normally leaves a joint configuration by itself, but not after every change of leaders.
+            // Raft normally leaves a joint configuration by itself, but not after every change of leaders.
             lead.joint_since = Some(now);
             let _ = self.raw.propose_conf_change(Vec::new(), convert::conf_change(&[]));
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use raft::eraftpb::EntryType;
 
-use super::{GroupContext, RaftCore};
+use super::{GroupContext, RawRaft};
 use crate::level::Level;
 use crate::replication::Refusal;
 use crate::state_machine::{Answer, StateMachine};
@@ -31,7 +31,7 @@ impl LogReaders {
         &mut self,
         request: u64,
         (reader, after, keep): (u64, Option<u64>, bool),
-        raw: &RaftCore,
+        raw: &RawRaft,
         machine: &StateMachine,
         cx: &mut GroupContext,
     ) {
@@ -58,7 +58,7 @@ impl LogReaders {
     }
 
     /// The index after which the log must stay for readers, if there are any.
-    pub(super) fn kept(&self, raw: &RaftCore, cx: &GroupContext) -> Option<u64> {
+    pub(super) fn kept(&self, raw: &RawRaft, cx: &GroupContext) -> Option<u64> {
         let most = if cx.memory.is_full() { MAX_BYTES_IF_FULL } else { cx.config.log_bytes_cap };
         let log_readers = self.0.values().filter(|(_, until)| cx.now < *until);
         log_readers.map(|(after, _)| *after).min().filter(|_| raw.store().bytes() <= most)

@@ -1,14 +1,14 @@
-//! Checks the messages of other replicas before the Raft core sees them.
+//! Checks the messages of other replicas before Raft sees them.
 //!
-//! **Rule.** The core trusts its peers: it panics on messages that no correct replica sends. So every message is
-//! checked here, against the roster (a replica sends only from its own node) and against the core's assertions; invalid
+//! **Rule.** Raft trusts its peers: it panics on messages that no correct replica sends. So every message is
+//! checked here, against the roster (a replica sends only from its own node) and against Raft's assertions; invalid
 //! messages are dropped and counted. No message, however malformed, may make the driver panic.
 
 use raft::StateRole;
 
 use super::clock::ReportedTime;
 use super::replicas::Replicas;
-use super::{Group, GroupContext, RaftCore, WallClock};
+use super::{Group, GroupContext, RawRaft, WallClock};
 use crate::id::{NodeId, ReplicaId};
 use crate::mutation::{Mutation, planted};
 use crate::replication::convert;
@@ -18,7 +18,7 @@ use crate::replication::message::{Body, GroupMessage, RaftKind, RaftMessage};
 const MAX_CONTEXT_BYTES: usize = 64;
 /// Terms and indices above this are invalid: far below the point where arithmetic overflows.
 pub(super) const MAX_NUMBER: u64 = 1 << 60;
-/// Marks a vote that overrides vote guards; defined by the Raft core.
+/// Marks a vote that overrides vote guards; defined by Raft.
 const TRANSFER_CONTEXT: &[u8] = raft::CAMPAIGN_TRANSFER;
 
 impl RaftMessage {
@@ -36,8 +36,8 @@ impl RaftMessage {
             && (replicas.are_known() || self.index > 0)
     }
 
-    /// Whether the Raft core can handle the message: it panics on messages that no correct replica sends.
-    fn is_sane(&self, raw: &RaftCore, replicas: &Replicas) -> bool {
+    /// Whether Raft can handle the message: it panics on messages that no correct replica sends.
+    fn is_sane(&self, raw: &RawRaft, replicas: &Replicas) -> bool {
         let raft = &raw.raft;
         let last = raw.raft.raft_log.last_index();
         let numbers = [self.term, self.log_term, self.index, self.commit, self.commit_term, self.reject_hint];
@@ -48,7 +48,7 @@ impl RaftMessage {
         {
             return false;
         }
-        // The core ignores messages of earlier terms, whatever they contain.
+        // Raft ignores messages of earlier terms, whatever they contain.
         let old = self.term < raft.term;
         let leads = raft.state == StateRole::Leader;
         let rival = leads && self.term == raft.term;
@@ -148,7 +148,7 @@ impl Group {
             && self.lead.as_ref().is_some_and(|lead| lead.notices.is_untold(ack.index))
     }
 
-    /// Receives a [late acknowledgement](Self::is_late_ack). Returns whether the group needs a pass: only if the core
+    /// Receives a [late acknowledgement](Self::is_late_ack). Returns whether the group needs a pass: only if Raft
     /// has more to send. All else waits for the tick that tells the follower of the commit.
     pub(in crate::replication) fn receive_late_ack(
         &mut self,
@@ -161,7 +161,7 @@ impl Group {
     }
 
     /// Whether a leader counts on entries that this replica has acknowledged and does not have: its node runs on an old
-    /// copy of its directory. The core never goes back on an acknowledgement, so the replica must be replaced.
+    /// copy of its directory. Raft never goes back on an acknowledgement, so the replica must be replaced.
     fn has_forgotten(&self, message: &RaftMessage) -> bool {
         message.kind == RaftKind::Heartbeat
             && message.term >= self.raw.raft.term
@@ -217,7 +217,7 @@ impl Group {
         let reported = ReportedTime::take(&mut message);
         // Before a vote makes this replica the leader, and after an append has extended its log.
         self.reported_time.learn(reported, &self.raw);
-        let stepped = self.raw.step(convert::to_core(from, self.id, message));
+        let stepped = self.raw.step(convert::to_proto(from, self.id, message));
         self.reported_time.learn(reported, &self.raw);
         stepped.is_ok()
     }

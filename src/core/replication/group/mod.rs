@@ -1,6 +1,6 @@
-//! One replica of one group: the Raft core, the state machine, and the rules around them.
+//! One replica of one group: Raft, the state machine, and the rules around them.
 //!
-//! **Rule.** Inputs only change the state of the replica; its *pass* (`pass`) lets the core write, send and apply, in
+//! **Rule.** Inputs only change the state of the replica; its *pass* (`pass`) lets Raft write, send and apply, in
 //! that order. Every other rule has its own module, together with its constants:
 //!
 //! - `proposals`: adds commands to the log, applies them, and answers the proposers;
@@ -94,14 +94,14 @@ const MAX_APPEND_BYTES: u64 = 1024 * 1024;
 /// Appends sent to one follower without waiting for its responses.
 const MAX_INFLIGHT_APPENDS: usize = 256;
 
-type RaftCore = RawNode<ReplicaLog>;
+type RawRaft = RawNode<ReplicaLog>;
 
 /// One replica of one group.
 pub(super) struct Group {
     partition: PartitionId,
     id: ReplicaId,
     // Invariant: applied <= committed <= last.
-    raw: RaftCore,
+    raw: RawRaft,
     machine: StateMachine,
     replicas: Replicas,
     /// Whether the replica has a state: its leader sends the first one as a snapshot.
@@ -110,7 +110,7 @@ pub(super) struct Group {
     contact: LeaderContact,
     /// The driver's tick at which this group was last handled.
     ticked: usize,
-    /// The core's term and role at the last [`Group::follow_role`].
+    /// Raft's term and role at the last [`Group::follow_role`].
     seen: (u64, StateRole),
     election: ElectionState,
     lead: Option<LeaderState>,
@@ -137,7 +137,7 @@ impl std::fmt::Debug for Group {
     }
 }
 
-/// An error of the Raft core's constructor would be a bug in this module.
+/// An error of Raft's constructor would be a bug in this module.
 type GroupResult = Result<Group, raft::Error>;
 
 impl Group {
@@ -182,7 +182,7 @@ impl Group {
         cx: &mut GroupContext,
     ) -> GroupResult {
         let logger = slog::Logger::root(slog::Discard, slog::o!());
-        let raw = RawNode::new(&core_config(id, &log, &cx.config), log, &logger)?;
+        let raw = RawNode::new(&raft_config(id, &log, &cx.config), log, &logger)?;
         let seen = (raw.raft.term, raw.raft.state);
         let mut group = Self {
             partition,
@@ -257,8 +257,8 @@ impl Group {
     }
 }
 
-/// The Raft core's settings for a replica. The driver replaces the core's clock and random numbers: see `elections`.
-fn core_config(id: ReplicaId, log: &ReplicaLog, config: &DriverConfig) -> raft::Config {
+/// Raft's settings for a replica. The driver replaces Raft's clock and random numbers: see `elections`.
+fn raft_config(id: ReplicaId, log: &ReplicaLog, config: &DriverConfig) -> raft::Config {
     let (election_min, election_max) = elections::election_bounds(config);
     raft::Config {
         id: id.0,

@@ -1,12 +1,12 @@
-//! The pass: handles everything that the core has ready (writes, messages, committed entries), once per group for any
+//! The pass: handles everything that Raft has ready (writes, messages, committed entries), once per group for any
 //! number of inputs.
 //!
-//! **Rule.** The core's contract sets the order: write, then send what depends on the writes, then apply, then tell the
-//! core. The core accepts no input between its `ready` and its `advance` (it panics), so whatever follows from applying
+//! **Rule.** Raft's contract sets the order: write, then send what depends on the writes, then apply, then tell
+//! Raft. Raft accepts no input between its `ready` and its `advance` (it panics), so whatever follows from applying
 //! waits for the next round of the loop.
 //!
 //! A leader's appends go out while its own disk writes (Ongaro 10.2.1). All other messages of a replica wait until its
-//! earlier writes are on the disk, and so does the core's record of what this replica has. The one exception is the
+//! earlier writes are on the disk, and so does Raft's record of what this replica has. The one exception is the
 //! heartbeat response: it names the leader and the term but says nothing about the log, so a slow disk delays no reads.
 
 use raft::{StateRole, eraftpb};
@@ -26,10 +26,10 @@ const LOG_SHARE: usize = 4;
 const LOG_BYTES_MIN: usize = 8 * 1024;
 
 impl Group {
-    /// Handles everything that the core has ready.
+    /// Handles everything that Raft has ready.
     pub(in crate::replication) fn run_pass(&mut self, cx: &mut GroupContext) {
         if self.must_delete {
-            // The core is in the middle of its last pass.
+            // Raft is in the middle of its last pass.
             return;
         }
         loop {
@@ -106,7 +106,7 @@ impl Group {
         }
     }
 
-    /// Tells the core which index is applied; the end of a snapshot only when that is on the disk.
+    /// Tells Raft which index is applied; the end of a snapshot only when that is on the disk.
     fn report_applied(&mut self) {
         let applied = self.applied();
         let log = &self.raw.raft.raft_log;
@@ -116,7 +116,7 @@ impl Group {
         let last = self.last_index();
         self.raw.advance_apply_to(applied);
         if self.is_leader() && self.last_index() > last {
-            // The core has decided to leave a joint configuration, but would send that only with the next heartbeat.
+            // Raft has decided to leave a joint configuration, but would send that only with the next heartbeat.
             self.raw.raft.bcast_append();
         }
     }
@@ -137,7 +137,7 @@ impl Group {
                 self.snapshots.send(to, followers, &mut self.raw, &self.replicas, &self.machine, cx);
                 continue;
             }
-            let (Some(node), Some(mut raft)) = (self.replicas.node_of(to), convert::from_core(&mut message))
+            let (Some(node), Some(mut raft)) = (self.replicas.node_of(to), convert::from_proto(&mut message))
             else {
                 continue;
             };
@@ -204,7 +204,7 @@ impl Group {
     fn compact(&mut self, cx: &GroupContext) {
         let config = &cx.config;
         let log = self.raw.store();
-        // The core may still read entries that were not reported to it as applied.
+        // Raft may still read entries that were not reported to it as applied.
         let applied = log.applied().0.min(self.raw.raft.raft_log.applied);
         let over = |entries: usize, bytes: usize| log.len() > entries || log.bytes() > bytes;
         let share = (self.machine.bytes() / LOG_SHARE).max(LOG_BYTES_MIN);
@@ -222,7 +222,7 @@ impl Group {
         } else {
             let progress = self.raw.raft.prs().iter();
             let needed = progress
-                // A follower may be alive although the core has not heard from it since its last check.
+                // A follower may be alive although Raft has not heard from it since its last check.
                 .filter(|(id, progress)| {
                     progress.recent_active || self.replicas.is_linked(ReplicaId(**id), cx)
                 })
@@ -267,10 +267,10 @@ impl Group {
             || self.machine.next_due().is_some_and(|due| due.0 <= soon)
     }
 
-    /// Passes ticks on to the core. A leader's core counts time for two purposes: to check that it still hears from a
+    /// Passes ticks on to Raft. On a leader, Raft counts time for two purposes: to check that it still hears from a
     /// quorum, and for heartbeats of its own. Those differ in phase between groups, so an idle node would send a frame
-    /// at every tick; so the core only learns of these ticks together with the driver's heartbeats.
-    fn tick_core(&mut self, passed: usize, beat: bool) {
+    /// at every tick; so Raft only learns of these ticks together with the driver's heartbeats.
+    fn tick_raft(&mut self, passed: usize, beat: bool) {
         let elapsed = &mut self.raw.raft.election_elapsed;
         if self.lead.is_some() && !beat {
             *elapsed += passed;
@@ -293,13 +293,13 @@ impl Group {
             self.raw.ping();
         }
         if leads || !self.election.in_vote_guard(now) {
-            // The core drew its own random timeout after a change of role; replace it by the driver's.
+            // Raft drew its own random timeout after a change of role; replace it by the driver's.
             self.raw.raft.set_randomized_election_timeout(self.election.timeout_ticks(cx));
             if !leads {
                 self.write_unstable(cx);
             }
             if leads || self.may_campaign(cx) {
-                self.tick_core(passed, beat);
+                self.tick_raft(passed, beat);
             }
         }
         self.proposals.give_up_pending(self.lead.as_ref().map_or(0, |lead| lead.term), cx);

@@ -11,7 +11,7 @@ use raft::eraftpb;
 
 use super::recovery::StateHeader;
 use super::replicas::Replicas;
-use super::{Group, GroupContext, RaftCore, Readability};
+use super::{Group, GroupContext, RawRaft, Readability};
 use crate::codec;
 use crate::id::{PartitionId, ReplicaId};
 use crate::replication::config::{Roster, VoterConfig};
@@ -21,7 +21,7 @@ use crate::state_machine::StateMachine;
 
 /// Passes whose messages a replica keeps while its disk accepts nothing. Later messages are lost; Raft repeats them.
 const MAX_HELD_PASSES: usize = 64;
-/// Passes that may wait for a disk that accepts nothing: half an hour of heartbeats. The core has a record of each, so
+/// Passes that may wait for a disk that accepts nothing: half an hour of heartbeats. Raft has a record of each, so
 /// beyond them the replica takes no part in its group until the disk has caught up.
 const MAX_WAITING_PASSES: usize = 4096;
 /// Freeing fewer bytes is not worth a new snapshot.
@@ -62,8 +62,8 @@ impl Persistence {
     }
 
     /// Persists the commit index.
-    pub(super) fn persist_commit(&mut self, raw: &RaftCore, cx: &mut GroupContext) {
-        let state = convert::from_core_hard_state(raw.store().hard_state());
+    pub(super) fn persist_commit(&mut self, raw: &RawRaft, cx: &mut GroupContext) {
+        let state = convert::from_proto_hard_state(raw.store().hard_state());
         self.persist_hard_state(state, cx);
     }
 
@@ -76,14 +76,14 @@ impl Persistence {
         &mut self,
         entries: Vec<eraftpb::Entry>,
         hard_state: Option<eraftpb::HardState>,
-        raw: &mut RaftCore,
+        raw: &mut RawRaft,
         readability: &mut Readability,
         cx: &mut GroupContext,
     ) {
         if let Some(hard_state) = hard_state {
             raw.mut_store().set_hard_state(hard_state);
         }
-        let state = convert::from_core_hard_state(raw.store().hard_state());
+        let state = convert::from_proto_hard_state(raw.store().hard_state());
         let voted = (state.term, state.vote) != (self.written.term, self.written.vote);
         if voted && cx.config.durable {
             self.term_batch = cx.batch();
@@ -97,7 +97,7 @@ impl Persistence {
         readability.forget_from(first);
         if cx.config.durable {
             let (partition, replica) = (self.partition, self.id);
-            let copies = entries.iter().map(convert::from_core_entry).collect();
+            let copies = entries.iter().map(convert::from_proto_entry).collect();
             cx.persist(Write::Append { partition, replica, first, entries: copies });
             self.persist_hard_state(state, cx);
         }
@@ -115,7 +115,7 @@ impl Persistence {
         ready: u64,
         wrote: bool,
         mut messages: Vec<eraftpb::Message>,
-        raw: &mut RaftCore,
+        raw: &mut RawRaft,
         cx: &mut GroupContext,
     ) -> Vec<eraftpb::Message> {
         let batch = if wrote { Some(cx.batch()) } else { self.held.back().map(|last| last.batch) };
@@ -136,8 +136,8 @@ impl Persistence {
         beats
     }
 
-    /// Reports the oldest pass to the core and returns its messages, if `batch` completes its writes.
-    pub(super) fn release(&mut self, batch: u64, raw: &mut RaftCore) -> Option<Vec<eraftpb::Message>> {
+    /// Reports the oldest pass to Raft and returns its messages, if `batch` completes its writes.
+    pub(super) fn release(&mut self, batch: u64, raw: &mut RawRaft) -> Option<Vec<eraftpb::Message>> {
         let stored = self.held.pop_front_if(|first| first.batch <= batch)?;
         raw.on_persist_ready(stored.ready);
         Some(stored.messages)
@@ -163,7 +163,7 @@ impl Persistence {
     pub(super) fn persist_snapshot(
         &mut self,
         replaces_log: bool,
-        raw: &RaftCore,
+        raw: &RawRaft,
         replicas: &Replicas,
         machine: &StateMachine,
         cx: &mut GroupContext,
@@ -203,11 +203,11 @@ impl Persistence {
     }
 }
 
-/// Messages to send, and progress to report to the core, once a batch is on the disk.
+/// Messages to send, and progress to report to Raft, once a batch is on the disk.
 #[derive(Debug)]
 struct HeldMessages {
     batch: u64,
-    /// The core's number for the writes.
+    /// Raft's number for the writes.
     ready: u64,
     messages: Vec<eraftpb::Message>,
 }
@@ -232,7 +232,7 @@ impl Group {
         } else {
             self.persistence.persist_snapshot(false, &self.raw, &self.replicas, &self.machine, cx);
         }
-        let entries: Vec<_> = self.raw.store().unapplied().map(convert::from_core_entry).collect();
+        let entries: Vec<_> = self.raw.store().unapplied().map(convert::from_proto_entry).collect();
         if !entries.is_empty() {
             let (partition, replica, first) = (self.partition, self.id, self.applied() + 1);
             cx.persist(Write::Append { partition, replica, first, entries });

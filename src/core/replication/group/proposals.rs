@@ -4,7 +4,7 @@
 //! (same index *and* term) is applied; with *not leader* when it was never in the log or another entry has replaced it;
 //! with *unknown* when this node lost its leadership before either was known.
 //!
-//! The proposals of one pass go to the core as one message, so that they reach the followers as one.
+//! The proposals of one pass go to Raft as one message, so that they reach the followers as one.
 //!
 //! **No entry is skipped.** A newer version may have written entries that this program cannot read. A replica that
 //! skipped one would differ from the others without any sign of it. So it *halts*: it applies nothing from that entry
@@ -21,7 +21,7 @@ use super::disk_full::ProposalsPaused;
 use super::leader::LeaderState;
 use super::leases::{ClientWrite, awaited_key};
 use super::replicas::Replicas;
-use super::{Group, GroupContext, RaftCore};
+use super::{Group, GroupContext, RawRaft};
 use crate::codec;
 use crate::id::PartitionId;
 use crate::invariant::{Checked, ensure};
@@ -147,7 +147,7 @@ impl Proposals {
         index: u64,
         term: u64,
         reply: Option<&Reply>,
-        raw: &RaftCore,
+        raw: &RawRaft,
         replicas: &Replicas,
         cx: &mut GroupContext,
     ) -> bool {
@@ -176,7 +176,7 @@ impl Proposals {
     }
 
     /// The planted fault: answers proposals as if they were committed.
-    fn answer_early(&mut self, raw: &RaftCore, machine: &StateMachine, cx: &mut GroupContext) {
+    fn answer_early(&mut self, raw: &RawRaft, machine: &StateMachine, cx: &mut GroupContext) {
         let mut machine = machine.clone();
         for (queued, index) in self.queued.iter_mut().zip(raw.raft.raft_log.last_index() + 1..) {
             if let (Some(request), Ok(command)) = (queued.request.take(), codec::decode(&queued.command)) {
@@ -209,7 +209,7 @@ impl Readability {
     }
 
     /// Whether an entry is committed that this program cannot read.
-    pub(super) fn is_halted(&self, raw: &RaftCore) -> bool {
+    pub(super) fn is_halted(&self, raw: &RawRaft) -> bool {
         self.unreadable.is_some_and(|index| index <= raw.raft.raft_log.committed)
     }
 
@@ -217,7 +217,7 @@ impl Readability {
     pub(super) fn can_read_log(
         &mut self,
         partition: PartitionId,
-        raw: &RaftCore,
+        raw: &RawRaft,
         cx: &mut GroupContext,
     ) -> bool {
         if self.unreadable.is_none() {
@@ -225,7 +225,7 @@ impl Readability {
                 .store()
                 .unapplied()
                 .filter(|entry| entry.index > self.readable)
-                .find(|entry| !convert::from_core_entry(entry).is_readable())
+                .find(|entry| !convert::from_proto_entry(entry).is_readable())
                 .map(|entry| entry.index);
             match unreadable {
                 Some(index) => self.halt_before(index, partition, cx),

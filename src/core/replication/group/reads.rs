@@ -20,7 +20,7 @@ use rand::RngExt as _;
 
 use super::leader::{LeaderState, WaitingRequests};
 use super::recent::EventInterest;
-use super::{Group, GroupContext, RaftCore};
+use super::{Group, GroupContext, RawRaft};
 use crate::id::Version;
 use crate::mutation::{Mutation, planted};
 use crate::replication::{Outcome, Refusal};
@@ -79,7 +79,7 @@ impl LeaderState {
         &mut self,
         request: u64,
         watch: Watch,
-        raw: &RaftCore,
+        raw: &RawRaft,
         machine: &StateMachine,
         cx: &mut GroupContext,
     ) {
@@ -114,7 +114,7 @@ impl LeaderState {
 impl WaitingRequests {
     /// Asks a quorum whether this replica still leads, unless a round is in progress (reads that arrived after it
     /// started wait for the next one) or cannot start yet.
-    fn begin_round(&mut self, raw: &mut RaftCore, cx: &mut GroupContext) {
+    fn begin_round(&mut self, raw: &mut RawRaft, cx: &mut GroupContext) {
         if self.round.is_some() || raw.raft.state != StateRole::Leader || !raw.raft.commit_to_current_term() {
             return;
         }
@@ -128,7 +128,7 @@ impl WaitingRequests {
     }
 
     /// Repeats the round if its messages may be lost.
-    pub(super) fn retry_round(&mut self, raw: &mut RaftCore, cx: &mut GroupContext) {
+    pub(super) fn retry_round(&mut self, raw: &mut RawRaft, cx: &mut GroupContext) {
         let Some(round) = &mut self.round else { return };
         let last = round.attempts.back().map_or(Timestamp::ZERO, |(_, asked)| *asked);
         if round.confirmed.is_some() || cx.now.since(last) < ROUND_RETRY {

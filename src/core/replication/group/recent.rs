@@ -14,7 +14,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use super::leader::LeaderState;
-use super::{GroupContext, RaftCore};
+use super::{GroupContext, RawRaft};
 use crate::invariant::{Checked, ensure};
 use crate::level::Level;
 use crate::replication::Refusal;
@@ -316,7 +316,7 @@ impl LeaderState {
         request: u64,
         wanted: EventInterest,
         after: Option<Position>,
-        raw: &RaftCore,
+        raw: &RawRaft,
         machine: &StateMachine,
         cx: &mut GroupContext,
     ) {

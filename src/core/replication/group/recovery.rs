@@ -268,7 +268,7 @@ impl Group {
 
     /// Whether the replica holds nothing that a client may rely on, even after it has applied its whole log.
     pub(in crate::replication) fn holds_nothing(&self) -> bool {
-        let entries: Vec<_> = self.raw.store().unapplied().map(convert::from_core_entry).collect();
+        let entries: Vec<_> = self.raw.store().unapplied().map(convert::from_proto_entry).collect();
         let is_seal = |entry: &LogEntry| {
             let command = codec::decode::<Command>(&entry.data);
             !entry.config && command.is_ok_and(|command| matches!(command.operation, Operation::Seal { .. }))
@@ -287,7 +287,7 @@ impl Group {
 
     /// The state after all entries, committed or not, up to a split; at the latest time that this replica has heard of.
     pub(in crate::replication) fn freshest_state(&self) -> StateMachine {
-        let entries: Vec<_> = self.raw.store().unapplied().map(convert::from_core_entry).collect();
+        let entries: Vec<_> = self.raw.store().unapplied().map(convert::from_proto_entry).collect();
         let mut machine = self.machine.clone();
         let index = apply_all(
             &mut machine,
@@ -334,7 +334,7 @@ impl Group {
         Ok(Survivor {
             index: self.applied(),
             machine: self.machine.clone(),
-            entries: self.raw.store().unapplied().map(convert::from_core_entry).collect(),
+            entries: self.raw.store().unapplied().map(convert::from_proto_entry).collect(),
             term: self.raw.raft.term,
             last_replica: self.replicas.roster().last_replica,
         })
@@ -343,7 +343,7 @@ impl Group {
     /// [`StateMachine::longest_lease_ms`], also of the entries that are not applied.
     pub(in crate::replication) fn longest_lease_ms(&self) -> u64 {
         let entries =
-            self.raw.store().unapplied().map(convert::from_core_entry).filter(|entry| !entry.config);
+            self.raw.store().unapplied().map(convert::from_proto_entry).filter(|entry| !entry.config);
         let leases =
             entries.filter_map(|entry| match codec::decode::<Command>(&entry.data).ok()?.operation {
                 Operation::Acquire { lease_ms, .. } | Operation::Contend { lease_ms, .. } => Some(lease_ms),
@@ -396,7 +396,7 @@ impl Group {
         #[cfg(any(test, feature = "testing"))]
         cx.observed.recovered.push((partition, term));
         let hard_state = HardState { term, vote: 0, commit: index };
-        let log = ReplicaLog::restored(convert::to_core_hard_state(hard_state), (index, term), &voting, []);
+        let log = ReplicaLog::restored(convert::to_proto_hard_state(hard_state), (index, term), &voting, []);
         let mut group =
             Self::make(partition, id, log, roster, voting, cx).map_err(|_| RecoverError::NoState)?;
         machine.renew_half(term);
@@ -471,7 +471,7 @@ impl DecodedReplica {
         let Some(state) = state else {
             // A replica without a state never stores entries.
             let mut log = ReplicaLog::empty();
-            log.set_hard_state(convert::to_core_hard_state(*hard_state));
+            log.set_hard_state(convert::to_proto_hard_state(*hard_state));
             return entries.is_empty().then(|| Self {
                 roster: Roster::default(),
                 voting: VoterConfig::default(),
@@ -490,9 +490,9 @@ impl DecodedReplica {
             vote: if hard_state.term < state.term { 0 } else { hard_state.vote },
             commit: hard_state.commit.max(state.index),
         };
-        let entries = convert::to_core_entries(stored.first, entries.iter().cloned());
-        let core_state = convert::to_core_hard_state(hard_state);
-        let log = ReplicaLog::restored(core_state, (state.index, state.term), &voting, entries);
+        let entries = convert::to_proto_entries(stored.first, entries.iter().cloned());
+        let proto_state = convert::to_proto_hard_state(hard_state);
+        let log = ReplicaLog::restored(proto_state, (state.index, state.term), &voting, entries);
         Some(Self { roster, voting, machine: Some(machine), log })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{GroupContext, RaftCore};
+use super::{GroupContext, RawRaft};
 use crate::id::{NodeId, PartitionId, ReplicaId};
 use crate::invariant::{Checked, ensure};
 use crate::mutation::{Mutation, planted};
@@ -104,7 +104,7 @@ impl Replicas {
     }
 
     /// The leader's node, if it is known and linked.
-    pub(super) fn leader(&self, raw: &RaftCore, cx: &GroupContext) -> Option<NodeId> {
+    pub(super) fn leader(&self, raw: &RawRaft, cx: &GroupContext) -> Option<NodeId> {
         self.node_of(ReplicaId(raw.raft.leader_id)).filter(|node| *node == cx.me || cx.linked.contains(node))
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use raft::eraftpb::EntryType;
 
 use super::log_readers::LogReaders;
-use super::{Group, GroupContext, RaftCore};
+use super::{Group, GroupContext, RawRaft};
 use crate::codec;
 use crate::id::ReplicaId;
 use crate::level::Level;
@@ -53,7 +53,7 @@ impl SplitProgress {
     }
 
     /// This replica has just become the leader: its predecessor may have proposed a split.
-    pub(super) fn inherited(raw: &RaftCore) -> Self {
+    pub(super) fn inherited(raw: &RawRaft) -> Self {
         let entries = raw.store().unapplied().chain(raw.raft.raft_log.unstable_entries());
         let splits =
             entries.filter(|entry| entry.get_entry_type() == EntryType::EntryNormal && is_split(&entry.data));
@@ -61,7 +61,7 @@ impl SplitProgress {
     }
 
     /// Whether an operation must be sent again after the split. Notes the parts of a restore.
-    pub(super) fn holds_up(&mut self, operation: &Operation, raw: &RaftCore, cx: &GroupContext) -> bool {
+    pub(super) fn holds_up(&mut self, operation: &Operation, raw: &RawRaft, cx: &GroupContext) -> bool {
         let effect = operation.effect();
         if let Target::Imported(_) = effect.target {
             self.restores_until = cx.now + RESTORE_PAUSE;
@@ -108,7 +108,7 @@ impl Group {
         let (index, term) = (half.index(), half.term);
         let mut roster = self.replicas.roster().clone();
         roster.config = index;
-        let hard_state = convert::to_core_hard_state(HardState { term, vote: 0, commit: index });
+        let hard_state = convert::to_proto_hard_state(HardState { term, vote: 0, commit: index });
         let log = ReplicaLog::restored(hard_state, (index, term), self.replicas.voting(), []);
         if let Ok(mut group) =
             Self::make(child.id(), self.id, log, roster, self.replicas.voting().clone(), cx)

@@ -1,10 +1,10 @@
 //! Snapshots for replicas that the log can no longer bring up to date: sent in pieces, installed as a whole.
 //!
-//! **Rule.** The core learns of a snapshot only when all of it has arrived, is restored, and its checksum is right: if
-//! the core then accepts it, the state is replaced in one step. The core's own message carries no data. Each piece
+//! **Rule.** Raft learns of a snapshot only when all of it has arrived, is restored, and its checksum is right: if
+//! Raft then accepts it, the state is replaced in one step. Raft's own message carries no data. Each piece
 //! renews the vote guard like any message from the leader, so that a long transfer does not look like silence.
 //!
-//! **On the disk first.** A durable replica saves a large snapshot before it offers it to the core: see `persistence`.
+//! **On the disk first.** A durable replica saves a large snapshot before it offers it to Raft: see `persistence`.
 //! Meanwhile it answers that it has everything, and the sender asks now and then.
 //!
 //! **No size is too large.** Neither side holds more than a few pieces. The leader keeps the log entries after the
@@ -17,7 +17,7 @@ use raft::{SnapshotStatus, StateRole};
 use super::followers::Followers;
 use super::messages::MAX_NUMBER;
 use super::replicas::Replicas;
-use super::{Group, GroupContext, Persistence, RaftCore, Readability};
+use super::{Group, GroupContext, Persistence, RawRaft, Readability};
 use crate::codec;
 use crate::id::{NodeId, ReplicaId};
 use crate::invariant::{Checked, ensure};
@@ -41,7 +41,7 @@ pub(in crate::replication) struct SnapshotTransfers {
     /// The last transfer that was installed.
     // Invariant: it is not the incoming one.
     finished: Option<u64>,
-    /// The snapshot about which the core is deciding.
+    /// The snapshot about which Raft is deciding.
     // Invariant: `None` outside of `Group::install`.
     arrived: Option<ArrivedSnapshot>,
 }
@@ -81,7 +81,7 @@ impl SnapshotTransfers {
         &mut self,
         to: ReplicaId,
         status: SnapshotStatus,
-        raw: &mut RaftCore,
+        raw: &mut RawRaft,
         cx: &mut GroupContext,
     ) {
         self.drop_outgoing(to, cx);
@@ -89,13 +89,13 @@ impl SnapshotTransfers {
     }
 
     /// The leadership has ended.
-    pub(super) fn fail_outgoing(&mut self, raw: &mut RaftCore, cx: &mut GroupContext) {
+    pub(super) fn fail_outgoing(&mut self, raw: &mut RawRaft, cx: &mut GroupContext) {
         while let Some(&id) = self.outgoing.keys().next() {
             self.end_outgoing(id, SnapshotStatus::Failure, raw, cx);
         }
     }
 
-    pub(super) fn tick(&mut self, raw: &mut RaftCore, replicas: &Replicas, cx: &mut GroupContext) {
+    pub(super) fn tick(&mut self, raw: &mut RawRaft, replicas: &Replicas, cx: &mut GroupContext) {
         if self.incoming.as_ref().is_some_and(|incoming| incoming.is_abandoned(cx.now)) {
             self.drop_incoming(cx);
         }
@@ -123,7 +123,7 @@ impl SnapshotTransfers {
         &mut self,
         to: ReplicaId,
         followers: Option<&mut Followers>,
-        raw: &mut RaftCore,
+        raw: &mut RawRaft,
         replicas: &Replicas,
         machine: &StateMachine,
         cx: &mut GroupContext,
@@ -133,7 +133,7 @@ impl SnapshotTransfers {
             return self.end_outgoing(to, SnapshotStatus::Failure, raw, cx);
         }
         if followers.as_ref().is_some_and(|followers| followers.refuses_snapshot(to, cx.now)) {
-            // Do not even create the snapshot: the core asks again with every heartbeat.
+            // Do not even create the snapshot: Raft asks again with every heartbeat.
             return self.end_outgoing(to, SnapshotStatus::Failure, raw, cx);
         }
         // Drop the previous transfer before there are two frozen states.
@@ -171,7 +171,7 @@ impl SnapshotTransfers {
         &mut self,
         (from, ack): (ReplicaId, &SnapshotAck),
         followers: Option<&mut Followers>,
-        raw: &mut RaftCore,
+        raw: &mut RawRaft,
         replicas: &Replicas,
         machine: &StateMachine,
         cx: &mut GroupContext,
@@ -225,7 +225,7 @@ impl SnapshotTransfers {
         &mut self,
         sender: (ReplicaId, NodeId),
         chunk: &SnapshotChunk,
-        raw: &RaftCore,
+        raw: &RawRaft,
         replicas: &Replicas,
         machine: &StateMachine,
         cx: &mut GroupContext,
@@ -264,7 +264,7 @@ impl SnapshotTransfers {
         &mut self,
         sender: (ReplicaId, NodeId),
         chunk: &SnapshotChunk,
-        raw: &RaftCore,
+        raw: &RawRaft,
         replicas: &Replicas,
         machine: &StateMachine,
         cx: &mut GroupContext,
@@ -313,8 +313,8 @@ impl SnapshotTransfers {
         Some((incoming.from, incoming.transfer, incoming.into_arrived()?))
     }
 
-    /// Offers a snapshot to the core, and keeps it for [`Self::take_offered`].
-    fn offer(&mut self, from: ReplicaId, arrived: ArrivedSnapshot, raw: &mut RaftCore) {
+    /// Offers a snapshot to Raft, and keeps it for [`Self::take_offered`].
+    fn offer(&mut self, from: ReplicaId, arrived: ArrivedSnapshot, raw: &mut RawRaft) {
         let header = &self.arrived.insert(arrived).header;
         let snapshot = convert::snapshot(header.index, header.term, &header.voting);
         let _ =
@@ -336,7 +336,7 @@ impl SnapshotTransfers {
 }
 
 impl SnapshotHeader {
-    fn is_sound(&self, raw: &RaftCore, replicas: &Replicas) -> bool {
+    fn is_sound(&self, raw: &RawRaft, replicas: &Replicas) -> bool {
         (1..=MAX_NUMBER).contains(&self.index)
             && (1..=self.leader_term).contains(&self.term)
             && self.leader_term <= MAX_NUMBER
@@ -387,7 +387,7 @@ impl Group {
         self.replicas.send(node, from, Body::SnapshotAck(ack), cx);
     }
 
-    /// The snapshot is complete, and on the disk if it had to be: lets the core decide. Returns whether this replica's
+    /// The snapshot is complete, and on the disk if it had to be: lets Raft decide. Returns whether this replica's
     /// state now includes it.
     fn install(&mut self, cx: &mut GroupContext) -> SnapshotState {
         let Some((from, transfer, arrived)) = self.snapshots.end_incoming(cx) else {

@@ -25,7 +25,7 @@ const REGRESSION_SEEDS: [u64; 2] = [827, 3079];
 /// With sessions: partition time stood still under a new leader.
 const SESSION_REGRESSION_SEEDS: [u64; 1] = [3183];
 /// With disks: a restart under an outdated configuration, because the commit index was not persisted (0); a leader by
-/// its own vote alone that led twice in one term (311); a log that was truncated while the core still needed it (447).
+/// its own vote alone that led twice in one term (311); a log that was truncated while Raft still needed it (447).
 const DISK_REGRESSION_SEEDS: [u64; 3] = [0, 311, 447];
 
 fn small_log() -> DriverConfig {

@@ -588,7 +588,7 @@ fn idle_groups_share_frames() {
     for other in [nodes[1], nodes[2]] {
         let frames = &sim.frames[&(nodes[0], other)];
         assert!(frames.len() <= 40, "{}", frames.len());
-        // Occasionally the core adds its own.
+        // Occasionally Raft adds its own.
         assert!(frames.iter().filter(|frame| frame.len() == 64).count() >= 20);
     }
 }

@@ -21,12 +21,12 @@ mod table;
 pub use table::{ClientWrite, LeaseTable, TableFull};
 
 use super::leader::LeaderState;
-use super::{Group, GroupContext, RaftCore};
+use super::{Group, GroupContext, RawRaft};
 use crate::replication::Refusal;
 use crate::state_machine::{Answer, Operation, PartitionMark, StateMachine, Step, Target, Watch};
 
 impl LeaderState {
-    fn mark(&self, raw: &RaftCore, machine: &StateMachine) -> PartitionMark {
+    fn mark(&self, raw: &RawRaft, machine: &StateMachine) -> PartitionMark {
         machine.mark(self.term, raw.store().applied().0, self.changed)
     }
 
@@ -35,7 +35,7 @@ impl LeaderState {
         &mut self,
         request: u64,
         watch: &Watch,
-        raw: &RaftCore,
+        raw: &RawRaft,
         machine: &StateMachine,
         cx: &mut GroupContext,
     ) {
