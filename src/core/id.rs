@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_decides_the_place_of_a_key_in_new_swarms() {
+    fn a_tag_decides_the_partition_of_a_key_in_new_swarms() {
         let (new, old) = (SwarmId::new(u128::MAX), SwarmId(u128::MAX));
         for (key, tag) in [
             ("order{42}", "42"),

@@ -3,7 +3,7 @@
 //! A type's `check_invariants` reads all of it. Debug builds panic if that fails, and the simulator reports the seed.
 //! An invariant must hold for any input, also a forged one: only a bug in this program can break it.
 
-/// `Err`: the place and the text of the condition that is false.
+/// `Err`: the source location and the text of the condition that is false.
 pub type Checked = Result<(), &'static str>;
 
 /// Returns from a check unless all conditions hold.

@@ -137,7 +137,7 @@ impl<K: Ord, V> VecMap<K, V> {
     }
 }
 
-/// The place of a key, which may have no value yet.
+/// The slot of a key, which may have no value yet.
 #[derive(Debug)]
 pub struct VecMapEntry<'a, K, V> {
     entries: &'a mut Vec<(K, V)>,

@@ -65,7 +65,7 @@ pub struct MapTask<'a, W: Write, S: Spills> {
     records: Records,
     pairs: Pairs,
     /// The position of the current block, and the number of pairs made from it.
-    place: (u32, u32),
+    cursor: (u32, u32),
     /// Records of the input, and pairs made from them.
     counts: (u64, u64),
 }
@@ -93,7 +93,7 @@ impl<'a, W: Write, S: Spills> MapTask<'a, W, S> {
             spilled: Vec::new(),
             records: Records::default(),
             pairs: Pairs::default(),
-            place: (0, 0),
+            cursor: (0, 0),
             counts: (0, 0),
         }
     }
@@ -108,8 +108,8 @@ impl<'a, W: Write, S: Spills> MapTask<'a, W, S> {
         position: u32,
         records: impl IntoIterator<Item = &'r [u8]>,
     ) -> Result<(), TaskError> {
-        if self.place.0 != position {
-            self.place = (position, 0);
+        if self.cursor.0 != position {
+            self.cursor = (position, 0);
         }
         for record in records {
             if !self.records.is_empty() && self.records.bytes().len() + record.len() > BATCH_BYTES {
@@ -163,17 +163,17 @@ impl<'a, W: Write, S: Spills> MapTask<'a, W, S> {
     fn write_in_order(&mut self, pairs: &Pairs, blocks: u32) -> Result<(), TaskError> {
         for (key, value) in pairs.iter() {
             check_pair(key, value)?;
-            let (position, made) = self.place;
-            let mut place = [0; 8];
-            place[..4].copy_from_slice(&position.to_be_bytes());
-            place[4..].copy_from_slice(&made.to_be_bytes());
+            let (position, made) = self.cursor;
+            let mut sort_key = [0; 8];
+            sort_key[..4].copy_from_slice(&position.to_be_bytes());
+            sort_key[4..].copy_from_slice(&made.to_be_bytes());
             let next = made.checked_add(1);
-            self.place.1 = next.ok_or_else(|| ProgramError::bad_output("too many pairs"))?;
+            self.cursor.1 = next.ok_or_else(|| ProgramError::bad_output("too many pairs"))?;
             let range = self.ranges.of_block(position, blocks);
             if value.is_empty() {
-                self.out.push(range, &place, key)?;
+                self.out.push(range, &sort_key, key)?;
             } else {
-                self.out.push(range, &place, &[key, b"\t", value].concat())?;
+                self.out.push(range, &sort_key, &[key, b"\t", value].concat())?;
             }
         }
         Ok(())

@@ -101,7 +101,7 @@ impl Demand {
 /// The writes of a lane pass on the same condition.
 type Lane = (Class, PartitionId);
 
-/// Where a write waits. The lowest place is next.
+/// Where a write waits. The lowest position is next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
     yields_to_promises: bool,
@@ -233,32 +233,32 @@ impl<T> WriteQueue<T> {
         self.waiting_bytes += demand.cost;
         self.next_number += 1;
         let lane = demand.lane();
-        let mut place = Place {
+        let mut position = Place {
             yields_to_promises: lane.0 != Class::Promise,
             turn: self.turn + *backlog as u64,
             number: self.next_number,
             lane,
         };
         if planted(Mutation::WritesWaitInOneLine) {
-            (place.yields_to_promises, place.turn) = (true, 0);
+            (position.yields_to_promises, position.turn) = (true, 0);
         }
-        self.lanes.entry(lane).or_default().insert(place, (demand, write));
-        place
+        self.lanes.entry(lane).or_default().insert(position, (demand, write));
+        position
     }
 
     /// The next waiting write that may pass now.
     pub fn pop(&mut self, now: Timestamp) -> Option<(Pass, T)> {
         self.window.end_overdue_probe(now);
         let firsts = || self.lanes.values().filter_map(|lane| lane.keys().next());
-        let next = *firsts().filter(|place| self.has_room(place.lane)).min()?;
-        self.turn = firsts().map(|place| place.turn).min()?.max(self.turn);
+        let next = *firsts().filter(|position| self.has_room(position.lane)).min()?;
+        self.turn = firsts().map(|position| position.turn).min()?.max(self.turn);
         let (demand, write) = self.take(next)?;
         Some((self.pass(&demand, now), write))
     }
 
     /// Takes a write out, if it still waits.
-    pub fn withdraw(&mut self, place: Place) -> Option<T> {
-        self.take(place).map(|(_, write)| write)
+    pub fn withdraw(&mut self, position: Place) -> Option<T> {
+        self.take(position).map(|(_, write)| write)
     }
 
     /// Takes out the write that would be last, while too much waits.
@@ -313,11 +313,11 @@ impl<T> WriteQueue<T> {
         Pass { lane, cost, since: now, is_alone: self.under_way() <= SMALL_BYTES }
     }
 
-    fn take(&mut self, place: Place) -> Option<(Demand, T)> {
-        let lane = self.lanes.get_mut(&place.lane)?;
-        let (demand, write) = lane.remove(&place)?;
+    fn take(&mut self, position: Place) -> Option<(Demand, T)> {
+        let lane = self.lanes.get_mut(&position.lane)?;
+        let (demand, write) = lane.remove(&position)?;
         if lane.is_empty() {
-            self.lanes.remove(&place.lane);
+            self.lanes.remove(&position.lane);
         }
         self.waiting_bytes -= demand.cost;
         let backlog = self.backlogs.entry(demand.flow()).or_default();

@@ -3,9 +3,9 @@
 //! A swarm begins with its *base* of partitions. Each time it grows, every partition is split: it keeps the lower half of
 //! its arc, and a new one, its *child*, gets the upper half. The *depth* counts the splits.
 //!
-//! So a partition has two names. Its *number* is its place on the circle at one depth: users and released clients see
-//! that. Its *id* names its Raft group for good. Of P partitions, the one with the id p has the child p + P. At depth 0,
-//! both are the same.
+//! So a partition has two names. Its *number* is its position on the circle at one depth: users and released clients
+//! see that. Its *id* names its Raft group for good. Of P partitions, the one with the id p has the child p + P. At
+//! depth 0, both are the same.
 //!
 //! Members gossip how far the swarm has grown. When all children have had a leader, the ring doubles, and they move to
 //! their own nodes. Every request names its depth. A partition that has split further refuses it, and the client asks

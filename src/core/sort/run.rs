@@ -64,7 +64,7 @@ struct Item {
 struct Table<'a> {
     order: Order,
     blocks: &'a [InputBlock<'a>],
-    places: Vec<RecordPosition>,
+    positions: Vec<RecordPosition>,
     /// Keys that are not whole records, one after the other, and the end of each.
     keys: Vec<u8>,
     ends: Vec<u32>,
@@ -72,7 +72,7 @@ struct Table<'a> {
 
 impl Table<'_> {
     fn record(&self, at: u32) -> &[u8] {
-        let RecordPosition { block, start, length, .. } = self.places[at as usize];
+        let RecordPosition { block, start, length, .. } = self.positions[at as usize];
         &self.blocks[block as usize].bytes[start as usize..][..length as usize]
     }
 
@@ -85,7 +85,7 @@ impl Table<'_> {
     }
 
     fn position(&self, at: u32) -> Position {
-        let RecordPosition { block, record, .. } = self.places[at as usize];
+        let RecordPosition { block, record, .. } = self.positions[at as usize];
         Position { block: self.blocks[block as usize].position, record }
     }
 
@@ -137,7 +137,7 @@ pub fn sort_records<'a>(
     out: &mut impl Write,
 ) -> io::Result<Run> {
     let mut table =
-        Table { order, blocks, places: Vec::with_capacity(count), keys: Vec::new(), ends: Vec::new() };
+        Table { order, blocks, positions: Vec::with_capacity(count), keys: Vec::new(), ends: Vec::new() };
     let (mut items, input) = collect(&mut table, format, records)?;
     // Numbers alone are sorted without branches, which is several times as fast.
     items.sort_unstable_by_key(|item| item.prefix);
@@ -179,18 +179,18 @@ fn collect<'a>(
     format: Format,
     records: impl Iterator<Item = Records<'a>>,
 ) -> io::Result<(Vec<Item>, Fingerprint)> {
-    let mut items = Vec::with_capacity(table.places.capacity());
+    let mut items = Vec::with_capacity(table.positions.capacity());
     let mut input = Fingerprint::default();
     let mut made = Vec::new();
     for (block, (input_block, records)) in table.blocks.iter().zip(records).enumerate() {
         let block = u32::try_from(block).map_err(io::Error::other)?;
         let base = input_block.bytes.as_ptr() as usize;
         for (record, bytes) in records.enumerate() {
-            let at = u32::try_from(table.places.len()).map_err(io::Error::other)?;
+            let at = u32::try_from(table.positions.len()).map_err(io::Error::other)?;
             let start = bytes.as_ptr() as usize - base;
             let number = |number: usize| u32::try_from(number).map_err(io::Error::other);
             let (start, length, record) = (number(start)?, number(bytes.len())?, number(record)?);
-            table.places.push(RecordPosition { block, start, length, record });
+            table.positions.push(RecordPosition { block, start, length, record });
             let key = table.order.key_of(format, bytes, &mut made);
             items.push(Item { prefix: table.order.prefix(key), at });
             if !table.order.is_whole() {

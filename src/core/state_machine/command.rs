@@ -449,9 +449,9 @@ pub enum Operation {
         /// The number of the cache's next read. It has dropped the copies that earlier reads were granted.
         read: u64,
     },
-    /// [`Acquire`](Self::Acquire), but a waiter's place has a lease of its own. A waiter that is granted the lock gets the
-    /// full lease only with its next renewal or repeat. A repeat never shortens a lease or a wait. Also answered by
-    /// [`Reply::Conflict`], if the claim has asked for another mode.
+    /// [`Acquire`](Self::Acquire), but a waiter's queue position has a lease of its own. A waiter that is granted the
+    /// lock gets the full lease only with its next renewal or repeat. A repeat never shortens a lease or a wait. Also
+    /// answered by [`Reply::Conflict`], if the claim has asked for another mode.
     Contend {
         /// The lock.
         #[serde(with = "crate::codec::bytes")]

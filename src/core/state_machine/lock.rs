@@ -11,9 +11,9 @@
 //! a holder may trust its lock for the length of its lease after it *sent* the last acknowledged request, as a waiter
 //! or as a holder.
 //!
-//! **Places.** A waiter with a [`Place`] has that shorter lease instead, also after its grant, until it renews. So a dead
-//! waiter blocks the lock for seconds. When its wait is over, others pass it, but a repeated request finds it where it was.
-//! Its client therefore never has to withdraw a request, which could undo a retry.
+//! **Queue leases.** A waiter with a [`QueueLease`] has that shorter lease instead, also after its grant, until it
+//! renews. So a dead waiter blocks the lock for seconds. When its wait is over, others pass it, but a repeated request
+//! finds it where it was. Its client therefore never has to withdraw a request, which could undo a retry.
 //!
 //! **During a lock delay** (see `generation`) no lock has a holder. Waiters queue, and each is told that 0 are ahead.
 //!
@@ -102,15 +102,15 @@ pub(super) struct LockRequest {
     pub(super) note: Vec<u8>,
 }
 
-/// The terms on which a claim waits.
+/// How long a waiter keeps its queue position without a renewal, and how long it waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Place {
+pub(super) struct QueueLease {
     lease_ms: u32,
     /// From this time on, other waiters pass it.
     wait_ends: PartitionTime,
 }
 
-impl Place {
+impl QueueLease {
     pub(super) fn new(lease_ms: u32, wait_ms: Option<u32>, now: PartitionTime) -> Self {
         Self { lease_ms, wait_ends: after(now, wait_ms.map_or(u64::MAX, u64::from)) }
     }
@@ -178,13 +178,13 @@ pub(super) struct ClaimEntry {
     /// The token of its grant; `None`: it waits.
     pub(super) token: Option<FencingToken>,
     // Invariant: a holder has none.
-    pub(super) place: Option<Place>,
+    pub(super) queue_lease: Option<QueueLease>,
 }
 
 impl ClaimEntry {
     /// When its lease ends after a renewal at `now`.
     fn renewed_until(&self, now: PartitionTime) -> PartitionTime {
-        after(now, self.place.map_or(self.lease_ms, |place| place.lease_ms.into()))
+        after(now, self.queue_lease.map_or(self.lease_ms, |it| it.lease_ms.into()))
     }
 
     fn bytes(&self) -> usize {
@@ -261,7 +261,7 @@ impl LockTable {
         ensure!(self.bytes == self.claims.values().map(ClaimEntry::bytes).sum::<usize>());
         for (claim, entry) in &self.claims {
             let is_listed = |lock: &LockQueue| match entry.token {
-                Some(token) => lock.holders.contains(&(token, *claim)) && entry.place.is_none(),
+                Some(token) => lock.holders.contains(&(token, *claim)) && entry.queue_lease.is_none(),
                 None => lock.waiters.contains(&(entry.arrival, *claim)),
             };
             ensure!(
@@ -332,20 +332,20 @@ impl LockTable {
             // Its sender may have no right to that other lock.
             return Reply::NotAcquired { ahead: 0 };
         }
-        // A repeated request sets the length of the lease anew. Its sender knows no places.
-        (entry.lease_ms, entry.place) = (request.lease_ms, None);
+        // A repeated request sets the length of the lease anew. Its sender knows no queue leases.
+        (entry.lease_ms, entry.queue_lease) = (request.lease_ms, None);
         self.repeated(request.claim, now)
     }
 
     pub(super) fn contend(
         &mut self,
         request: LockRequest,
-        place: Place,
+        queue_lease: QueueLease,
         index: Version,
         now: PartitionTime,
     ) -> Reply {
         let Some(entry) = self.claims.get_mut(&request.claim) else {
-            return self.join(request, now < place.wait_ends, Some(place), index, now);
+            return self.join(request, now < queue_lease.wait_ends, Some(queue_lease), index, now);
         };
         if entry.name != request.name {
             return Reply::NotAcquired { ahead: 0 };
@@ -354,9 +354,9 @@ impl LockTable {
             return Reply::Conflict { version: None };
         }
         entry.lease_ms = entry.lease_ms.max(request.lease_ms);
-        if let Some(kept) = &mut entry.place {
+        if let Some(kept) = &mut entry.queue_lease {
             // Even a request that doesn't wait can get the lock now.
-            kept.wait_ends = kept.wait_ends.max(place.wait_ends).max(after(now, 1));
+            kept.wait_ends = kept.wait_ends.max(queue_lease.wait_ends).max(after(now, 1));
             self.grant_waiters(&request.name, index, now);
         }
         self.repeated(request.claim, now)
@@ -376,7 +376,7 @@ impl LockTable {
         &mut self,
         request: LockRequest,
         wait: bool,
-        place: Option<Place>,
+        queue_lease: Option<QueueLease>,
         index: Version,
         now: PartitionTime,
     ) -> Reply {
@@ -395,8 +395,8 @@ impl LockTable {
         if self.claims.len() >= MAX_CLAIMS || (!at_once && waiters >= MAX_WAITERS) {
             return Reply::TooManyLocks;
         }
-        let place = place.filter(|_| !at_once);
-        let expiry = after(now, place.map_or(lease_ms, |place| place.lease_ms.into()));
+        let queue_lease = queue_lease.filter(|_| !at_once);
+        let expiry = after(now, queue_lease.map_or(lease_ms, |it| it.lease_ms.into()));
         let entry = ClaimEntry {
             name: name.clone(),
             mode,
@@ -405,7 +405,7 @@ impl LockTable {
             note,
             arrival: index,
             token: None,
-            place,
+            queue_lease,
         };
         self.insert(claim, entry);
         self.by_name
@@ -536,7 +536,7 @@ impl LockTable {
             self.last_token = token;
             if let Some(entry) = self.claims.get_mut(&claim) {
                 let full = after(now, entry.lease_ms);
-                let expiry = if entry.place.take().is_some() { full.min(entry.expiry) } else { full };
+                let expiry = if entry.queue_lease.take().is_some() { full.min(entry.expiry) } else { full };
                 self.due.remove(&(entry.expiry, claim));
                 self.due.insert((expiry, claim));
                 entry.expiry = expiry;
@@ -548,7 +548,7 @@ impl LockTable {
                 lock.changed = index;
             }
         }
-        // A free lock needs no places: a repeated request gets it at once.
+        // A free lock need not keep queue positions: a repeated request gets it at once.
         let is_free =
             |lock: &LockQueue| lock.holders.is_empty() && self.next_waiter(lock, from, now).is_none();
         if self.by_name.get(name).is_some_and(is_free) {
@@ -565,7 +565,8 @@ impl LockTable {
         from: Bound<(Version, Claim)>,
         now: PartitionTime,
     ) -> Option<(Version, Claim)> {
-        let waits = |(_, claim): &(_, Claim)| self.claims[claim].place.is_none_or(|it| now < it.wait_ends);
+        let waits =
+            |(_, claim): &(_, Claim)| self.claims[claim].queue_lease.is_none_or(|it| now < it.wait_ends);
         lock.waiters.range((from, Bound::Unbounded)).copied().find(waits)
     }
 
@@ -701,7 +702,7 @@ impl LockTable {
     /// Restores a holder or waiter from a snapshot. `false`: it contradicts the rest.
     pub(super) fn restore_claim(&mut self, claim: Claim, entry: ClaimEntry) -> bool {
         if self.claims.contains_key(&claim)
-            || (entry.token.is_some() && entry.place.is_some())
+            || (entry.token.is_some() && entry.queue_lease.is_some())
             || (entry.token > Some(self.last_token) && !planted(Mutation::TokenRestarts))
         {
             return false;

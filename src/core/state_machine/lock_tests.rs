@@ -18,7 +18,7 @@ impl Partition {
         self.run(acquire("lock", number, mode, LEASE, true))
     }
 
-    /// Asks with a place of 100 ms.
+    /// Asks with a queue lease of 100 ms.
     fn contend(&mut self, number: u64, lease_ms: u64, wait_ms: u32) -> Reply {
         let (name, claim, mode, note) = ("lock".into(), claim(number), LockMode::Exclusive, "note".into());
         let wait_ms = Some(wait_ms);
@@ -149,7 +149,7 @@ fn a_grant_begins_a_lease() {
 }
 
 #[test]
-fn a_grant_has_the_lease_of_its_place_until_it_is_collected() {
+fn a_grant_has_its_queue_lease_until_it_is_collected() {
     let mut partition = Partition::default();
     partition.contend(1, LEASE, 5000);
     assert_eq!(partition.holders_at(500), [1]);
@@ -167,7 +167,7 @@ fn a_grant_has_the_lease_of_its_place_until_it_is_collected() {
 }
 
 #[test]
-fn a_waiter_whose_wait_is_over_blocks_nobody_and_keeps_its_place() {
+fn a_waiter_whose_wait_is_over_blocks_nobody_and_keeps_its_position() {
     let mut partition = Partition::default();
     for (number, wait_ms) in [(1, 0), (2, 10), (3, 50), (4, 50), (3, 0)] {
         partition.contend(number, LEASE, wait_ms);

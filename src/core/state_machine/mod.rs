@@ -133,7 +133,7 @@ use collection::{Collection, Precomputed};
 use datasets::Datasets;
 use fence::Fences;
 use kv::{Databases, KeyMap, KeyRange, KeySlot};
-use lock::{LockRequest, LockTable, Place};
+use lock::{LockRequest, LockTable, QueueLease};
 use registrations::Registrations;
 use session::Sessions;
 use transaction::{Decisions, KeyLocks};
@@ -408,7 +408,7 @@ impl StateMachine {
             }
             Operation::Contend { name, claim, mode, lease_ms, place_ms, wait_ms, note } => {
                 let request = LockRequest { name, claim, mode, lease_ms, note };
-                self.locks_mut().contend(request, Place::new(place_ms, wait_ms, now), version, now)
+                self.locks_mut().contend(request, QueueLease::new(place_ms, wait_ms, now), version, now)
             }
             Operation::Renew { session, numbers, .. } => self.renew(session, &numbers),
             Operation::Register { key, value, claim, lease_ms, when } => {

@@ -544,7 +544,8 @@ pub enum Watch {
         key: Key,
         /// What the caller waits for. `None`: it waits no longer, and takes nothing.
         want: Option<Want>,
-        /// When the caller began to wait, in microseconds of Unix time, and a random number. The lowest goes first.
+        /// The caller's queue position: when it began to wait, in microseconds of Unix time, and a random number. The
+        /// lowest goes first.
         place: (u64, u32),
     },
     /// The caller has this key lease. Answered by [`Answer::Lease`].

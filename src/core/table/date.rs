@@ -139,10 +139,10 @@ impl DateNotation {
 
     /// What the user should know about the dates since the last call.
     pub(super) fn notes(&mut self) -> impl Iterator<Item = String> {
-        let place = if self.order == Some(DateOrder::Ymd) { "first" } else { "last" };
+        let which = if self.order == Some(DateOrder::Ymd) { "first" } else { "last" };
         let short = std::mem::take(&mut self.has_short_years).then(|| {
             let last = FIRST_SHORT_YEAR + 99;
-            format!("the {place} two digits of a date are read as a year from {FIRST_SHORT_YEAR} to {last}")
+            format!("the {which} two digits of a date are read as a year from {FIRST_SHORT_YEAR} to {last}")
         });
         let lacking = std::mem::take(&mut self.lacks_years).then(|| {
             "dates without a year are sorted from January to December, before all others".to_owned()

@@ -171,7 +171,7 @@ impl Part {
         strays.filter(|_| self.notations == before.notations && self.compare == before.compare)
     }
 
-    /// Passes each of its cells to `each`, with its place among them; an empty one if the row has none.
+    /// Passes each of its cells to `each`, with its index among them; an empty one if the row has none.
     pub(super) fn cells(
         &mut self,
         row: Row<'_>,

@@ -19,9 +19,9 @@ const ZERO: u8 = 127;
 const POSITIVE: u8 = 188;
 const HIGHEST: u8 = 250;
 
-/// From this place of the decimal point on, it takes three more bytes.
+/// From this position of the decimal point on, it takes three more bytes.
 const LONG_POINT: i64 = 59;
-/// Half of the places of the decimal point that a key tells apart: more than a record has digits.
+/// Half of the positions of the decimal point that a key tells apart: more than a record has digits.
 const MAX_POINT: i64 = 1 << 20;
 
 /// The number 0.`digits` × 10^`point`. Reused from row to row.

@@ -98,7 +98,7 @@ pub(super) struct Rows<R> {
     source: R,
     has_ended: bool,
     buffer: Vec<u8>,
-    /// The next row: its place in `buffer`, and its line.
+    /// The next row: its range in `buffer`, and its line.
     at: usize,
     line: u64,
     /// Bytes before those of `buffer`.

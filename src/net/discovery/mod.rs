@@ -4,6 +4,6 @@
 pub(crate) mod announce;
 pub(crate) mod book;
 pub(crate) mod mdns;
-mod places;
 #[doc(hidden)]
 pub mod rendezvous;
+mod runtime_dirs;

@@ -3,7 +3,7 @@
 //! Each node keeps a file there with its swarm's name, its addresses and the secret. Only the user can access the
 //! directory (mode 0700) and the file. A node locks its file as long as it lives, so a reader can tell a live node
 //! from what a crash left behind, and removes the latter. A node writes its file again if somebody has removed it.
-//! `places` says where the directory is.
+//! `runtime_dirs` says where the directory is.
 //!
 //! **Of the nodes on one machine, at most one creates a swarm.** A node may do so only if no other one is in the swarm
 //! or creates it. It decides and registers that under a lock, which is held for a moment. So the number of nodes and the
@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::places::Places;
+use super::runtime_dirs::RuntimeDirs;
 use crate::{Secret, SecretSource};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
@@ -97,7 +97,7 @@ pub fn meant(nodes: &[Registration]) -> Result<Vec<Registration>, Vec<Registrati
 /// The runtime directory.
 #[derive(Debug, Clone)]
 pub struct Rendezvous {
-    places: Places,
+    dirs: RuntimeDirs,
 }
 
 /// What a node tells other processes of the same user.
@@ -249,7 +249,8 @@ impl Rendezvous {
     /// # Errors
     /// If it cannot be created, belongs to another user or is open to others.
     pub fn open(directory: Option<PathBuf>) -> io::Result<Self> {
-        let rendezvous = Self { places: directory.map_or_else(Places::of_this_process, Places::only) };
+        let rendezvous =
+            Self { dirs: directory.map_or_else(RuntimeDirs::of_this_process, RuntimeDirs::only) };
         rendezvous.directory()?;
         Ok(rendezvous)
     }
@@ -257,7 +258,7 @@ impl Rendezvous {
     /// The directory in which a node registers now. That of a session goes when its user logs out.
     fn directory(&self) -> io::Result<&Path> {
         let mut first_error = None;
-        for directory in &self.places.own {
+        for directory in &self.dirs.own {
             match make_private_directory(directory) {
                 Ok(()) => return Ok(directory),
                 Err(error) => drop(first_error.get_or_insert(error)),
@@ -268,10 +269,10 @@ impl Rendezvous {
 
     /// Waits, at most `timeout`, until no other process has the lock of this swarm; `None`: it timed out.
     pub async fn lock(&self, swarm: &str, timeout: Duration) -> io::Result<Option<CreationLock>> {
-        // A session and cron register in different places, but have the last one in common.
+        // A session and cron register in different directories, but have the last one in common.
         let first = self.directory()?;
         let later =
-            self.places.own.iter().filter(|other| *other != first && make_private_directory(other).is_ok());
+            self.dirs.own.iter().filter(|other| *other != first && make_private_directory(other).is_ok());
         let open = |directory: &Path| {
             let path = directory.join(format!("{}.creating", file_name(swarm)));
             private::file().read(true).create(true).truncate(false).open(path)
@@ -310,12 +311,12 @@ impl Rendezvous {
     /// The directory, if the user has chosen one that keeps its nodes apart from all others.
     #[doc(hidden)]
     pub fn apart(&self) -> Option<&Path> {
-        self.places.own.first().filter(|_| self.places.others.is_empty()).map(PathBuf::as_path)
+        self.dirs.own.first().filter(|_| self.dirs.others.is_empty()).map(PathBuf::as_path)
     }
 
     fn live(&self, is_wanted: impl Fn(&Registration) -> bool, most: usize) -> Vec<Registration> {
-        // Another user may have made a directory at one of the places.
-        let directories = self.places.all().filter(|directory| check_private(directory).is_ok());
+        // Another user may have made a directory at one of these paths.
+        let directories = self.dirs.all().filter(|directory| check_private(directory).is_ok());
         let mut nodes: Vec<_> = directories
             .filter_map(|directory| fs::read_dir(directory).ok())
             .flatten()
@@ -325,7 +326,7 @@ impl Rendezvous {
             .filter_map(|path| read_live(File::open(&path).ok()?, &path))
             .filter(is_wanted)
             .collect();
-        // Two places may be one directory.
+        // Two paths may lead to one directory.
         let mut seen = BTreeSet::new();
         nodes.retain(|node| seen.insert((node.node.clone(), node.addresses.clone())));
         nodes.sort_by_key(|node| (node.stage.order(), !node.is_invited, node.is_transient));
@@ -463,7 +464,7 @@ mod tests {
     #[test]
     fn the_registration_of_a_crashed_node_is_removed() {
         let (_directory, rendezvous) = rendezvous();
-        let path = rendezvous.places.own[0].join("crashed.node");
+        let path = rendezvous.dirs.own[0].join("crashed.node");
         fs::write(&path, serde_json::to_vec(&registration("default", "crashed")).unwrap()).unwrap();
         assert!(rendezvous.nodes("default").is_empty());
         assert!(!path.exists());
@@ -504,7 +505,7 @@ mod tests {
         fs::remove_file(&registered.path).unwrap();
         registered.update(|_| {}).unwrap();
         assert_eq!(rendezvous.nodes("default"), ours);
-        fs::remove_dir_all(&rendezvous.places.own[0]).unwrap();
+        fs::remove_dir_all(&rendezvous.dirs.own[0]).unwrap();
         registered.update(|_| {}).unwrap();
         assert_eq!(rendezvous.nodes("default"), ours);
     }
@@ -558,11 +559,12 @@ mod tests {
     async fn a_session_and_cron_meet_also_after_the_user_has_logged_out() {
         let root = tempfile::tempdir().unwrap();
         let [run, tmp] = ["run", "tmp"].map(|name| root.path().join(name).join("roundtable"));
-        let session = Rendezvous { places: Places { own: vec![run.clone(), tmp.clone()], others: vec![] } };
-        let cron = Rendezvous { places: Places { own: vec![tmp], others: vec![run] } };
+        let session =
+            Rendezvous { dirs: RuntimeDirs { own: vec![run.clone(), tmp.clone()], others: vec![] } };
+        let cron = Rendezvous { dirs: RuntimeDirs { own: vec![tmp], others: vec![run] } };
         let mut first = session.register(registration("default", "n1")).unwrap();
         let _second = cron.register(registration("default", "n2")).unwrap();
-        let found = || [&session, &cron].map(|place| place.nodes("default").len());
+        let found = || [&session, &cron].map(|reader| reader.nodes("default").len());
         assert_eq!(found(), [2, 2]);
         let _held = cron.lock("default", Duration::ZERO).await.unwrap().unwrap();
         assert!(session.lock("default", Duration::ZERO).await.unwrap().is_none());

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_frees_its_place() {
+    fn a_proof_frees_its_slot() {
         let arrivals = Arrivals::new(2, 1);
         let [mut first, second] = [1, 1].map(|host| arrivals.enter(&from(host)));
         drop(second);

@@ -80,16 +80,16 @@ impl Sparse {
 /// The members that are next to `node` in a cycle.
 #[doc(hidden)]
 pub fn neighbours(node: NodeId, members: impl Iterator<Item = NodeId>) -> BTreeSet<NodeId> {
-    let places = |node: NodeId| -> [u64; CYCLES] {
+    let positions = |node: NodeId| -> [u64; CYCLES] {
         let key = node.public_key();
         std::array::from_fn(|cycle| u64::from_be_bytes(key.as_chunks().0[cycle]))
     };
-    let own = places(node);
+    let own = positions(node);
     let mut nearest = [[None; 2]; CYCLES];
     for member in members.filter(|member| *member != node) {
-        for ((place, own), nearest) in places(member).into_iter().zip(own).zip(&mut nearest) {
+        for ((position, own), nearest) in positions(member).into_iter().zip(own).zip(&mut nearest) {
             for (distance, best) in
-                [place.wrapping_sub(own), own.wrapping_sub(place)].into_iter().zip(nearest)
+                [position.wrapping_sub(own), own.wrapping_sub(position)].into_iter().zip(nearest)
             {
                 if best.is_none_or(|best| (distance, member) < best) {
                     *best = Some((distance, member));

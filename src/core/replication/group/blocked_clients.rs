@@ -2,7 +2,7 @@
 //!
 //! **Method.** Clients wait in the leader's memory, in the order in which they began. Each element wakes one of them, which
 //! then sends an ordinary command to take it. Until then the element is *promised*, and wakes no other client. Nothing but
-//! fairness depends on this: after a change of leader they ask again, and have the same places.
+//! fairness depends on this: after a change of leader they ask again, and have the same queue positions.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -20,24 +20,24 @@ const PROMISE: Duration = Duration::from_secs(1);
 const MAX_WAITING: usize = 16 * 1024;
 
 /// See [`Watch::Elements`](crate::state_machine::Watch::Elements).
-type Place = (u64, u32);
+type QueuePosition = (u64, u32);
 
 /// The blocked clients of one partition.
 #[derive(Debug, Default)]
 #[doc(hidden)]
 pub struct BlockedClients {
     queues: BTreeMap<Key, BlockedQueue>,
-    // Invariant: exactly the requests that wait in the queues, each with its key and place.
-    by_request: BTreeMap<u64, (Key, Place)>,
+    // Invariant: exactly the requests that wait in the queues, each with its key and position.
+    by_request: BTreeMap<u64, (Key, QueuePosition)>,
 }
 
 /// The blocked clients of one key.
 #[derive(Debug, Default)]
 struct BlockedQueue {
-    /// By place: the id of the request, and what it waits for.
-    waiting: BTreeMap<Place, (u64, Want)>,
+    /// By position: the id of the request, and what it waits for.
+    waiting: BTreeMap<QueuePosition, (u64, Want)>,
     /// The clients that were promised an element, and until when. Oldest first.
-    promised: VecDeque<(Place, Timestamp)>,
+    promised: VecDeque<(QueuePosition, Timestamp)>,
     /// The length of the collection at the last wake.
     length: usize,
 }
@@ -67,11 +67,13 @@ impl BlockedClients {
     }
 
     pub(super) fn check_invariants(&self) -> Checked {
-        let waiting = |key, place| self.queues.get(key)?.waiting.get(place).map(|(request, _)| request);
+        let waiting = |key, position| self.queues.get(key)?.waiting.get(position).map(|(request, _)| request);
         ensure!(
             self.by_request.len() == self.queues.values().map(|queue| queue.waiting.len()).sum::<usize>()
         );
-        ensure!(self.by_request.iter().all(|(request, (key, place))| waiting(key, place) == Some(request)));
+        ensure!(
+            self.by_request.iter().all(|(request, (key, position))| waiting(key, position) == Some(request))
+        );
         Ok(())
     }
 
@@ -79,20 +81,20 @@ impl BlockedClients {
     pub fn ask(
         &mut self,
         request: u64,
-        (key, place, want): (&Key, Place, Option<Want>),
+        (key, position, want): (&Key, QueuePosition, Option<Want>),
         holds: Option<Outline>,
         now: Timestamp,
     ) -> Vec<u64> {
         let queue = self.queues.entry(key.clone()).or_default();
-        queue.promised.retain(|(other, _)| *other != place);
-        let mut answered = Vec::from_iter(queue.waiting.remove(&place).map(|(earlier, _)| earlier));
+        queue.promised.retain(|(other, _)| *other != position);
+        let mut answered = Vec::from_iter(queue.waiting.remove(&position).map(|(earlier, _)| earlier));
         for earlier in &answered {
             self.by_request.remove(earlier);
         }
         match want.filter(|want| holds.is_none_or(|holds| holds.kind == want.kind())) {
             Some(want) => {
-                queue.waiting.insert(place, (request, want));
-                self.by_request.insert(request, (key.clone(), place));
+                queue.waiting.insert(position, (request, want));
+                self.by_request.insert(request, (key.clone(), position));
             }
             None => answered.push(request),
         }
@@ -114,21 +116,21 @@ impl BlockedClients {
         }
         let mut woken = Vec::new();
         if let Some(holds) = holds {
-            for (place, (request, want)) in &queue.waiting {
+            for (position, (request, want)) in &queue.waiting {
                 match *want {
                     Want::After(id) if holds.last_id > Some(id) => {}
                     Want::Element(_) if queue.promised.len() >= length => break,
                     Want::Element(kind) if kind == holds.kind && is_broken => {}
                     Want::Element(kind) if kind == holds.kind => {
-                        queue.promised.push_back((*place, now + PROMISE));
+                        queue.promised.push_back((*position, now + PROMISE));
                     }
                     _ => continue,
                 }
                 woken.push(*request);
             }
         }
-        for (_, place) in woken.iter().filter_map(|request| self.by_request.remove(request)) {
-            queue.waiting.remove(&place);
+        for (_, position) in woken.iter().filter_map(|request| self.by_request.remove(request)) {
+            queue.waiting.remove(&position);
         }
         if queue.is_empty() {
             self.queues.remove(key);
@@ -142,9 +144,9 @@ impl BlockedClients {
     }
 
     pub fn cancel(&mut self, request: u64) {
-        let Some((key, place)) = self.by_request.remove(&request) else { return };
+        let Some((key, position)) = self.by_request.remove(&request) else { return };
         let Some(queue) = self.queues.get_mut(&key) else { return };
-        queue.waiting.remove(&place);
+        queue.waiting.remove(&position);
         if queue.is_empty() {
             self.queues.remove(&key);
         }
@@ -159,7 +161,7 @@ impl BlockedClients {
     pub(super) fn serve(
         &mut self,
         request: u64,
-        asked: (&Key, Place, Option<Want>),
+        asked: (&Key, QueuePosition, Option<Want>),
         machine: &StateMachine,
         cx: &mut GroupContext,
     ) {

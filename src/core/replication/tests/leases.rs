@@ -92,7 +92,7 @@ fn a_turn_ends_if_its_client_is_gone() {
 }
 
 #[test]
-fn who_waits_for_a_turn_learns_that_the_leader_has_lost_its_place() {
+fn a_client_that_waits_for_a_turn_learns_that_the_leader_has_stepped_down() {
     let (mut sim, nodes) = cluster(1, 1, 3);
     let leader = nodes[0];
     sim.run(ms(300));

@@ -256,30 +256,31 @@ impl Collection {
         Ok(chosen.into_iter().collect())
     }
 
-    /// A page ends between two places of [`order`], so it doesn't matter what changes before the next one.
+    /// A page ends between two positions of [`order`], so it doesn't matter what changes before the next one.
     fn scan(&self, cursor: u64, count: u64, most: usize) -> Result<Returned, Fault> {
         let by_name = self.index.as_ref().or((self.kind == Kind::Set).then_some(&self.records));
         let is_short = self.len() <= FEW && self.fits(most / 2);
         let Some(by_name) = by_name.filter(|_| !is_short) else {
             return self.whole(self.records.iter(), most);
         };
-        let place = |entry: &[u8]| {
+        let position = |entry: &[u8]| {
             u64::from(order(if self.index.is_some() { Score::split(entry).1 } else { entry }).0)
         };
-        let from = by_name.partition_point(|entry| place(entry) < cursor);
+        let from = by_name.partition_point(|entry| position(entry) < cursor);
         let (mut found, mut bytes, mut last) = (Vec::new(), 0, cursor);
         for entry in by_name.range(from..by_name.len(), false) {
             let record =
                 if self.index.is_some() { self.records.get(self.rank_by_index(entry)) } else { Some(entry) };
             bytes += record.map_or(0, <[u8]>::len) + CHOSEN_BYTES;
-            if !found.is_empty() && place(entry) > last && (found.len() >= size(count) || bytes > most / 2) {
+            if !found.is_empty() && position(entry) > last && (found.len() >= size(count) || bytes > most / 2)
+            {
                 return Ok(Returned {
                     strings: self.whole(found.into_iter(), most)?.strings,
-                    ..number(place(entry))
+                    ..number(position(entry))
                 });
             }
             found.extend(record);
-            last = place(entry);
+            last = position(entry);
         }
         self.whole(found.into_iter(), most)
     }
@@ -317,7 +318,7 @@ impl Collection {
         }
         match old {
             Some((rank, old)) if self.kind == Kind::Hash => {
-                // The field keeps its place.
+                // The field keeps its position.
                 record[..Score::BYTES].copy_from_slice(&old[..Score::BYTES]);
                 self.records.splice(rank..rank + 1, &joined([record]));
             }

@@ -9,13 +9,13 @@ use super::sequence::Sequence;
 use super::{Collection, Score, When, index_order, order};
 use crate::state_machine::kind::{Kind, push_string, strings};
 
-/// A name with its place in [`order`], and its position among the names of an action.
+/// A name with its key in [`order`], and its position among the names of an action.
 type Named<'a> = ((u32, &'a [u8]), usize);
 
 /// Where a name is, or would be.
 struct Located<'a> {
     /// The name's position in the index, or in a set.
-    place: usize,
+    position: usize,
     /// The rank of its record, and that record.
     old: Option<(usize, &'a [u8])>,
 }
@@ -59,7 +59,7 @@ impl Collection {
         let names = sorted(records.iter().map(|record| self.name(record)));
         let (mut in_records, mut in_index, mut added, mut written) =
             (Splices::default(), Splices::default(), Vec::new(), 0);
-        for (same, Located { place, old }) in self.locate(&names)? {
+        for (same, Located { position, old }) in self.locate(&names)? {
             let mut now = old.map(|(_, record)| record);
             let mut earliest = now;
             for record in same.iter().map(|(_, at)| &records[*at][..]) {
@@ -72,20 +72,20 @@ impl Collection {
             else {
                 continue;
             };
-            // A field keeps its place.
+            // A field keeps its position.
             let new = if self.kind == Kind::Hash {
                 Score::split(earliest).0.with(self.element(now))
             } else {
                 now.to_vec()
             };
             match (self.kind, old) {
-                (Kind::Set, _) => in_records.push(place, false, Some(&new)),
+                (Kind::Set, _) => in_records.push(position, false, Some(&new)),
                 (Kind::Hash, Some((rank, _))) => in_records.push(rank, true, Some(&new)),
                 _ => {
                     if let Some((rank, _)) = old {
                         in_records.push(rank, true, None);
                     }
-                    in_index.push(place, old.is_some(), Some(&self.entry(&new)));
+                    in_index.push(position, old.is_some(), Some(&self.entry(&new)));
                     added.push((Score::split(&new).0, new));
                 }
             }
@@ -104,10 +104,10 @@ impl Collection {
     pub(super) fn delete_many(&mut self, names: &[u8]) -> Option<usize> {
         self.build_index();
         let (mut in_records, mut in_index) = (Splices::default(), Splices::default());
-        for (_, Located { place, old }) in self.locate(&sorted(strings(names)))? {
+        for (_, Located { position, old }) in self.locate(&sorted(strings(names)))? {
             if let Some((rank, _)) = old {
                 in_records.push(rank, true, None);
-                in_index.push(place, true, None);
+                in_index.push(position, true, None);
             }
         }
         let removed = in_records.each.len();
@@ -140,15 +140,15 @@ impl Collection {
         let Some(index) = &self.index else { return splices };
         let mut entries: Vec<_> = records.map(|it| (order(self.name(it)), Score::split(it).0)).collect();
         entries.sort_unstable();
-        let places = index.partition_points(&entries, |other, entry| index_order(other) < *entry);
+        let positions = index.partition_points(&entries, |other, entry| index_order(other) < *entry);
         let mut free = 0;
-        for ((place, _), ((_, name), first)) in places.into_iter().zip(entries) {
+        for ((position, _), ((_, name), first)) in positions.into_iter().zip(entries) {
             if removes {
                 // Equal entries follow each other.
-                splices.push(place.max(free), true, None);
-                free = place.max(free) + 1;
+                splices.push(position.max(free), true, None);
+                free = position.max(free) + 1;
             } else {
-                splices.push(place, false, Some(&first.with(name)));
+                splices.push(position, false, Some(&first.with(name)));
             }
         }
         splices
@@ -170,9 +170,9 @@ impl Collection {
         let groups: Vec<_> = names.chunk_by(|one, next| one.0 == next.0).collect();
         let name_in = |entry: &'a [u8]| if self.index.is_some() { Score::split(entry).1 } else { entry };
         let by_name = self.index.as_ref().unwrap_or(&self.records);
-        let places = by_name.partition_points(&groups, |entry, same| order(name_in(entry)) < same[0].0);
+        let positions = by_name.partition_points(&groups, |entry, same| order(name_in(entry)) < same[0].0);
         let (mut located, mut entries) = (Vec::with_capacity(groups.len()), Vec::new());
-        for (same, (place, found)) in groups.iter().zip(places) {
+        for (same, (position, found)) in groups.iter().zip(positions) {
             let [entry, again] = found.map(|entry| entry.filter(|entry| name_in(entry) == same[0].0.1));
             if again.is_some() {
                 return None;
@@ -183,7 +183,7 @@ impl Collection {
                     located.len(),
                 ));
             }
-            located.push(Located { place, old: entry.map(|record| (place, record)) });
+            located.push(Located { position, old: entry.map(|record| (position, record)) });
         }
         entries.sort_unstable();
         let ranks = self.records.partition_points(&entries, |record, (entry, _)| record < *entry);

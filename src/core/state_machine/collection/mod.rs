@@ -75,7 +75,7 @@ impl Default for Collection {
 fn order(name: &[u8]) -> (u32, &[u8]) {
     const HALF: u32 = 1 << 31;
     let small = integer(name).and_then(|number| u32::try_from(number.checked_add(i64::from(HALF / 2))?).ok());
-    (small.filter(|place| *place < HALF).unwrap_or_else(|| crc32c::crc32c(name) | HALF), name)
+    (small.filter(|position| *position < HALF).unwrap_or_else(|| crc32c::crc32c(name) | HALF), name)
 }
 
 impl Collection {
@@ -256,7 +256,7 @@ impl Collection {
     /// The rank and the record of a name.
     fn find(&self, name: &[u8]) -> Option<(usize, &[u8])> {
         let rank = match (&self.index, self.kind) {
-            (Some(index), _) => self.rank_by_index(index.get(place_in(index, &Score(0).with(name)))?),
+            (Some(index), _) => self.rank_by_index(index.get(position_in(index, &Score(0).with(name)))?),
             (None, Kind::Set | Kind::Stream) => self.rank_of(name),
             (None, _) => self.records.iter().position(|record| self.name(record) == name)?,
         };
@@ -279,7 +279,7 @@ impl Collection {
     fn add_to_index(&mut self, record: &[u8]) {
         if let Some(mut index) = self.index.take() {
             let entry = self.entry(record);
-            let at = place_in(&index, &entry);
+            let at = position_in(&index, &entry);
             index.splice(at..at, &joined([entry]));
             self.index = Some(index);
         }
@@ -303,7 +303,7 @@ impl Collection {
                 index.splice(0..0, &kept);
             } else {
                 for record in self.records.range(ranks.clone(), false) {
-                    let at = place_in(&index, &self.entry(record));
+                    let at = position_in(&index, &self.entry(record));
                     index.splice(at..at + 1, &[]);
                 }
             }
@@ -317,7 +317,7 @@ impl Collection {
 }
 
 /// The rank that an entry has in an index, or would have. Clients of level 1 can write a hash that has a name twice.
-fn place_in(index: &Sequence, entry: &[u8]) -> usize {
+fn position_in(index: &Sequence, entry: &[u8]) -> usize {
     let wanted = index_order(entry);
     index.partition_point(|other| index_order(other) < wanted)
 }

@@ -27,9 +27,9 @@ impl fmt::Display for Score {
         let (digits, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
         let exponent: i32 = exponent.parse().unwrap_or(0);
         let count = digits.bytes().filter(u8::is_ascii_digit).map(|_| 1).sum::<i32>();
-        let last_place = exponent + 1 - count;
+        let last_exponent = exponent + 1 - count;
         let is_plain =
-            if last_place >= 0 { exponent < count + 7 } else { last_place > -7 || exponent.abs() < 4 };
+            if last_exponent >= 0 { exponent < count + 7 } else { last_exponent > -7 || exponent.abs() < 4 };
         if is_plain { write!(f, "{number}") } else { write!(f, "{digits}e{exponent:+}") }
     }
 }

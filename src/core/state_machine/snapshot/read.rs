@@ -17,7 +17,7 @@ use crate::id::{FencingToken, SessionId, Version};
 use crate::level::Level;
 use crate::state_machine::collection::Collection;
 use crate::state_machine::kv::{Databases, KeySlot};
-use crate::state_machine::lock::{Claim, ClaimEntry, Place};
+use crate::state_machine::lock::{Claim, ClaimEntry, QueueLease};
 use crate::state_machine::transaction::TransactionId;
 use crate::state_machine::{Database, Half, Key, MAX_SESSIONS, MAX_VERSION_FLOOR, Reply, StateMachine};
 
@@ -265,9 +265,17 @@ impl Restoring {
                 true
             }
             Record::ClaimEntry { claim, name, mode, lease_ms, expiry, note, arrival, token } => {
-                let (lease_ms, place, note) = unpack_note(lease_ms, note)?;
-                let entry =
-                    ClaimEntry { name: name.to_vec(), mode, lease_ms, expiry, note, arrival, token, place };
+                let (lease_ms, queue_lease, note) = unpack_note(lease_ms, note)?;
+                let entry = ClaimEntry {
+                    name: name.to_vec(),
+                    mode,
+                    lease_ms,
+                    expiry,
+                    note,
+                    arrival,
+                    token,
+                    queue_lease,
+                };
                 state.locks_mut().restore_claim(claim, entry)
             }
             Record::Registration { key, lease } => state.restore_registration(key.into(), lease),
@@ -478,8 +486,8 @@ fn too_many_fenced(body: &[u8]) -> Option<(Record<'static>, usize)> {
     Some((Record::Answer { sequence, reply: Reply::TokenTooOld { oldest: FencingToken(0) } }, body.len()))
 }
 
-/// The lease, place and note of a claim; see [`LEASE_IN_NOTE`].
-fn unpack_note(lease_ms: u64, note: &[u8]) -> Result<(u64, Option<Place>, Vec<u8>), DecodeError> {
+/// The lease, queue lease and note of a claim; see [`LEASE_IN_NOTE`].
+fn unpack_note(lease_ms: u64, note: &[u8]) -> Result<(u64, Option<QueueLease>, Vec<u8>), DecodeError> {
     if lease_ms == LEASE_IN_NOTE { decode(note) } else { Ok((lease_ms, None, note.to_vec())) }
 }
 

@@ -296,10 +296,11 @@ fn others(state: &StateMachine, level: Level) -> Vec<u8> {
         push(&mut out, &Record::Lock { name, changed });
     }
     for (claim, entry) in state.locks.iter() {
-        let ClaimEntry { name, mode, lease_ms, expiry, note, arrival, token, place } = entry;
+        let ClaimEntry { name, mode, lease_ms, expiry, note, arrival, token, queue_lease } = entry;
         let (mode, lease_ms, expiry, arrival, token) = (*mode, *lease_ms, *expiry, *arrival, *token);
         let claim = *claim;
-        let packed = (place.is_some() || lease_ms == LEASE_IN_NOTE).then(|| encode(&(lease_ms, place, note)));
+        let packed = (queue_lease.is_some() || lease_ms == LEASE_IN_NOTE)
+            .then(|| encode(&(lease_ms, queue_lease, note)));
         let (lease_ms, note) = packed.as_ref().map_or((lease_ms, note), |packed| (LEASE_IN_NOTE, packed));
         push(&mut out, &Record::ClaimEntry { claim, name, mode, lease_ms, expiry, note, arrival, token });
     }

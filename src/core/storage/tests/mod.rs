@@ -177,10 +177,10 @@ async fn entries_are_read_into_one_arena() {
     drop(store);
     let (_store, recovered) = open(&dir);
     let entries = &recovered.stored.replicas[&PartitionId(3)].entries;
-    let places = entries.iter().map(|entry| entry.data.as_ptr_range());
-    let places: Vec<_> = places.collect();
-    assert_eq!(places.len(), 50);
-    assert!(places.windows(2).all(|pair| pair[0].end == pair[1].start));
+    let ranges = entries.iter().map(|entry| entry.data.as_ptr_range());
+    let ranges: Vec<_> = ranges.collect();
+    assert_eq!(ranges.len(), 50);
+    assert!(ranges.windows(2).all(|pair| pair[0].end == pair[1].start));
 }
 
 /// Submits a write, waits for it and answers the store's requests, as a driver would.

@@ -3,7 +3,7 @@
 //! **Problem.** A login session and systemd's user manager set `XDG_RUNTIME_DIR`; cron, `sudo -u` and a system service
 //! don't. `sudo -E` and `su` pass on that of another user.
 //!
-//! **Method.** A node registers where released programs look, and everybody reads all the usual places. A
+//! **Method.** A node registers where released programs look, and everybody reads all the usual directories. An
 //! `XDG_RUNTIME_DIR` other than the system's stands alone: users set it to keep swarms apart.
 
 use std::path::{Path, PathBuf};
@@ -15,14 +15,14 @@ const OF_SERVICE: &str = "/run/roundtable";
 
 /// The directories in which the processes of a user meet.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Places {
+pub(super) struct RuntimeDirs {
     /// A node registers in the first of these that it can use. Not empty.
     pub(super) own: Vec<PathBuf>,
     /// Nodes that were started otherwise may be in these too.
     pub(super) others: Vec<PathBuf>,
 }
 
-impl Places {
+impl RuntimeDirs {
     pub(super) fn only(directory: PathBuf) -> Self {
         Self { own: vec![directory], others: Vec::new() }
     }
@@ -67,18 +67,18 @@ impl Places {
 mod tests {
     use super::*;
 
-    fn places(user: u32, given: Option<&str>, is_foreign: bool) -> Places {
-        Places::of(user, given.map(Path::new), is_foreign, Path::new("/tmp"))
+    fn dirs(user: u32, given: Option<&str>, is_foreign: bool) -> RuntimeDirs {
+        RuntimeDirs::of(user, given.map(Path::new), is_foreign, Path::new("/tmp"))
     }
 
     #[test]
     fn a_session_and_cron_register_as_released_programs_and_read_each_other() {
-        let (session, cron) = (places(7, Some("/run/user/7/"), false), places(7, None, false));
+        let (session, cron) = (dirs(7, Some("/run/user/7/"), false), dirs(7, None, false));
         assert_eq!(session.own[0], Path::new("/run/user/7/roundtable"));
         assert_eq!(cron.own, [Path::new("/tmp/roundtable-7")]);
         for reader in [&session, &cron] {
-            for place in [&session.own[0], &cron.own[0], Path::new(OF_SERVICE)] {
-                assert_eq!(reader.all().filter(|known| *known == place).count(), 1, "{reader:?}");
+            for directory in [&session.own[0], &cron.own[0], Path::new(OF_SERVICE)] {
+                assert_eq!(reader.all().filter(|known| *known == directory).count(), 1, "{reader:?}");
             }
         }
     }
@@ -86,12 +86,12 @@ mod tests {
     #[test]
     fn root_writes_nothing_into_the_directory_of_the_user_of_sudo() {
         for (given, is_foreign) in [("/run/user/7", true), ("/run/user/7", false), ("/home/ann/run", true)] {
-            assert_eq!(places(0, Some(given), is_foreign).own, [Path::new("/tmp/roundtable-0")]);
+            assert_eq!(dirs(0, Some(given), is_foreign).own, [Path::new("/tmp/roundtable-0")]);
         }
     }
 
     #[test]
     fn a_directory_that_the_user_chose_stands_alone() {
-        assert_eq!(places(7, Some("/lab/a"), false), Places::only("/lab/a/roundtable".into()));
+        assert_eq!(dirs(7, Some("/lab/a"), false), RuntimeDirs::only("/lab/a/roundtable".into()));
     }
 }
