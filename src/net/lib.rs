@@ -660,7 +660,7 @@ impl Net {
         &'a self,
         to: NodeId,
         request: &Request,
-        (patience, limit): (Duration, Duration),
+        (soft_timeout, limit): (Duration, Duration),
         forwards: Option<&'a Responder>,
     ) -> impl Future<Output = Result<Response, RpcError>> + use<'a> {
         // Outside the future, which then holds the value only once.
@@ -671,16 +671,16 @@ impl Net {
                 Some(link) => link,
                 // Boxed: every request would otherwise copy its space.
                 None if may_be_relayed => {
-                    return Box::pin(self.ask_by_relay(to, body, (patience, limit))).await;
+                    return Box::pin(self.ask_by_relay(to, body, (soft_timeout, limit))).await;
                 }
-                None => Box::pin(self.dial_spare(to, patience.min(DIAL_LIMIT)))
+                None => Box::pin(self.dial_spare(to, soft_timeout.min(DIAL_LIMIT)))
                     .await
                     .ok_or(RpcError::NotSent("no link"))?,
             };
             if level > link.peer.level {
                 return Ok(Response::Refused(Refusal::Unfinished));
             }
-            exchange(&link, &body, (patience, limit), forwards).await
+            exchange(&link, &body, (soft_timeout, limit), forwards).await
         }
     }
 
@@ -718,10 +718,10 @@ impl fmt::Debug for Net {
 async fn exchange(
     link: &Link,
     body: &[u8],
-    (patience, limit): (Duration, Duration),
+    (soft_timeout, limit): (Duration, Duration),
     forwards: Option<&Responder>,
 ) -> Result<Response, RpcError> {
-    let response = link.call(body, patience, limit, forwards).await.map_err(|error| match error {
+    let response = link.call(body, soft_timeout, limit, forwards).await.map_err(|error| match error {
         CallError::NotSent(why) => RpcError::NotSent(why),
         CallError::Lost(why) => RpcError::Lost(why),
     })?;
@@ -748,10 +748,10 @@ impl Rpc for Net {
         &self,
         to: NodeId,
         request: Request,
-        patience: Duration,
+        soft_timeout: Duration,
         limit: Duration,
     ) -> impl Future<Output = Result<Response, RpcError>> {
-        self.ask(to, &request, (patience, limit), None)
+        self.ask(to, &request, (soft_timeout, limit), None)
     }
 
     /// Members only: clients answer no requests.

@@ -7,7 +7,7 @@
 //! measures that time, so it needs no model of network, disk or processor (`window`). Other writes wait here, where they
 //! can still be overtaken or refused:
 //!
-//! - Small writes that keep a promise go first. All others take turns by their bytes, so a client that asks for little
+//! - Small writes with high priority go first. All others are ordered by their bytes, so a client that asks for little
 //!   precedes one that asks for much (self-clocked fair queueing: Golestani, 1994).
 //! - Each `Class` has a reserve beside the window. So a large value blocks no small write, and passes although it exceeds
 //!   the window.
@@ -46,8 +46,8 @@ pub const MAX_WAITING_BYTES: usize = 8 << 20;
 /// The writes that share a reserve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Class {
-    /// Small, and keeps a promise.
-    Promise,
+    /// Small, and has high priority.
+    Priority,
     Small,
     Large,
 }
@@ -85,14 +85,14 @@ impl Demand {
 
     fn lane(&self) -> Lane {
         let class = match self.cost {
-            ..=SMALL_BYTES if self.keeps_promise => Class::Promise,
+            ..=SMALL_BYTES if self.keeps_promise => Class::Priority,
             ..=SMALL_BYTES => Class::Small,
             _ => Class::Large,
         };
         (class, self.partition)
     }
 
-    /// A client's promises don't wait for its other writes.
+    /// A client's high-priority writes don't wait for its other writes.
     fn flow(&self) -> (u128, bool) {
         (self.client, self.keeps_promise)
     }
@@ -104,9 +104,9 @@ type Lane = (Class, PartitionId);
 /// Where a write waits. The lowest position is next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
-    yields_to_promises: bool,
-    /// The bytes that each busy client will have got when this write has had its turn.
-    turn: u64,
+    is_low_priority: bool,
+    /// The virtual finish time: the bytes that each busy client will have got when this write has passed.
+    virtual_finish: u64,
     number: u64,
     lane: Lane,
 }
@@ -179,8 +179,8 @@ pub struct WriteQueue<T> {
     // Invariant: the costs of the waiting writes by flow, without zeros, and their sum.
     backlogs: BTreeMap<(u128, bool), usize>,
     waiting_bytes: usize,
-    /// No waiting write has had an earlier turn, at the last [`pop`](Self::pop).
-    turn: u64,
+    /// No waiting write had an earlier `virtual_finish` at the last [`pop`](Self::pop).
+    virtual_time: u64,
     next_number: u64,
 }
 
@@ -195,7 +195,7 @@ impl<T> WriteQueue<T> {
             lanes: VecMap::new(),
             backlogs: BTreeMap::new(),
             waiting_bytes: 0,
-            turn: 0,
+            virtual_time: 0,
             next_number: 0,
         }
     }
@@ -234,13 +234,13 @@ impl<T> WriteQueue<T> {
         self.next_number += 1;
         let lane = demand.lane();
         let mut position = Place {
-            yields_to_promises: lane.0 != Class::Promise,
-            turn: self.turn + *backlog as u64,
+            is_low_priority: lane.0 != Class::Priority,
+            virtual_finish: self.virtual_time + *backlog as u64,
             number: self.next_number,
             lane,
         };
         if planted(Mutation::WritesWaitInOneLine) {
-            (position.yields_to_promises, position.turn) = (true, 0);
+            (position.is_low_priority, position.virtual_finish) = (true, 0);
         }
         self.lanes.entry(lane).or_default().insert(position, (demand, write));
         position
@@ -251,7 +251,7 @@ impl<T> WriteQueue<T> {
         self.window.end_overdue_probe(now);
         let firsts = || self.lanes.values().filter_map(|lane| lane.keys().next());
         let next = *firsts().filter(|position| self.has_room(position.lane)).min()?;
-        self.turn = firsts().map(|position| position.turn).min()?.max(self.turn);
+        self.virtual_time = firsts().map(|position| position.virtual_finish).min()?.max(self.virtual_time);
         let (demand, write) = self.take(next)?;
         Some((self.pass(&demand, now), write))
     }

@@ -93,7 +93,7 @@ fn a_window_widens_when_its_path_gets_longer_under_load() {
 }
 
 #[test]
-fn promises_go_first_and_then_the_client_that_asks_for_less() {
+fn priority_writes_go_first_and_then_the_client_that_asks_for_less() {
     finds(Mutation::WritesWaitInOneLine, || {
         let mut queue = WriteQueue::new(LIMITS);
         let passes = fill(&mut queue, put(1, 0, 1000));

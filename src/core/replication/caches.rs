@@ -255,11 +255,11 @@ impl CacheTable {
         self.due.first().map_or(Timestamp::NEVER, |(due, _)| *due)
     }
 
-    /// The next request that is due, and its answer. `promise` says until when a cache lease on a partition may run.
+    /// The next request that is due, and its answer. `lease_end` says until when a cache lease on a partition may run.
     pub(super) fn answer_due(
         &mut self,
         now: Timestamp,
-        mut promise: impl FnMut(PartitionId) -> Option<Timestamp>,
+        mut lease_end: impl FnMut(PartitionId) -> Option<Timestamp>,
     ) -> Option<(u64, CacheRenewed)> {
         if now < self.next_due() {
             return None;
@@ -271,7 +271,7 @@ impl CacheTable {
         let has_all_recalls = holder.recalls.len() <= MAX_CACHE_LIST;
         let renew = |partition| {
             let lease = self.leases.get_mut(&(partition, id))?;
-            let until = promise(partition).filter(|_| has_all_recalls).unwrap_or_default();
+            let until = lease_end(partition).filter(|_| has_all_recalls).unwrap_or_default();
             lease.until = lease.until.max(until);
             Some((lease.number, u32::try_from(until.since(arrived).as_micros()).unwrap_or(0)))
         };

@@ -228,7 +228,7 @@ impl GroupContext {
         }
     }
 
-    /// Tells clients that wait for a turn or an element to go on.
+    /// Tells clients that wait for a single-key lease or an element to go on.
     pub(super) fn wake(&mut self, requests: impl IntoIterator<Item = u64>) {
         requests.into_iter().for_each(|request| self.answer(request, Answer::Turn));
     }

@@ -82,6 +82,11 @@ pub use quorum::Quorum;
 use crate::id::{NodeId, PartitionId, ReplicaId, SwarmId};
 use crate::state_machine::{Answer, Frozen, Reply};
 
+/// The random number that identifies a client as a holder of key leases. The wire calls it `turn`.
+type HolderId = u32;
+/// The holder of a plain write, which takes no key lease.
+const NO_HOLDER: HolderId = 0;
+
 /// An action or a notification from the driver.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
@@ -220,7 +225,7 @@ pub enum Refusal {
     /// A transaction that is being decided holds the key.
     #[error("locked by a transaction")]
     Locked,
-    /// Another client has a turn at the key. Nothing was proposed.
+    /// Another client has a key lease on the key. Nothing was proposed.
     #[error("another client's turn")]
     OthersTurn,
     /// No lock is known to have issued a token as high as that of the write.

@@ -12,11 +12,11 @@ use crate::dataset::Format;
 /// The behaviour of GNU `sort` in the C locale, implemented as simply as possible.
 fn reference(order: Order, format: Format, records: &[Vec<u8>]) -> Vec<Vec<u8>> {
     let key = |record: &Vec<u8>| order.key_of(format, record, &mut Vec::new()).to_vec();
-    let turn = |ordering: Ordering| if order.reverse { ordering.reverse() } else { ordering };
+    let directed = |ordering: Ordering| if order.reverse { ordering.reverse() } else { ordering };
     let mut sorted = records.to_vec();
     sorted.sort_by(|one, other| {
-        let by_key = turn(key(one).cmp(&key(other)));
-        if order.stable || order.unique { by_key } else { by_key.then_with(|| turn(one.cmp(other))) }
+        let by_key = directed(key(one).cmp(&key(other)));
+        if order.stable || order.unique { by_key } else { by_key.then_with(|| directed(one.cmp(other))) }
     });
     if order.unique {
         sorted.dedup_by_key(|record| key(record));

@@ -324,8 +324,8 @@ pub enum Operation {
         #[serde(with = "crate::codec::bytes")]
         key: Vec<u8>,
     },
-    /// Decide that a transaction does not happen, unless it is decided: other clients have a turn at its keys. Proposed by
-    /// the leader in place of a [`Commit`](Self::Commit), and answered like it.
+    /// Decide that a transaction does not happen, unless it is decided: other clients have a key lease on its keys.
+    /// Proposed by the leader in place of a [`Commit`](Self::Commit), and answered like it.
     Refuse {
         /// The transaction.
         id: TransactionId,

@@ -522,15 +522,15 @@ pub enum Watch {
         /// The position up to which the caller knows all events; `None`: it begins.
         after: Option<Position>,
     },
-    /// It is the caller's turn to change a key, depending on what it has read. For a short time, others who do so are
-    /// refused. Answered by [`Answer::Turn`].
+    /// The caller has a key lease on one key, to change it depending on what it has read. For a short time, others who
+    /// do so are refused. Answered by [`Answer::Turn`].
     Turn {
         /// The key.
         #[serde(with = "crate::codec::bytes")]
         key: Vec<u8>,
-        /// The caller's random number, which its writes have, too.
+        /// The lease holder: the caller's random number, which its writes have, too.
         turn: u32,
-        /// Ends the turn: nothing is to be changed.
+        /// Ends the lease: nothing is to be changed.
         is_over: bool,
     },
     /// [`Events`](Self::Events) of all databases.

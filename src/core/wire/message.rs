@@ -65,8 +65,8 @@ pub enum Request {
         partition: PartitionId,
         /// Identifies the write, so that a retry is applied only once.
         origin: Origin,
-        /// As in [`Watch::Turn`], if the client repeats what it has read and computed until the write succeeds; otherwise
-        /// 0.
+        /// The client's id as a holder of key leases, if it repeats what it has read and computed until the write
+        /// succeeds; otherwise 0.
         turn: u32,
         /// The operation.
         operation: Operation,
@@ -523,7 +523,7 @@ pub enum Refusal {
     /// A transaction that is being decided holds the key.
     #[error("locked by a transaction")]
     Locked,
-    /// Another client has a turn at the key, see [`Watch::Turn`]. Nothing has happened.
+    /// Another client has a key lease on the key, see [`Watch::Turn`]. Nothing has happened.
     #[error("another client's turn")]
     OthersTurn,
     /// The write has a higher fencing token than any lock is known to have issued. The node may learn of it later.

@@ -71,8 +71,8 @@ pub trait Rpc: Clone + Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Future<Output = Result<Response, RpcError>> + Send;
 
-    /// As [`call`](Self::call) with `patience` as its timeout, which tells a node that hangs from a link that is slow: it
-    /// waits longer while a large request or response is on its way, but at most for `limit`.
+    /// As [`call`](Self::call), but tells a node that hangs from a link that is slow. It waits beyond
+    /// `soft_timeout` while a large request or response is on its way, but at most for `limit`.
     ///
     /// # Errors
     /// As [`call`](Self::call).
@@ -81,10 +81,10 @@ pub trait Rpc: Clone + Send + Sync + 'static {
         &self,
         to: NodeId,
         request: Request,
-        patience: Duration,
+        soft_timeout: Duration,
         limit: Duration,
     ) -> impl Future<Output = Result<Response, RpcError>> + Send {
-        self.call(to, request, patience.min(limit))
+        self.call(to, request, soft_timeout.min(limit))
     }
 
     /// The nodes with a link, including this node itself if it is one.

@@ -63,7 +63,7 @@ pub enum CallResult {
     Answered(Bytes),
     /// The member is gone, or doesn't own the shard with this token. Not handled.
     NotOwner,
-    /// A queue was full, or the call's turn didn't come in time. Not handled.
+    /// A queue was full, or the call waited in it for too long. Not handled.
     Busy,
     /// The call is not of the form that the owner takes, for this reason. Not handled.
     Invalid(String),

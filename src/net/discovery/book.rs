@@ -122,7 +122,7 @@ struct DialRequest {
 struct Dialling {
     since: Instant,
     /// After this time, it leaves its slot to others.
-    patience: Duration,
+    soft_timeout: Duration,
 }
 
 impl DialRequest {
@@ -320,7 +320,7 @@ impl Book {
     pub(crate) fn answered(&mut self, node: NodeId) {
         if let Some(dial) = self.requests.get_mut(&DialTarget::Node(node)).and_then(|it| it.dialling.as_mut())
         {
-            dial.patience = SLOW_DIAL;
+            dial.soft_timeout = SLOW_DIAL;
         }
     }
 
@@ -498,8 +498,8 @@ impl Book {
             if !addresses.is_empty() {
                 free -= 1;
                 free_for_discovered -= usize::from(is_discovered);
-                let patience = if is_discovered { UNANSWERED_DIAL } else { SLOW_DIAL };
-                request.dialling = Some(Dialling { since: now, patience });
+                let soft_timeout = if is_discovered { UNANSWERED_DIAL } else { SLOW_DIAL };
+                request.dialling = Some(Dialling { since: now, soft_timeout });
                 due.push((target.clone(), addresses));
             }
         }
@@ -510,7 +510,7 @@ impl Book {
     fn free_slots(&self, most: usize, now: Instant, which: impl Fn(&DialRequest) -> bool) -> usize {
         let dialling = self.requests.values().filter(|request| which(request));
         let dials: Vec<Dialling> = dialling.filter_map(|request| request.dialling).collect();
-        let recent = dials.iter().filter(|dial| now < dial.since + dial.patience).count();
+        let recent = dials.iter().filter(|dial| now < dial.since + dial.soft_timeout).count();
         most.saturating_sub(recent).min((most * SLOW_DIALS).saturating_sub(dials.len()))
     }
 

@@ -3,7 +3,7 @@
 //! A request needs neither a task nor a stream of its own. Callers append frames to a queue in memory. One writer per
 //! substream takes the whole queue and sends it with one write and one flush, because each flush is a system call. One
 //! reader per substream splits the input into frames and passes them to the handler, which must not block and can
-//! respond later through a [`Responder`]. Large frames wait for their turn, and others overtake them: see `bulk`.
+//! respond later through a [`Responder`]. Large frames wait in a queue, and others overtake them: see `bulk`.
 //!
 //! A link is closed if it is silent for too long: TCP alone would take minutes to notice a broken connection. It is also
 //! closed if the other end sends heartbeats, but doesn't read what it gets.
@@ -74,7 +74,7 @@ const BUSY_BYTES: usize = 4 * 1024;
 const MAX_PENDING_CALLS: usize = 65_536;
 /// The longest that a call waits, whatever its caller asks for.
 const MAX_CALL: Duration = Duration::from_secs(7 * 24 * 60 * 60);
-/// A caller without patience looks this often whether its request or the response is still on its way.
+/// After its soft timeout, a caller checks this often whether its request or the response is still on its way.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 /// Bytes in one read at first: enough for most clients, of which a node may have thousands.
 const FIRST_READ_BYTES: usize = 4 * 1024;
@@ -220,12 +220,12 @@ impl Link {
         lock(&self.pending).callers.len()
     }
 
-    /// Waits for `patience`, and longer for a large request or response; for `limit` at most. If the request `forwards`
-    /// another one, its caller learns of a large response too.
+    /// Waits for `soft_timeout`, and longer for a large request or response; for `limit` at most. If the request
+    /// `forwards` another one, its caller learns of a large response too.
     pub(crate) async fn call(
         &self,
         body: &[u8],
-        patience: Duration,
+        soft_timeout: Duration,
         limit: Duration,
         forwards: Option<&Responder>,
     ) -> Result<Bytes, CallError> {
@@ -254,7 +254,7 @@ impl Link {
             .push(FrameKind::Request, id, body)
             .map_err(|error| CallError::NotSent(error.reason()))?;
         let end = now + limit.min(MAX_CALL);
-        let mut until = end.min(now + patience.min(MAX_CALL) + allowance(body.len()));
+        let mut until = end.min(now + soft_timeout.min(MAX_CALL) + allowance(body.len()));
         let mut was_leaving = call.is_bulk;
         loop {
             match tokio::time::timeout_at(until, &mut answered).await {
@@ -871,15 +871,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_outlasts_its_patience_only_while_bulk_is_on_its_way() {
-        let (patience, limit) = (Duration::from_secs(1), Duration::from_secs(30));
+    async fn a_call_outlasts_its_soft_timeout_only_while_bulk_is_on_its_way() {
+        let (soft_timeout, limit) = (Duration::from_secs(1), Duration::from_secs(30));
         // Nothing confirms the pieces of the large request.
         for (bytes, is_announced, seconds) in [(10, false, 1), (10, true, 30), (100_000, false, 30)] {
             let (link, started) = (link_with(Role::Member), Instant::now());
             let first = Responder { link: link_with(Role::Client), id: 9, answered: true, is_waiting: false };
             let body = vec![0; bytes];
             let announce = async { is_announced.then(|| link.note_coming(1)) };
-            let (outcome, _) = tokio::join!(link.call(&body, patience, limit, Some(&first)), announce);
+            let (outcome, _) = tokio::join!(link.call(&body, soft_timeout, limit, Some(&first)), announce);
             assert!(outcome.is_err());
             assert_eq!(started.elapsed().as_secs(), seconds);
             assert_eq!(first.link.requests.progress().is_some(), is_announced, "the first caller is told");

@@ -4,7 +4,7 @@
 //! of clients.
 //!
 //! **Method.** The links with clients share a budget. Each may use as much of it as is still free. So a few clients that
-//! don't read can't take all of it: the first gets half, the next one a quarter, and others still have their turn.
+//! don't read can't take all of it: the first gets half, the next one a quarter, and others still get a share.
 //!
 //! A frame on an idle substream doesn't wait for the writer's task: the caller writes it (see `batching`).
 

@@ -32,13 +32,13 @@ impl Net {
         &self,
         to: NodeId,
         request: Vec<u8>,
-        (patience, limit): (Duration, Duration),
+        (soft_timeout, limit): (Duration, Duration),
     ) -> Result<Response, RpcError> {
         let began = Instant::now();
-        let relay = self.relay_to(to, patience.min(TEST_LIMIT)).await;
+        let relay = self.relay_to(to, soft_timeout.min(TEST_LIMIT)).await;
         let answer = match relay.and_then(|relay| self.member(relay)) {
             Some(link) => {
-                relayed(&link, to, request, (patience, limit.saturating_sub(began.elapsed()))).await
+                relayed(&link, to, request, (soft_timeout, limit.saturating_sub(began.elapsed()))).await
             }
             None => Err(NO_LINK),
         };
@@ -66,11 +66,11 @@ async fn relayed(
     link: &Link,
     to: NodeId,
     request: Vec<u8>,
-    (patience, limit): (Duration, Duration),
+    (soft_timeout, limit): (Duration, Duration),
 ) -> Result<Response, RpcError> {
-    let timeout_ms = u32::try_from(patience.as_millis()).unwrap_or(u32::MAX);
+    let timeout_ms = u32::try_from(soft_timeout.as_millis()).unwrap_or(u32::MAX);
     let body = encode(&Request::Relay { to, timeout_ms, request });
-    match exchange(link, &body, (patience, limit), None).await? {
+    match exchange(link, &body, (soft_timeout, limit), None).await? {
         Response::Refused(Refusal::NotLeader { .. }) => Err(NO_LINK),
         Response::Unknown => Err(RpcError::Lost("the relay got no response")),
         response => Ok(response),

@@ -33,8 +33,10 @@ impl Driver {
     /// Call it after the passes, which may have recalled keys.
     pub(super) fn answer_caches(&mut self) {
         let now = self.cx.now;
-        while let Some((request, renewed)) =
-            self.cx.caches.answer_due(now, |partition| self.groups.get_mut(partition)?.promise_to_cache(now))
+        while let Some((request, renewed)) = self
+            .cx
+            .caches
+            .answer_due(now, |partition| self.groups.get_mut(partition)?.extend_cache_lease(now))
         {
             self.cx.answer(request, Answer::CacheRenewed(renewed));
         }

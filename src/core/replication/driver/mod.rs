@@ -15,7 +15,8 @@ use super::group::{DamagedReplica, FullDisk, Group, Survivor, WallClock, clock_f
 use super::message::{Body, FRAME_BYTES, GroupMessage, RaftKind};
 use super::partitions::{PartitionMap, PartitionSet};
 use super::{
-    Change, ChangeError, DriverConfig, GroupStatus, MemoryUse, Output, Pacing, Quorum, RecoverError, Refusal,
+    Change, ChangeError, DriverConfig, GroupStatus, MemoryUse, NO_HOLDER, Output, Pacing, Quorum,
+    RecoverError, Refusal,
 };
 use crate::id::{NodeId, PartitionId, ReplicaId, Version};
 use crate::invariant::{CheckBudget, Checked, ENTRY_BYTES, ensure};
@@ -435,30 +436,31 @@ impl Driver {
         operation: Operation,
         now: Timestamp,
     ) {
-        self.propose_in_turn(partition, request, origin, 0, operation, now);
+        self.propose_in_turn(partition, request, origin, NO_HOLDER, operation, now);
     }
 
-    /// [`Driver::propose`] for a client that takes turns with others, see [`Watch::Turn`].
+    /// [`Driver::propose`] for a client that uses key leases: see [`Watch::Lease`]. `holder` is its id as a lease
+    /// holder, or 0 for a plain write.
     pub fn propose_in_turn(
         &mut self,
         partition: PartitionId,
         request: u64,
         origin: Option<Origin>,
-        turn: u32,
+        holder: u32,
         operation: Operation,
         now: Timestamp,
     ) {
         self.advance_to(now);
         let served = self.with(partition, |group, cx| {
-            group.propose(request, origin, turn, operation, cx);
+            group.propose(request, origin, holder, operation, cx);
         });
         self.refuse_unless(served, request);
     }
 
-    /// Whether the client with this `turn` has a key lease in a partition.
+    /// Whether this holder has a key lease in a partition.
     #[doc(hidden)]
-    pub fn has_key_lease(&self, partition: PartitionId, turn: u32) -> bool {
-        self.groups.get(partition).is_some_and(|group| group.has_key_lease(turn))
+    pub fn has_key_lease(&self, partition: PartitionId, holder: u32) -> bool {
+        self.groups.get(partition).is_some_and(|group| group.has_key_lease(holder))
     }
 
     /// Proposes a level for a group that this node leads; the [`state`](Driver::state) shows when it has it. Every

@@ -1,8 +1,8 @@
 //! Blocked clients: those that wait for the elements of a collection, as with `BLPOP`.
 //!
 //! **Method.** Clients wait in the leader's memory, in the order in which they began. Each element wakes one of them, which
-//! then sends an ordinary command to take it. Until then the element is *promised*, and wakes no other client. Nothing but
-//! fairness depends on this: after a change of leader they ask again, and have the same queue positions.
+//! then sends an ordinary command to take it. Until then the element is *reserved*, and wakes no other client. Nothing
+//! but fairness depends on this: after a change of leader they ask again, and have the same queue positions.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::state_machine::{Key, StateMachine, Want};
 use crate::time::Timestamp;
 
 /// How long an element is reserved for a client that was woken. The client may be gone.
-const PROMISE: Duration = Duration::from_secs(1);
+const RESERVED_FOR: Duration = Duration::from_secs(1);
 /// Maximum number of clients of one group that wait.
 const MAX_WAITING: usize = 16 * 1024;
 
@@ -36,20 +36,20 @@ pub struct BlockedClients {
 struct BlockedQueue {
     /// By position: the id of the request, and what it waits for.
     waiting: BTreeMap<QueuePosition, (u64, Want)>,
-    /// The clients that were promised an element, and until when. Oldest first.
-    promised: VecDeque<(QueuePosition, Timestamp)>,
+    /// The clients for which an element is reserved, and until when. Oldest first.
+    reserved: VecDeque<(QueuePosition, Timestamp)>,
     /// The length of the collection at the last wake.
     length: usize,
 }
 
 impl BlockedQueue {
     fn is_empty(&self) -> bool {
-        self.waiting.is_empty() && self.promised.is_empty()
+        self.waiting.is_empty() && self.reserved.is_empty()
     }
 
-    /// Whether the oldest promise was not kept.
+    /// Whether the oldest reservation has expired.
     fn is_overdue(&self, now: Timestamp) -> bool {
-        self.promised.front().is_some_and(|(_, until)| *until <= now)
+        self.reserved.front().is_some_and(|(_, until)| *until <= now)
     }
 }
 
@@ -58,8 +58,8 @@ impl BlockedClients {
         self.queues.is_empty()
     }
 
-    pub(super) fn has_promises(&self) -> bool {
-        self.queues.values().any(|queue| !queue.promised.is_empty())
+    pub(super) fn has_reservations(&self) -> bool {
+        self.queues.values().any(|queue| !queue.reserved.is_empty())
     }
 
     pub(super) fn len(&self) -> usize {
@@ -86,7 +86,7 @@ impl BlockedClients {
         now: Timestamp,
     ) -> Vec<u64> {
         let queue = self.queues.entry(key.clone()).or_default();
-        queue.promised.retain(|(other, _)| *other != position);
+        queue.reserved.retain(|(other, _)| *other != position);
         let mut answered = Vec::from_iter(queue.waiting.remove(&position).map(|(earlier, _)| earlier));
         for earlier in &answered {
             self.by_request.remove(earlier);
@@ -108,21 +108,21 @@ impl BlockedClients {
         let length = holds.map_or(0, |holds| holds.length);
         // The clients that were woken have most likely taken the missing elements.
         let taken = std::mem::replace(&mut queue.length, length).saturating_sub(length);
-        queue.promised.drain(..taken.min(queue.promised.len()));
+        queue.reserved.drain(..taken.min(queue.reserved.len()));
         // If one client is gone, the next may be gone too: wake all, so that they cause only one delay.
         let is_broken = queue.is_overdue(now);
         if is_broken {
-            queue.promised.clear();
+            queue.reserved.clear();
         }
         let mut woken = Vec::new();
         if let Some(holds) = holds {
             for (position, (request, want)) in &queue.waiting {
                 match *want {
                     Want::After(id) if holds.last_id > Some(id) => {}
-                    Want::Element(_) if queue.promised.len() >= length => break,
+                    Want::Element(_) if queue.reserved.len() >= length => break,
                     Want::Element(kind) if kind == holds.kind && is_broken => {}
                     Want::Element(kind) if kind == holds.kind => {
-                        queue.promised.push_back((*position, now + PROMISE));
+                        queue.reserved.push_back((*position, now + RESERVED_FOR));
                     }
                     _ => continue,
                 }
@@ -138,7 +138,7 @@ impl BlockedClients {
         woken
     }
 
-    /// The keys with a promise that was not kept.
+    /// The keys with an expired reservation.
     fn overdue(&self, now: Timestamp) -> Vec<Key> {
         self.queues.iter().filter(|(_, queue)| queue.is_overdue(now)).map(|(key, _)| key.clone()).collect()
     }
@@ -179,8 +179,8 @@ impl BlockedClients {
         }
     }
 
-    /// Offers other clients the elements whose promises have expired.
-    pub(super) fn end_promises(&mut self, machine: &StateMachine, cx: &mut GroupContext) {
+    /// Offers other clients the elements whose reservations have expired.
+    pub(super) fn end_reservations(&mut self, machine: &StateMachine, cx: &mut GroupContext) {
         for key in self.overdue(cx.now) {
             self.notify(&key, machine, cx);
         }
@@ -216,7 +216,7 @@ mod tests {
             assert_eq!(wait(&mut blocked_clients, since, 0), NOBODY);
         }
         assert_eq!(blocked_clients.wake(&key, list(1), NOW), [1]);
-        assert_eq!(wait(&mut blocked_clients, 5, 1), NOBODY, "the element is promised");
+        assert_eq!(wait(&mut blocked_clients, 5, 1), NOBODY, "the element is reserved");
         assert_eq!(blocked_clients.wake(&key, list(3), NOW), [2, 3]);
         assert_eq!(blocked_clients.wake(&key, list(2), NOW), NOBODY);
         assert_eq!(
@@ -236,7 +236,7 @@ mod tests {
             wait(&mut blocked_clients, since, 0);
         }
         assert_eq!(blocked_clients.wake(&key, list(1), NOW), [1]);
-        assert_eq!(blocked_clients.overdue(NOW + PROMISE), std::slice::from_ref(&key));
-        assert_eq!(blocked_clients.wake(&key, list(1), NOW + PROMISE), [2, 3]);
+        assert_eq!(blocked_clients.overdue(NOW + RESERVED_FOR), std::slice::from_ref(&key));
+        assert_eq!(blocked_clients.wake(&key, list(1), NOW + RESERVED_FOR), [2, 3]);
     }
 }

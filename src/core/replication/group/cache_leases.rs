@@ -47,7 +47,7 @@ impl Group {
         let (Query::GetCached { key, holder, read }, Some(lead)) = (query, &self.lead) else { return answer };
         let mut key = KeyFingerprint::of(key);
         let may_change = !lead.waits.writes.is_empty() || self.proposals.may_change(key);
-        let grants = self.may_promise(cx.now)
+        let grants = self.may_lease_to_caches(cx.now)
             && (!may_change || planted(Mutation::GrantBesideWrite))
             && cx.caches.has_room(cx.memory.usage().limit);
         match answer {
@@ -62,7 +62,7 @@ impl Group {
         }
     }
 
-    fn may_promise(&self, now: Timestamp) -> bool {
+    fn may_lease_to_caches(&self, now: Timestamp) -> bool {
         self.holds_leader_lease(now)
             && self.replicas.quorum_linked()
             && !self.is_changing()
@@ -71,8 +71,8 @@ impl Group {
     }
 
     /// The time until which a cache lease may run. This replica supports no other leader until then.
-    pub(in crate::replication) fn promise_to_cache(&mut self, now: Timestamp) -> Option<Timestamp> {
-        let until = self.lead.as_ref().filter(|_| self.may_promise(now))?.lease.until();
+    pub(in crate::replication) fn extend_cache_lease(&mut self, now: Timestamp) -> Option<Timestamp> {
+        let until = self.lead.as_ref().filter(|_| self.may_lease_to_caches(now))?.lease.until();
         if !planted(Mutation::LeaderWithoutGuard) {
             self.election.guard_until(until);
         }

@@ -145,7 +145,7 @@ impl Group {
         }
         self.serve_leases(cx);
         if let Some(lead) = &mut self.lead {
-            lead.waits.blocked.end_promises(&self.machine, cx);
+            lead.waits.blocked.end_reservations(&self.machine, cx);
         }
         self.keep_generation_start(cx);
         self.propose_advance(cx);

@@ -257,7 +257,7 @@ impl Group {
         waits
             || !lead.waits.locked_reads.is_empty()
             || !lead.waits.leases.is_empty()
-            || lead.waits.blocked.has_promises()
+            || lead.waits.blocked.has_reservations()
             || lead.notices.is_untold(self.raw.raft.raft_log.committed)
             || lead.waits.round.is_some()
             || lead.lease.transfer_until().is_some()

@@ -27,7 +27,7 @@ use crate::id::PartitionId;
 use crate::invariant::{Checked, ensure};
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
-use crate::replication::{Outcome, Output, Refusal, convert};
+use crate::replication::{HolderId, NO_HOLDER, Outcome, Output, Refusal, convert};
 use crate::state_machine::{
     Abort, Command, KeyFilter, KeyFingerprint, MAX_PART_BYTES, Operation, Origin, PartitionTime, Reply,
     StateMachine, Step, Target, Transacted,
@@ -242,7 +242,7 @@ impl Group {
         &mut self,
         request: u64,
         origin: Option<Origin>,
-        holder: u32,
+        holder: HolderId,
         operation: Operation,
         cx: &mut GroupContext,
     ) {
@@ -291,7 +291,7 @@ impl Group {
                 }
                 // Without a record, a late copy of the request could still commit.
                 Operation::Commit { id, .. } => operation = Operation::Refuse { id },
-                _ if holder == 0 => return cx.refuse(request, Refusal::Locked),
+                _ if holder == NO_HOLDER => return cx.refuse(request, Refusal::Locked),
                 _ => return cx.refuse(request, Refusal::OthersTurn),
             }
         }

@@ -1,4 +1,4 @@
-//! Leases on keys and partitions, and the turns of released clients.
+//! Leases on keys and partitions, and the single-key leases of released clients.
 
 use super::sim::{Sim, ms};
 use super::{P, cluster};
@@ -10,9 +10,9 @@ use crate::state_machine::{
     Query, Reply, Transacted, TransactionId, Watch,
 };
 
-/// Asks for a turn at the key, or ends it.
-fn ask(sim: &mut Sim, at: NodeId, turn: u32, is_over: bool) -> u64 {
-    watch(sim, at, Watch::Turn { key: b"key".to_vec(), turn, is_over })
+/// Asks for a single-key lease on the key, or ends it.
+fn ask(sim: &mut Sim, at: NodeId, holder: u32, is_over: bool) -> u64 {
+    watch(sim, at, Watch::Turn { key: b"key".to_vec(), turn: holder, is_over })
 }
 
 fn watch(sim: &mut Sim, at: NodeId, watch: Watch) -> u64 {
@@ -24,7 +24,7 @@ fn watch(sim: &mut Sim, at: NodeId, watch: Watch) -> u64 {
 }
 
 /// Changes the key, if it is at the version that the driver has.
-fn change(sim: &mut Sim, at: NodeId, turn: u32) -> Outcome {
+fn change(sim: &mut Sim, at: NodeId, holder: u32) -> Outcome {
     let (request, now) = (1 << 40 | sim.now.as_micros(), sim.now);
     let version = match sim.driver(at).state(P).unwrap().query(&Query::Get { key: b"key".to_vec() }) {
         Answer::Entry(entry) => entry.map_or(Condition::Absent, |entry| Condition::Version(entry.version)),
@@ -34,7 +34,7 @@ fn change(sim: &mut Sim, at: NodeId, turn: u32) -> Outcome {
     let change = Change::Increment { by: 1 };
     let part = Part { conditions: vec![(key.clone().into(), version)], changes: vec![(key.into(), change)] };
     let origin = Origin { session: SessionId(u128::from(request)), sequence: 0, settled_below: 0 };
-    sim.driver(at).propose_in_turn(P, request, Some(origin), turn, Operation::Transact { part }, now);
+    sim.driver(at).propose_in_turn(P, request, Some(origin), holder, Operation::Transact { part }, now);
     sim.settle(at);
     sim.run(ms(10));
     sim.outcomes.remove(&request).expect("answered")
@@ -48,7 +48,7 @@ fn is_refused(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Refused(Refusal::OthersTurn))
 }
 
-fn is_its_turn(sim: &Sim, request: u64) -> bool {
+fn has_lease(sim: &Sim, request: u64) -> bool {
     matches!(sim.outcomes.get(&request), Some(Outcome::Answer { answer: Answer::Turn, .. }))
 }
 
@@ -57,46 +57,46 @@ fn clients_change_a_key_in_the_order_in_which_they_asked() {
     let (mut sim, nodes) = cluster(1, 1, 3);
     let leader = nodes[0];
     sim.run(ms(300));
-    let [first, second, third] = [1, 2, 3].map(|turn| ask(&mut sim, leader, turn, false));
-    assert!(is_its_turn(&sim, first) && !is_its_turn(&sim, second) && !is_its_turn(&sim, third));
+    let [first, second, third] = [1, 2, 3].map(|holder| ask(&mut sim, leader, holder, false));
+    assert!(has_lease(&sim, first) && !has_lease(&sim, second) && !has_lease(&sim, third));
     assert!(is_refused(&change(&mut sim, leader, 3)));
     assert!(is_refused(&change(&mut sim, leader, 9)), "one that has not asked");
-    assert!(is_committed(&change(&mut sim, leader, 0)), "one that takes no turns");
+    assert!(is_committed(&change(&mut sim, leader, 0)), "one that takes no leases");
     assert!(is_committed(&change(&mut sim, leader, 1)));
-    assert!(!is_its_turn(&sim, second));
+    assert!(!has_lease(&sim, second));
     ask(&mut sim, leader, 2, true);
-    assert!(!is_its_turn(&sim, second), "it is not its turn that ends");
+    assert!(!has_lease(&sim, second), "it is not its lease that ends");
     ask(&mut sim, leader, 1, true);
-    assert!(is_its_turn(&sim, second) && !is_its_turn(&sim, third));
+    assert!(has_lease(&sim, second) && !has_lease(&sim, third));
     assert!(is_refused(&change(&mut sim, leader, 1)));
     ask(&mut sim, leader, 2, true);
-    assert!(is_its_turn(&sim, third));
+    assert!(has_lease(&sim, third));
     ask(&mut sim, leader, 3, true);
     assert!(is_committed(&change(&mut sim, leader, 9)));
 }
 
 #[test]
-fn a_turn_ends_if_its_client_is_gone() {
+fn a_lease_ends_if_its_client_is_gone() {
     let (mut sim, nodes) = cluster(1, 1, 3);
     let leader = nodes[0];
     sim.run(ms(300));
-    let [_gone, second, third] = [1, 2, 3].map(|turn| ask(&mut sim, leader, turn, false));
+    let [_gone, second, third] = [1, 2, 3].map(|holder| ask(&mut sim, leader, holder, false));
     sim.run(ms(900));
-    assert!(!is_its_turn(&sim, second));
+    assert!(!has_lease(&sim, second));
     sim.run(ms(200));
-    assert!(is_its_turn(&sim, second) && !is_its_turn(&sim, third));
+    assert!(has_lease(&sim, second) && !has_lease(&sim, third));
     sim.driver(leader).cancel(third);
     sim.run(ms(1100));
-    assert!(!is_its_turn(&sim, third));
+    assert!(!has_lease(&sim, third));
     assert!(is_committed(&change(&mut sim, leader, 9)));
 }
 
 #[test]
-fn a_client_that_waits_for_a_turn_learns_that_the_leader_has_stepped_down() {
+fn a_client_that_waits_for_a_lease_learns_that_the_leader_has_stepped_down() {
     let (mut sim, nodes) = cluster(1, 1, 3);
     let leader = nodes[0];
     sim.run(ms(300));
-    let asked: Vec<_> = (1..=10).map(|turn| ask(&mut sim, leader, turn, false)).collect();
+    let asked: Vec<_> = (1..=10).map(|holder| ask(&mut sim, leader, holder, false)).collect();
     for other in &nodes[1..] {
         sim.link(leader, *other, false, (0, 1));
     }
@@ -106,7 +106,7 @@ fn a_client_that_waits_for_a_turn_learns_that_the_leader_has_stepped_down() {
     assert!(matches!(last, Some(Outcome::Refused(_))), "{last:?}");
 }
 
-/// Proposes an operation without a turn, and returns its tag.
+/// Proposes an operation without a lease holder, and returns its tag.
 fn write(sim: &mut Sim, at: NodeId, operation: Operation) -> u64 {
     let (request, now) = (1 << 40 | sim.now.as_micros(), sim.now);
     let origin = Origin { session: SessionId(u128::from(request)), sequence: 0, settled_below: 0 };
@@ -118,7 +118,7 @@ fn write(sim: &mut Sim, at: NodeId, operation: Operation) -> u64 {
 }
 
 #[test]
-fn a_plain_write_waits_for_one_turn_and_not_for_long() {
+fn a_plain_write_waits_for_one_lease_and_not_for_long() {
     let (mut sim, nodes) = cluster(1, 1, 3);
     let leader = nodes[0];
     sim.run(ms(300));
@@ -127,12 +127,12 @@ fn a_plain_write_waits_for_one_turn_and_not_for_long() {
         Outcome::Reply(Reply::Incremented { value, .. }) => Some(*value),
         other => panic!("{other:?}"),
     };
-    let [_, second] = [1, 2].map(|turn| ask(&mut sim, leader, turn, false));
+    let [_, second] = [1, 2].map(|holder| ask(&mut sim, leader, holder, false));
     let [held, other] = ["key", "other"].map(|key| write(&mut sim, leader, increment(key)));
     assert_eq!((sum(&sim, held), sum(&sim, other)), (None, Some(1)));
     assert!(is_committed(&change(&mut sim, leader, 1)));
     ask(&mut sim, leader, 1, true);
-    assert!(is_its_turn(&sim, second));
+    assert!(has_lease(&sim, second));
     assert_eq!(sum(&sim, held), Some(2));
     let held = write(&mut sim, leader, increment("key"));
     sim.run(ms(400));
@@ -186,7 +186,7 @@ fn granted(sim: &Sim, request: u64) -> Option<PartitionMark> {
 }
 
 #[test]
-fn readers_writes_leases_and_turns_share_one_queue() {
+fn readers_writes_and_both_kinds_of_leases_share_one_queue() {
     let (mut sim, at) = led();
     let readers = [1, 2].map(|holder| lease(&mut sim, at, holder, None, LeaseMode::Shared));
     let queue = [
@@ -206,7 +206,7 @@ fn readers_writes_leases_and_turns_share_one_queue() {
     sim.run(ms(5100));
     assert_eq!(answered(&sim), [true, true, true, false]);
     assert!(is_committed(&change(&mut sim, at, 4)));
-    assert!(is_its_turn(&sim, queue[3]), "the write has ended the lease");
+    assert!(has_lease(&sim, queue[3]), "the write has ended the lease");
 }
 
 #[test]

@@ -53,7 +53,7 @@ impl Workload {
         Self { rng, kept: Stored::default(), ids: BTreeMap::new(), batch: 0, plain: false }
     }
 
-    /// The writes of one to four turns, and their result.
+    /// The writes of one to four batches, and their result.
     fn batches(&mut self) -> (Vec<Batch>, Stored) {
         let mut after = self.kept.clone();
         let batches = (0..self.rng.random_range(1..=4)).map(|_| {

@@ -465,10 +465,10 @@ async fn write_the_first_format() {
     store.close().await.unwrap();
 }
 
-/// In one turn, all groups of a node together may write more than fits in one record.
+/// In one batch, all groups of a node together may write more than fits in one record.
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_turn_may_exceed_the_length_of_a_record() {
+async fn a_batch_may_exceed_the_length_of_a_record() {
     const PARTITIONS: u32 = 9;
     let directory = tempfile::tempdir().unwrap();
     let dir = DataDir::open(directory.path()).unwrap();

@@ -22,7 +22,7 @@ pub use table::{ClientWrite, LeaseTable, TableFull};
 
 use super::leader::LeaderState;
 use super::{Group, GroupContext, RawRaft};
-use crate::replication::Refusal;
+use crate::replication::{HolderId, Refusal};
 use crate::state_machine::{Answer, Operation, PartitionMark, StateMachine, Step, Target, Watch};
 
 impl LeaderState {
@@ -30,7 +30,7 @@ impl LeaderState {
         machine.mark(self.term, raw.store().applied().0, self.changed)
     }
 
-    /// Begins or ends a key lease or a turn.
+    /// Begins or ends a key lease.
     pub(super) fn ask_key_lease(
         &mut self,
         request: u64,
@@ -44,9 +44,11 @@ impl LeaderState {
         let leases = &mut self.waits.leases;
         let replaced = match watch {
             Watch::Lease(asked) => leases.ask(request, asked, unix_us, cx.now),
-            Watch::Turn { key, turn, is_over: false } => leases.ask_turn(request, key, *turn, unix_us),
-            Watch::Turn { key, turn, is_over: true } => {
-                leases.end_turn(key, *turn);
+            Watch::Turn { key, turn: holder, is_over: false } => {
+                leases.ask_turn(request, key, *holder, unix_us)
+            }
+            Watch::Turn { key, turn: holder, is_over: true } => {
+                leases.end_turn(key, *holder);
                 return cx.wake([request]);
             }
             Watch::EndLease { holder } => {
@@ -67,7 +69,7 @@ impl LeaderState {
     pub(super) fn must_give_way(
         &mut self,
         operation: &Operation,
-        holder: u32,
+        holder: HolderId,
         machine: &StateMachine,
         cx: &GroupContext,
     ) -> bool {
@@ -96,7 +98,7 @@ impl LeaderState {
 }
 
 impl Group {
-    pub(in crate::replication) fn has_key_lease(&self, holder: u32) -> bool {
+    pub(in crate::replication) fn has_key_lease(&self, holder: HolderId) -> bool {
         self.lead.as_ref().is_some_and(|lead| lead.waits.leases.has_running(holder))
     }
 

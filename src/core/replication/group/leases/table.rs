@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use crate::invariant::{Checked, ensure};
+use crate::replication::{HolderId, NO_HOLDER};
 use crate::state_machine::{
     Answer, LeaseMode, LeaseRequest, LeaseScope, MAX_LEASED_KEYS, MAX_STAGED_KEYS, Operation, Origin,
     PartitionMark, StateMachine, Step, Target,
@@ -12,8 +13,8 @@ use crate::time::Timestamp;
 
 /// Longest key lease: its client may be gone.
 const MAX_DURATION: Duration = Duration::from_secs(5);
-/// Duration of a turn.
-const TURN: Duration = Duration::from_secs(1);
+/// Duration of a single-key lease, which clients of older releases ask for with `Watch::Turn`.
+const SINGLE_KEY_LEASE: Duration = Duration::from_secs(1);
 /// Longest time that a write is held back: half of that after which its client sends it again.
 const HOLD: Duration = Duration::from_millis(500);
 /// A lease on keys that lasts longer than this is *long*: its transaction takes so much time that it would never fit
@@ -37,7 +38,7 @@ impl KeySet {
         set
     }
 
-    fn of_turn(key: &[u8]) -> Self {
+    fn of_single_key(key: &[u8]) -> Self {
         Self::of([(key, LeaseMode::Exclusive)])
     }
 
@@ -81,14 +82,14 @@ enum KeyLeaseKind {
     /// On keys. The holder's write ends it.
     Keys,
     /// On one key, for a client of an older release. That client takes one for each key, and ends each by a request.
-    Turn,
+    SingleKey,
     Partition,
 }
 
 #[derive(Debug)]
 struct KeyLease {
     rank: u64,
-    holder: u32,
+    holder: HolderId,
     kind: KeyLeaseKind,
     keys: KeySet,
     duration: Duration,
@@ -106,9 +107,8 @@ struct KeyLease {
 pub struct ClientWrite {
     pub request: u64,
     pub origin: Option<Origin>,
-    /// The client's number as a holder of key leases; 0: a plain write, which the client doesn't recompute if it is
-    /// refused.
-    pub holder: u32,
+    /// `NO_HOLDER`: a plain write, which the client doesn't recompute if it is refused.
+    pub holder: HolderId,
     pub operation: Operation,
 }
 
@@ -226,21 +226,21 @@ impl LeaseTable {
         self.replace(earlier, lease)
     }
 
-    /// [`LeaseTable::ask`] for the turn of a released client.
+    /// [`LeaseTable::ask`] for the single-key lease of a released client.
     #[doc(hidden)]
     pub fn ask_turn(
         &mut self,
         request: u64,
         key: &[u8],
-        holder: u32,
+        holder: HolderId,
         unix_us: u64,
     ) -> Result<Option<u64>, TableFull> {
         let earlier = self.find(holder, Some(key));
         let rank = earlier.map_or_else(|| self.last_rank().max(unix_us), |at| self.leases[at].rank);
-        let (kind, keys, request) = (KeyLeaseKind::Turn, KeySet::of_turn(key), Some(request));
+        let (kind, keys, request) = (KeyLeaseKind::SingleKey, KeySet::of_single_key(key), Some(request));
         self.replace(
             earlier,
-            KeyLease { rank, holder, kind, keys, duration: TURN, request, until: None, after: 0 },
+            KeyLease { rank, holder, kind, keys, duration: SINGLE_KEY_LEASE, request, until: None, after: 0 },
         )
     }
 
@@ -260,12 +260,12 @@ impl LeaseTable {
         Ok(open)
     }
 
-    /// The position of a holder's key lease, or of its turn at a key.
-    fn find(&self, holder: u32, turn_at: Option<&[u8]>) -> Option<usize> {
-        let turn = turn_at.map(KeySet::of_turn);
+    /// The position of a holder's key lease, or of its lease on `single_key`.
+    fn find(&self, holder: HolderId, single_key: Option<&[u8]>) -> Option<usize> {
+        let keys = single_key.map(KeySet::of_single_key);
         self.leases.iter().position(|lease| {
             lease.holder == holder
-                && (lease.kind == KeyLeaseKind::Turn).then_some(&lease.keys) == turn.as_ref()
+                && (lease.kind == KeyLeaseKind::SingleKey).then_some(&lease.keys) == keys.as_ref()
         })
     }
 
@@ -275,14 +275,14 @@ impl LeaseTable {
     }
 
     /// Ends a holder's key lease. Returns the request for it, if that is still open.
-    pub fn end(&mut self, holder: u32) -> Option<u64> {
+    pub fn end(&mut self, holder: HolderId) -> Option<u64> {
         self.ended.truncate(MAX_ENDED - 1);
         self.ended.push_front(holder);
         self.remove(self.find(holder, None)?)
     }
 
-    /// Ends a turn, if it was granted.
-    pub fn end_turn(&mut self, key: &[u8], holder: u32) {
+    /// Ends a single-key lease, if it was granted.
+    pub fn end_turn(&mut self, key: &[u8], holder: HolderId) {
         self.end_granted(self.find(holder, Some(key)));
     }
 
@@ -306,7 +306,7 @@ impl LeaseTable {
     }
 
     /// Whether this holder has a key lease that runs.
-    pub(crate) fn has_running(&self, holder: u32) -> bool {
+    pub(crate) fn has_running(&self, holder: HolderId) -> bool {
         self.running().any(|lease| lease.holder == holder)
     }
 
@@ -315,7 +315,7 @@ impl LeaseTable {
         if self.leases.is_empty() || self.held.len() >= MAX_HELD.0 {
             return Some(write);
         }
-        let waits_at_keys = write.holder == 0 && !is_urgent;
+        let waits_at_keys = write.holder == NO_HOLDER && !is_urgent;
         let keys = if waits_at_keys { KeySet::of_write(&write.operation) } else { KeySet::default() };
         if !self.running().any(|lease| lease.holds_back(&write.operation, &keys)) {
             return Some(write);
@@ -330,12 +330,12 @@ impl LeaseTable {
 
     /// Whether a write may be proposed: no other holder has one of its keys. It then ends its own holder's key lease.
     /// Only a long key lease keeps a plain write out.
-    pub fn admit(&mut self, operation: &Operation, holder: u32) -> bool {
-        if self.leases.is_empty() || (holder == 0 && !self.running().any(KeyLease::is_long)) {
+    pub fn admit(&mut self, operation: &Operation, holder: HolderId) -> bool {
+        if self.leases.is_empty() || (holder == NO_HOLDER && !self.running().any(KeyLease::is_long)) {
             return true;
         }
         let keys = KeySet::of_write(operation);
-        if holder == 0 {
+        if holder == NO_HOLDER {
             return !self.running().any(|lease| lease.is_long() && lease.holds_back(operation, &keys));
         }
         let is_free = !self.running().any(|lease| lease.holder != holder && lease.keys.conflicts_with(&keys));
@@ -347,7 +347,7 @@ impl LeaseTable {
     }
 
     /// Lets a holder's long key lease last its whole duration from now. Returns whether it has one.
-    pub(crate) fn renew_long(&mut self, holder: u32, now: Timestamp) -> bool {
+    pub(crate) fn renew_long(&mut self, holder: HolderId, now: Timestamp) -> bool {
         let is_own =
             |lease: &&mut KeyLease| lease.holder == holder && lease.is_long() && lease.until.is_some();
         self.leases.iter_mut().find(is_own).map(|lease| lease.until = Some(now + lease.duration)).is_some()
@@ -387,7 +387,7 @@ impl LeaseTable {
             let is_locked =
                 || state.locked_names().any(|(name, mode)| lease.keys.excludes(crc32c::crc32c(name), mode));
             let answer = match lease.kind {
-                KeyLeaseKind::Turn => Answer::Turn,
+                KeyLeaseKind::SingleKey => Answer::Turn,
                 _ if now < until && (mark.applied < lease.after || is_locked()) => return None,
                 _ => Answer::Lease { rank: lease.rank, mark },
             };
@@ -430,9 +430,9 @@ impl KeyLease {
             (KeyLeaseKind::Partition, _) => return operation.changes_contents(),
             // The holder may be waiting for the locks of this transaction in another partition.
             (_, Target::Part(_, Step::Prepare | Step::Commit(_))) => false,
-            // A released client with several turns sends its transaction without their number. This shape is a plain
-            // write to another database.
-            (KeyLeaseKind::Turn, Target::Part(part, _)) => {
+            // A released client with several single-key leases sends its transaction without their number. This shape
+            // is a plain write to another database.
+            (KeyLeaseKind::SingleKey, Target::Part(part, _)) => {
                 matches!((&part.conditions[..], &part.changes[..]), ([], [(key, _)]) if !key.is_plain())
             }
             _ => true,
