@@ -152,11 +152,11 @@ pub enum Mutation {
     ShardQueuesNotDrained,
     /// A node accepts any replica that is smaller than its whole memory limit.
     ReplicaIgnoresRoom,
-    /// A cache keeps a key whose grant arrives after its recall.
+    /// A cache keeps a key whose grant arrives after its invalidation.
     LateGrantKept,
-    /// The put of a cache doesn't recall what that cache was granted after sending it.
+    /// The put of a cache doesn't invalidate what that cache was granted after sending it.
     LatePutRecallsNothing,
-    /// A cache keeps the value of its put, although the key was recalled before the answer came.
+    /// A cache keeps the value of its put, although the key was invalidated before the answer came.
     RecalledPutKept,
     /// A leader grants a key to a cache while a write of it waits or is proposed.
     GrantBesideWrite,
@@ -164,11 +164,11 @@ pub enum Mutation {
     HandOverUnderCaches,
     /// A leader that has renewed a cache lease steps down, and votes at once.
     LeaderWithoutGuard,
-    /// Transactions, flushes and restores recall nothing from caches.
+    /// Transactions, flushes and restores invalidate nothing in caches.
     OnlyPlainWritesRecall,
     /// A cache keeps a key beyond its time to live.
     CachedBeyondTtl,
-    /// The creation of a key recalls nothing from caches that have it as absent.
+    /// The creation of a key invalidates nothing in caches that have it as absent.
     AbsenceNotRecalled,
     /// A cache counts its cache lease from the arrival of the answer.
     LeaseCountedFromAnswer,

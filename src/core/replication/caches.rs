@@ -5,9 +5,10 @@
 //!
 //! **Method.** A read may come with a *grant*: the leader notes that the cache has the key. The cache answers with it only
 //! while its *cache lease* on the partition runs. Only a *renewal* lets a lease run, and its answer brings all
-//! *recalls* that the cache has not confirmed. So a write recalls its keys, and waits until each recall is confirmed,
-//! or until the end that the lease had at the time of the recall. A lease that has lapsed costs writers nothing, and
-//! can be renewed later. A cache that puts a key drops its copy by itself, and so gets no recall.
+//! *invalidations* that the cache has not confirmed. So a write invalidates its keys, and waits until each invalidation
+//! is confirmed, or until the end that the lease had at the time of the invalidation. A lease that has lapsed costs
+//! writers nothing, and can be renewed later. A cache that puts a key drops its copy by itself, and so gets no
+//! invalidation.
 //!
 //! A closed link ends nothing here: the cache's process may still run. `group::cache_leases` keeps other leaders from
 //! writing under these cache leases.
@@ -25,9 +26,9 @@ use crate::mutation::{Mutation, planted};
 use crate::state_machine::{CacheRecall, CacheRenewal, CacheRenewed, KeyFingerprint, MAX_CACHE_LIST};
 use crate::time::Timestamp;
 
-/// Most grants, cache leases and recalls of a node: about 16 MiB.
+/// Most grants, cache leases and invalidations of a node: about 16 MiB.
 const MAX_ENTRIES: usize = 256 * 1024;
-/// A node keeps at most one grant, cache lease or recall for this many bytes of its memory limit.
+/// A node keeps at most one grant, cache lease or invalidation for this many bytes of its memory limit.
 const LIMIT_PER_ENTRY: usize = 2048;
 /// Each cache counts as this many entries of the table.
 const ENTRIES_PER_HOLDER: usize = 8;
@@ -39,8 +40,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 struct CacheHolder {
     renewed_at: Timestamp,
-    /// The recalls that the cache has not confirmed, oldest first.
-    recalls: VecDeque<CacheRecall>,
+    /// The invalidations that the cache has not confirmed, oldest first.
+    invalidations: VecDeque<CacheRecall>,
     waiting: Option<WaitingRenewal>,
 }
 
@@ -68,7 +69,7 @@ pub(super) struct RenewalTasks {
     pub(super) leased: BTreeSet<PartitionId>,
 }
 
-/// The grants, cache leases and recalls of one node. A cache is identified by its random `holder` number.
+/// The grants, cache leases and invalidations of one node. A cache is identified by its random `holder` number.
 #[derive(Debug, Default)]
 pub(super) struct CacheTable {
     holders: BTreeMap<u64, CacheHolder>,
@@ -77,17 +78,18 @@ pub(super) struct CacheTable {
     /// The keys that each cache may hold, with the number of its latest read of the key.
     // Invariant: each has a cache lease.
     grants: BTreeMap<(PartitionId, KeyFingerprint, u64), u64>,
-    // Invariant: the sum over holders of recalls.len().
-    recalls: usize,
-    /// The unconfirmed recalls that writes must wait for, each until this time. They outlast the leadership, so they also
-    /// bind a replica that is recovered here.
+    // Invariant: the sum over holders of invalidations.len().
+    invalidations: usize,
+    /// The unconfirmed invalidations that writes must wait for, each until this time. They outlast the leadership, so
+    /// they also bind a replica that is recovered here.
     awaited: BTreeMap<CacheRecall, Timestamp>,
     // Invariant: exactly the holders with a waiting renewal.
     due: BTreeSet<(Timestamp, u64)>,
-    /// The last number of a cache lease or recall. It begins at random, so that none means anything to another process.
+    /// The last number of a cache lease or invalidation. It begins at random, so that none means anything to another
+    /// process.
     last_number: u64,
     next_sweep: Timestamp,
-    /// The partition that a sweep recalled last.
+    /// The partition that a sweep invalidated last.
     swept: Option<PartitionId>,
 }
 
@@ -109,7 +111,7 @@ impl CacheTable {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.holders.len() * ENTRIES_PER_HOLDER + self.leases.len() + self.grants.len() + self.recalls
+        self.holders.len() * ENTRIES_PER_HOLDER + self.leases.len() + self.grants.len() + self.invalidations
     }
 
     pub(super) fn has_room(&self, memory_limit: usize) -> bool {
@@ -121,7 +123,10 @@ impl CacheTable {
         ensure!(
             self.grants.keys().all(|(partition, _, holder)| self.leases.contains_key(&(*partition, *holder)))
         );
-        ensure!(self.recalls == self.holders.values().map(|holder| holder.recalls.len()).sum::<usize>());
+        ensure!(
+            self.invalidations
+                == self.holders.values().map(|holder| holder.invalidations.len()).sum::<usize>()
+        );
         let waiting =
             self.holders.iter().filter_map(|(id, holder)| Some((holder.waiting.as_ref()?.due, *id)));
         ensure!(self.due == waiting.collect());
@@ -151,11 +156,11 @@ impl CacheTable {
         lease.number
     }
 
-    /// Recalls a key from all caches. Returns the time until which one of them may still answer for it.
+    /// Invalidates a key in all caches. Returns the time until which one of them may still answer for it.
     ///
     /// `writer` is a holder that has dropped the key, and the number of its next read. It keeps an earlier grant for the
-    /// value that it writes. A later one is recalled: the write may arrive long after its sender gave it up.
-    pub(super) fn recall(
+    /// value that it writes. A later one is invalidated: the write may arrive long after its sender gave it up.
+    pub(super) fn invalidate(
         &mut self,
         (partition, key): (PartitionId, KeyFingerprint),
         writer: Option<(u64, u64)>,
@@ -167,19 +172,24 @@ impl CacheTable {
             })
         };
         let grants = grants_of(partition, Some(key));
-        let recalled: Vec<_> =
+        let invalidated: Vec<_> =
             self.grants.extract_if(grants, |(.., holder), read| !stays(*holder, *read)).collect();
-        for ((.., holder), _) in recalled {
-            self.send_recall(holder, (partition, Some(key)), self.leases[&(partition, holder)].until, now);
+        for ((.., holder), _) in invalidated {
+            self.send_invalidation(
+                holder,
+                (partition, Some(key)),
+                self.leases[&(partition, holder)].until,
+                now,
+            );
         }
         self.awaited_until(partition, None, None).max(self.awaited_until(partition, Some(key), Some(key)))
     }
 
     /// Ends all cache leases on a partition. Returns the time until which a cache may still answer for any of its keys.
-    pub(super) fn recall_all(&mut self, partition: PartitionId, now: Timestamp) -> Timestamp {
+    pub(super) fn invalidate_all(&mut self, partition: PartitionId, now: Timestamp) -> Timestamp {
         take(&mut self.grants, grants_of(partition, None));
         for ((_, holder), lease) in take(&mut self.leases, (partition, 0)..=(partition, u64::MAX)) {
-            self.send_recall(holder, (partition, None), lease.until, now);
+            self.send_invalidation(holder, (partition, None), lease.until, now);
         }
         self.awaited_until(partition, None, Some(KeyFingerprint::MAX))
     }
@@ -198,7 +208,7 @@ impl CacheTable {
             .unwrap_or_default()
     }
 
-    fn send_recall(
+    fn send_invalidation(
         &mut self,
         id: u64,
         (partition, key): (PartitionId, Option<KeyFingerprint>),
@@ -206,12 +216,12 @@ impl CacheTable {
         now: Timestamp,
     ) {
         self.last_number += 1;
-        let recall = CacheRecall { partition, key, number: self.last_number };
+        let invalidation = CacheRecall { partition, key, number: self.last_number };
         let holder = self.holders.get_mut(&id).expect("each lease has a holder");
-        holder.recalls.push_back(recall);
-        self.recalls += 1;
+        holder.invalidations.push_back(invalidation);
+        self.invalidations += 1;
         if now < until {
-            self.awaited.insert(recall, until);
+            self.awaited.insert(invalidation, until);
             if let Some(waiting) = &mut holder.waiting {
                 self.due.remove(&(std::mem::replace(&mut waiting.due, now), id));
                 self.due.insert((now, id));
@@ -228,11 +238,15 @@ impl CacheTable {
     ) -> Option<RenewalTasks> {
         let id = renewal.holder;
         let holder = self.holders.get_mut(&id)?;
-        let last = holder.recalls.iter().position(|recall| Some(recall.number) == renewal.confirmed);
-        let done = holder.recalls.drain(..last.map_or(0, |at| at + 1));
-        self.recalls -= done.len();
-        let confirmed =
-            done.filter_map(|recall| self.awaited.remove(&recall).map(|_| recall.partition)).collect();
+        let last = holder
+            .invalidations
+            .iter()
+            .position(|invalidation| Some(invalidation.number) == renewal.confirmed);
+        let done = holder.invalidations.drain(..last.map_or(0, |at| at + 1));
+        self.invalidations -= done.len();
+        let confirmed = done
+            .filter_map(|invalidation| self.awaited.remove(&invalidation).map(|_| invalidation.partition))
+            .collect();
         for (partition, key, read) in renewal.evicted {
             // A later read may have overtaken this request.
             if self.grants.get(&(partition, key, id)).is_some_and(|latest| *latest <= read) {
@@ -241,7 +255,8 @@ impl CacheTable {
         }
         let has_lease = |partition: &PartitionId| self.leases.contains_key(&(*partition, id));
         let leased: BTreeSet<_> = renewal.partitions.into_iter().filter(has_lease).collect();
-        let due = if renewal.waits && holder.recalls.is_empty() { now + CacheRenewal::INTERVAL } else { now };
+        let due =
+            if renewal.waits && holder.invalidations.is_empty() { now + CacheRenewal::INTERVAL } else { now };
         let earlier =
             holder.waiting.replace(WaitingRenewal { request, arrived: now, due, partitions: leased.clone() });
         if let Some(earlier) = &earlier {
@@ -268,21 +283,22 @@ impl CacheTable {
         let holder = self.holders.get_mut(&id)?;
         let WaitingRenewal { request, arrived, partitions, .. } = holder.waiting.take()?;
         holder.renewed_at = now;
-        let has_all_recalls = holder.recalls.len() <= MAX_CACHE_LIST;
+        let has_all_invalidations = holder.invalidations.len() <= MAX_CACHE_LIST;
         let renew = |partition| {
             let lease = self.leases.get_mut(&(partition, id))?;
-            let until = lease_end(partition).filter(|_| has_all_recalls).unwrap_or_default();
+            let until = lease_end(partition).filter(|_| has_all_invalidations).unwrap_or_default();
             lease.until = lease.until.max(until);
             Some((lease.number, u32::try_from(until.since(arrived).as_micros()).unwrap_or(0)))
         };
         let leases = partitions.into_iter().filter_map(renew).collect();
-        let recalls = holder.recalls.iter().copied().take(MAX_CACHE_LIST).collect();
-        Some((request, CacheRenewed { recalls, leases }))
+        let invalidations = holder.invalidations.iter().copied().take(MAX_CACHE_LIST).collect();
+        Some((request, CacheRenewed { recalls: invalidations, leases }))
     }
 
     /// Forgets the caches that are no longer in use. Their cache leases are long over.
     ///
-    /// A full table also recalls the next partition: notices of evictions may be lost, and other caches want a share.
+    /// A full table also invalidates the next partition: notices of evictions may be lost, and other caches want a
+    /// share.
     pub(super) fn sweep(&mut self, memory_limit: usize, now: Timestamp) {
         if now < self.next_sweep {
             return;
@@ -292,7 +308,7 @@ impl CacheTable {
         let before = self.holders.len();
         self.holders.retain(|_, holder| holder.waiting.is_some() || now < holder.renewed_at + FORGET_AFTER);
         if self.holders.len() < before {
-            self.recalls = self.holders.values().map(|holder| holder.recalls.len()).sum();
+            self.invalidations = self.holders.values().map(|holder| holder.invalidations.len()).sum();
             self.leases.retain(|(_, holder), _| self.holders.contains_key(holder));
             self.grants.retain(|(.., holder), _| self.holders.contains_key(holder));
         }
@@ -301,7 +317,7 @@ impl CacheTable {
             && let Some(next) = leased.min_by_key(|partition| Some(*partition) <= self.swept)
         {
             self.swept = Some(next);
-            self.recall_all(next, now);
+            self.invalidate_all(next, now);
         }
     }
 }

@@ -68,7 +68,7 @@ impl Operation {
             Target::Records if matches!(self, Self::Seal { .. }) => return None,
             // Keys expire sooner than their times to live have said.
             Target::Records if matches!(self, Self::SetDate { off_ms: 1.., .. }) => return None,
-            // Held keys were recalled when they were prepared, and nobody could read them since.
+            // Held keys were invalidated when they were prepared, and nobody could read them since.
             Target::Held(_) | Target::Lock(_) | Target::Dataset { .. } | Target::Records => (None, None),
         };
         let changes = part.into_iter().flat_map(|part| &part.changes);
@@ -90,13 +90,13 @@ pub struct CacheGrant {
     pub lease: u64,
 }
 
-/// A cache asks a node for its recalls, and for more time.
+/// A cache asks a node for its invalidations, and for more time.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheRenewal {
     /// The cache's random number.
     #[doc(hidden)]
     pub holder: u64,
-    /// The number of the last recall that the cache has carried out.
+    /// The number of the last invalidation that the cache has carried out.
     #[doc(hidden)]
     pub confirmed: Option<u64>,
     /// The partitions whose cache leases are to be renewed.
@@ -107,7 +107,7 @@ pub struct CacheRenewal {
     #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
     #[doc(hidden)]
     pub evicted: Vec<(PartitionId, KeyFingerprint, u64)>,
-    /// Whether the request stays at the node until there is a recall, or the next renewal is due.
+    /// Whether the request stays at the node until there is an invalidation, or the next renewal is due.
     #[doc(hidden)]
     pub waits: bool,
 }
@@ -122,10 +122,10 @@ impl CacheRenewal {
     }
 }
 
-/// The answer to a [`CacheRenewal`]. Its cache leases hold only for a cache that has carried out its recalls.
+/// The answer to a [`CacheRenewal`]. Its cache leases hold only for a cache that has carried out its invalidations.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheRenewed {
-    /// The recalls that the cache has not confirmed, oldest first.
+    /// The invalidations that the cache has not confirmed, oldest first.
     #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
     #[doc(hidden)]
     pub recalls: Vec<CacheRecall>,
@@ -135,7 +135,7 @@ pub struct CacheRenewed {
     pub leases: Vec<(u64, u32)>,
 }
 
-/// Tells a cache to forget something.
+/// An invalidation: tells a cache to drop a key, or all keys of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[doc(hidden)]
 pub struct CacheRecall {

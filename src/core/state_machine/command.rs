@@ -374,7 +374,7 @@ pub enum Operation {
         /// No effect at another depth.
         depth: u8,
     },
-    /// Look up a reply, and change nothing; this is no recall from a cache.
+    /// Look up a reply, and change nothing.
     /// Proposed by the leader in place of a write that was meant for the partition before a split.
     /// Answered like that write if it was applied, otherwise by [`Reply::Split`].
     Recall {
@@ -436,7 +436,8 @@ pub enum Operation {
         /// The transaction.
         id: TransactionId,
     },
-    /// [`Put`](Self::Put) by a cache that has dropped its copy, and so needs no recall. The leader logs a plain `Put`.
+    /// [`Put`](Self::Put) by a cache that has dropped its copy, and so needs no invalidation. The leader logs a plain
+    /// `Put`.
     PutCached {
         /// The key.
         #[serde(with = "crate::codec::bytes")]

@@ -114,7 +114,7 @@ impl Membership {
         self.outbid_rumours(&named);
         self.refute(entries);
         let living = entries.iter().filter(|entry| entry.standing != Standing::Down);
-        self.recall(living.map(|entry| &entry.identity), now);
+        self.restore_departures(living.map(|entry| &entry.identity), now);
         self.contradict(from, entries, now);
         self.correct(from, entries, now);
         let news = entries.iter().filter(|entry| self.is_news(entry));

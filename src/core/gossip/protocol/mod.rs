@@ -438,7 +438,7 @@ impl Membership {
         }
         self.outbid_rumours(&named);
         let living = packet.updates.iter().filter(|update| update.state() != foca::State::Down);
-        self.recall(living.map(foca::Member::id).chain([&packet.header.src]), now);
+        self.restore_departures(living.map(foca::Member::id).chain([&packet.header.src]), now);
         let count = packet.updates.len();
         packet.updates.retain(|update| !self.needs_age(update));
         let hearsay: Vec<_> = packet.updates.extract_if(.., |update| self.is_hearsay(from, update)).collect();

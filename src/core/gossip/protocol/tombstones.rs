@@ -38,7 +38,11 @@ impl Tombstones {
 
 impl Membership {
     /// Remembers the departures that news of these living members would undo. Call it before you apply the news.
-    pub(super) fn recall<'a>(&mut self, living: impl Iterator<Item = &'a Identity>, now: Timestamp) {
+    pub(super) fn restore_departures<'a>(
+        &mut self,
+        living: impl Iterator<Item = &'a Identity>,
+        now: Timestamp,
+    ) {
         let departed = |said: &Identity| {
             let (incarnation, left) = *self.tombstones.of.get(&said.node)?;
             (said.incarnation <= incarnation).then(|| Identity { incarnation, left, ..said.clone() })

@@ -30,7 +30,7 @@ impl Driver {
         }
     }
 
-    /// Call it after the passes, which may have recalled keys.
+    /// Call it after the passes, which may have invalidated keys.
     pub(super) fn answer_caches(&mut self) {
         let now = self.cx.now;
         while let Some((request, renewed)) = self

@@ -22,17 +22,18 @@ const MAX_WAITING: usize = 4096;
 const PAUSE: Duration = Duration::from_millis(500);
 
 impl ClientWrite {
-    /// Recalls what the write changes. Returns whether that is done; if not, a pass follows when it is.
-    fn recall(&self, partition: PartitionId, cx: &mut GroupContext) -> bool {
+    /// Invalidates what the write changes. Returns whether that is done; if not, a pass follows when it is.
+    fn invalidate(&self, partition: PartitionId, cx: &mut GroupContext) -> bool {
         let writer = match &self.operation {
             Operation::PutCached { holder, read, .. } => Some((*holder, *read)),
             _ => None,
         };
         let until = match self.operation.uncached() {
-            Some(keys) => {
-                keys.map(|key| cx.caches.recall((partition, key), writer, cx.now)).max().unwrap_or_default()
-            }
-            None => cx.caches.recall_all(partition, cx.now),
+            Some(keys) => keys
+                .map(|key| cx.caches.invalidate((partition, key), writer, cx.now))
+                .max()
+                .unwrap_or_default(),
+            None => cx.caches.invalidate_all(partition, cx.now),
         };
         if cx.now < until {
             cx.timers.insert((until, partition));
@@ -84,16 +85,16 @@ impl Group {
         if planted(Mutation::HandOverUnderCaches) {
             return true;
         }
-        let is_drained = cx.caches.recall_all(self.partition, cx.now) <= cx.now;
+        let is_drained = cx.caches.invalidate_all(self.partition, cx.now) <= cx.now;
         if let Some(lead) = self.lead.as_mut().filter(|_| !is_drained) {
             lead.grants_paused_until = cx.now + PAUSE;
         }
         is_drained
     }
 
-    /// Returns a write if no cache answers for its keys. Otherwise keeps it for [`Group::propose_recalled`].
+    /// Returns a write if no cache answers for its keys. Otherwise keeps it for [`Group::propose_invalidated`].
     pub(super) fn pass_caches(&mut self, write: ClientWrite, cx: &mut GroupContext) -> Option<ClientWrite> {
-        let waits = !cx.caches.is_empty() && !write.recall(self.partition, cx);
+        let waits = !cx.caches.is_empty() && !write.invalidate(self.partition, cx);
         let Some(lead) = self.lead.as_mut().filter(|_| waits) else { return Some(write) };
         let (writes, bytes) = (&mut lead.waits.writes, write.bytes());
         let held: usize = writes.iter().map(|(_, bytes)| bytes).sum();
@@ -105,11 +106,11 @@ impl Group {
         None
     }
 
-    /// Proposes the writes whose recalls are done.
-    pub(super) fn propose_recalled(&mut self, cx: &mut GroupContext) {
+    /// Proposes the writes whose invalidations are done.
+    pub(super) fn propose_invalidated(&mut self, cx: &mut GroupContext) {
         let Some(lead) = self.lead.as_mut().filter(|lead| !lead.waits.writes.is_empty()) else { return };
         for (write, bytes) in std::mem::take(&mut lead.waits.writes) {
-            match (write.recall(self.partition, cx), &mut self.lead) {
+            match (write.invalidate(self.partition, cx), &mut self.lead) {
                 (false, Some(lead)) => lead.waits.writes.push((write, bytes)),
                 _ => self.propose_now(write, cx),
             }

@@ -87,7 +87,7 @@ impl LeaderState {
 /// The requests that wait in a leader's memory. `cancel` and `close` name every field, so a new one can't be left out.
 #[derive(Debug, Default)]
 pub(super) struct WaitingRequests {
-    /// Writes that wait for recalls from caches, each with its size.
+    /// Writes that wait for caches to confirm invalidations, each with its size.
     pub(super) writes: Vec<(ClientWrite, usize)>,
     pub(super) round: Option<ReadRound>,
     /// Reads that wait for the next round.

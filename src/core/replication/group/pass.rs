@@ -52,7 +52,7 @@ impl Group {
                 return;
             }
             let has_begun_round = self.finish_round(cx);
-            self.propose_recalled(cx);
+            self.propose_invalidated(cx);
             self.serve_leases(cx);
             self.propose_piece(cx);
             // Serving may have queued proposals: the time, or the writes that waited for a key lease.

@@ -433,7 +433,7 @@ impl Group {
     /// Refuses all waiting requests and ends the leases of caches: this replica can no longer answer for its keys.
     pub(super) fn refuse_waiting(&mut self, refusal: Refusal, cx: &mut GroupContext) {
         let Some(lead) = &mut self.lead else { return };
-        cx.caches.recall_all(self.partition, cx.now);
+        cx.caches.invalidate_all(self.partition, cx.now);
         lead.waits.close().for_each(|request| cx.refuse(request, refusal));
     }
 }

@@ -50,14 +50,14 @@ fn waits(sim: &mut Sim, request: u64) -> bool {
 
 #[test]
 #[ignore = "slow"]
-fn a_restore_waits_until_its_own_recall_is_confirmed() {
+fn a_restore_waits_until_its_own_invalidation_is_confirmed() {
     finds(Mutation::OnlyPlainWritesRecall, || {
         let (mut sim, nodes) = with_cached_key();
         let items = vec![Imported::Key { key: b"key".to_vec(), value: Vec::new(), ttl_ms: None }];
         let import = sim.propose(nodes[0], P, Operation::Import { backup: 1, number: 0, items });
         assert!(waits(&mut sim, import));
-        let recall = renew(&mut sim, nodes[0], CacheRenewal::default()).recalls[0].number;
-        for (confirmed, still_waits) in [(Some(recall + 1), true), (Some(recall), false)] {
+        let invalidation = renew(&mut sim, nodes[0], CacheRenewal::default()).recalls[0].number;
+        for (confirmed, still_waits) in [(Some(invalidation + 1), true), (Some(invalidation), false)] {
             renew(&mut sim, nodes[0], CacheRenewal { confirmed, ..CacheRenewal::default() });
             assert_eq!(waits(&mut sim, import), still_waits);
         }
@@ -66,13 +66,13 @@ fn a_restore_waits_until_its_own_recall_is_confirmed() {
 
 #[test]
 fn an_eviction_ends_no_later_grant() {
-    for (read, is_recalled) in [(4, true), (5, false)] {
+    for (read, is_invalidated) in [(4, true), (5, false)] {
         let (mut sim, nodes) = with_cached_key();
         let evicted = vec![(P, KeyFingerprint::of(&"key".into()), read)];
         renew(&mut sim, nodes[0], CacheRenewal { evicted, ..CacheRenewal::default() });
         for _ in 0..2 {
             let put = sim.put(nodes[0], P, b"key", b"new");
-            assert_eq!(waits(&mut sim, put), is_recalled);
+            assert_eq!(waits(&mut sim, put), is_invalidated);
         }
     }
 }
