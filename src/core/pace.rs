@@ -1,4 +1,5 @@
-//! The pace of a transfer: how many bytes may be on their way. Snapshots and the bulk of each link follow it.
+//! Congestion control for a transfer: how many bytes may be on their way. Snapshots and the bulk of each link follow
+//! it.
 //!
 //! **Problem.** Pieces share their link with heartbeats, gossip and writes, in order. What the link can't carry yet waits
 //! in queues, and everything else waits behind it: on a slow link for so long that living nodes look dead.
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 /// Most bytes of one piece.
 pub const PIECE_BYTES: usize = 256 * 1024;
-/// So many bytes need no pace: they take 33 ms at 4 Mbit/s. Also the smallest window, and the first.
+/// So many bytes need no congestion control: they take 33 ms at 4 Mbit/s. Also the smallest window, and the first.
 pub const SMALL_BYTES: usize = 16 * 1024;
 /// Pieces that a window is cut into, at least.
 pub(crate) const WINDOW_PIECES: usize = 4;
@@ -30,7 +31,7 @@ pub fn allowance(bytes: usize) -> Duration {
 
 /// The window of one transfer.
 #[derive(Debug)]
-pub struct Pace {
+pub struct CongestionWindow {
     // Invariant: SMALL_BYTES <= window <= widest.
     window: usize,
     widest: usize,
@@ -38,7 +39,7 @@ pub struct Pace {
     latest: Duration,
 }
 
-impl Pace {
+impl CongestionWindow {
     /// The window grows to `widest` bytes at most.
     pub fn new(widest: usize) -> Self {
         Self { window: SMALL_BYTES, widest, shortest: Duration::MAX, latest: Duration::ZERO }

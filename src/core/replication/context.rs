@@ -13,8 +13,8 @@ use super::group::{FullDisk, Group, WallClock};
 use super::listings::Listings;
 use super::memory::NodeMemory;
 use super::message::GroupMessage;
-use super::pacer::Pacer;
 use super::snapshot::TransferTotals;
+use super::time_slicer::TimeSlicer;
 use super::{DriverConfig, Outcome, Output, Refusal};
 use crate::id::{KeyRule, NodeId, PartitionId, Version};
 use crate::level::Level;
@@ -47,7 +47,7 @@ pub(super) struct GroupContext {
     pub(super) incoming: TransferTotals,
     pub(super) listings: Listings,
     pub(super) caches: CacheTable,
-    pub(super) pacer: Pacer,
+    pub(super) slicer: TimeSlicer,
     pub(super) dropped: u64,
     /// The minimum for the numbers of a new generation of a group: see `group::recovery`.
     pub(super) clock_floor: u64,
@@ -95,7 +95,7 @@ impl GroupContext {
             incoming: TransferTotals::default(),
             listings: Listings::default(),
             caches: CacheTable::default(),
-            pacer: Pacer::default(),
+            slicer: TimeSlicer::default(),
             dropped: 0,
             clock_floor: 0,
             level: Level::ONE,

@@ -51,14 +51,14 @@ mod memory;
 mod message;
 #[cfg(any(test, feature = "testing"))]
 mod observed;
-#[cfg(feature = "member")]
-mod pacer;
 mod partitions;
 mod quorum;
 #[cfg(feature = "member")]
 mod snapshot;
 #[cfg(test)]
 mod tests;
+#[cfg(feature = "member")]
+mod time_slicer;
 
 pub use config::DriverConfig;
 pub use copy::{ReplicaCopy, StateDigest};
@@ -75,9 +75,9 @@ pub use message::{
 };
 #[cfg(any(test, feature = "testing"))]
 pub use observed::{AppliedConfig, Observed};
-#[cfg(feature = "member")]
-pub use pacer::Pacing;
 pub use quorum::Quorum;
+#[cfg(feature = "member")]
+pub use time_slicer::Pacing;
 
 use crate::id::{NodeId, PartitionId, ReplicaId, SwarmId};
 use crate::state_machine::{Answer, Frozen, Reply};

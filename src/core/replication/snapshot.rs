@@ -3,7 +3,7 @@
 //!
 //! Go-back-N: the receiver accepts pieces in order only and reports how far it got. Without progress the sender repeats
 //! the next piece, more and more rarely, and gives up after a while. Once that piece has arrived, it repeats the
-//! others. The snapshot ends with a checksum of the whole. [`Pace`] decides how much is sent ahead.
+//! others. The snapshot ends with a checksum of the whole. [`CongestionWindow`] decides how much is sent ahead.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::config::{Roster, VoterConfig};
 use super::message::SnapshotChunk;
 use crate::codec::DecodeError;
 use crate::id::{NodeId, ReplicaId};
-use crate::pace::{PIECE_BYTES, Pace, WINDOW_PIECES};
+use crate::pace::{CongestionWindow, PIECE_BYTES, WINDOW_PIECES};
 use crate::state_machine::{Frozen, Restoring, StateMachine};
 use crate::time::Timestamp;
 
@@ -88,7 +88,7 @@ pub(super) struct OutgoingSnapshot {
     encoded: Bytes,
     /// The pieces that are not confirmed, and when each was first sent.
     window: VecDeque<(Bytes, Timestamp)>,
-    pace: Pace,
+    congestion: CongestionWindow,
     /// The length of the pieces before the window.
     confirmed: u64,
     progress_at: Timestamp,
@@ -116,7 +116,7 @@ impl OutgoingSnapshot {
             frozen: state.freeze(),
             encoded: Bytes::new(),
             window: VecDeque::new(),
-            pace: Pace::new(WINDOW_PIECES * PIECE_BYTES),
+            congestion: CongestionWindow::new(WINDOW_PIECES * PIECE_BYTES),
             confirmed: 0,
             progress_at: now,
             sent_at: now,
@@ -134,7 +134,7 @@ impl OutgoingSnapshot {
     pub(super) fn next_chunks(&mut self, now: Timestamp) -> Vec<SnapshotChunk> {
         let sent = if self.is_repeating { 0 } else { self.window.len() };
         self.is_repeating = false;
-        while let Some(bytes) = self.pace.next_piece(self.bytes_before(self.window.len()))
+        while let Some(bytes) = self.congestion.next_piece(self.bytes_before(self.window.len()))
             && !self.has_made_last_piece()
         {
             if self.encoded.is_empty() {
@@ -180,10 +180,10 @@ impl OutgoingSnapshot {
             && self.confirmed + first.len() as u64 <= received
         {
             self.confirmed += first.len() as u64;
-            self.pace.confirmed(first.len(), now.since(*sent_at));
+            self.congestion.confirmed(first.len(), now.since(*sent_at));
             self.window.pop_front();
             self.progress_at = now;
-            self.pause = RESEND_AFTER + self.pace.round_trip().min(RESEND_AFTER);
+            self.pause = RESEND_AFTER + self.congestion.round_trip().min(RESEND_AFTER);
         }
         if self.window.is_empty() {
             // The receiver has everything, and is alive to install it.

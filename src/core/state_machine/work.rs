@@ -1,4 +1,4 @@
-//! How long a command will take, and what of it can be done ahead: see `replication::pacer`.
+//! How long a command will take, and what of it can be done ahead: see `replication::time_slicer`.
 //!
 //! No effect depends on any of this, so the estimates may change. `longest_entries` checks them.
 

@@ -4,7 +4,7 @@
 //! **Problem.** At 4 Mbit/s, 1 MiB takes 2 s. Heartbeats, gossip and small requests can't wait for that.
 //!
 //! **Method.** The sender puts a *mark* after each piece's worth of bulk, and the receiver confirms it. A frame that fits
-//! into the window of the [`Pace`] goes at once and whole; on a fast link, nearly all do. Others wait here, and leave in
+//! into the [`CongestionWindow`] goes at once and whole; on a fast link, nearly all do. Others wait here, and leave in
 //! order, in *pieces*. All that is not bulk overtakes them.
 //!
 //! **Flows.** Frames of one flow keep their order. A small one overtakes other flows, within twice the window. If a frame
@@ -18,7 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::frame::{self, FRAME_OVERHEAD_BYTES, FrameKind, MAX_BODY_BYTES};
-use roundtable_core::pace::{PIECE_BYTES, Pace, SMALL_BYTES};
+use roundtable_core::pace::{CongestionWindow, PIECE_BYTES, SMALL_BYTES};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 
@@ -34,7 +34,7 @@ pub(crate) type Flow = u32;
 /// `out`.
 #[derive(Debug)]
 pub(crate) struct Bulk {
-    pace: Pace,
+    congestion: CongestionWindow,
     /// When more than half of the window was last in use, or it was halved.
     used_at: Timestamp,
     waiting: VecDeque<Waiting>,
@@ -73,7 +73,7 @@ struct Mark {
 impl Bulk {
     pub(crate) fn new() -> Self {
         Self {
-            pace: Pace::new(MAX_WINDOW_BYTES),
+            congestion: CongestionWindow::new(MAX_WINDOW_BYTES),
             used_at: Timestamp::ZERO,
             waiting: VecDeque::new(),
             waiting_bytes: 0,
@@ -102,10 +102,10 @@ impl Bulk {
         }
         let unused = now.since(self.used_at).as_secs() / UNUSED.as_secs();
         if unused > 0 {
-            self.pace.halve(u32::try_from(unused).unwrap_or(u32::MAX));
+            self.congestion.halve(u32::try_from(unused).unwrap_or(u32::MAX));
             self.used_at = now;
         }
-        self.pace.window().saturating_sub(self.unconfirmed)
+        self.congestion.window().saturating_sub(self.unconfirmed)
     }
 
     /// Sends a frame, or lets it wait. `false`: it is refused, because `out` and the waiting frames would exceed `limit`.
@@ -126,7 +126,7 @@ impl Bulk {
         }
         let goes = bytes <= self.room(now)
             || (body.len() <= SMALL_BYTES
-                && self.unconfirmed < 2 * self.pace.window()
+                && self.unconfirmed < 2 * self.congestion.window()
                 && flow.is_some_and(|flow| !self.flows.contains_key(&flow)));
         if bytes + if goes { out.len() } else { held } > limit {
             self.gaps.extend(flow);
@@ -157,7 +157,7 @@ impl Bulk {
         let Some(Mark { bytes, sent_at, is_probing }) = self.marks.pop_front() else { return };
         self.unconfirmed -= bytes;
         self.confirmations += 1;
-        self.pace.confirmed(if is_probing { bytes } else { 0 }, now.since(sent_at));
+        self.congestion.confirmed(if is_probing { bytes } else { 0 }, now.since(sent_at));
         self.release(out, now);
     }
 
@@ -180,7 +180,7 @@ impl Bulk {
     }
 
     fn release(&mut self, out: &mut Vec<u8>, now: Timestamp) {
-        while let Some(most) = self.pace.next_piece(self.unconfirmed)
+        while let Some(most) = self.congestion.next_piece(self.unconfirmed)
             && let Some(bytes) = self.send_piece(most, out)
         {
             self.count(bytes, out, now);
@@ -209,8 +209,8 @@ impl Bulk {
     fn count(&mut self, bytes: usize, out: &mut Vec<u8>, now: Timestamp) {
         self.unconfirmed += bytes;
         self.unmarked += bytes;
-        if self.unmarked >= self.pace.piece() {
-            let is_probing = !self.waiting.is_empty() || self.unconfirmed > self.pace.window() / 2;
+        if self.unmarked >= self.congestion.piece() {
+            let is_probing = !self.waiting.is_empty() || self.unconfirmed > self.congestion.window() / 2;
             if is_probing {
                 self.used_at = now;
             }

@@ -205,7 +205,7 @@ impl Driver {
 
     #[doc(hidden)]
     pub fn set_pacing(&mut self, pacing: Pacing) {
-        self.cx.pacer.pacing = pacing;
+        self.cx.slicer.config = pacing;
     }
 
     /// Sets whether another member has a higher weight than this node.
@@ -386,7 +386,7 @@ impl Driver {
 
     /// Answers the queries that have ended in the background, or `all` of them.
     fn end_queries(&mut self, all: bool) {
-        for (request, outcome) in self.cx.pacer.outcomes(all) {
+        for (request, outcome) in self.cx.slicer.outcomes(all) {
             self.cx.outcome(request, outcome);
         }
     }
@@ -718,7 +718,7 @@ impl Driver {
             Some((at, _)) => self.next_active_tick().min(self.split_at).min(*at),
             None => self.next_active_tick().min(self.split_at),
         };
-        of_groups.min(self.cx.caches.next_due()).min(self.cx.pacer.next_deadline())
+        of_groups.min(self.cx.caches.next_due()).min(self.cx.slicer.next_deadline())
     }
 
     /// The next tick with something to do.
@@ -743,9 +743,9 @@ impl Driver {
             self.cx.timers.pop_first();
             self.with(partition, Group::on_timer);
         }
-        if self.cx.pacer.next_deadline() <= now {
+        if self.cx.slicer.next_deadline() <= now {
             self.end_queries(false);
-            for partition in self.cx.pacer.begin_slice(now) {
+            for partition in self.cx.slicer.begin_slice(now) {
                 self.with(partition, |group, _| group.admit());
             }
         }

@@ -46,15 +46,15 @@ impl Followers {
     }
 
     /// Sets the windows of the replicas that were sent a snapshot.
-    pub(super) fn pace_backlogs(&mut self, raw: &mut RawRaft, snapshots: &SnapshotTransfers) {
-        if !self.any_paced() {
+    pub(super) fn throttle_backlogs(&mut self, raw: &mut RawRaft, snapshots: &SnapshotTransfers) {
+        if !self.any_throttled() {
             return;
         }
         let (log, committed) = (raw.store(), raw.raft.raft_log.committed);
         let entry_bytes = log.bytes().checked_div(log.len()).unwrap_or(1) as u64;
         let window = (WINDOW_BYTES / entry_bytes).clamp(1, WINDOW_ENTRIES);
         let appends = usize::try_from(window * entry_bytes / MAX_APPEND_BYTES).unwrap_or(1).max(1);
-        self.pace(|id, least| {
+        self.retain_throttled(|id, least| {
             let Some(progress) = raw.raft.mut_prs().get_mut(id.0) else { return false };
             let backlog = committed.saturating_sub(progress.matched);
             let is_sending = snapshots.is_sending(*id);
@@ -76,7 +76,7 @@ impl RaftMessage {
 
 impl Group {
     /// Raft would keep a narrow window until this replica leads again, and beyond.
-    pub(super) fn stop_pacing(&mut self) {
+    pub(super) fn stop_throttling(&mut self) {
         for (_, progress) in self.raw.raft.mut_prs().iter_mut() {
             progress.ins.set_cap(MAX_INFLIGHT_APPENDS);
         }

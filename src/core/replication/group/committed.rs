@@ -1,4 +1,4 @@
-//! Committed entries that wait until the node has time for them: see `pacer`.
+//! Committed entries that wait until the node has time for them: see `time_slicer`.
 //!
 //! **Rule.** Entries are applied in order, so later writes of the partition wait, too. Reads under the leader lease go
 //! on: no entry that waits is acknowledged.
@@ -11,7 +11,7 @@ use raft::eraftpb;
 use super::{Group, GroupContext};
 use crate::id::PartitionId;
 use crate::invariant::ENTRY_BYTES;
-use crate::replication::pacer::Background;
+use crate::replication::time_slicer::Background;
 use crate::state_machine::collection::Precomputed;
 use crate::state_machine::{Command, StateMachine};
 
@@ -75,7 +75,7 @@ impl CommittedEntries {
 
     fn wait_for_slice(&mut self, micros: usize, partition: PartitionId, cx: &mut GroupContext) {
         if !mem::replace(&mut self.first.is_queued, true) {
-            cx.pacer.enqueue(partition, micros, cx.now);
+            cx.slicer.enqueue(partition, micros, cx.now);
         }
     }
 
@@ -107,10 +107,10 @@ impl CommittedEntries {
         cx: &mut GroupContext,
     ) -> bool {
         if self.may_wait() {
-            let (first, slice_us) = (&mut self.first, cx.pacer.pacing.slice_us);
+            let (first, slice_us) = (&mut self.first, cx.slicer.config.slice_us);
             let work = machine.work(command, slice_us);
             let mut is_ready =
-                mem::take(&mut first.is_admitted) || cx.pacer.take(work.micros, self.is_backlog, cx.now);
+                mem::take(&mut first.is_admitted) || cx.slicer.take(work.micros, self.is_backlog, cx.now);
             if is_ready
                 && work.expires_ahead
                 && let Some(keys) = machine.expire_ahead(command.time, slice_us)
@@ -119,7 +119,7 @@ impl CommittedEntries {
             }
             if is_ready && work.precomputes && first.results.is_none() {
                 (first.results, is_ready) =
-                    (Some(cx.pacer.spawn(machine.precompute(&command.operation))), false);
+                    (Some(cx.slicer.spawn(machine.precompute(&command.operation))), false);
             }
             if !is_ready {
                 self.wait_for_slice(work.micros, partition, cx);

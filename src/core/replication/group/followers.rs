@@ -38,7 +38,7 @@ pub(super) struct Followers {
     /// when that last rose.
     catching_up: VecMap<ReplicaId, (u64, Timestamp)>,
     /// Replicas that get the entries after a snapshot a part at a time, each with its smallest lag: see `backlog`.
-    paced: VecMap<ReplicaId, u64>,
+    throttled: VecMap<ReplicaId, u64>,
     /// Replicas whose nodes can never hold the state, each with the time when its node last reported that.
     too_large_for: VecMap<ReplicaId, Timestamp>,
 }
@@ -59,19 +59,19 @@ impl Followers {
         disks: VecMap::new(),
         memory_full: BTreeSet::new(),
         catching_up: VecMap::new(),
-        paced: VecMap::new(),
+        throttled: VecMap::new(),
         too_large_for: VecMap::new(),
     };
 
     /// Forgets a replica that has left the group.
     pub(super) fn forget(&mut self, id: ReplicaId) {
-        let Self { heard, lost, disks, memory_full, catching_up, paced, too_large_for } = self;
+        let Self { heard, lost, disks, memory_full, catching_up, throttled, too_large_for } = self;
         heard.remove(&id);
         lost.remove(&id);
         disks.remove(&id);
         memory_full.remove(&id);
         catching_up.remove(&id);
-        paced.remove(&id);
+        throttled.remove(&id);
         too_large_for.remove(&id);
     }
 
@@ -126,7 +126,7 @@ impl Followers {
     }
 
     pub(super) fn note_snapshot_begun(&mut self, id: ReplicaId) {
-        self.paced.insert(id, u64::MAX);
+        self.throttled.insert(id, u64::MAX);
     }
 
     pub(super) fn note_snapshot_finished(&mut self, id: ReplicaId, now: Timestamp) {
@@ -134,13 +134,13 @@ impl Followers {
         self.catching_up.insert(id, (0, now));
     }
 
-    pub(super) fn any_paced(&self) -> bool {
-        !self.paced.is_empty()
+    pub(super) fn any_throttled(&self) -> bool {
+        !self.throttled.is_empty()
     }
 
-    /// Passes each paced replica and its smallest lag to `pace`, which returns whether it stays paced.
-    pub(super) fn pace(&mut self, pace: impl FnMut(&ReplicaId, &mut u64) -> bool) {
-        self.paced.retain(pace);
+    /// Passes each throttled replica and its smallest lag to `keep`, which returns whether it stays throttled.
+    pub(super) fn retain_throttled(&mut self, keep: impl FnMut(&ReplicaId, &mut u64) -> bool) {
+        self.throttled.retain(keep);
     }
 
     pub(super) fn catching_up(&self) -> impl Iterator<Item = ReplicaId> {

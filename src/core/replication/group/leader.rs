@@ -164,7 +164,7 @@ impl Group {
         self.offer_leadership(cx);
         let Some(lead) = &mut self.lead else { return };
         lead.followers.watch_catching_up(&self.raw, &self.replicas, cx);
-        lead.followers.pace_backlogs(&mut self.raw, &self.snapshots);
+        lead.followers.throttle_backlogs(&mut self.raw, &self.snapshots);
         lead.joint_since = joint.then(|| lead.joint_since.unwrap_or(now));
         let stuck = lead.joint_since.is_some_and(|since| now.since(since) > JOINT_STUCK_AFTER);
         lead.retired.retain(|_, (_, until)| now < *until);

@@ -191,7 +191,7 @@ impl Group {
         self.refuse_waiting(refusal, cx);
         self.reported_time = self.latest_time();
         self.lead = None;
-        self.stop_pacing();
+        self.stop_throttling();
         self.proposals.end_leadership(cx.now);
         self.snapshots.fail_outgoing(&mut self.raw, cx);
     }

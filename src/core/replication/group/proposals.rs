@@ -36,7 +36,7 @@ use crate::time::Timestamp;
 
 /// Maximum number of proposals of one group that are not applied yet.
 const MAX_PROPOSALS: usize = 4096;
-/// Maximum bytes of entries of one group that are not committed yet, or wait for the pacer.
+/// Maximum bytes of entries of one group that are not committed yet, or wait for a time slice.
 pub(super) const MAX_UNCOMMITTED_BYTES: usize = 16 * 1024 * 1024;
 /// Longest encoded command: a transaction with the most keys and bytes, and space for the other fields.
 const MAX_COMMAND_BYTES: usize = MAX_PART_BYTES + 512 * 1024;

@@ -166,7 +166,7 @@ impl Group {
         query: &Query,
         cx: &GroupContext,
     ) -> Option<Answer> {
-        let is_quick = !self.machine.is_slow(query, cx.pacer.pacing.slice_us);
+        let is_quick = !self.machine.is_slow(query, cx.slicer.config.slice_us);
         (is_quick && self.may_answer(cx)).then(|| self.answer_now(query, cx))?
     }
 
@@ -269,7 +269,7 @@ impl Group {
     }
 
     /// Answers the reads of a confirmed round once its index is applied. Under the leader lease the round ends at once,
-    /// so that an entry that waits for the pacer doesn't block the next renewal. Returns whether it started a new
+    /// so that an entry that waits for a time slice doesn't block the next renewal. Returns whether it started a new
     /// round.
     pub(super) fn finish_round(&mut self, cx: &mut GroupContext) -> bool {
         let (applied, waits) = (self.applied(), self.awaits_time_off(cx.now));
@@ -334,10 +334,10 @@ impl Group {
             ReadRequest::QueryAfter(_, Query::Names { database, prefix, after, .. }) => {
                 self.begin_listing(request, database, &prefix, &after, cx);
             }
-            ReadRequest::Query(query) if self.machine.is_slow(&query, cx.pacer.pacing.slice_us) => {
+            ReadRequest::Query(query) if self.machine.is_slow(&query, cx.slicer.config.slice_us) => {
                 let now = self.stamp(cx).unwrap_or_else(|| self.machine.time());
                 if let Err(refusal) =
-                    cx.pacer.spawn_query(request, self.machine.answer_later(query, now), cx.now)
+                    cx.slicer.spawn_query(request, self.machine.answer_later(query, now), cx.now)
                 {
                     cx.refuse(request, refusal);
                 }

@@ -59,8 +59,8 @@ impl<T> Background<T> {
 
 /// The slices of one node.
 #[derive(Debug, Default)]
-pub(super) struct Pacer {
-    pub(super) pacing: Pacing,
+pub(super) struct TimeSlicer {
+    pub(super) config: Pacing,
     /// Microseconds of this slice that groups have already been granted.
     used_us: usize,
     /// The groups that wait, each with the microseconds that it needs.
@@ -71,18 +71,18 @@ pub(super) struct Pacer {
     next_slice: Option<Timestamp>,
 }
 
-impl Pacer {
+impl TimeSlicer {
     pub(super) fn next_deadline(&self) -> Timestamp {
         self.next_slice.unwrap_or(Timestamp::NEVER)
     }
 
     /// Takes time for an entry from this slice. `false`: it is used up.
     pub(super) fn take(&mut self, micros: usize, is_backlog: bool, now: Timestamp) -> bool {
-        if !is_backlog && micros <= self.pacing.slice_us / SMALL {
+        if !is_backlog && micros <= self.config.slice_us / SMALL {
             return true;
         }
         self.next_slice.get_or_insert(now + INTERVAL);
-        let has_room = self.used_us < self.pacing.slice_us;
+        let has_room = self.used_us < self.config.slice_us;
         self.used_us += micros.max(ENTRY_US);
         has_room
     }
@@ -98,7 +98,7 @@ impl Pacer {
         self.used_us = 0;
         self.next_slice = (!self.queue.is_empty() || !self.queries.is_empty()).then_some(now + INTERVAL);
         let mut admitted = Vec::new();
-        while self.used_us < self.pacing.slice_us
+        while self.used_us < self.config.slice_us
             && let Some((partition, micros)) = self.queue.pop_front()
         {
             self.used_us += micros;
@@ -113,7 +113,7 @@ impl Pacer {
     ) -> Background<T> {
         let result = Arc::new(OnceLock::new());
         let background = Background(Arc::clone(&result));
-        (self.pacing.spawn)(Box::new(move || drop(result.set(work()))));
+        (self.config.spawn)(Box::new(move || drop(result.set(work()))));
         background
     }
 

@@ -19,13 +19,13 @@ thread_local! {
 }
 
 /// Two partitions of level 3. On the node with this number, a few keys fill a slice.
-fn paced_cluster(paced: usize) -> (Sim, Vec<NodeId>) {
+fn sliced_cluster(sliced: usize) -> (Sim, Vec<NodeId>) {
     let (mut sim, nodes) = cluster(1, 2, 3);
     let now = sim.now;
     for partition in [P, OTHER] {
         sim.driver(nodes[0]).raise_level(partition, Level::THREE, now);
     }
-    sim.driver(nodes[paced])
+    sim.driver(nodes[sliced])
         .set_pacing(Pacing { slice_us: 10, spawn: |work| BACKGROUND.with_borrow_mut(|all| all.push(work)) });
     sim.settle(nodes[0]);
     sim.run(ms(100));
@@ -62,7 +62,7 @@ fn assert_equal(sim: &mut Sim, nodes: &[NodeId]) {
 
 #[test]
 fn reads_and_other_partitions_go_on_during_long_computations() {
-    let (mut sim, nodes) = paced_cluster(0);
+    let (mut sim, nodes) = sliced_cluster(0);
     let (leader, now, tried) = (nodes[0], sim.now, 1 << 32);
     let query =
         Query::Try { key: "set".into(), version: None, before: Edits::default(), each: vec![many_members()] };
@@ -85,7 +85,7 @@ fn reads_and_other_partitions_go_on_during_long_computations() {
 
 #[test]
 fn the_lease_is_renewed_while_an_entry_waits() {
-    let (mut sim, nodes) = paced_cluster(0);
+    let (mut sim, nodes) = sliced_cluster(0);
     sim.propose(nodes[0], P, Operation::Edit { key: "set".into(), edits: many_members() });
     for _ in 0..5 {
         sim.run(ms(200));
@@ -98,7 +98,7 @@ fn the_lease_is_renewed_while_an_entry_waits() {
 
 #[test]
 fn later_writes_do_not_force_a_long_computation_onto_the_task() {
-    let (mut sim, nodes) = paced_cluster(0);
+    let (mut sim, nodes) = sliced_cluster(0);
     let edit = sim.propose(nodes[0], P, Operation::Edit { key: "set".into(), edits: many_members() });
     for _ in 0..40 {
         sim.propose(nodes[0], P, Operation::Put { key: vec![1], value: vec![0; 1_000_000], ttl_ms: None });
@@ -110,7 +110,7 @@ fn later_writes_do_not_force_a_long_computation_onto_the_task() {
 
 #[test]
 fn small_entries_that_have_waited_share_slices() {
-    let (mut sim, nodes) = paced_cluster(0);
+    let (mut sim, nodes) = sliced_cluster(0);
     sim.propose(nodes[0], P, Operation::Edit { key: "set".into(), edits: many_members() });
     for number in 0..100 {
         sim.put(nodes[0], P, &[number], b"value");
@@ -127,7 +127,7 @@ fn small_entries_that_have_waited_share_slices() {
 
 #[test]
 fn a_snapshot_replaces_the_entries_that_wait() {
-    let (mut sim, nodes) = paced_cluster(2);
+    let (mut sim, nodes) = sliced_cluster(2);
     sim.propose(nodes[0], P, Operation::Edit { key: "set".into(), edits: many_members() });
     sim.run(ms(100));
     sim.link(nodes[0], nodes[2], false, (0, 0));
@@ -145,7 +145,7 @@ fn a_snapshot_replaces_the_entries_that_wait() {
 
 #[test]
 fn partitions_take_turns_at_expiring_many_keys_and_watchers_learn_of_it() {
-    let (mut sim, nodes) = paced_cluster(0);
+    let (mut sim, nodes) = sliced_cluster(0);
     let node = nodes[0];
     for partition in [P, OTHER] {
         sim.propose(node, partition, Operation::Transact { part: puts(Some(1000)) });
@@ -181,7 +181,7 @@ fn partitions_take_turns_at_expiring_many_keys_and_watchers_learn_of_it() {
 
 #[test]
 fn writes_get_between_the_pieces_of_a_transaction_and_the_next_leader_finishes_it() {
-    let (mut sim, nodes) = paced_cluster(0);
+    let (mut sim, nodes) = sliced_cluster(0);
     let (id, mut after) =
         (TransactionId { expiry: PartitionTime(60_000), home: P, generation: 0, random: 1 }, None);
     let write = |sim: &mut Sim, operation| {
