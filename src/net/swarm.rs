@@ -25,7 +25,7 @@ use super::address::{ip_of, parse_listen, port_of, tcp as tcp_address, without_p
 use super::discovery::book::{DialFailure, DialTarget};
 use super::discovery::mdns::{Questions, ask, by_ipv4, by_ipv6};
 use super::identity::{prologue, prologue_with};
-use super::link::connection::{ADMISSION_LIMIT, Connection, host, serve};
+use super::link::connection::{AUTH_LIMIT, Connection, host, serve};
 use super::transport::arrivals::{Arrivals, Guarded};
 use super::transport::behaviour::{Behaviour, BehaviourEvent, ChannelsEvent, NotOpened};
 use super::transport::cause::{
@@ -96,7 +96,7 @@ pub(crate) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(
             .boxed();
     let swarm = Swarm::new(
         transport,
-        Behaviour::new(mdns, arrivals, ADMISSION_LIMIT, shared.us.has_levels()),
+        Behaviour::new(mdns, arrivals, AUTH_LIMIT, shared.us.has_levels()),
         us,
         settings,
     );

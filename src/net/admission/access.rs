@@ -9,7 +9,7 @@ use crate::{Net, NetConfig, NetState};
 use roundtable_core::access::{AccessList, Secret};
 use roundtable_core::id::NodeId;
 
-/// Stands in for the secret of an open swarm. There, admission only proves that both ends speak this protocol.
+/// Stands in for the secret of an open swarm. There, authentication only proves that both ends speak this protocol.
 const OPEN: Secret = Secret::from_bytes([0; 32]);
 /// Why a link ends.
 const SHUT_OUT: &str = "its ticket or secret is no longer valid";
@@ -36,7 +36,7 @@ impl Access {
         }
     }
 
-    /// The list by which to admit a node.
+    /// The list by which to accept a node.
     pub(crate) fn towards(&self, node: NodeId) -> Arc<AccessList> {
         match self.source.as_ref().and_then(|source| source.secret_for(node)) {
             Some(secret) => Arc::new(AccessList::new(secret)),

@@ -1,8 +1,8 @@
-//! Admission: on a new connection, both ends first prove that they belong to the swarm.
+//! Authentication: on a new connection, both ends first prove that they belong to the swarm.
 //!
-//! The Noise handshake already fails for processes of other swarms (see `identity::prologue`). Admission checks the
-//! rest: both ends have a level in common, each has the secret of its ticket *now* (the proof includes fresh
-//! nonces and both ids, so a recorded one is useless), the access list allows that ticket, and each node has only one link.
+//! The Noise handshake already fails for processes of other swarms (see `identity::prologue`). Authentication checks
+//! the rest: both ends have a level in common, each has the secret of its ticket *now* (the proof includes fresh nonces
+//! and both ids, so a recorded one is useless), the access list allows that ticket, and each node has only one link.
 //!
 //! Each end sends a hello, a proof and a verdict. The link is up when both verdicts are positive. In every version, the
 //! hello begins with a mark and the version, so that two versions can report each other. The name of the substream says
@@ -54,14 +54,14 @@ impl LocalNode {
     }
 
     /// The level of a link with a peer that has sent this hello.
-    fn level_with(&self, role: Role, hello: &[u8]) -> Result<Level, AdmissionError> {
+    fn level_with(&self, role: Role, hello: &[u8]) -> Result<Level, AuthError> {
         let (lowest, highest) = match hello[HELLO_BYTES..] {
             [lowest, highest] => (Level(lowest), Level(highest)),
             _ => (Level::ONE, Level::ONE),
         };
         let (level, needed) = (highest.min(Level::LATEST), lowest.max(self.lowest));
         if level < needed && (role, self.role) == (Role::Member, Role::Member) {
-            return Err(AdmissionError::Finished { older: level, swarm: needed });
+            return Err(AuthError::Finished { older: level, swarm: needed });
         }
         Ok(level.max(Level::ONE))
     }
@@ -135,9 +135,9 @@ impl Verdict {
     }
 }
 
-/// Why admission failed.
+/// Why authentication failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum AdmissionError {
+pub(crate) enum AuthError {
     #[error("it speaks protocol version {theirs}, this program speaks version {ours}")]
     OtherVersion { ours: u8, theirs: u8 },
     #[error(
@@ -157,7 +157,7 @@ pub(crate) async fn introduce<S>(
     us: &LocalNode,
     list: &AccessList,
     peer: NodeId,
-) -> Result<Result<Peer, Verdict>, AdmissionError>
+) -> Result<Result<Peer, Verdict>, AuthError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -170,7 +170,7 @@ async fn introduce_with<S>(
     list: &AccessList,
     peer: NodeId,
     our_nonce: [u8; 32],
-) -> Result<Result<Peer, Verdict>, AdmissionError>
+) -> Result<Result<Peer, Verdict>, AuthError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -185,7 +185,7 @@ where
     }
     let theirs = hear_hello(stream, us.version, ours.len()).await;
     let met = theirs.and_then(|theirs| {
-        let role = Role::from_byte(theirs[0]).ok_or(AdmissionError::NotRoundtable)?;
+        let role = Role::from_byte(theirs[0]).ok_or(AuthError::NotRoundtable)?;
         Ok((role, us.level_with(role, &theirs)?, theirs))
     });
     if hears_first {
@@ -222,21 +222,21 @@ async fn hear_hello(
     stream: &mut (impl AsyncRead + Unpin),
     ours: u8,
     bytes: usize,
-) -> Result<Vec<u8>, AdmissionError> {
+) -> Result<Vec<u8>, AuthError> {
     let mut header = [0; 7];
     stream.read_exact(&mut header).await?;
     let [mark @ .., version, low, high] = header;
     if mark != MARK {
-        return Err(AdmissionError::NotRoundtable);
+        return Err(AuthError::NotRoundtable);
     }
     let length = usize::from(u16::from_le_bytes([low, high]));
     if version != ours {
         // Read the rest, so that closing the connection does not discard what we sent.
         stream.read_exact(&mut vec![0; length.min(MAX_HELLO_BYTES)]).await?;
-        return Err(AdmissionError::OtherVersion { ours, theirs: version });
+        return Err(AuthError::OtherVersion { ours, theirs: version });
     }
     if length != bytes {
-        return Err(AdmissionError::NotRoundtable);
+        return Err(AuthError::NotRoundtable);
     }
     let mut hello = vec![0; bytes];
     stream.read_exact(&mut hello).await?;
@@ -244,7 +244,7 @@ async fn hear_hello(
 }
 
 /// Sends our verdict and reads the other end's.
-pub(crate) async fn conclude<S>(stream: &mut S, ours: Verdict) -> Result<Verdict, AdmissionError>
+pub(crate) async fn conclude<S>(stream: &mut S, ours: Verdict) -> Result<Verdict, AuthError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -252,7 +252,7 @@ where
     stream.flush().await?;
     let mut theirs = [0];
     stream.read_exact(&mut theirs).await?;
-    Verdict::from_byte(theirs[0]).ok_or(AdmissionError::NotRoundtable)
+    Verdict::from_byte(theirs[0]).ok_or(AuthError::NotRoundtable)
 }
 
 /// What the end `from` signs for the end `to`, each with its hello. It is asymmetric, so a peer cannot send our own
@@ -333,7 +333,7 @@ mod tests {
 
     /// Plays a recording, as if from the node `peer`, to an end with this `version`. Returns what that end sent, and the
     /// verdict.
-    async fn replay(recorded: &[&str], peer: u8, version: u8) -> (Vec<u8>, Result<Verdict, AdmissionError>) {
+    async fn replay(recorded: &[&str], peer: u8, version: u8) -> (Vec<u8>, Result<Verdict, AuthError>) {
         let (us, list) = (LocalNode { version, ..node(1, Role::Member) }, AccessList::new(SECRET));
         let (ours, mut theirs) = tokio::io::duplex(4096);
         let mut ours = ours.compat();

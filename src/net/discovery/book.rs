@@ -10,7 +10,7 @@
 //! long as any member is linked, discovery and addresses from a user don't bring their links back.
 //!
 //! If two nodes dialled each other at the same time, they would have to drop one connection. So the smaller one dials
-//! at once, and the other one a little later. This only saves work: if both dial, admission keeps one connection.
+//! at once, and the other one a little later. This only saves work: if both dial, authentication keeps one connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

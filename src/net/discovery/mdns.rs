@@ -1,4 +1,5 @@
-//! Multicast DNS: finds the nodes of the local network. Every libp2p program answers, so admission decides who is ours.
+//! Multicast DNS: finds the nodes of the local network. Every libp2p program answers, so authentication decides who is
+//! ours.
 
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, UdpSocket};

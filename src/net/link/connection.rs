@@ -1,4 +1,4 @@
-//! A new connection: it is admitted and runs as a link until it ends, or it is refused with a reason.
+//! A new connection: it is accepted and runs as a link until it ends, or it is refused with a reason.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::{Link, Rhythm};
 use crate::address::ip_of;
-use crate::admission::{self, AdmissionError, LocalNode, Verdict, WITHOUT_LEVELS};
+use crate::admission::{self, AuthError, LocalNode, Verdict, WITHOUT_LEVELS};
 use crate::discovery::book::{DialFailure, DialTarget};
 use crate::identity::NO_PEER;
 use crate::link;
@@ -25,12 +25,12 @@ use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{Rival, RivalKind};
 
-/// Time limit for opening the substreams of a new connection, and another one for its admission.
-pub(crate) const ADMISSION_LIMIT: Duration = Duration::from_secs(10);
+/// Time limit for opening the substreams of a new connection, and another one for its authentication.
+pub(crate) const AUTH_LIMIT: Duration = Duration::from_secs(10);
 /// How long a refused connection stays open, so that the other end can read the reason.
 const LINGER: Duration = Duration::from_millis(250);
 
-/// A new connection before its admission.
+/// A new connection before its authentication.
 pub(crate) struct Connection {
     pub(crate) id: ConnectionId,
     pub(crate) peer: PeerId,
@@ -40,23 +40,23 @@ pub(crate) struct Connection {
     pub(crate) inbound: bool,
 }
 
-/// Admits or refuses a connection, and runs its link.
+/// Accepts or refuses a connection, and runs its link.
 pub(crate) async fn serve(shared: Arc<NetState>, connection: Connection, opened: Opened) {
     let Opened { mut requests, messages, has_levels, mut arrival } = opened;
     let Some(node) = NodeId::from_peer_id_bytes(&connection.peer.to_bytes()) else {
         shared.refuse(&connection, NO_PEER);
         return;
     };
-    let admitted = tokio::select! {
-        admitted = tokio::time::timeout(ADMISSION_LIMIT, admit(&shared, &connection, node, &mut requests, has_levels)) => {
-            admitted.unwrap_or_else(|_| Err(Denial::Broken("it did not finish the admission".to_owned())))
+    let accepted = tokio::select! {
+        accepted = tokio::time::timeout(AUTH_LIMIT, authenticate(&shared, &connection, node, &mut requests, has_levels)) => {
+            accepted.unwrap_or_else(|_| Err(Denial::Broken("it did not finish the admission".to_owned())))
         }
         () = replaced(&mut arrival) => Err(Denial::Broken(REPLACED.to_owned())),
         () = shared.stop.cancelled() => return,
         () = shared.kill.cancelled() => return,
     };
-    let (peer, rights, claim) = match admitted {
-        Ok(admitted) => admitted,
+    let (peer, rights, claim) = match accepted {
+        Ok(accepted) => accepted,
         Err(denial) => {
             shared.denied(&connection, node, denial);
             // Closing immediately could discard data that the other end has not read yet.
@@ -72,7 +72,7 @@ pub(crate) async fn serve(shared: Arc<NetState>, connection: Connection, opened:
     let link =
         Link::new(peer, rights, connection.address.to_string(), connection.inbound, &shared.client_queues);
     claim.activate(&link).await;
-    // The list may have changed during the admission, when there was no link to cut.
+    // The list may have changed during authentication, when there was no link to cut.
     if shared.us.role == Role::Member && peer.rights(&shared.access.list.borrow()).is_err() {
         let reason = "it was shut out while it connected";
         link.cut(reason);
@@ -121,18 +121,18 @@ enum Denial {
     Broken(String),
 }
 
-impl From<AdmissionError> for Denial {
-    fn from(error: AdmissionError) -> Self {
+impl From<AuthError> for Denial {
+    fn from(error: AuthError) -> Self {
         match error {
-            AdmissionError::Broken(_) => Self::Broken(error.to_string()),
-            AdmissionError::OtherVersion { .. }
-            | AdmissionError::Finished { .. }
-            | AdmissionError::NotRoundtable => Self::Stranger(error.to_string()),
+            AuthError::Broken(_) => Self::Broken(error.to_string()),
+            AuthError::OtherVersion { .. } | AuthError::Finished { .. } | AuthError::NotRoundtable => {
+                Self::Stranger(error.to_string())
+            }
         }
     }
 }
 
-async fn admit(
+async fn authenticate(
     shared: &NetState,
     connection: &Connection,
     node: NodeId,
@@ -170,7 +170,7 @@ async fn admit(
         }
     }
     match (claimed, theirs) {
-        (Ok(admitted), Verdict::Welcome) => Ok(admitted),
+        (Ok(accepted), Verdict::Welcome) => Ok(accepted),
         _ => Err(Denial::Verdict { ours, theirs }),
     }
 }

@@ -155,7 +155,7 @@ impl Registry {
                     }
                     Some(slot) if slot.peer.instance == peer.instance => return Err(Verdict::Superfluous),
                     Some(Slot { link: Some(link), .. }) => Arc::clone(link),
-                    // Two processes with the same id connect at the same time: admit one after the other.
+                    // Two processes with the same id connect at the same time: accept one after the other.
                     Some(Slot { link: None, .. }) => return Err(Verdict::Superfluous),
                 }
             };

@@ -26,8 +26,8 @@ use libp2p::{PeerId, Stream, mdns};
 
 use super::arrivals::{Arrival, Arrivals, REPLACED};
 
-/// Maximum number of connections with one peer: one, and a second one until admission has resolved two simultaneous
-/// dials.
+/// Maximum number of connections with one peer: one, and a second one until authentication has resolved two
+/// simultaneous dials.
 const MAX_CONNECTIONS_PER_PEER: u32 = 2;
 
 const SILENT: &str = "it sent nothing after the handshake";
@@ -65,7 +65,7 @@ impl Behaviour {
 /// other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Channel {
-    /// Admission, then requests, responses and heartbeats.
+    /// Authentication, then requests, responses and heartbeats.
     Requests,
     /// One-way messages.
     Messages,
