@@ -1,7 +1,7 @@
 //! Checks of the invariants that are written at the fields of `replication`, `state_machine` and `storage`.
 //!
 //! A type's `check_invariants` reads all of it. Debug builds panic if that fails, and the simulator reports the seed.
-//! An invariant must hold for any input, also a forged one: only a bug in this program can break it.
+//! An invariant must hold for any input, also a forged one: only a bug in Roundtable can break it.
 
 /// `Err`: the source location and the text of the condition that is false.
 pub type Checked = Result<(), &'static str>;

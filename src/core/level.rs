@@ -1,15 +1,15 @@
 //! Levels: which part of the protocol, and of the formats on disk, may be used.
 //!
-//! **Problem.** During a rolling upgrade, old and new programs serve one swarm, and each node may be put back. An old
-//! program closes a link, halts a replica or reports damage if it meets what it doesn't know.
+//! **Problem.** During a rolling upgrade, old and new binaries serve one swarm, and each node may be put back. An old
+//! binary closes a link, halts a replica or reports damage if it meets what it doesn't know.
 //!
 //! **Method.** Everything in a message, a log or a snapshot belongs to a level. A released level never changes: what is
 //! new is a variant at the end of an enum, and belongs to the next one. Four things have a level:
 //!
-//! - a *program* has the highest that it knows;
-//! - a *link* has the lower of its two programs. Nothing above it is sent;
+//! - a *binary* has the highest that it knows;
+//! - a *link* has the lower of its two binaries. Nothing above it is sent;
 //! - a *member* has the level of its swarm, on its disk. It rises only with `roundtable upgrade finish`. From then on
-//!   older programs refuse the directory, and are no members;
+//!   older binaries refuse the directory, and are no members;
 //! - a *partition* has a level in its log. Its leader raises it once all replicas are on members of that level, and
 //!   refuses operations above it.
 
@@ -17,7 +17,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A level of the protocol and of the formats on disk. A program knows all levels up to its own.
+/// A level of the protocol and of the formats on disk. A binary knows all levels up to its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Level(#[doc(hidden)] pub u8);
 
@@ -34,7 +34,7 @@ impl Level {
     pub const FIVE: Self = Self(5);
     /// What came with version 0.1.5.
     pub const SIX: Self = Self(6);
-    /// The level of this program.
+    /// The level of this binary.
     pub const LATEST: Self = Self::SIX;
 
     /// The level as a number.
@@ -55,6 +55,6 @@ impl fmt::Display for Level {
     }
 }
 
-/// Why something of a higher level is refused. Programs of level 2 compare this sentence, so it never changes.
+/// Why something of a higher level is refused. Binaries of level 2 compare this sentence, so it never changes.
 pub const UNFINISHED: &str = "this needs a newer level than the swarm has: start the new program on every node, \
                                      then run `roundtable upgrade finish`";

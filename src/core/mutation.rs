@@ -54,7 +54,7 @@ pub enum Mutation {
     PiecesLeftOver,
     /// A snapshot has the remaining pieces of a part, but not that it is committed.
     SnapshotLacksDecision,
-    /// A leader proposes an entry of its program's level before the upgrade is finished.
+    /// A leader proposes an entry of its binary's level before the upgrade is finished.
     EntryBeforeFinish,
     /// A home answers that a transaction is aborted because it expires too far ahead, and commits it later.
     AbortNotRecorded,
@@ -134,7 +134,7 @@ pub enum Mutation {
     IdleSessionIndexedTwice,
     /// The store does not notice that a record has lengthened its segment, and would overwrite it with zeros.
     AllocationNotAdvanced,
-    /// A program's node in memory becomes a voter in a swarm on disks.
+    /// An application's node in memory becomes a voter in a swarm on disks.
     ProgramTakesData,
     /// A request for a lock releases its named claim when its wait ends, although a retry may hold the lock by then.
     EndedWaitReleases,
@@ -182,7 +182,7 @@ pub enum Mutation {
     PoorLeaderStays,
     /// An unsteady leader gives the lead to a voter that has stalled almost as often.
     LoadMovesLeaders,
-    /// An unsteady owner gives the lead to an older program, which gives it back.
+    /// An unsteady owner gives the lead to an older binary, which gives it back.
     OlderVoterGetsLead,
     /// A client goes on asking a former leader for as long as that forwards its requests.
     ClientKeepsDetour,

@@ -1,4 +1,4 @@
-//! Where a server for other programs listens, and its connections.
+//! Where a server for other applications listens, and its connections.
 
 use std::fmt;
 use std::io;

@@ -294,7 +294,7 @@ pub enum NetEvent {
         /// The IP address of its end of the link.
         host: String,
     },
-    /// A dial of this node failed, and its machine said that no program listens on the port. Reported each time.
+    /// A dial of this node failed, and its machine said that no process listens on the port. Reported each time.
     PortClosed {
         /// The node.
         node: NodeId,
@@ -308,7 +308,7 @@ pub enum NetError {
     /// A listen address is invalid.
     #[error(transparent)]
     Address(#[from] AddressError),
-    /// Another program uses the port.
+    /// Another process uses the port.
     #[error(
         "port {port} of {ip} is in use by another program; choose another port, or omit it to use the next free one"
     )]

@@ -748,7 +748,7 @@ impl SwarmTask {
 
 /// libp2p listens with `SO_REUSEPORT`: a second process of the same user could bind the same port and get half of the
 /// connections. So each node also binds the UDP port with the same number, which the system gives to only one process,
-/// and checks that no other program listens on the TCP port.
+/// and checks that no other process listens on the TCP port.
 fn guard_port(ip: IpAddr, port: u16) -> io::Result<Option<Socket>> {
     if port == 0 {
         return Ok(None);

@@ -330,7 +330,7 @@ async fn a_client_learns_why_it_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_link_has_the_level_of_the_older_program_and_carries_no_request_above_it() {
+async fn a_link_has_the_level_of_the_older_binary_and_carries_no_request_above_it() {
     let (mut new, mut newer) = (start(config()).await, start(config()).await);
     let old = start(NetConfig { protocol_version: 15, ..config() }).await;
     new.net.dial(&old.address()).unwrap();
@@ -391,13 +391,13 @@ async fn garbage_on_the_port_is_ignored() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_foreign_program_and_a_closed_port_are_reported_differently() {
+async fn a_foreign_process_and_a_closed_port_are_reported_differently() {
     for dialer in [config(), client_config()] {
-        dial_a_foreign_program_then_a_closed_port(start(dialer).await).await;
+        dial_a_foreign_process_then_a_closed_port(start(dialer).await).await;
     }
 }
 
-async fn dial_a_foreign_program_then_a_closed_port(mut a: Peer) {
+async fn dial_a_foreign_process_then_a_closed_port(mut a: Peer) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let http = async {

@@ -102,8 +102,8 @@ impl Format {
         Records { format: self, rest: block, any_quote_opens: false }
     }
 
-    /// The records of a block whose writer counted `count`. Programs of level 1 let any quote begin a quoted text; only
-    /// the count shows that such a program wrote the block.
+    /// The records of a block whose writer counted `count`. Binaries of level 1 let any quote begin a quoted text; only
+    /// the count shows that such a binary wrote the block.
     #[doc(hidden)]
     pub fn counted(self, block: &[u8], count: impl Into<u64>) -> Records<'_> {
         let any_quote_opens = self == Self::Csv && self.records(block).count() as u64 != count.into();

@@ -226,7 +226,7 @@ pub struct LogEntry {
 }
 
 impl LogEntry {
-    /// Whether this program can apply the entry. (A new leader's first entry is empty.)
+    /// Whether this binary can apply the entry. (A new leader's first entry is empty.)
     pub(super) fn is_readable(&self) -> bool {
         if self.config {
             ConfigStep::decode_all(&self.context).is_ok()

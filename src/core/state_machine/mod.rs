@@ -4,8 +4,9 @@
 //! [`StateMachine::snapshot`]s, and gave the same replies. So nothing here reads a clock, uses randomness, or depends
 //! on the order of a hash map; each command carries its timestamp.
 //!
-//! **A command has the same effect for ever**, limits and evictions included: later programs replay today's logs. Change a
-//! rule before the command is proposed, or with a new operation. `tests/data/released` has the logs of released programs.
+//! **A command has the same effect for ever**, limits and evictions included: later binaries replay today's logs.
+//! Change a rule before the command is proposed, or with a new operation. `tests/data/released` has the logs of
+//! released binaries.
 //!
 //! **Expiry** happens only when a command is applied: the command first advances the partition's time, then removes
 //! what is due, then does its work. Reads do not expire anything. The leader keeps reads punctual by proposing
@@ -816,12 +817,13 @@ impl StateMachine {
         Frozen::whole(self)
     }
 
-    /// [`StateMachine::freeze`] for a backup: of the lowest level that holds the state, so that older programs can read it.
+    /// [`StateMachine::freeze`] for a backup: of the lowest level that holds the state, so that older binaries can read
+    /// it.
     pub fn export(&self) -> Frozen {
         Frozen::new(self, self.level_of_contents())
     }
 
-    /// The level that a program needs to read an export.
+    /// The level that a binary needs to read an export.
     #[doc(hidden)]
     pub fn level_of_contents(&self) -> Level {
         // Without the delay, the log that follows an export would grant other tokens.

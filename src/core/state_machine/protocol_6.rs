@@ -1,4 +1,4 @@
-//! Translates the log of a program of protocol 6, whose entries have other effects today.
+//! Translates the log of a binary of protocol 6, whose entries have other effects today.
 //!
 //! **Problem.** Protocol 15 changed three rules without a new operation, so an entry doesn't say which rule it was
 //! acknowledged under. Protocol 6

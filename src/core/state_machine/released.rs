@@ -1,4 +1,4 @@
-//! The types that programs build and match, and [`Entry`](super::Entry) contains.
+//! The types that applications build and match, and [`Entry`](super::Entry) contains.
 //!
 //! They were released as exhaustive, so they never change. The log has [types of its own](super::logged) with the same
 //! names, which can grow. A new kind of value needs a new answer and a new method of the client.

@@ -109,7 +109,7 @@ impl DataDir {
         load(&RealDisk, &path.join(name))
     }
 
-    /// The level of the data: programs below it refuse the directory.
+    /// The level of the data: binaries below it refuse the directory.
     #[doc(hidden)]
     pub fn level(&self) -> Result<Level, OpenError> {
         check_format(&*self.inner.disk, &self.inner.path)

@@ -4,7 +4,7 @@
 //! Its replicas would vote without entries that they have acknowledged.
 //!
 //! **Method.** Each start and each orderly stop saves the last summary in a file of its own. That is a lower bound, so it
-//! stays true while the log grows, also under an older program that ignores the file.
+//! stays true while the log grows, also under an older binary that ignores the file.
 
 use std::path::Path;
 

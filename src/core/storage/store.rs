@@ -202,7 +202,7 @@ impl Store {
         mut progress: impl FnMut(Progress),
     ) -> Result<(Self, Recovered), StoreError> {
         let path = dir.swarm_path(swarm);
-        // Below that level, an older program may have written the log.
+        // Below that level, an older binary may have written the log.
         let needs_end = dir.level().is_ok_and(|level| level >= Level::FIVE);
         let OpenedLog { writer, stored, findings, full } =
             LogWriter::open(dir.disk(), &path, config.clone(), rand::random(), needs_end, &mut progress)?;

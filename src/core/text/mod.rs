@@ -1,4 +1,4 @@
-//! Text as people's programs save it: with a byte order mark, as UTF-16, compressed, with the line ends of Windows.
+//! Text as people's applications save it: with a byte order mark, as UTF-16, compressed, with the line ends of Windows.
 //!
 //! Everything that reads a user's text reads it through a [`Reader`], and so gets the same bytes for all these forms.
 //! Text in a code page passes unchanged: its line ends, separators and digits are those of ASCII. A caller that knows

@@ -1,4 +1,4 @@
-//! Text as other programs save it.
+//! Text as other applications save it.
 
 use std::io::Write as _;
 

@@ -109,7 +109,7 @@ pub enum Request {
         forwarded: bool,
     },
     /// Take a snapshot of a partition and keep it for a while, to be fetched with [`Request::Piece`]. Linearizable.
-    /// Answered by [`Response::Exported`], or refused if a program of level 1 could not read it.
+    /// Answered by [`Response::Exported`], or refused if a binary of level 1 could not read it.
     Export {
         /// The client's swarm, to which the partition belongs.
         swarm: SwarmId,

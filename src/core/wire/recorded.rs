@@ -1,4 +1,4 @@
-//! Recorded encodings of level 1. They stay for ever: if a test fails, released programs no longer understand this one.
+//! Recorded encodings of level 1. They stay for ever: if a test fails, released binaries no longer understand this one.
 
 use std::fmt::Debug;
 

@@ -54,7 +54,7 @@ impl LinkBudget {
         Self { members, clients, arrivals, redis, http }
     }
 
-    /// The budget of this process. Lets it have as many open files as the system allows: programs get a lower limit at
+    /// The budget of this process. Lets it have as many open files as the system allows: processes get a lower limit at
     /// first, which only matters to those that use `select`.
     #[must_use]
     pub fn of_this_process() -> Self {

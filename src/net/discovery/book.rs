@@ -73,9 +73,9 @@ pub(crate) enum DialTarget {
 pub(crate) enum DialFailure {
     /// The node is busy, or the connection broke: retry soon.
     Unreachable,
-    /// No program accepted the connection.
+    /// No process accepted the connection.
     NoAnswer,
-    /// The program that answered doesn't belong to our swarm. If the node is known only from discovery, it probably
+    /// The process that answered doesn't belong to our swarm. If the node is known only from discovery, it probably
     /// never will.
     Stranger,
 }
@@ -463,7 +463,7 @@ impl Book {
     }
 
     /// The dials that are due, while fewer than `most` are in progress; half of these for nodes known only from discovery,
-    /// since any program on the network can announce them. Report the result of each with
+    /// since any process on the network can announce them. Report the result of each with
     /// [`succeeded`](Self::succeeded) or [`failed`](Self::failed).
     pub(crate) fn due(&mut self, now: Instant, most: usize) -> Vec<(DialTarget, Vec<Multiaddr>)> {
         self.requests.retain(|_, request| {

@@ -1,4 +1,4 @@
-//! Multicast DNS: finds the nodes of the local network. Every libp2p program answers, so authentication decides who is
+//! Multicast DNS: finds the nodes of the local network. Every libp2p process answers, so authentication decides who is
 //! ours.
 
 use std::io;
@@ -34,8 +34,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// Every stranger answers each question, so a crowded network gets fewer of them.
 const PAUSE_PER_STRANGER: Duration = Duration::from_millis(200);
 
-/// When a node asks again. Wi-Fi loses multicast, and libp2p falls silent once any program has answered. So a node goes on
-/// asking while it misses a member, or has too few to survive a failure.
+/// When a node asks again. Wi-Fi loses multicast, and libp2p falls silent once any process has answered. So a node goes
+/// on asking while it misses a member, or has too few to survive a failure.
 #[derive(Debug, Default)]
 pub(crate) struct Questions {
     misses_member: bool,

@@ -117,7 +117,8 @@ pub struct Registration {
     /// Whether it was told to join its swarm, at this start or an earlier one.
     #[serde(default)]
     pub is_invited: bool,
-    /// Whether it has the weight 0, or is a program's node in memory. `up` doesn't choose its swarm by such a node.
+    /// Whether it has the weight 0, or is an application's node in memory. `up` doesn't choose its swarm by such a
+    /// node.
     #[serde(default)]
     pub is_transient: bool,
 }

@@ -3,7 +3,7 @@
 //! **Problem.** A login session and systemd's user manager set `XDG_RUNTIME_DIR`; cron, `sudo -u` and a system service
 //! don't. `sudo -E` and `su` pass on that of another user.
 //!
-//! **Method.** A node registers where released programs look, and everybody reads all the usual directories. An
+//! **Method.** A node registers where released binaries look, and everybody reads all the usual directories. An
 //! `XDG_RUNTIME_DIR` other than the system's stands alone: users set it to keep swarms apart.
 
 use std::path::{Path, PathBuf};
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_and_cron_register_as_released_programs_and_read_each_other() {
+    fn a_session_and_cron_register_as_released_binaries_and_read_each_other() {
         let (session, cron) = (dirs(7, Some("/run/user/7/"), false), dirs(7, None, false));
         assert_eq!(session.own[0], Path::new("/run/user/7/roundtable"));
         assert_eq!(cron.own, [Path::new("/tmp/roundtable-7")]);

@@ -107,7 +107,7 @@ impl Channel {
 pub(crate) struct SubstreamBehaviour {
     arrivals: Arc<Arrivals>,
     deadline: Duration,
-    /// Whether this program speaks a protocol with levels.
+    /// Whether this binary speaks a protocol with levels.
     has_levels: bool,
     /// At most one event per connection, whose number is limited.
     events: VecDeque<ChannelsEvent>,

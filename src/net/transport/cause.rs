@@ -25,7 +25,7 @@ pub enum Cause {
     Stranger,
     NotRoundtable,
     NoRoute,
-    /// The machine answers, but no program listens on the port.
+    /// The machine answers, but no process listens on the port.
     PortClosed,
     /// The other end closed the connection during the Noise handshake. A dialer does that if the names or secrets
     /// differ.
@@ -138,7 +138,7 @@ pub(crate) fn cause_of(error: &io::Error) -> Cause {
         if let Some(negotiation) = error.downcast_ref::<NegotiationError>() {
             is_negotiation = true;
             // The other end closed the connection before it said anything. (Or it knows no encryption that we know,
-            // but other programs fail later.)
+            // but other processes fail later.)
             is_closed |= matches!(negotiation, NegotiationError::Failed);
         }
         texts.push(error.to_string());

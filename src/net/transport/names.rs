@@ -1,7 +1,7 @@
 //! Host names, and TCP connections to them.
 //!
-//! The system's resolver looks names up, each time anew. So they mean what they mean to other programs of the machine:
-//! the hosts file, search domains and `.local` count, and the configuration may change.
+//! The system's resolver looks names up, each time anew. So they mean what they mean to other applications of the
+//! machine: the hosts file, search domains and `.local` count, and the configuration may change.
 
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs as _};

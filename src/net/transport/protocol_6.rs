@@ -1,6 +1,6 @@
 //! Tells a node of protocol 6 from a stranger.
 //!
-//! That program put the whole secret into the prologue of its handshake, so a connection with it fails like one with
+//! That version put the whole secret into the prologue of its handshake, so a connection with it fails like one with
 //! another secret, before any version is sent. A second handshake, with that prologue, shows which it is.
 
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub const REASON: &str = "the versions of the two programs differ: it speaks pro
 /// Time limit of the second handshake.
 const LIMIT: Duration = Duration::from_secs(2);
 
-/// Whether the program at an address completes a handshake with this prologue.
+/// Whether the process at an address completes a handshake with this prologue.
 pub(crate) async fn answers(address: Multiaddr, prologue: Vec<u8>) -> bool {
     let Ok(noise) = noise::Config::new(&Keypair::generate_ed25519()) else { return false };
     let tcp = tcp::tokio::Transport::new(tcp::Config::new().nodelay(true)).upgrade(Version::V1);

@@ -73,7 +73,7 @@ impl Certificate {
     /// Reads two PEM files, which may be the same: the certificate followed by its intermediates, and the private key.
     ///
     /// # Errors
-    /// If a file can't be read, the key is not the certificate's, the certificate is not valid now, or the program was
+    /// If a file can't be read, the key is not the certificate's, the certificate is not valid now, or the binary was
     /// built without TLS.
     pub fn from_files(chain: &Path, key: &Path) -> Result<Self, CertificateError> {
         let acceptor = Mutex::new(Acceptor::read(chain, key, None)?);

@@ -1,9 +1,9 @@
 //! A node that learns the members without becoming one.
 //!
-//! A joiner may need to know the swarm before it can choose its weight, and programs below level 3 must never hear of a
+//! A joiner may need to know the swarm before it can choose its weight, and binaries below level 3 must never hear of a
 //! member of weight 0: they would give it replicas. Such a node *listens*. It sends nothing about itself, probes nobody
 //! and accuses nobody. Members introduce themselves to it every second, as to any linked node that they don't know, and
-//! it asks for their list if the fingerprints differ. All released programs answer that.
+//! it asks for their list if the fingerprints differ. All released binaries answer that.
 
 use foca::Foca;
 use rand::SeedableRng;

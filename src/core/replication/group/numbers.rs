@@ -15,7 +15,7 @@
 //!
 //! **The range is not used up.** Invented tokens move the numbers by [`MAX_AHEAD`] in each interval between two
 //! messages at most. A client may raise them up to the clock floor (see `recovery`) and [`MAX_RAISE`]: numbers that
-//! are issued normally grow slower than that floor, and the restore of a released program adds 2^40 to them. A
+//! are issued normally grow slower than that floor, and the restore of a released binary adds 2^40 to them. A
 //! restore into an empty swarm may go up to the floor of any date, because a clock of the lost swarm may have been ahead.
 
 use super::recovery::{MAX_FLOOR, version_beyond};

@@ -6,9 +6,9 @@
 //!
 //! The proposals of one pass go to Raft as one message, so that they reach the followers as one.
 //!
-//! **No entry is skipped.** A newer version may have written entries that this program cannot read. A replica that
+//! **No entry is skipped.** A newer version may have written entries that this binary cannot read. A replica that
 //! skipped one would differ from the others without any sign of it. So it *halts*: it applies nothing from that entry
-//! on, serves nothing, does not lead, and accepts no more entries (as if its disk were full), until a program that can
+//! on, serves nothing, does not lead, and accepts no more entries (as if its disk were full), until a binary that can
 //! read the entry continues with its log.
 
 use std::collections::{BTreeSet, VecDeque};
@@ -186,7 +186,7 @@ impl Proposals {
     }
 }
 
-/// How much of the log this program can decode.
+/// How much of the log this binary can decode.
 #[derive(Debug, Default)]
 pub(super) struct Readability {
     /// All entries up to this one can be read.
@@ -202,18 +202,18 @@ impl Readability {
         self.unreadable = self.unreadable.filter(|index| *index < first);
     }
 
-    /// This program cannot read the entry at `index`.
+    /// This binary cannot read the entry at `index`.
     fn halt_before(&mut self, index: u64, partition: PartitionId, cx: &mut GroupContext) {
         self.unreadable = Some(index);
         cx.outputs.push_back(Output::Unreadable { partition, index });
     }
 
-    /// Whether an entry is committed that this program cannot read.
+    /// Whether an entry is committed that this binary cannot read.
     pub(super) fn is_halted(&self, raw: &RawRaft) -> bool {
         self.unreadable.is_some_and(|index| index <= raw.raft.raft_log.committed)
     }
 
-    /// Whether this program can read the whole log: a leader has to apply it.
+    /// Whether this binary can read the whole log: a leader has to apply it.
     pub(super) fn can_read_log(
         &mut self,
         partition: PartitionId,

@@ -216,7 +216,7 @@ fn usable_entries<'a>(
     })
 }
 
-/// Applies the entries after `index`, up to the first one that this program cannot read; returns the last applied
+/// Applies the entries after `index`, up to the first one that this binary cannot read; returns the last applied
 /// index.
 fn apply_all<'a>(
     machine: &mut StateMachine,

@@ -1,4 +1,4 @@
-//! Entries that this program cannot read, because a newer version wrote them.
+//! Entries that this binary cannot read, because a newer version wrote them.
 
 use super::recovery::{fill, read_all, recover, same_state, three};
 use super::sim::{Sim, ms};
@@ -17,7 +17,7 @@ fn stored(sim: &mut Sim, node: NodeId) -> &mut StoredReplica {
     sim.disks.get_mut(&node).unwrap().stored.replicas.get_mut(&P).unwrap()
 }
 
-/// Upgrades the node to a program that can read the entry.
+/// Upgrades the node to a binary that can read the entry.
 fn upgrade(sim: &mut Sim, node: NodeId, data: Vec<u8>) {
     sim.crash(node);
     let is_newer = |entry: &&mut LogEntry| entry.data.ends_with(b"a later version");

@@ -1,4 +1,4 @@
-//! Collections within a partition: their two forms, snapshots, backups, and what older programs see.
+//! Collections within a partition: their two forms, snapshots, backups, and what older binaries see.
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -159,7 +159,7 @@ fn a_large_collection_expires_and_its_memory_is_counted_until_then() {
 }
 
 #[test]
-fn programs_of_level_1_read_change_and_back_up_a_hash_until_it_has_more_than_a_megabyte() {
+fn binaries_of_level_1_read_change_and_back_up_a_hash_until_it_has_more_than_a_megabyte() {
     let mut state = StateMachine::at(Level::TWO);
     for number in 0..100_u32 {
         let origin = Some(Origin { session: SessionId(1), sequence: number.into(), settled_below: 0 });

@@ -77,13 +77,13 @@ impl<'a> KeySlot<'a> {
         }
     }
 
-    /// The level that a program needs to read the value.
+    /// The level that a binary needs to read the value.
     pub(super) fn level(&self) -> Level {
         let is_long = self.large.is_some_and(|large| self.kind == Kind::Hash && !large.fits(MAX_VALUE_BYTES));
         if is_long { Level::TWO } else { self.kind.level() }
     }
 
-    /// The value as programs of level 1 have it. `None`: they cannot.
+    /// The value as binaries of level 1 have it. `None`: they cannot.
     pub(super) fn flat(&self) -> Option<Cow<'a, [u8]>> {
         (self.level() == Level::ONE)
             .then(|| self.large.map_or(self.value.into(), |large| large.flat().into()))
@@ -125,7 +125,7 @@ pub(super) struct KeyMap {
     fenced: usize,
     /// Number of keys whose value is no string.
     typed: usize,
-    /// Number of keys whose value programs of level 1 cannot read.
+    /// Number of keys whose value binaries of level 1 cannot read.
     newer: usize,
     /// How many keys were created, by their checksums; empty: none. Not replicated: it counts from the last snapshot on.
     created: Vec<u32>,
@@ -196,7 +196,7 @@ impl KeyMap {
         self.typed
     }
 
-    /// Number of keys whose value programs of level 1 cannot read.
+    /// Number of keys whose value binaries of level 1 cannot read.
     pub(super) fn newer(&self) -> usize {
         self.newer
     }

@@ -58,7 +58,7 @@ const FORMAT_WITH_XXH3: u8 = 12;
 /// Bytes of a record's length, little endian.
 const LENGTH_BYTES: usize = 4;
 /// As the lease of a [`Record::ClaimEntry`]: its note encodes the real lease, a queue lease and the real note. A backup
-/// needs the queue leases to replay its logs, and a record of their own would keep released programs from making one.
+/// needs the queue leases to replay its logs, and a record of their own would keep released binaries from making one.
 const LEASE_IN_NOTE: u64 = u64::MAX;
 
 #[derive(Serialize, Deserialize)]

@@ -39,7 +39,7 @@ pub(in crate::state_machine) struct Prepared {
 }
 
 impl Prepared {
-    /// The level that a program needs to read it.
+    /// The level that a binary needs to read it.
     pub(in crate::state_machine) fn level(&self) -> Level {
         let own = if self.pieces.len() == 1 && self.commits.is_none() { Level::ONE } else { Level::THREE };
         self.pieces.iter().map(|piece| piece.level()).fold(own, Level::max)

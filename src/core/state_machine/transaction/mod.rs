@@ -177,7 +177,7 @@ impl Change {
         matches!(self, Self::Delete { .. } | Self::Increment { .. } | Self::Edit { .. })
     }
 
-    /// Whether it came with values that are no strings, so that older programs cannot read it.
+    /// Whether it came with values that are no strings, so that older binaries cannot read it.
     pub(in crate::state_machine) fn needs_kinds(&self) -> bool {
         matches!(self, Self::PutKind { .. } | Self::Splice { .. } | Self::Expire { .. })
     }

@@ -172,7 +172,7 @@ impl StateMachine {
             // It cannot commit any more, or its participants have all confirmed.
             CommitTiming::Late | CommitTiming::Unknown => Verdict::Abort,
             CommitTiming::Early if planted(Mutation::AbortNotRecorded) => Verdict::Abort,
-            // Programs of level 1 record nothing here, and all replicas must do the same.
+            // Binaries of level 1 record nothing here, and all replicas must do the same.
             CommitTiming::Early
                 if self.level < Level::TWO || !self.decisions.has_room_for_early(self.time) =>
             {

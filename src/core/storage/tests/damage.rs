@@ -255,7 +255,7 @@ async fn a_log_that_was_closed_in_order_cannot_shrink_unnoticed() {
 }
 
 #[tokio::test]
-async fn only_a_log_that_an_older_program_may_have_written_needs_no_recorded_end() {
+async fn only_a_log_that_an_older_binary_may_have_written_needs_no_recorded_end() {
     use crate::level::Level;
     for (level, expected) in [(Level::FOUR, &[][..]), (Level::FIVE, &[0])] {
         let (disk, dir) = in_memory();

@@ -1,4 +1,4 @@
-//! The members as other programs use them, and whether they can be dialled.
+//! The members as other applications use them, and whether they can be dialled.
 
 use std::time::Duration;
 

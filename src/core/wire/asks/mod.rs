@@ -60,7 +60,7 @@ pub trait Ask {
     /// Whether the request changes anything. If its answer is lost, the change may have happened.
     const CHANGES: bool = false;
 
-    /// The level that the request belongs to: programs below it are not asked.
+    /// The level that the request belongs to: binaries below it are not asked.
     const LEVEL: Level = Level::ONE;
 
     /// Lets a member answer the request.
@@ -199,7 +199,7 @@ pub trait Member {
     /// Starts to raise the level of the swarm.
     ///
     /// # Errors
-    /// If the node, or a member that it is linked with, runs a program below that level.
+    /// If the node, or a member that it is linked with, runs a binary below that level.
     fn finish(&mut self, _swarm: SwarmId, _level: Level) -> Result<(), Refusal> {
         Err(Refusal::NotServing)
     }

@@ -62,7 +62,7 @@ pub struct PeerReport(#[serde(deserialize_with = "at_most::<_, _, MAX_SHOWN_MEMB
 pub struct PeerView {
     /// The other member.
     pub node: NodeId,
-    /// The shortest recent round trip, in microseconds. `None`: there is no link, or the member's program is older.
+    /// The shortest recent round trip, in microseconds. `None`: there is no link, or the member's binary is older.
     pub round_trip_us: Option<u32>,
     /// Whether the link has stalled or broken too often. `None`: the two share no partition, so neither keeps count.
     pub is_unsteady: Option<bool>,

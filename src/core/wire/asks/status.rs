@@ -32,7 +32,7 @@ impl Ask for Status {
 pub struct NodeStatus {
     /// The node.
     pub node: NodeId,
-    /// The program's version.
+    /// The node's version of Roundtable.
     pub version: String,
     /// The swarm's name.
     pub name: String,

@@ -41,7 +41,7 @@ impl Ask for Describe {
 /// A member as it describes itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
-    /// The level of its program.
+    /// The level of its binary.
     pub program: Level,
     /// What it tells other members.
     pub facts: Facts,
@@ -62,7 +62,7 @@ pub struct Description {
 pub struct Finish {
     /// The swarm.
     pub swarm: SwarmId,
-    /// The level, which the program of every member must know.
+    /// The level, which the binary of every member must know.
     pub level: Level,
 }
 
