@@ -274,11 +274,11 @@ pub enum NetEvent {
     },
     /// A member says that this node was expelled.
     Expelled,
-    /// A connection was refused because of a rival. Reported each time.
+    /// A connection was refused because of a conflicting swarm or node. Reported each time.
     Rival {
         /// The other end of the connection.
         peer: NodeId,
-        /// The rival.
+        /// The conflicting swarm or node.
         rival: Rival,
     },
     /// This process can now be reached at this address too.

@@ -2,8 +2,9 @@
 //!
 //! Each member has the *access list*: the members' secret, the public keys, check keys and rights of all tickets, and
 //! what was revoked or expelled. It sends the other members what changes, and the whole list over each new link. Lists
-//! merge in any order: revocations and expulsions add up, and the later secret wins. If two sides of a cut have each
-//! changed the secret, and each has expelled a node that may know the other's, a member draws a third.
+//! merge in any order: revocations and expulsions add up, and the later secret wins. If two sides of a network
+//! partition have each changed the secret, and each has expelled a node that may know the other's, a member draws a
+//! third.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -235,7 +236,7 @@ impl AccessList {
         } else if self.revoked.contains(&peer.ticket) {
             Err(Rejection::Revoked)
         } else if members.contains(&peer.node) && away <= RETURN_LIMIT {
-            // The peer was away, or has changed the secret on the other side of a cut.
+            // The peer was away, or has changed the secret on the other side of a network partition.
             Ok(Rights::Member)
         } else if self.retired.contains_key(&peer.ticket) {
             Err(Rejection::Outdated)
@@ -346,7 +347,7 @@ impl AccessList {
             merged.expelled.append(&mut other.expelled);
             merged.draw(random);
         }
-        // Both sides of a cut may have reached the limits.
+        // Both sides of a network partition may have reached the limits.
         if merged.tickets.len() > 2 * MAX_TICKETS || merged.entries() > 2 * MAX_ENTRIES {
             return Err(ListError::Full);
         }

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn decisions_on_two_sides_of_a_cut_merge_alike_on_both() {
+    fn decisions_on_two_sides_of_a_network_partition_merge_alike_on_both() {
         let before = PlacementPolicy::default().with(Replicas(ReplicaCount::Five));
         let left = before.with(Remove(node(1)));
         let right = before.with(Remove(node(2))).with(Replicas(ReplicaCount::Three));

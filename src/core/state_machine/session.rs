@@ -39,7 +39,8 @@ pub const MAX_REMEMBERED: usize = 1024;
 /// for every 16 results.
 pub const MAX_REMEMBERED_IN_ALL: usize = 262_144;
 
-/// Results of a transaction that take as much memory as an answer.
+/// A transaction's answer counts once more against [`MAX_REMEMBERED_IN_ALL`] for every so many of its results, which
+/// take about as much memory as one plain answer.
 const RESULTS_PER_ANSWER: usize = 16;
 
 /// Forgetting sessions is not urgent: the leader wakes for it at multiples of this, in milliseconds, so that many

@@ -60,7 +60,7 @@ pub(super) fn separator(rows: &Rows<impl Read>, decimal: Option<u8>) -> Result<O
     fits.sort_by_key(|fit| (fit.stands != Stands::Alone, std::cmp::Reverse(fit.score)));
     let comma = fits.iter().find(|fit| fit.separator == b',');
     match fits[..] {
-        [best, ..] if comma.is_some_and(|comma| comma.rivals(best)) => Err(best.separator),
+        [best, ..] if comma.is_some_and(|comma| comma.is_as_likely_as(best)) => Err(best.separator),
         [Fit { separator: b',', .. }] if is_one_column_of_numbers(&sampled(rows, b','), decimal) => Ok(None),
         [best, ..] => Ok(Some(best.separator)),
         [] => Ok(None),
@@ -205,7 +205,7 @@ impl Fit {
     }
 
     /// Whether this comma is as likely as the separator that fits best.
-    fn rivals(&self, best: Self) -> bool {
+    fn is_as_likely_as(&self, best: Self) -> bool {
         let (ours, theirs) = ((self.score, self.width), (best.score, best.width));
         match (best.separator, self.stands) {
             (b';', Stands::Alone) => self.score == best.score,

@@ -51,10 +51,10 @@ impl RaftMessage {
         // Raft ignores messages of earlier terms, whatever they contain.
         let old = self.term < raft.term;
         let leads = raft.state == StateRole::Leader;
-        let rival = leads && self.term == raft.term;
+        let leads_same_term = leads && self.term == raft.term;
         match self.kind {
-            RaftKind::Append => !rival && self.is_sane_append(replicas),
-            RaftKind::Heartbeat => !rival && (old || self.commit <= last),
+            RaftKind::Append => !leads_same_term && self.is_sane_append(replicas),
+            RaftKind::Heartbeat => !leads_same_term && (old || self.commit <= last),
             // A former leader that returned with less of its log than it had sent ignores this response.
             RaftKind::AppendResponse => old || !leads || self.reject || self.index <= last,
             RaftKind::Vote | RaftKind::PreVote => {

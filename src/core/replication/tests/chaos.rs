@@ -369,14 +369,14 @@ impl Chaos {
                         }
                     }
                 }
-                self.sim.count("cuts");
+                self.sim.count("network partitions");
             }
             7 => {
                 let a = self.any_node();
                 let b = self.any_node();
                 if a != b {
                     self.break_link(a, b, true);
-                    self.sim.count("pair cuts");
+                    self.sim.count("broken links");
                 }
             }
             8 => {
@@ -553,7 +553,7 @@ fn assert_all_happened(counts: &BTreeMap<&'static str, u64>, what: &[&str]) {
 
 /// These do not occur in every few dozen runs.
 const RARE: [&str; 4] = ["settled", "other disks", "blackouts", "absent"];
-const FAULTS: [&str; 5] = ["pauses", "cuts", "changes", "transfers", "removed"];
+const FAULTS: [&str; 5] = ["pauses", "network partitions", "changes", "transfers", "removed"];
 const CLIENTS: [&str; 11] = [
     "snapshot frames",
     "unknown",

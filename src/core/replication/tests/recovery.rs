@@ -183,7 +183,7 @@ fn a_recovered_survivor_keeps_its_whole_log() {
     }
 }
 
-/// The two lost nodes return on the far side of a network cut, and are a majority of the old group.
+/// The two lost nodes return on the far side of a network partition, and are a majority of the old group.
 #[test]
 fn an_older_generation_gives_way_even_if_it_has_a_leader() {
     for seed in 0..12 {
@@ -214,7 +214,7 @@ fn an_older_generation_gives_way_even_if_it_has_a_leader() {
     }
 }
 
-/// A recovery on both sides of a network cut: one of the two generations must give way, and always the same.
+/// A recovery on both sides of a network partition: one of the two generations must give way, and always the same.
 #[test]
 fn of_two_new_generations_one_gives_way() {
     for seed in 0..6 {

@@ -1,4 +1,4 @@
-//! A deterministic simulator for drivers: latency, loss, duplication, reordering, cuts, pauses, crashes.
+//! A deterministic simulator for drivers: latency, loss, duplication, reordering, network partitions, pauses, crashes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash};

@@ -20,7 +20,8 @@ impl Ask for Leave {
     }
 }
 
-/// Like [`Leave`], but deletes the data that no other node takes. The node answers at once.
+/// Leave the swarm even if data is lost. As with [`Leave`], the node moves its data to other nodes, but it discards
+/// what none of them can take. The node answers at once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Discard;
 
