@@ -1,5 +1,4 @@
-//! Congestion control for a transfer: how many bytes may be on their way. Snapshots and the bulk of each link follow
-//! it.
+//! Congestion control for a transfer: how many bytes may be on their way. Snapshots and each link's bulk use it.
 //!
 //! **Problem.** Pieces share their link with heartbeats, gossip and writes, in order. What the link can't carry yet waits
 //! in queues, and everything else waits behind it: on a slow link for so long that living nodes look dead.

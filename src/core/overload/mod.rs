@@ -7,8 +7,8 @@
 //! measures that time, so it needs no model of network, disk or processor (`window`). Other writes wait here, where they
 //! can still be overtaken or refused:
 //!
-//! - Small writes with high priority go first. All others are ordered by their bytes, so a client that asks for little
-//!   precedes one that asks for much (self-clocked fair queueing: Golestani, 1994).
+//! - Small writes with high priority go first. All others share the window fairly by bytes, so a client that asks for
+//!   little precedes one that asks for much (self-clocked fair queueing: Golestani, 1994).
 //! - Each `Class` has a reserve beside the window. So a large value blocks no small write, and passes although it exceeds
 //!   the window.
 //! - A partition may use as much of the window as is still free (Choudhury and Hahne, 1998). So one without a quorum

@@ -238,15 +238,10 @@ impl CacheTable {
     ) -> Option<RenewalTasks> {
         let id = renewal.holder;
         let holder = self.holders.get_mut(&id)?;
-        let last = holder
-            .invalidations
-            .iter()
-            .position(|invalidation| Some(invalidation.number) == renewal.confirmed);
+        let last = holder.invalidations.iter().position(|it| Some(it.number) == renewal.confirmed);
         let done = holder.invalidations.drain(..last.map_or(0, |at| at + 1));
         self.invalidations -= done.len();
-        let confirmed = done
-            .filter_map(|invalidation| self.awaited.remove(&invalidation).map(|_| invalidation.partition))
-            .collect();
+        let confirmed = done.filter_map(|it| self.awaited.remove(&it).map(|_| it.partition)).collect();
         for (partition, key, read) in renewal.evicted {
             // A later read may have overtaken this request.
             if self.grants.get(&(partition, key, id)).is_some_and(|latest| *latest <= read) {

@@ -17,7 +17,7 @@ pub(super) fn field<T: From<U>, U>(bytes: U) -> T {
     bytes.into()
 }
 
-/// Converts a message of Raft; `None` if its kind is not sent between nodes.
+/// Converts a message from Raft; `None` if its kind is not sent between nodes.
 pub(super) fn from_proto(message: &mut eraftpb::Message) -> Option<RaftMessage> {
     let kind = match message.get_msg_type() {
         MessageType::MsgAppend => RaftKind::Append,
@@ -76,7 +76,7 @@ pub(super) fn to_proto(from: ReplicaId, to: ReplicaId, message: RaftMessage) -> 
     proto
 }
 
-/// Converts an entry of Raft.
+/// Converts an entry from Raft.
 pub(super) fn from_proto_entry(entry: &eraftpb::Entry) -> LogEntry {
     take_proto_entry(&mut entry.clone())
 }
@@ -112,7 +112,7 @@ pub(super) fn to_proto_entries(
     })
 }
 
-/// Converts the term, vote and commit index of Raft.
+/// Converts the term, vote and commit index from Raft.
 pub(super) fn from_proto_hard_state(state: &eraftpb::HardState) -> HardState {
     HardState { term: state.term, vote: state.vote, commit: state.commit }
 }
@@ -180,7 +180,7 @@ pub(super) fn to_conf_state(voting: &VoterConfig) -> eraftpb::ConfState {
     state
 }
 
-/// Converts a configuration of Raft, ids in ascending order.
+/// Converts a configuration from Raft, ids in ascending order.
 pub(super) fn from_conf_state(state: &eraftpb::ConfState) -> VoterConfig {
     let sorted = |ids: &[u64]| {
         let mut ids = ids.to_vec();

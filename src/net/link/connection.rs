@@ -7,7 +7,7 @@ use futures::{AsyncReadExt, AsyncWriteExt};
 use libp2p::multiaddr::Protocol;
 use libp2p::swarm::ConnectionId;
 use libp2p::{Multiaddr, PeerId, Stream};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::{Link, Rhythm};
 use crate::address::ip_of;
@@ -48,8 +48,8 @@ pub(crate) async fn serve(shared: Arc<NetState>, connection: Connection, opened:
         return;
     };
     let accepted = tokio::select! {
-        accepted = tokio::time::timeout(AUTH_LIMIT, authenticate(&shared, &connection, node, &mut requests, has_levels)) => {
-            accepted.unwrap_or_else(|_| Err(Denial::Broken("it did not finish the admission".to_owned())))
+        result = timeout(AUTH_LIMIT, authenticate(&shared, &connection, node, &mut requests, has_levels)) => {
+            result.unwrap_or_else(|_| Err(Denial::Broken("it did not finish the admission".to_owned())))
         }
         () = replaced(&mut arrival) => Err(Denial::Broken(REPLACED.to_owned())),
         () = shared.stop.cancelled() => return,
@@ -64,7 +64,7 @@ pub(crate) async fn serve(shared: Arc<NetState>, connection: Connection, opened:
                 requests.close().await?;
                 requests.read(&mut [0]).await
             };
-            let _ = tokio::time::timeout(LINGER, heard).await;
+            let _ = timeout(LINGER, heard).await;
             return;
         }
     };

@@ -10,7 +10,7 @@ use crate::state_machine::{
     Query, Reply, Transacted, TransactionId, Watch,
 };
 
-/// Asks for a single-key lease on the key, or ends it.
+/// Asks for a lease on the key, or ends it.
 fn ask(sim: &mut Sim, at: NodeId, holder: u32, is_over: bool) -> u64 {
     watch(sim, at, Watch::Turn { key: b"key".to_vec(), turn: holder, is_over })
 }

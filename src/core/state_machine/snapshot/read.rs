@@ -266,16 +266,8 @@ impl Restoring {
             }
             Record::ClaimEntry { claim, name, mode, lease_ms, expiry, note, arrival, token } => {
                 let (lease_ms, queue_lease, note) = unpack_note(lease_ms, note)?;
-                let entry = ClaimEntry {
-                    name: name.to_vec(),
-                    mode,
-                    lease_ms,
-                    expiry,
-                    note,
-                    arrival,
-                    token,
-                    queue_lease,
-                };
+                let name = name.to_vec();
+                let entry = ClaimEntry { name, mode, lease_ms, expiry, note, arrival, token, queue_lease };
                 state.locks_mut().restore_claim(claim, entry)
             }
             Record::Registration { key, lease } => state.restore_registration(key.into(), lease),
