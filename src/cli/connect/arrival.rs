@@ -24,7 +24,7 @@ pub(crate) enum Start {
 pub(crate) fn arrive(known: &Known, before: Option<&Swarm>, ours: &Swarm, start: Start) {
     let Some((chosen, news)) = settled(known, before, ours, start) else { return };
     if let Err(error) = known.save(chosen, known.is_fixed()) {
-        note(&format!("WARNING: the current swarm is not saved, so give commands --swarm: {error}"));
+        note(&format!("WARNING: the current swarm is not saved ({error}). Give --swarm to each command."));
     } else if let Some(news) = news {
         note(&news);
     }
@@ -74,12 +74,12 @@ pub(super) fn settled<'a>(
         (current, Some(news))
     } else if takes_over {
         let news = format!(
-            "WARNING: from now on, commands use the swarm of this node, and not {theirs}; {back} switches back"
+            "WARNING: from now on, commands use the swarm of this node, and not {theirs}. {back} switches back."
         );
         (ours, Some(news))
     } else {
         let news = format!(
-            "commands without --swarm stay with the swarm {theirs}; {} switches to that of this node",
+            "commands without --swarm stay with the swarm {theirs}. {} switches to that of this node.",
             known.how_to_use(ours)
         );
         (current, Some(news).filter(|_| start != Start::Aside))

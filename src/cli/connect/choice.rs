@@ -155,7 +155,8 @@ pub(super) fn choose(known: &mut Known, asked: Asked) -> Result<Choice, Failure>
 
 fn contradiction(one: &str, other: &str) -> Failure {
     let message = format!(
-        "no request was sent: --swarm, --server or their variables name two swarms, `{one}` and `{other}`; leave one out"
+        "no request was sent: --swarm, --server or their variables name two swarms, `{one}` and `{other}`. Leave \
+         one out."
     );
     Failure::new(Code::Usage, message)
 }
@@ -232,8 +233,8 @@ impl Known {
         let runs = best.map(claim) >= Some(Claim::Transient) && fitting.iter().all(|it| !it.nodes.is_empty());
         let all: Vec<String> = fitting.iter().map(|swarm| swarm.described()).collect();
         let message = format!(
-            "no request was sent: this machine knows several swarms, {}; give --swarm with the name or id of one, or \
-             choose one with `roundtable login --use SWARM`",
+            "no request was sent: this machine knows several swarms, {}. Give --swarm with the name or id of one, \
+             or choose one with `roundtable login --use SWARM`.",
             all.join(" and ")
         );
         Err(Failure::new(if runs { Code::Usage } else { Code::Unreachable }, message))

@@ -13,8 +13,8 @@ use roundtable_core::hidden::Hidden;
 const LIMIT: Duration = Duration::from_secs(30);
 /// How long to look before the user gets this advice.
 const SILENT_SEARCH: Duration = Duration::from_secs(4);
-const BY_ADDRESS: &str = "still looking; if multicast doesn't reach that machine, press Ctrl-C, and add the address that it \
-    shows with the code: --join ADDRESS (`login`: --server ADDRESS)";
+const BY_ADDRESS: &str = "still looking. If multicast doesn't reach that machine, press Ctrl-C, and add the \
+    address that it shows with the code. Use --join ADDRESS, or --server ADDRESS for `login`.";
 
 /// Whether there is a code among these.
 pub(crate) fn has_code(given: &[Hidden<String>]) -> bool {
@@ -70,8 +70,8 @@ impl From<RedeemError> for Failure {
             RedeemError::WrongCode | RedeemError::TooManyGuesses => (Exit::Failed, ""),
             RedeemError::NotFound { .. } => (
                 Exit::Unreachable,
-                "\nfirewalls must admit TCP port 7400, and UDP port 5353 for multicast DNS\n\
-                 a node that has joined before needs no code: leave --join out",
+                "\nCheck that firewalls admit TCP port 7400, and UDP port 5353 for multicast DNS.\n\
+                 A node that has joined before needs no code, so leave --join out for it.",
             ),
             _ => (Exit::Unreachable, ""),
         };

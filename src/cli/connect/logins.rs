@@ -74,7 +74,7 @@ impl Logins {
     pub(crate) fn sound(directory: PathBuf) -> Self {
         let path = directory.join(CURRENT);
         let damaged =
-            |why| Failure::other(format!("{}: {why}; `roundtable login` writes it again", path.display()));
+            |why| Failure::other(format!("{}: {why}. `roundtable login` writes it again.", path.display()));
         let (current, damage) =
             ticket_in(&path).map_or_else(|why| (None, Some(damaged(why))), |it| (it, None));
         let files = fs::read_dir(directory.join(OTHERS)).into_iter().flatten().flatten();

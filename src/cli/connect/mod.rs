@@ -25,6 +25,7 @@ use crate::machine::place::how_to_start;
 use crate::machine::state;
 use crate::machine::user_file::MAX_TICKET_BYTES;
 use crate::options::variables::bare;
+use crate::output::advice::followed_by;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Format, note};
 use choice::{Choice, Source};
@@ -138,7 +139,7 @@ pub(super) async fn connect(target: &Target) -> Result<Session, Failure> {
     }
     let connection = builder(target, &choice).connect().await.map_err(|error| match error {
         ConnectError::NoNode { .. } => {
-            Failure::new(Code::Unreachable, format!("{error}: {}", how_to_reach(&choice, &known)))
+            Failure::new(Code::Unreachable, followed_by(&error.to_string(), &how_to_reach(&choice, &known)))
         }
         error => error.into(),
     })?;
@@ -153,7 +154,7 @@ pub(super) async fn connect(target: &Target) -> Result<Session, Failure> {
         && Some(client.view().await?.swarm) != choice.id
     {
         let message =
-            format!("nothing was changed: the server is not in the swarm {}; leave it out", target.swarm);
+            format!("nothing was changed: the server is not in the swarm {}. Leave it out.", target.swarm);
         return Err(Failure::new(Code::Usage, message));
     }
     if CONNECTED.swap(true, Ordering::Relaxed) {
@@ -194,11 +195,12 @@ fn how_to_reach(choice: &Choice, known: &Known) -> String {
         }
         // Beside another swarm of its name, `up` can't begin it anew.
         Some(swarm) if known.called(&swarm.name).len() > 1 => {
-            "no node of it is left here; `roundtable up --join CODE` adds one".to_owned()
+            "No node of it is left here. `roundtable up --join CODE` adds one.".to_owned()
         }
         // The name may be mistyped, and `up` would create a swarm for it.
         None if choice.name != DEFAULT_SWARM && !known.swarms.is_empty() => {
-            "this machine knows no swarm of that name: check it, or use `roundtable login` for a swarm elsewhere".to_owned()
+            "This machine knows no swarm of that name. Check it, or use `roundtable login` for a swarm elsewhere."
+                .to_owned()
         }
         _ => "`roundtable up` starts one, `roundtable login` uses a swarm elsewhere".to_owned(),
     };
@@ -207,9 +209,9 @@ fn how_to_reach(choice: &Choice, known: &Known) -> String {
     if others.is_empty() {
         return start;
     }
-    let meant = choice.swarm.as_ref().map(|swarm| format!("this command means {}; ", swarm.described()));
+    let meant = choice.swarm.as_ref().map(|swarm| format!("This command means {}. ", swarm.described()));
     let others = others.iter().map(|it| format!("{} switches to {}", known.how_to_use(it), it.described()));
-    format!("{start}\n{}{}", meant.unwrap_or_default(), first_few(others).join(", "))
+    format!("{}.\n{}{}", start.trim_end_matches('.'), meant.unwrap_or_default(), first_few(others).join(", "))
 }
 
 /// The secret from the file, otherwise from the environment.
@@ -259,7 +261,7 @@ impl From<ConnectError> for Failure {
     fn from(error: ConnectError) -> Self {
         match error {
             ConnectError::Start(error) => error.into(),
-            error => Self::new(Code::Unreachable, format!("{error}: no request was sent")),
+            error => Self::new(Code::Unreachable, format!("{error}. No request was sent.")),
         }
     }
 }
@@ -298,7 +300,7 @@ impl From<Error> for Failure {
         let (code, advice) = match &error {
             Error::NotFound => (Code::NotFound, "nothing was changed"),
             Error::Conflict { .. } => {
-                (Code::Conflict, "not written; read the key again and retry with its version")
+                (Code::Conflict, "not written. Read the key again and retry with its version.")
             }
             Error::Fenced { .. } | Error::TokenTooOld { .. } | Error::UnknownToken | Error::NotHeld => {
                 (Code::Conflict, "not written")
@@ -307,15 +309,15 @@ impl From<Error> for Failure {
                 (Code::Conflict, "try again; `roundtable status` shows partitions without a quorum")
             }
             Error::NoQuorum => {
-                (Code::NoQuorum, "nothing was changed; `roundtable members` shows which nodes are missing")
+                (Code::NoQuorum, "nothing was changed. `roundtable members` shows which nodes are missing.")
             }
             Error::Overloaded => {
-                (Code::Failed, "nothing was changed; try again later or with a longer --timeout")
+                (Code::Failed, "nothing was changed. Try again later or with a longer --timeout.")
             }
             Error::Split => (Code::Failed, "begin again when `roundtable grow` has ended"),
             Error::StorageFull => (
                 Code::Failed,
-                "not written; free space there and retry (`roundtable where KEY` shows the node)",
+                "not written. Free space there and retry (`roundtable where KEY` shows the node).",
             ),
             Error::MemoryFull => (
                 Code::Failed,
@@ -323,17 +325,17 @@ impl From<Error> for Failure {
             ),
             Error::Unreachable => (
                 Code::Unreachable,
-                "nothing was changed; `roundtable status` shows whether a node runs, and whether it is in a swarm",
+                "nothing was changed. `roundtable status` shows whether a node runs, and whether it is in a swarm.",
             ),
             Error::NotServing => (
                 Code::Unreachable,
-                "nothing was changed; try again in a moment, `roundtable status` shows why",
+                "nothing was changed. Try again in a moment. `roundtable status` shows why.",
             ),
             Error::OtherSwarm => (Code::Unreachable, "nothing was changed"),
-            Error::TimedOut => (Code::Unreachable, "nothing was changed; try a longer --timeout"),
+            Error::TimedOut => (Code::Unreachable, "nothing was changed. Try a longer --timeout."),
             Error::Denied(_) | Error::Revoked => (
                 Code::Failed,
-                "nothing was changed; an admin can make another one with `roundtable ticket --rights write`",
+                "nothing was changed. An admin can make another one with `roundtable ticket --rights write`.",
             ),
             Error::Unknown => (Code::Unknown, "read the key to find out"),
             _ => (Code::Failed, "nothing was changed"),

@@ -121,7 +121,7 @@ impl Target {
     pub(crate) fn choose(&self) -> Result<(Choice, Known), Failure> {
         let servers = given(&self.server)?;
         if has_code(&servers) {
-            let message = "a code is good for one use: `roundtable login CODE` remembers the swarm";
+            let message = "a code is good for one use. `roundtable login CODE` remembers the swarm.";
             return Err(Failure::new(Code::Usage, message));
         }
         let mut known = self.known();

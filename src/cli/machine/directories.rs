@@ -31,7 +31,7 @@ const MAX_LINKS: usize = 256;
 /// New directories to try. Only a node that starts at the same time can take one first.
 const MAX_TRIES: u32 = 1000;
 /// What to do if the data can't be written.
-const ELSEWHERE: &str = "; --data-dir keeps the data elsewhere, --in-memory keeps nothing";
+const ELSEWHERE: &str = ". Give --data-dir to keep the data elsewhere, or --in-memory to keep nothing.";
 
 /// The options of a node that decide which directory it may use.
 #[derive(Debug, Clone, Default)]
@@ -211,8 +211,8 @@ impl Candidates {
             let (path, node) = (directory.path.display(), directory.node.as_ref()?);
             let weight = if node.is_weightless == Some(true) { " --weight 0" } else { "" };
             Some(format!(
-                "{path} has data of the swarm `{}` ({}) from a machine with another id; if that was this one, \
-                 `roundtable up --data-dir {path}{weight}` continues with it",
+                "{path} has data of the swarm `{}` ({}) from a machine with another id. If that was this one, \
+                 `roundtable up --data-dir {path}{weight}` continues with it.",
                 node.swarm_name, node.swarm?
             ))
         });
@@ -263,9 +263,9 @@ impl Candidates {
         let up = request.command();
         (all >= REPLICAS && here.count() >= all && to_start > 1).then(|| {
             format!(
-                "this swarm had {all} nodes on this machine, and can't serve with {running}: to continue with its data, start \
-                 the other {to_start}, each with `{up}`\n\
-                 to begin a new swarm instead, stop this node and run `{up} --new`"
+                "this swarm had {all} nodes on this machine, and can't serve with {running}. To continue with its \
+                 data, start the other {to_start}, each with `{up}`.\nTo begin a new swarm instead, stop this \
+                 node and run `{up} --new`."
             )
         })
     }
@@ -337,7 +337,7 @@ pub(crate) fn failure(error: StartError, request: &DirectoryRequest) -> Failure 
             DataError::Full { .. } | DataError::Open(OpenError::Io { .. } | OpenError::NotADirectory { .. }),
         ) => ELSEWHERE.to_owned(),
         StartError::Data(_) => {
-            format!("; `{} --new` sets it aside and begins with nothing", request.command())
+            format!(". `{} --new` sets the data aside and begins with nothing.", request.command())
         }
         _ => return error.into(),
     };

@@ -64,8 +64,8 @@ pub(crate) fn check_owner(data_dir: Option<&Path>) -> Result<(), Failure> {
     match owners.min() {
         Some((user, path)) if user != 0 && owner_of_new_files(path).ok() != Some(user) => {
             Err(Failure::other(format!(
-                "not started: {} has the data of the user {user}, who could no longer use it; run this command as that \
-             user, or give another --data-dir",
+                "not started: {} has the data of the user {user}, who could no longer use it. Run this command as \
+                 that user, or give another --data-dir.",
                 path.display()
             )))
         }

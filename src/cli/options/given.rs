@@ -57,7 +57,7 @@ fn in_file(path: &Path) -> Result<Vec<Hidden<String>>, Failure> {
     }
     let lines: Vec<Hidden<String>> =
         text.split_whitespace().map(|word| Hidden(text::unwrapped(word))).collect();
-    if lines.is_empty() { Err(usage(&"the file is empty: write a ticket into it")) } else { Ok(lines) }
+    if lines.is_empty() { Err(usage(&"the file is empty. Write a ticket into it.")) } else { Ok(lines) }
 }
 
 /// Leaves the rest of standard input to the command.
@@ -127,7 +127,7 @@ mod tests {
         let file = format!("@{}", path.display());
         assert!(texts(&[&file]).expect_err("missing").message.contains("ticket: "));
         std::fs::write(&path, "\n").expect("a file");
-        assert!(texts(&[&file]).expect_err("empty").message.contains("write a ticket into it"));
+        assert!(texts(&[&file]).expect_err("empty").message.contains("Write a ticket into it"));
         std::fs::write(&path, vec![b'a'; 70_000]).expect("a file");
         assert!(texts(&[&file]).expect_err("long").message.contains("too long"));
     }

@@ -104,7 +104,8 @@ pub(crate) fn introduce(server: &Server, token: bool, output: Output) -> Result<
     )?;
     if link.starts_with("http:") && !server.address().ip().is_loopback() {
         note(&output.warning(
-            "HTTP is not encrypted: others on the network can read the token; use `up --tls-cert`, or a proxy with TLS",
+            "HTTP is not encrypted, so others on the network can read the token. Use `up --tls-cert`, or a proxy \
+             with TLS.",
         ));
     }
     Ok(())

@@ -75,7 +75,7 @@ impl Redis {
             }
             Err(error @ BindError::NoPassword(_)) => Err(Failure::new(
                 Code::Usage,
-                format!("{error}: write one into a file and give it with --redis-password-file"),
+                format!("{error}. Write one into a file and give it with --redis-password-file."),
             )),
             Err(error) => Err(Failure::other(error.to_string())),
         }
@@ -95,7 +95,8 @@ pub(crate) fn introduce(server: &Server, has_tls: bool, output: Output) -> Resul
     )?;
     if !has_tls && !address.ip().is_loopback() {
         note(&output.warning(
-            "the Redis protocol is not encrypted: others on the network can read the password and the data; give --tls-cert and --tls-key",
+            "the Redis protocol is not encrypted, so others on the network can read the password and the data. \
+             Give --tls-cert and --tls-key.",
         ));
     }
     Ok(())

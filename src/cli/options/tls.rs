@@ -26,7 +26,7 @@ impl Tls {
         match (&self.tls_cert, &self.tls_key) {
             (None, None) => Ok(None),
             _ if !has_port => {
-                Err(usage("TLS needs --redis or --http; links between nodes are encrypted without it"))
+                Err(usage("TLS needs --redis or --http. Links between nodes are encrypted without it."))
             }
             (Some(chain), Some(key)) => {
                 Certificate::from_files(chain, key).map(Some).map_err(|error| usage(&error.to_string()))

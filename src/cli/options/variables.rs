@@ -45,7 +45,7 @@ pub(crate) fn warn_of_ignored(definition: &Command) {
         if let Some(name) = name.to_string_lossy().strip_prefix(PREFIX).filter(|name| !known.contains(name))
             && !is_service_link(name, &value.to_string_lossy())
         {
-            note(&format!("warning: {PREFIX}{name} is ignored: {}", advice(name, &known)));
+            note(&format!("warning: {PREFIX}{name} is ignored. {}", advice(name, &known)));
         }
     }
     let is_on = |name| set(&format!("{PREFIX}{name}")).is_some_and(|value| switch(&value) != Ok(false));
@@ -67,9 +67,11 @@ fn is_service_link(name: &str, value: &str) -> bool {
 fn advice(unknown: &str, known: &[&str]) -> String {
     let likeness = |name: &str| strsim::jaro_winkler(&unknown.to_uppercase(), name);
     match known.iter().max_by(|one, other| likeness(one).total_cmp(&likeness(other))) {
-        _ if unknown == "NEW" => "each restart would begin with nothing; type --new once".to_owned(),
-        Some(nearest) if likeness(nearest) > 0.8 => format!("did you mean {PREFIX}{nearest}?"),
-        _ => "`roundtable help up` names the variables".to_owned(),
+        _ if unknown == "NEW" => {
+            "Each restart would begin with nothing. Instead, type --new once.".to_owned()
+        }
+        Some(nearest) if likeness(nearest) > 0.8 => format!("Did you mean {PREFIX}{nearest}?"),
+        _ => "`roundtable help up` names the variables.".to_owned(),
     }
 }
 
@@ -130,7 +132,8 @@ pub(crate) fn check(command: &Command, matches: &ArgMatches) -> Result<(), clap:
             && matches.value_source(option.get_id().as_str()) == Some(ValueSource::EnvVariable)
         {
             let name = name.display();
-            let why = format!("{name} ends with a carriage return: save its file with Unix line ends (LF)\n");
+            let why =
+                format!("{name} ends with a carriage return. Save its file with Unix line ends (LF).\n");
             return Err(clap::Error::raw(ErrorKind::InvalidValue, why));
         }
     }

@@ -96,6 +96,13 @@ pub(crate) fn aim_within(json: &mut Value) {
     }
 }
 
+/// The message with one more sentence. Either may lack its full stop, and the sentence its capital.
+pub(crate) fn followed_by(message: &str, sentence: &str) -> String {
+    let [message, sentence] = [message, sentence].map(|text| text.strip_suffix('.').unwrap_or(text));
+    let (first, rest) = sentence.split_at_checked(1).unwrap_or(("", sentence));
+    format!("{message}. {}{rest}.", first.to_ascii_uppercase())
+}
+
 /// Quotes a word for a shell.
 pub(crate) fn quoted(text: &str) -> String {
     let plain = |c: char| c.is_alphanumeric() || "/._-+,:@%=".contains(c);
@@ -124,6 +131,13 @@ fn each_command_gets_the_options_that_it_takes() {
         assert_eq!(aim.applied(&text(advised)), text(shown));
         assert_eq!(aim.applied(&text(shown)), text(shown));
     }
+}
+
+#[cfg(test)]
+#[test]
+fn joined_sentences_have_one_full_stop_each() {
+    assert_eq!(followed_by("it failed", "try again"), "it failed. Try again.");
+    assert_eq!(followed_by("it failed. Wait.", "`up` starts it."), "it failed. Wait. `up` starts it.");
 }
 
 #[cfg(test)]

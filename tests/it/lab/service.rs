@@ -248,7 +248,7 @@ fn a_boot_waits_for_the_disk_and_a_node_that_has_left_stays_down() {
     fs::rename(systemd.home.join("disk"), systemd.home.join("unmounted")).unwrap();
     systemd.boot(&lab, 0, "waits for its data");
     for command in ["get greeting", "service status", "service install --redis", "up"] {
-        systemd.refused(&lab, &format!("roundtable {command} --timeout 100ms"), "mount its disk");
+        systemd.refused(&lab, &format!("roundtable {command} --timeout 100ms"), "Mount its disk");
     }
     assert!(!systemd.home.join("disk").exists());
     assert_eq!(systemd.done(&lab, 0, &format!("mv unmounted disk; {GET}")), "hello");

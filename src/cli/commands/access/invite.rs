@@ -64,10 +64,11 @@ impl Command for Invite {
         if addresses.is_empty() {
             let cure = match target.service() {
                 Some(service) => service.how_to_set("--lan"),
-                None => "`roundtable up --lan` starts one that others reach".to_owned(),
+                None => "run `roundtable up --lan`".to_owned(),
             };
             note(&format!(
-                "this node listens on this machine only: no other machine can use the code; {cure}"
+                "this node listens on this machine only, so no other machine can use the code. To let others \
+                 reach it, {cure}."
             ));
         }
         if let Ok(view) = session.client.view().await
@@ -90,7 +91,7 @@ impl Command for Invite {
                 && session.client.revoke(id).await.is_err()
             {
                 note(&format!(
-                    "the ticket of this invitation may still be valid: run `roundtable revoke {id}`"
+                    "the ticket of this invitation may still be valid. Run `roundtable revoke {id}`."
                 ));
             }
             // The other codes stay good, so the command goes on.
@@ -134,13 +135,13 @@ fn cannot_serve(view: &SwarmView, statuses: &[NodeStatus], layout: &Layout) -> O
         let cure = match &units::first_few(returning.iter().map(|node| missing_text(**node, &view.members)))[..] {
             [] => advice(&missing, layout),
             nodes => format!(
-                "start the missing nodes again, with `roundtable up --lan` where they ran: {}",
+                "Start the missing nodes again, with `roundtable up --lan` where they ran: {}",
                 nodes.join(", ")
             ),
         };
         format!(
-            "WARNING: the swarm can't serve, and another machine won't help: it has no quorum in {}\n{cure}\n\
-             to begin a new swarm instead, stop the nodes here and run `roundtable up --lan --new`",
+            "WARNING: the swarm can't serve, and another machine won't help. It has no quorum in {}.\n{cure}\n\
+             To begin a new swarm instead, stop the nodes here and run `roundtable up --lan --new`.",
             units::partitions(stopped.len()),
         )
     })
@@ -177,20 +178,20 @@ async fn follow(
             }
             InvitationState::Expired => {
                 return Err(Failure::other(
-                    "the code expired unused after ten minutes: run this again for a new one",
+                    "the code expired unused after ten minutes. Run this again for a new one.",
                 ));
             }
             InvitationState::Forgotten => {
                 return Err(Failure::other(
-                    "the node no longer has this invitation: it was restarted, or this command was suspended; its \
-                     code is void, but somebody may have used it before (`roundtable members` shows the nodes): run \
-                     this again for a new one",
+                    "the node no longer has this invitation, because it was restarted or this command was \
+                     suspended. The code is void, but somebody may have used it before. Check the nodes with \
+                     `roundtable members`, and run this again for a new code.",
                 ));
             }
             InvitationState::Guessed { host } => {
                 let message = format!(
-                    "too many wrong codes, the last from {host}: no machine was let in; use a ticket instead \
-                     (`roundtable ticket --save FILE`)"
+                    "too many wrong codes, the last from {host}, so no machine was let in. Use a ticket instead \
+                     (`roundtable ticket --save FILE`)."
                 );
                 return Err(Failure::new(Code::Failed, message));
             }
@@ -226,7 +227,9 @@ fn show(
     output.answer(
         || match wrong_from {
             Some(host) => {
-                format!("a wrong code came from {host}, so that one is void; the new one is\n\n  {code}\n\n{otherwise}")
+                format!(
+                    "a wrong code came from {host}, so that one is void. The new one is\n\n  {code}\n\n{otherwise}"
+                )
             }
             None if !is_last => format!("  {code}"),
             None if count > 1 => format!("  {code}\n\non each other machine, with a code of its own, within ten minutes:\n  {commands}\n{otherwise}"),

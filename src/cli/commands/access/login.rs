@@ -62,7 +62,7 @@ impl Command for Login {
 }
 
 fn logins() -> Result<Logins, Failure> {
-    let homeless = || Failure::other("not saved: XDG_STATE_HOME and HOME are not set");
+    let homeless = || Failure::other("not saved: XDG_STATE_HOME and HOME are not set. Set one of them.");
     state::directory().map(Logins::sound).ok_or_else(homeless)
 }
 
@@ -139,10 +139,10 @@ fn named(mut swarms: Vec<Swarm>, text: &str, what: &str) -> Result<Swarm, Failur
     }
     let why = match &swarms[..] {
         [one] => return Ok(one.clone()),
-        [] => format!("no {what} has the name or id `{text}`; `roundtable login` lists them"),
+        [] => format!("no {what} has the name or id `{text}`. `roundtable login` lists them."),
         several => {
             let all: Vec<String> = several.iter().map(Swarm::described).collect();
-            format!("`{text}` fits several swarms; give the id of one: {}", all.join(", "))
+            format!("`{text}` fits several swarms. Give the id of one: {}", all.join(", "))
         }
     };
     Err(Failure::new(Code::Usage, format!("nothing was changed: {why}")))
@@ -150,7 +150,10 @@ fn named(mut swarms: Vec<Swarm>, text: &str, what: &str) -> Result<Swarm, Failur
 
 fn note_variables(target: &Target) {
     if [target.sources.swarm, target.sources.server].contains(&Source::Variable) {
-        note("ROUNDTABLE_SWARM or ROUNDTABLE_SERVER is set, and counts more than the current swarm");
+        note(
+            "ROUNDTABLE_SWARM or ROUNDTABLE_SERVER is set, and overrides the current swarm. Unset it to use the \
+             current swarm.",
+        );
     }
 }
 
@@ -185,7 +188,10 @@ fn list(known: &Known, output: Output) -> Result<(), Failure> {
         );
     }
     if listed.is_empty() && !output.json() {
-        note("no swarm: give a ticket, or the code that `roundtable invite` shows on a machine of the swarm");
+        note(
+            "this machine knows no swarm. Give a ticket, or the code that `roundtable invite` shows on a machine \
+             of the swarm.",
+        );
         return Ok(());
     }
     Ok(output.answer(|| table.render(output), || json!(listed))?)

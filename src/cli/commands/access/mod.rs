@@ -50,7 +50,7 @@ enum Level {
 impl Terms {
     pub(crate) fn check(&self) -> Result<(), String> {
         if self.rights == Some(Level::Admin) && self.prefix.is_some() {
-            return Err("admin rights have no prefix: give --rights read or write".to_owned());
+            return Err("admin rights have no prefix. Give --rights read or write.".to_owned());
         }
         Ok(())
     }
@@ -106,7 +106,7 @@ pub(crate) fn failure(error: Error) -> Failure {
     match error {
         Error::Unknown => Failure::new(
             Code::Unknown,
-            format!("{error}: run this again, on the machine of a node if you are shut out"),
+            format!("{error}. Run this again, on the machine of a node if you are shut out."),
         ),
         error => error.into(),
     }

@@ -16,6 +16,7 @@ use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
 use crate::machine::signals::interruptible;
 use crate::machine::user_file::UserFile;
+use crate::output::advice::followed_by;
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::bar;
 use crate::output::render::{Output, note};
@@ -134,7 +135,7 @@ impl Command for Sort {
             match sorted {
                 Err(failure) if is_scratch && failure.is_of_blocks => {
                     if is_alone {
-                        note(&format!("{}; sorting once more, on the node", failure.message));
+                        note(&followed_by(&failure.message, "Now sorting once more, on the node."));
                     } else {
                         note(LOST);
                     }

@@ -5,6 +5,7 @@ use clap::Args;
 use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::options::input::Key;
+use crate::output::advice::followed_by;
 use crate::output::entry::{entry_json, not_found, readable};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable, write_line};
@@ -32,7 +33,7 @@ impl Command for Get {
         let entry = client.get_any(&key).await.map_err(|error| match Failure::from(error) {
             failure if failure.code == Code::NoQuorum && !self.stale => Failure::new(
                 failure.code,
-                format!("{}, `get --stale` reads without a quorum", failure.message),
+                followed_by(&failure.message, "`get --stale` reads without a quorum."),
             ),
             failure => failure,
         })?;

@@ -15,6 +15,7 @@ use super::lock_delay::LockDelay;
 use crate::commands::Command;
 use crate::commands::access::ticket::listed;
 use crate::connect::{Client, Target, connect};
+use crate::output::advice::followed_by;
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::bar;
 use crate::output::render::{Output, note};
@@ -115,7 +116,8 @@ impl Restore {
         if !self.tickets {
             if summary.tickets > 0 {
                 note(&format!(
-                    "the backup has {}, which this swarm refuses; `roundtable restore FILE --tickets` with the same file changes that",
+                    "the backup has {}, which this swarm refuses. To restore tickets too, run \
+                     `roundtable restore FILE --tickets` with the same file.",
                     counted(summary.tickets, "ticket")
                 ));
             }
@@ -126,17 +128,17 @@ impl Restore {
             Failure::new(
                 code,
                 format!(
-                    "the data is restored, but maybe not the tickets: {error}; restore the same file again"
+                    "the data is restored, but maybe not the tickets ({error}). Restore the same file again."
                 ),
             )
             .partly()
         })?;
         if summary.tickets == 0 {
-            note("the backup has no valid ticket; only swarms of level 6 save theirs");
+            note("the backup has no valid ticket. Only swarms of level 6 save theirs.");
         } else if !restored.has_same_secret {
             note(
-                "WARNING: this swarm has another secret than the lost one, so the tickets work only for HTTP and Redis; \
-                 for other clients, restore into a new swarm that has the old secret (`--secret-file`)",
+                "WARNING: this swarm has another secret than the lost one, so the tickets work only for HTTP and \
+                 Redis. For other clients, restore into a new swarm that has the old secret (`--secret-file`).",
             );
         }
         if !restored.unconfirmed.is_empty() {
@@ -172,7 +174,8 @@ impl Restored {
         }
         let table = listed(&self.tickets).0.render(output);
         format!(
-            "{text}\nthese tickets are valid again; `roundtable revoke` any that were revoked after the backup:\n{table}"
+            "{text}\nthese tickets are valid again. Use `roundtable revoke` on any that were revoked after the \
+             backup:\n{table}"
         )
     }
 
@@ -210,20 +213,21 @@ impl From<RestoreError> for Failure {
             },
             _ => Code::Failed,
         };
-        let advice = match &error {
-            RestoreError::NotEmpty => {
-                "not restored; found a new swarm with `up --restore FILE`, or bring keys back with `export --from` and `import`"
+        let message = match &error {
+            RestoreError::NotEmpty => format!(
+                "not restored: {error}. Create a new swarm with `up --restore FILE`, or bring keys back with \
+                 `export --from` and `import`."
+            ),
+            RestoreError::Interrupted { error: cause, .. } => {
+                let advice = if matches!(**cause, RestoreError::Store(Error::Split)) {
+                    "The swarm holds a part of the backup, and can't take the rest. Start a new swarm for it."
+                } else {
+                    "The swarm holds a part of the backup. To continue, restore the same file again. Keys that \
+                     clients write meanwhile stay."
+                };
+                followed_by(&error.to_string(), advice)
             }
-            RestoreError::Interrupted { error, .. }
-                if matches!(**error, RestoreError::Store(Error::Split)) =>
-            {
-                "the swarm holds a part of the backup, and can't take the rest; start a new swarm for it"
-            }
-            RestoreError::Interrupted { .. } => {
-                "the swarm holds a part of the backup; restore the same file again to continue, what is written \
-                 meanwhile stays"
-            }
-            _ => "not restored",
+            _ => format!("not restored: {error}"),
         };
         let cause = if let RestoreError::Interrupted { error, .. } = &error { error } else { &error };
         let limit = if matches!(cause, RestoreError::Store(Error::MemoryFull)) {
@@ -231,7 +235,7 @@ impl From<RestoreError> for Failure {
         } else {
             ""
         };
-        let failure = Self::new(code, format!("{error}: {advice}{limit}"));
+        let failure = Self::new(code, message + limit);
         if matches!(error, RestoreError::Interrupted { .. }) { failure.partly() } else { failure }
     }
 }

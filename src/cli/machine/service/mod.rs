@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use super::directories::LOCK_FILE;
 use super::state;
+use crate::output::advice::followed_by;
 use crate::output::exit::{Code, Failure};
 use roundtable_client::connection::rendezvous::{RegisteredStage, Rendezvous};
 use roundtable_client::net::Secret;
@@ -123,7 +124,7 @@ impl Record {
             Ok(record) => Ok(Some(Self { saved_in: Some(directory.to_owned()), ..record })),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(Failure::other(format!(
-                "nothing was changed: cannot read {}: {error}; delete it, and install the service again",
+                "nothing was changed: cannot read {} ({error}). Delete it, and install the service again.",
                 path.display()
             ))),
         }
@@ -170,7 +171,7 @@ impl Record {
                 End::Expelled => "was expelled from",
             };
             return Some(format!(
-                "the service's node {what} its swarm, and stays down; to join as a new node, {anew}"
+                "the service's node {what} its swarm, and stays down. To join as a new node, {anew}."
             ));
         }
         // `service install` creates the directory, but the package's node creates its own.
@@ -184,7 +185,8 @@ impl Record {
             _ => return None,
         };
         Some(format!(
-            "the service's node waits for its data: {} {found}; mount its disk; if the data is lost, {anew}",
+            "the service's node waits for its data, because {} {found}. Mount its disk. If the data is lost, \
+             {anew}.",
             path.display()
         ))
     }
@@ -232,10 +234,8 @@ impl Record {
                 return Ok(());
             }
             if self.end.is_some() || began.elapsed() >= limit {
-                let (name, advice) = (&self.name, self.advice());
-                let why =
-                    format!("no node of the swarm `{name}` runs on this machine for this user: {advice}");
-                return Err(Failure::new(Code::Unreachable, why));
+                let why = format!("no node of the swarm `{}` runs on this machine for this user", self.name);
+                return Err(Failure::new(Code::Unreachable, followed_by(&why, &self.advice())));
             }
             sleep(POLL_INTERVAL).await;
         }

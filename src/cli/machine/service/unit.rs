@@ -85,7 +85,10 @@ pub(crate) fn text(
 ) -> Result<String, String> {
     // systemd takes no escapes there.
     if program.to_string_lossy().contains(|c: char| c.is_control() || "\"'\\$".contains(c)) {
-        return Err(format!("systemd can't run a program at {}: move it to a plain path", program.display()));
+        return Err(format!(
+            "systemd can't run a program at {}. Move it to a plain path.",
+            program.display()
+        ));
     }
     let words = [program.as_os_str(), "up".as_ref()].into_iter().chain(record.options.iter().map(OsStr::new));
     let words: Vec<String> = words.map(quoted).collect::<Result<_, _>>()?;

@@ -115,7 +115,7 @@ fn a_node_whose_disk_fails_to_sync_ends_and_the_others_go_on() {
     lab.ended.push(process);
     say(&format!("it ended ({status}) {:.2?} after its disk failed: {why}", since(failed)));
     assert_eq!(status.code(), Some(1));
-    assert!(output.contains("start it again with the same --data-dir"), "{output}");
+    assert!(output.contains("Start the node again with the same --data-dir"), "{output}");
     load.goes_on(SOME);
     Faults::set(&lab, 1, "");
     lab.up_durable(1);

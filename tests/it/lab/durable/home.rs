@@ -64,8 +64,8 @@ fn a_swarm_that_was_stopped_is_there_tomorrow() {
     // The node that stopped last has the newest data.
     lab.up_with(0, &[]);
     assert_eq!(lab.id(0), last);
-    lab.says(0, "no quorum: start 1 more node");
-    lab.says(0, "to begin with nothing instead, stop this node and run `roundtable up --new`");
+    lab.says(0, "no quorum: nodes are missing. Start 1 more node");
+    lab.says(0, "To begin with nothing instead, stop this node and run `roundtable up --new`");
     lab.up_with(1, &[]);
     lab.says(1, "back in the swarm");
     // A node says that before it has found the others.

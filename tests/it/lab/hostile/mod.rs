@@ -60,11 +60,11 @@ fn wrong_addresses_tickets_secrets_and_flags_are_reported() {
     let nobody = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port");
     let nobody = nobody.to_string();
     let said = lab.cli(0, &["get", "key", "--server", &nobody, "--timeout", "2s"]);
-    refused(&lab, &said, 6, "no request was sent");
+    refused(&lab, &said, 6, "No request was sent");
     refused(&lab, &lab.cli(0, &["get", "key", "--server", "rt1nonsense"]), 2, "bad ticket");
     refused(&lab, &lab.cli(0, &["up", "--join", "rt1nonsense"]), 2, "bad ticket");
     refused(&lab, &lab.cli(0, &["get", "key", "--server", "not an address"]), 2, "address");
-    refused(&lab, &lab.cli(0, &["up", "--lan", "--listen", "/ip4/127.0.0.1/tcp/1"]), 2, "give one of them");
+    refused(&lab, &lab.cli(0, &["up", "--lan", "--listen", "/ip4/127.0.0.1/tcp/1"]), 2, "Give one of them");
     refused(&lab, &lab.cli(0, &["up", "--open"]), 2, "--open needs --lan");
     refused(&lab, &lab.cli(0, &["up", "--partitions", "0"]), 2, "0");
     refused(&lab, &lab.cli(0, &["up", "--partitions", "100000"]), 2, "100000");

@@ -15,6 +15,7 @@ use super::redis::{RedisAddress, RedisSource};
 use super::writer::{ImportTally, ImportWriter, named};
 use crate::commands::Command;
 use crate::connect::{Target, connect};
+use crate::output::advice::followed_by;
 use crate::output::exit::Failure;
 use crate::output::progress::counting;
 use crate::output::render::Output;
@@ -76,8 +77,8 @@ impl Command for Import {
         if let Some(mut failure) = failure {
             if !incomplete.is_empty() {
                 let names = incomplete.iter().map(named).collect::<Vec<_>>().join(", ");
-                failure.message =
-                    format!("{}; {names} may lack elements until you import again", failure.message);
+                let incomplete = format!("{names} may lack elements until you import again.");
+                failure.message = followed_by(&failure.message, &incomplete);
             }
             return Err(failure.after(written, &format!("importing {keys}")));
         }

@@ -69,7 +69,9 @@ impl OfferOptions {
         for TypedOffer { name, line, risk, .. } in &self.program {
             match risk {
                 Risk::Certain => {
-                    note(&format!("warning: --program {name} is not offered: {RUNS_RECORD}: {USE_A_SCRIPT}"));
+                    note(&format!(
+                        "warning: --program {name} is not offered, because {RUNS_RECORD}. Instead, {USE_A_SCRIPT}."
+                    ));
                 }
                 Risk::Unclear => note(&format!(
                     "warning: --program {name}: if the command can run its record as code, {USE_A_SCRIPT}"
@@ -78,12 +80,13 @@ impl OfferOptions {
             }
             if let Err(why) = line.find() {
                 note(&format!(
-                    "warning: --program {name}: {why}: this node runs no record until it is there"
+                    "warning: --program {name}: {why}. This node runs no record until it is there."
                 ));
             }
             if let Some(word) = line.doubtful_argument() {
                 note(&format!(
-                    "warning: --program {name}: `{word}` is passed as it is: a cell must be an argument by itself"
+                    "warning: in --program {name}, `{word}` is passed as it is. Make the cell an argument by \
+                     itself."
                 ));
             }
         }
@@ -96,7 +99,7 @@ impl OfferOptions {
         };
         Err(Failure::new(
             Code::Usage,
-            format!("not started: --program {name}: {RUNS_RECORD}: {USE_A_SCRIPT}"),
+            format!("not started: with --program {name}, {RUNS_RECORD}. Instead, {USE_A_SCRIPT}."),
         ))
     }
 
@@ -104,9 +107,12 @@ impl OfferOptions {
     pub(crate) fn check_for_service(&self) -> Result<(), Failure> {
         self.check()?;
         self.program.iter().try_for_each(|TypedOffer { name, line, .. }| {
-            line.find()
-                .map(drop)
-                .map_err(|why| Failure::new(Code::Usage, format!("--program {name}: {why}: not installed")))
+            line.find().map(drop).map_err(|why| {
+                Failure::new(
+                    Code::Usage,
+                    format!("not installed: {why}. Check the command of --program {name}."),
+                )
+            })
         })
     }
 }

@@ -19,6 +19,7 @@ use crate::machine::place::{Place, Protocol};
 use crate::machine::service::{End, Record, unit};
 use crate::machine::state::{self, write_private};
 use crate::options::given::given;
+use crate::output::advice::followed_by;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
@@ -115,12 +116,12 @@ impl Install {
             note(&format!("the service no longer has {word}"));
         }
         let copied = if is_copied {
-            "it runs a copy of this program, which `cargo clean` leaves alone; install again after a new build\n"
+            "it runs a copy of this program, which `cargo clean` leaves alone. Install again after a new build.\n"
         } else {
             ""
         };
         let whose = if service.manager.is_of_machine {
-            "; commands of root find it, other users need `roundtable login`"
+            ". Commands of root find it, and other users need `roundtable login`."
         } else {
             ""
         };
@@ -203,14 +204,14 @@ impl Plan {
         let running = swarms_here(old.option("runtime-dir").map(Path::new), &old.name);
         if old.end.is_none() && old.swarm.is_some_and(|swarm| running.contains(&swarm)) {
             return Err(refusal(
-                "the service runs in its swarm; to change its options, leave --new out; to begin with nothing, first \
-                 run `roundtable leave` or `roundtable stop`",
+                "the service runs in its swarm. To change its options, leave --new out. To begin with nothing, \
+                 first run `roundtable leave` or `roundtable stop`.",
             ));
         }
         match &self.up.data_dir {
             Some(path) if self.is_new && KeptNode::read(path).is_ok_and(|node| node.swarm.is_some()) => {
                 Err(refusal(format!(
-                    "{} has data: move that directory away, or add `--unset data-dir`",
+                    "{} has data. Move that directory away, or add `--unset data-dir`.",
                     path.display()
                 )))
             }
@@ -229,14 +230,14 @@ impl Plan {
         let Some(swarm) = record.swarm else { return Ok(()) };
         if moves && record.swarm_on_disk() != Some(swarm) {
             return Err(refusal(
-                "the node would be without its data; to move it, run `roundtable stop`, move the directory, and give \
-                 --data-dir; to begin with nothing, run `roundtable service remove` first",
+                "the node would be without its data. To move the data, run `roundtable stop`, move the directory, \
+                 and give --data-dir. To begin with nothing, run `roundtable service remove` first.",
             ));
         }
         if has_code(&asked.join) || asked.leads_away_from(record) {
             return Err(refusal(format!(
-                "the service is in the swarm {swarm} already; for another swarm, run `roundtable leave` or \
-                 `roundtable stop`, then add --new"
+                "the service is in the swarm {swarm} already. For another swarm, run `roundtable leave` or \
+                 `roundtable stop`, then add --new."
             )));
         }
         Ok(())
@@ -301,12 +302,11 @@ async fn undo(service: &NodeService, why: &str, old: Option<(Record, String)>) -
         && service.control("stop").is_ok()
         && service.start_as(&record, &text).await.is_ok()
     {
-        return refusal(format!("{why}; the service runs with its old options again; see `{log}`"));
+        let advice = format!("The service runs with its old options again. For the cause, see `{log}`.");
+        return refusal(followed_by(why, &advice));
     }
-    Failure::other(format!(
-        "the service's node doesn't run: {why}; see `{log}`, then install or remove the service"
-    ))
-    .partly()
+    let advice = format!("See `{log}`, then install or remove the service.");
+    Failure::other(followed_by(&format!("the service's node doesn't run: {why}"), &advice)).partly()
 }
 
 /// The options as text, before any code is redeemed.

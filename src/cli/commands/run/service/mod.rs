@@ -18,6 +18,7 @@ use crate::connect::Target;
 use crate::connect::known::Swarm;
 use crate::machine::place::{Place, Protocol};
 use crate::machine::service::{self, End, Record, unit};
+use crate::output::advice::followed_by;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
@@ -69,7 +70,7 @@ impl Command for Service {
     fn check(&self, matches: &ArgMatches) -> Result<(), String> {
         match (&self.action, matches.subcommand()) {
             (Action::Install(_), Some((_, matches))) if matches.get_flag("background") => {
-                Err("a service runs in the background anyway: leave --background out".to_owned())
+                Err("a service runs in the background anyway. Leave --background out.".to_owned())
             }
             (Action::Install(install), Some((_, matches))) => install.up.check(matches),
             _ => Ok(()),
@@ -105,7 +106,7 @@ async fn prepare(manager: Manager, swarm: &str) -> Result<(), String> {
     let is_of_package = || manager.control(&["is-enabled", "--quiet", unit::OF_PACKAGE]).is_ok();
     if manager.is_of_machine && swarm == DEFAULT_SWARM && is_of_package() {
         return Err(format!(
-            "the package's {} starts a node already; its options are in /etc/default/roundtable",
+            "the package's {} starts a node already. Set its options in /etc/default/roundtable.",
             unit::OF_PACKAGE
         ));
     }
@@ -146,7 +147,7 @@ impl NodeService {
         let why = match fs::read_to_string(&self.unit) {
             Ok(text) if text.starts_with(unit::MARK) => return Ok(true),
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-            Ok(_) => "`service install` has not written it; use `systemctl` for it".to_owned(),
+            Ok(_) => "`service install` has not written it. Use `systemctl` for it.".to_owned(),
             Err(error) => error.to_string(),
         };
         Err(Failure::other(format!("nothing was changed: {}: {why}", self.unit.display())))
@@ -154,7 +155,8 @@ impl NodeService {
 
     fn not_installed(&self) -> Failure {
         Failure::other(format!(
-            "nothing was changed: there is no {}; another user or --swarm has another, and the package has {}",
+            "nothing was changed: there is no {}. For another service, run this as its user or give its --swarm. \
+             The package's unit is {}.",
             self.unit.display(),
             unit::OF_PACKAGE
         ))
@@ -218,7 +220,7 @@ impl NodeService {
         let state = match obstacle {
             Some(why) => why,
             None if runs => state(is_ready).to_owned(),
-            None => format!("the node doesn't run; `{}` starts it", record.command("restart")),
+            None => format!("the node doesn't run. `{}` starts it.", record.command("restart")),
         };
         let (swarm, log) = (record.swarm.map(|id| id.to_string()), self.log());
         let lines = [
@@ -250,7 +252,8 @@ impl NodeService {
         }
         self.control("stop").map_err(refusal)?;
         let failure = |why| {
-            Failure::other(format!("the service's node doesn't run: {why}; see `{}`", self.log())).partly()
+            let advice = format!("See `{}`.", self.log());
+            Failure::other(followed_by(&format!("the service's node doesn't run: {why}"), &advice)).partly()
         };
         let is_ready = self.start().await.map_err(failure)?;
         Ok(output.answer(|| state(is_ready).to_owned(), || EventJson::Restarted.json())?)
@@ -263,7 +266,7 @@ impl NodeService {
         let continues =
             self.record().ok().flatten().is_none_or(|it| it.end.is_none() && it.directory.is_some());
         let data = if continues {
-            "; its data stays: `roundtable up` continues with it, with --data-dir if you gave one"
+            "\nits data stays. `roundtable up` continues with it, with --data-dir if you gave one."
         } else {
             ""
         };
@@ -285,7 +288,7 @@ impl NodeService {
         let lingers = if self.manager.is_of_machine {
             ""
         } else {
-            "\nlingering stays on for your other services; `loginctl disable-linger` ends it"
+            "\nlingering stays on for your other services. `loginctl disable-linger` ends it."
         };
         Ok(output.answer(
             || format!("stopped the node and removed {}{data}{lingers}", self.unit.display()),

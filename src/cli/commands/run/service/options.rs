@@ -22,7 +22,9 @@ pub(super) fn name(word: &str) -> &str {
 /// The saved options that stay, given the names of the typed ones and of those to take back.
 pub(super) fn kept(saved: &[String], typed: &[&str], unset: &[&str]) -> Result<Vec<String>, String> {
     if let Some(option) = unset.iter().find(|option| typed.contains(option)) {
-        return Err(format!("--{option} is both given and unset; a variable may have given it"));
+        return Err(format!(
+            "--{option} is both given and unset. Leave one out, and check whether a variable gives it."
+        ));
     }
     let goes = |option: &str| {
         unset.contains(&option)
@@ -32,7 +34,7 @@ pub(super) fn kept(saved: &[String], typed: &[&str], unset: &[&str]) -> Result<V
     let mut left = kept.iter().map(|word| name(word)).chain(typed.iter().copied());
     if unset.iter().any(|it| OF_REACH.contains(it)) && !left.any(|it| OF_REACH.contains(&it)) {
         return Err(
-            "the node would go on listening as before: also give --lan, or --listen 127.0.0.1".to_owned()
+            "the node would go on listening as before. Also give --lan, or --listen 127.0.0.1.".to_owned()
         );
     }
     Ok(kept)

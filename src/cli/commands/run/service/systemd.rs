@@ -8,8 +8,9 @@ use rustix::process::getuid;
 use crate::machine::service::unit;
 use crate::output::exit::Failure;
 
-const WITHOUT_SYSTEMD: &str = "to start a node at boot, run `roundtable up --background` with your options once, then add \
-     the line `@reboot PROGRAM up --background` with `crontab -e`; repeat your options there, except --join and --new";
+const WITHOUT_SYSTEMD: &str = "To start a node at boot, run `roundtable up --background` with your options once. \
+    Then add the line `@reboot PROGRAM up --background` with `crontab -e`. Repeat your options there, except \
+    --join and --new.";
 
 /// The manager that runs the services of this user.
 #[derive(Debug, Clone, Copy)]
@@ -27,7 +28,9 @@ impl Manager {
         let program = std::env::current_exe().unwrap_or_else(|_| "roundtable".into());
         run(Command::new("systemctl").args(["show", "--property=Version"])).map(drop).map_err(|why| {
             let advice = WITHOUT_SYSTEMD.replace("PROGRAM", &program.to_string_lossy());
-            Failure::other(format!("nothing was changed: systemd doesn't run this machine ({why})\n{advice}"))
+            Failure::other(format!(
+                "nothing was changed: systemd doesn't run this machine ({why}).\n{advice}"
+            ))
         })
     }
 
@@ -75,7 +78,7 @@ impl Manager {
         }
         let enabled = loginctl(&["enable-linger"]).map(drop);
         enabled.map_err(|why| {
-            format!("{why}; run `sudo loginctl enable-linger {user}`, then this command again")
+            format!("{why}. Run `sudo loginctl enable-linger {user}`, then this command again.")
         })
     }
 }

@@ -108,7 +108,7 @@ impl OwnService {
             && let Err(error) = record.write(&self.directory)
         {
             note(&format!(
-                "WARNING: the next boot won't know of this: {}: {error}",
+                "WARNING: cannot write {} ({error}), so the next boot won't know of this change",
                 self.directory.display()
             ));
         }

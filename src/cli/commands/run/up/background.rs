@@ -86,7 +86,7 @@ pub(crate) async fn start(
             if status.code() == Some(Code::Usage.number().into()) { Code::Usage } else { Code::Failed };
         return Err(Failure::new(
             code,
-            format!("not started: the node has ended ({status}); its log is {}", path.display()),
+            format!("not started: the node has ended ({status}). Its log is {}", path.display()),
         ));
     }
     let mut end = if plan.in_memory && plan.data_dir.is_none() { "leave" } else { "stop" }.to_owned();

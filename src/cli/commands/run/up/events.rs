@@ -61,8 +61,8 @@ impl EventPrinter {
                 format!("{met} of {expected} new nodes have met: with {expected} they create the swarm")
             }
             NodeEvent::Unannounced { node, host } => format!(
-                "{} is linked from {host}, but its addresses lead elsewhere: if it is behind a forwarded port, start it \
-                 with --announce and the address at which others reach it",
+                "{} is linked from {host}, but its addresses lead elsewhere. If it is behind a forwarded port, \
+                 start it with --announce and the address at which others reach it.",
                 name(*node)
             ),
             NodeEvent::Created(swarm) => {
@@ -82,16 +82,18 @@ impl EventPrinter {
                 format!("members: {alive} alive ({sign} {}{what}{at})", name(*node))
             }
             NodeEvent::DialFailed { address, reason } => {
-                format!("cannot reach {}: {reason}; still trying", plain_address(address))
+                format!("cannot reach {}: {reason}. This node is still trying.", plain_address(address))
             }
             NodeEvent::Busy { address, reason } => format!(
-                "found the swarm `{}` at {}, but it does not let this node in yet: {reason}; still trying",
+                "found the swarm `{}` at {}, but it does not let this node in yet: {reason}. This node is still \
+                 trying.",
                 self.swarm,
                 plain_address(address)
             ),
             NodeEvent::Refused { address, reason } => format!("refused {}: {reason}", plain_address(address)),
             NodeEvent::Apart { ours, theirs } => format!(
-                "another swarm is also called `{}`: this one is {ours}, the other {theirs}; both hold keys, so they stay separate",
+                "another swarm is also called `{}`. This one is {ours}, the other {theirs}. They stay separate, \
+                 because both hold keys.",
                 self.swarm
             ),
             NodeEvent::Rival { warning, .. } => format!("WARNING: {warning}"),
@@ -102,36 +104,39 @@ impl EventPrinter {
                 format!("back in the swarm `{}` {swarm}{}", self.swarm, self.invitation())
             }
             NodeEvent::Damaged { partitions } => format!(
-                "the disk lost data of partitions {}: they are rebuilt from the other replicas if those are a majority; \
-                 if not, `get --stale` reads what is left, and `recover` shows what is lost",
+                "the disk lost data of partitions {}. They are rebuilt from the other replicas if those are a \
+                 majority. If not, `get --stale` reads what is left, and `recover` shows what is lost.",
                 units::ranges(partitions)
             ),
             NodeEvent::StorageFinding { finding } => format!("disk: {finding}"),
             NodeEvent::StorageFull => {
-                "disk full: other nodes accept writes if they are a majority; reads continue".to_owned()
+                "disk full: other nodes accept writes if they are a majority, and reads continue. Free space on \
+                 this disk.".to_owned()
             }
             NodeEvent::StorageNotFull => "disk no longer full: writes continue".to_owned(),
             NodeEvent::StorageHangs => {
-                "the disk hangs: other nodes accept writes if they are a majority; reads continue".to_owned()
+                "the disk hangs: other nodes accept writes if they are a majority, and reads continue".to_owned()
             }
             NodeEvent::StorageAnswers => "the disk answers again".to_owned(),
             NodeEvent::MemoryFull => {
-                "memory full: refuses writes that need more; reads, deletes and locks continue (see --memory-limit)"
+                "memory full: refuses writes that need more, but reads, deletes and locks continue. Delete keys, \
+                 add a node, or raise --memory-limit."
                     .to_owned()
             }
             NodeEvent::MemoryNotFull => "memory no longer full: writes continue".to_owned(),
             NodeEvent::TooLarge { partition, node, bytes } => format!(
-                "no room on {} for a replica of partition {partition} ({}); `roundtable members` says whether another \
-                 node has taken it, or a higher --memory-limit is needed",
+                "no room on {} for a replica of partition {partition} ({}). Check with `roundtable members` \
+                 whether another node has taken it. If not, raise --memory-limit.",
                 name(*node),
                 units::bytes(*bytes)
             ),
             NodeEvent::WithoutData => {
-                "this node holds no data, and may end at any time; with --weight 1 or more it takes a share".to_owned()
+                "this node holds no data, and may end at any time. With --weight 1 or more it takes a share."
+                    .to_owned()
             }
             NodeEvent::DependsOnMemory { nodes } => format!(
-                "WARNING: the data here has a quorum only with {}, in memory: if such a node ends without leaving, the \
-                 swarm stops; start more nodes with disks, or let those leave and join again",
+                "WARNING: the data here has a quorum only with {}, in memory. If such a node ends without \
+                 leaving, the swarm stops. Start more nodes with disks, or let those leave and join again.",
                 units::first_few(nodes.iter().map(|node| name(*node))).join(", ")
             ),
             NodeEvent::OnOneDisk { until } => {
@@ -146,7 +151,7 @@ impl EventPrinter {
             NodeEvent::NotLeft { reason } => format!("not left: {reason}"),
             NodeEvent::Lost { what } => format!("lost: no other node could take over {what}"),
             NodeEvent::Left => "left".to_owned(),
-            NodeEvent::OnlyDialsOut => format!("WARNING: other machines cannot dial this node: {CURE}"),
+            NodeEvent::OnlyDialsOut => format!("WARNING: other machines cannot dial this node. To let them, {CURE}."),
             NodeEvent::MemberStopped { .. } => unreachable!("it is a part of the next line"),
             _ => unlisted(),
         }

@@ -22,7 +22,7 @@ use roundtable_node::{DataError, KeptNode, StartError, machine_id};
 const CODE_HAS_SECRET: &str = "a code brings the swarm's secret with it. Leave --secret-file and ROUNDTABLE_SECRET out, or join by an \
      address instead.";
 const EXPECTS_STRANGERS: &str =
-    "--expect waits for nodes with the same secret: give all of them --secret-file";
+    "--expect waits for nodes with the same secret. Give all of them --secret-file.";
 
 impl Up {
     /// Gathers the facts, and makes the plan. A code is used up afterwards.

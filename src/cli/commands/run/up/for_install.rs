@@ -24,7 +24,8 @@ impl Up {
     ) -> Result<StartPlan, Failure> {
         self.offers.check_for_service()?;
         if self.backup.restore.is_some() {
-            let message = "not installed: run `roundtable up --restore FILE` and stop it; then the service continues with its data";
+            let message = "not installed: a service can't restore a backup. First run \
+                `roundtable up --restore FILE`, and stop that node. The service then continues with its data.";
             return Err(Failure::new(Code::Usage, message));
         }
         let meant = MeantSwarm { swarm: Swarm::named(&target.swarm), ..MeantSwarm::default() };
@@ -41,8 +42,8 @@ impl Up {
             return Ok(());
         }
         Err(Failure::other(format!(
-            "not installed: a node of the swarm `{}` runs on this machine; stop it first (`roundtable stop`), and the \
-             service continues with its data; for a second node, give --data-dir",
+            "not installed: a node of the swarm `{}` runs on this machine. Stop it first (`roundtable stop`), and \
+             the service continues with its data. For a second node, give --data-dir.",
             target.swarm
         )))
     }
@@ -67,8 +68,9 @@ impl Up {
         let path = candidates.next().ok_or_else(|| Failure::other(NO_DIRECTORY))?;
         if candidates.missing_nodes(&request).is_some() {
             return Err(Failure::other(
-                "not installed: the swarm here had several nodes on this machine, and one of them can't serve alone; \
-                 --new sets their data aside; to keep it, start them all, and let all but one `roundtable leave`",
+                "not installed: the swarm here had several nodes on this machine, and one of them can't serve \
+                 alone. To keep their data, start them all, and let all but one `roundtable leave`. To set it \
+                 aside, give --new.",
             ));
         }
         check_directory(&path).map(|()| Some(path))

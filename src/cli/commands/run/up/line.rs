@@ -93,7 +93,7 @@ impl Given {
             .map(|value| {
                 if is_path && Path::new(value).metadata().is_ok_and(|it| it.file_type().is_fifo()) {
                     return Err(io::Error::other(format!(
-                        "--{long} is a pipe, but the node reads it later: give a file"
+                        "--{long} is a pipe, but the node reads it later. Give a file."
                     )));
                 }
                 Ok(if is_path { word(long, std::path::absolute(value)?) } else { word(long, value) })

@@ -208,20 +208,20 @@ impl Command for Up {
         Labels::new(self.label.iter().flat_map(Labels::iter)).map_err(|error| error.to_string())?;
         // Exported, `--server` is for other commands. Typed here, it would create a second swarm.
         if matches.value_source("server") == Some(ValueSource::CommandLine) {
-            return Err("--server is for clients: to join the swarm of a node, give --join".to_owned());
+            return Err("--server is for clients. To join the swarm of a node, give --join.".to_owned());
         }
         // A service or an image has --lan and a port by default, and its user may narrow that.
         let is_typed = |option| matches.value_source(option) == Some(ValueSource::CommandLine);
         if is_typed("lan") && is_typed("listen") {
-            return Err("--lan listens everywhere, --listen on one address: give one of them".to_owned());
+            return Err("--lan listens everywhere, --listen on one address. Give one of them.".to_owned());
         }
         // An image or a service may set it for all its nodes: a directory is the exception then.
         if matches.value_source("in_memory") == Some(ValueSource::CommandLine) && self.data_dir.is_some() {
-            return Err("--in-memory keeps nothing in a --data-dir: give one of them".to_owned());
+            return Err("--in-memory keeps nothing in a --data-dir. Give one of them.".to_owned());
         }
         if self.new && (self.in_memory || self.data_dir.is_some()) {
             return Err(
-                "--new sets aside what a plain `up` continues with: leave --data-dir and --in-memory out"
+                "--new sets aside what a plain `up` continues with. Leave --data-dir and --in-memory out."
                     .to_owned(),
             );
         }
@@ -230,7 +230,7 @@ impl Command for Up {
             return Err("--expect needs --join, with addresses or a name at which the nodes meet, or --lan with multicast".to_owned());
         }
         if is_typed("port") && !self.listen.is_empty() {
-            return Err("--listen already has the port: leave --port out".to_owned());
+            return Err("--listen already has the port. Leave --port out.".to_owned());
         }
         Ok(())
     }
@@ -266,10 +266,10 @@ mod tests {
     #[test]
     fn contradictions_are_usage_errors_that_say_what_to_do() {
         for (line, hint) in [
-            ("--lan --listen /ip4/1.2.3.4/tcp/1", "give one of them"),
-            ("--listen /ip4/1.2.3.4/tcp/1 --port 1", "leave --port out"),
-            ("--in-memory --data-dir /d", "give one of them"),
-            ("--new --in-memory", "leave --data-dir and --in-memory out"),
+            ("--lan --listen /ip4/1.2.3.4/tcp/1", "Give one of them"),
+            ("--listen /ip4/1.2.3.4/tcp/1 --port 1", "Leave --port out"),
+            ("--in-memory --data-dir /d", "Give one of them"),
+            ("--new --in-memory", "Leave --data-dir and --in-memory out"),
             ("--expect 3", "needs --join"),
             ("--expect 3 --lan --no-mdns", "with multicast"),
             ("--announce 0.0.0.0:7400", "cannot be dialled"),

@@ -60,7 +60,7 @@ impl OtherSwarms {
         self.tell(
             name,
             &found,
-            if asks { "" } else { "; this node creates another swarm beside it" },
+            if asks { "" } else { " This node creates another swarm beside it." },
             output,
         )?;
         if !asks {
@@ -131,8 +131,8 @@ impl OtherSwarms {
         output.answer(
             || {
                 format!(
-                    "a swarm `{name}` ({swarm}) runs on {host} with another secret or none: to join it, run \
-                     `roundtable invite` there and `roundtable up --join CODE` here{more}"
+                    "a swarm `{name}` ({swarm}) runs on {host} with another secret or none. To join it, run \
+                     `roundtable invite` there and `roundtable up --join CODE` here.{more}"
                 )
             },
             || EventJson::Nearby { name, swarm: swarm.to_string(), host }.json(),

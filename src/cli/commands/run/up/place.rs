@@ -154,8 +154,8 @@ impl NodeRun<'_> {
         let (Started { node, share, last, others, .. }, home) = (started, started.home.as_deref());
         if last.weight == Some(0) && share.weight != Some(0) {
             note(&format!(
-                "WARNING: this node had the weight 0, and now takes data and votes, so the swarm may need it; to undo \
-                 that, run `roundtable leave {}`, and join again with --weight 0",
+                "WARNING: this node had the weight 0, and now takes data and votes, so the swarm may need it. To \
+                 undo that, run `roundtable leave {}`, and join again with --weight 0.",
                 node.id().short()
             ));
         }

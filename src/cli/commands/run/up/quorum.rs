@@ -48,8 +48,8 @@ pub(crate) async fn loss_without(node: &Node) -> Option<String> {
     let lost = SwarmVotes::new(node.swarm()?, &ask(node).await).lost_without(node.id(), false);
     (lost > 0).then(|| {
         format!(
-            "until it is back, the other nodes have no quorum in {}: they refuse reads and writes there; to remove a \
-             node for good, let `roundtable leave` move its data while it runs",
+            "until it is back, the other nodes have no quorum in {}, and refuse reads and writes there. To remove \
+             a node for good, let `roundtable leave` move its data while it runs.",
             units::partitions(lost)
         )
     })

@@ -56,7 +56,7 @@ impl NodeRun<'_> {
         let node = &started.node;
         if is_on_network(node) && node.is_open() {
             note(&output.warning(
-                "WARNING: no secret: everyone who reaches this machine can join, read and write everything",
+                "WARNING: no secret, so everyone who reaches this machine can join, read and write everything",
             ));
         }
         introduce(node, storage, output)?;
@@ -147,7 +147,8 @@ impl NodeRun<'_> {
                             NodeEvent::Expelled => return Err(Failure::other(EXPELLED)),
                             NodeEvent::StorageFailed { .. } => {
                                 return Err(Failure::other(format!(
-                                    "the disk failed: the node acknowledged nothing more and ended; repair the disk, then {}",
+                                    "the disk failed, so the node acknowledged nothing more and ended. Repair the \
+                                     disk that has its data. {}.",
                                     storage.how_to_continue()
                                 )));
                             }
@@ -171,7 +172,7 @@ impl NodeRun<'_> {
         }
         note(&match share.weight {
             Some(0) => "stopping: this node holds no data, so the swarm goes on as before".to_owned(),
-            _ => format!("stopping: the data stays here; {}", storage.how_to_continue()),
+            _ => format!("stopping: the data stays here. {}.", storage.how_to_continue()),
         });
         stop_node(&node, &storage).await;
         Ok(Ending::Asked)
@@ -225,7 +226,7 @@ async fn leave(
     signals: &mut Signals,
     output: Output,
 ) -> Result<(), Failure> {
-    note("leaving: moving data to other nodes; press Ctrl-C again to end at once");
+    note("leaving: moving data to other nodes. To end at once, press Ctrl-C again.");
     let mut leaving = std::pin::pin!(node.leave());
     loop {
         tokio::select! {
@@ -264,7 +265,7 @@ async fn warn_if_out_of_reach(node: &Node) {
     if on_network.count() > 1 && view.holders().any(|member| member.node == node.id()) {
         note(
             "WARNING: this node listens on this machine only, but its swarm is on the network, and other machines \
-             can't reach it; stop it, and start it again with --lan",
+             can't reach it. Stop it, and start it again with --lan.",
         );
     }
 }

@@ -38,7 +38,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const ADDRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) const NO_DIRECTORY: &str = "not started: no directory is free";
-const REMOVED: &str = "this node was removed, and has ended: start it again to join as a new one";
+const REMOVED: &str = "this node was removed, and has ended. Start it again to join as a new one.";
 
 /// One run of `up`.
 pub(super) struct NodeRun<'a> {
@@ -111,15 +111,15 @@ impl StartPlan {
         let runs_here = !(request.running.is_empty() && request.running_in.is_empty());
         if self.new && runs_here {
             return Err(Failure::other(format!(
-                "not started: a node of the swarm `{}` runs on this machine; to begin with nothing, stop it first \
-                 (`roundtable stop`); to add a node, leave --new out",
+                "not started: a node of the swarm `{}` runs on this machine. To begin with nothing, stop it first \
+                 (`roundtable stop`). To add a node, leave --new out.",
                 request.swarm
             )));
         }
         let mut candidates = Candidates::open(request)?;
         if self.new {
             for path in candidates.set_aside()? {
-                note(&format!("set aside: {}; delete it when you no longer need its data", path.display()));
+                note(&format!("set aside: {}\nDelete it when you no longer need its data.", path.display()));
             }
         }
         let Some(passed_over) = candidates.passed_over() else { return Ok((candidates, true)) };
@@ -127,12 +127,13 @@ impl StartPlan {
             note(&passed_over);
         } else if can_join {
             note(&format!(
-                "{passed_over}\nthis is a new node: it joins a swarm, and creates none without --new"
+                "{passed_over}\nThis is a new node. It joins a swarm, and creates none without --new."
             ));
         } else {
             let new = request.command() + " --new";
             return Err(Failure::other(format!(
-                "not started: {passed_over}\n--join adds a new node to that swarm, and `{new}` begins another swarm"
+                "not started: {passed_over}\n--join adds a new node to that swarm, and `{new}` begins another \
+                 swarm."
             )));
         }
         Ok((candidates, self.new))
@@ -304,7 +305,8 @@ async fn wait_for_addresses(listen: &[String]) {
     while let Some(ip) = Interfaces::lacking(listen) {
         if told.replace(ip) != Some(ip) {
             let text = format!(
-                "waiting for the address {ip}, which no interface of this machine has yet; --listen names another"
+                "waiting for the address {ip}, which no interface of this machine has yet. To use another, give \
+                 --listen."
             );
             note(&text);
             notify::waiting(&text);

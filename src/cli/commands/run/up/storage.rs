@@ -39,7 +39,7 @@ impl Storage {
         match self {
             Self::Service { restart, .. } => format!("`{restart}` continues with it"),
             Self::Default { path, .. } => format!("{} continues with it", how_to_start(path)),
-            _ => "start it again with the same --data-dir".to_owned(),
+            _ => "Start the node again with the same --data-dir".to_owned(),
         }
     }
 
@@ -53,10 +53,10 @@ impl Storage {
         let again = up.map(|up| format!(" (`{up}`)")).unwrap_or_default();
         let anew = up.filter(|_| cure.has_met_none);
         let anew =
-            anew.map(|up| format!("\nto begin with nothing instead, stop this node and run `{up} --new`"));
+            anew.map(|up| format!("\nTo begin with nothing instead, stop this node and run `{up} --new`."));
         Some(format!(
-            "no quorum: start {} where they ran before{again}, and the data is back\n\
-             if they run already, this node is cut off from them\n{which}{}",
+            "no quorum: nodes are missing. Start {} where they ran before{again}, and the data is back.\n\
+             If they run already, this node is cut off from them.\n{which}{}",
             counted(to_start, "more node"),
             anew.unwrap_or_default()
         ))

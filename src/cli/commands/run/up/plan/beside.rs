@@ -71,8 +71,8 @@ impl StartPlan {
             return Ok(plan);
         }
         let note = format!(
-            "this node joins beside this machine's service, and holds no data unless you give --weight or --data-dir\n\
-             to give your options to the service instead, {}",
+            "this node joins beside this machine's service, and holds no data unless you give --weight or \
+             --data-dir.\nTo give your options to the service instead, {}.",
             service.how_to_set("OPTIONS")
         );
         Ok(Self { weight: Some(0), in_memory: true, new: false, note: Some(note), ..plan })

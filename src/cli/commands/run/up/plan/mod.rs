@@ -25,7 +25,7 @@ use roundtable_node::Reach;
 const NEEDS_SECRET: &str = "joining by an address needs the swarm's secret. Also give the code that `roundtable invite` shows there, \
      or --secret-file. If the swarm has no secret, give --open.";
 const OPEN_TO_NOBODY: &str =
-    "--open needs --lan, --listen or --join: without them only this machine can connect";
+    "--open needs --lan, --listen or --join. Without them, only this machine can connect.";
 
 /// Who starts the node.
 #[derive(Debug, Default)]
