@@ -425,7 +425,7 @@ mod tests {
     }
 
     #[test]
-    fn a_word_in_the_wrong_place_gets_a_hint() {
+    fn a_word_in_the_wrong_position_gets_a_hint() {
         for (line, hint) in [
             ("up 4-violin-harbor", "`roundtable up --join CODE`"),
             ("--swarm lock up --lan rt1secret", "`roundtable up --join CODE`"),

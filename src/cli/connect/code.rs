@@ -38,8 +38,8 @@ pub(crate) fn mistyped(given: &[Hidden<String>]) -> Option<Failure> {
 /// Replaces a code by the ticket that it stands for, which comes first then. Addresses beside it say where the other
 /// machine is; without them, multicast DNS finds it.
 pub(crate) async fn redeemed(mut given: Vec<Hidden<String>>) -> Result<Vec<Hidden<String>>, Failure> {
-    let Some(place) = given.iter().position(|Hidden(text)| Code::looks_like(text)) else { return Ok(given) };
-    let code = given.remove(place).0.parse()?;
+    let Some(index) = given.iter().position(|Hidden(text)| Code::looks_like(text)) else { return Ok(given) };
+    let code = given.remove(index).0.parse()?;
     let addresses = given.iter().filter(|Hidden(text)| !Ticket::looks_like(text));
     let addresses: Vec<String> = addresses.map(|Hidden(text)| text.clone()).collect();
     note("looking for the machine that shows this code");

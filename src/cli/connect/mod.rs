@@ -21,7 +21,7 @@ use std::time::Duration;
 use clap::Args;
 use tokio::time::{Instant, sleep};
 
-use crate::machine::place::how_to_start;
+use crate::machine::settings::how_to_start;
 use crate::machine::state;
 use crate::machine::user_file::MAX_TICKET_BYTES;
 use crate::options::variables::bare;

@@ -11,8 +11,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use super::directories;
-use super::place::Place;
 use super::service::Record;
+use super::settings::SavedSettings;
 use roundtable_core::id::SwarmId;
 use roundtable_node::KeptNode;
 
@@ -27,17 +27,17 @@ pub(crate) struct OtherNode {
     pub(crate) swarm: Option<SwarmId>,
     pub(crate) is_service: bool,
     pub(crate) is_on_network: bool,
-    pub(crate) place: Place,
+    pub(crate) settings: SavedSettings,
 }
 
 impl OtherNode {
     fn read(home: PathBuf, swarm_name: String, swarm: Option<SwarmId>, is_service: bool) -> Self {
-        let (is_on_network, place) = (directories::is_on_network(&home), Place::read(&home));
-        Self { home, swarm_name, swarm, is_service, is_on_network, place }
+        let (is_on_network, settings) = (directories::is_on_network(&home), SavedSettings::read(&home));
+        Self { home, swarm_name, swarm, is_service, is_on_network, settings }
     }
 
     fn has(&self, port: u16) -> bool {
-        let Place { port: of_nodes, chosen, serves, .. } = &self.place;
+        let SavedSettings { port: of_nodes, chosen, serves, .. } = &self.settings;
         let mut ports =
             of_nodes.iter().chain(chosen.values()).copied().chain(serves.values().map(SocketAddr::port));
         ports.any(|it| it == port)
@@ -79,7 +79,7 @@ impl KeptPorts {
     /// which are found at any port.
     pub(crate) fn for_node(mut self, is_on_network: bool) -> Self {
         for other in self.reserving.iter_mut().filter(|other| is_on_network && !other.is_on_network) {
-            other.place.port = None;
+            other.settings.port = None;
         }
         self
     }
@@ -91,18 +91,18 @@ impl KeptPorts {
 
     /// The reserved ports for links between nodes.
     pub(crate) fn of_nodes(&self) -> BTreeSet<u16> {
-        self.reserving.iter().filter_map(|it| it.place.port).collect()
+        self.reserving.iter().filter_map(|it| it.settings.port).collect()
     }
 
     pub(crate) fn is_of_same_swarm(&self, port: u16) -> bool {
         self.of_same_swarm.iter().any(|it| it.has(port))
     }
 
-    /// The choice of one port, for a node that had `last` in this place.
-    pub(crate) fn choice(&self, usual: u16, last: Option<u16>, place: &Place) -> PortChoice {
+    /// The choice of one port, for a node that had `last` with these settings.
+    pub(crate) fn choice(&self, usual: u16, last: Option<u16>, settings: &SavedSettings) -> PortChoice {
         let mut unreserved = (usual..=u16::MAX).filter(|port| self.keeper(*port).is_none());
         let first = unreserved.next().unwrap_or(usual);
-        let own = last.filter(|port| !place.borrowed.contains(port) || self.is_of_same_swarm(first));
+        let own = last.filter(|port| !settings.borrowed.contains(port) || self.is_of_same_swarm(first));
         let order = own.into_iter().chain([first]).chain(last).chain(unreserved).take(PORTS_TO_TRY).collect();
         PortChoice { own, first, order }
     }

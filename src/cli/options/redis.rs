@@ -85,12 +85,12 @@ impl Redis {
 /// Says where Redis clients connect.
 pub(crate) fn introduce(server: &Server, has_tls: bool, output: Output) -> Result<(), Failure> {
     let address = server.address();
-    let place = match address.ip() {
+    let endpoint = match address.ip() {
         ip if ip.is_unspecified() => format!("port {} of this machine", address.port()),
         _ => address.to_string(),
     };
     output.introduce(
-        || format!("Redis clients connect to {place}{}", if has_tls { ", with TLS" } else { "" }),
+        || format!("Redis clients connect to {endpoint}{}", if has_tls { ", with TLS" } else { "" }),
         || EventJson::Redis { address: address.to_string(), tls: has_tls }.json(),
     )?;
     if !has_tls && !address.ip().is_loopback() {

@@ -27,7 +27,8 @@ const RETRY: Duration = Duration::from_secs(1);
 /// A process that ends waits this long for its output to take the next line.
 const LAST_WAIT: Duration = Duration::from_secs(1);
 
-/// The outlets of standard output and standard error: the same one if both lead to one place, so that lines keep their order.
+/// The outlets of standard output and standard error: the same one if both lead to one file, so that lines keep
+/// their order.
 static OUTLETS: OnceLock<[Arc<Outlet>; 2]> = OnceLock::new();
 
 /// Whether each of them is a file. A journal or a container engine adds times by itself.
@@ -42,9 +43,9 @@ pub(crate) enum Stream {
 
 /// From now on, nothing in this process waits for its output. `formats` are those of standard output and standard error.
 pub(crate) fn detach(formats: [Format; 2]) -> io::Result<()> {
-    let place = |file: &dyn AsFd| rustix::fs::fstat(file).map(|file| (file.st_dev, file.st_ino)).ok();
+    let file_id = |file: &dyn AsFd| rustix::fs::fstat(file).map(|file| (file.st_dev, file.st_ino)).ok();
     let out = Outlet::start(formats[0], writer(io::stdout(), io::stdout().is_terminal()))?;
-    let err = if place(&io::stdout()) == place(&io::stderr()) {
+    let err = if file_id(&io::stdout()) == file_id(&io::stderr()) {
         Arc::clone(&out)
     } else {
         Outlet::start(formats[1], writer(io::stderr(), io::stderr().is_terminal()))?
@@ -79,7 +80,7 @@ pub(crate) fn queue(stream: Stream, lines: &[u8]) -> bool {
     OUTLETS.get().map(|outlets| outlets[stream as usize].push(OutletJob::Lines(lines.to_vec()))).is_some()
 }
 
-/// Changes what a terminal shows in place, in turn with its lines. `false`: the queue is full.
+/// Changes what a terminal shows in place, in order with its lines. `false`: the queue is full.
 pub(crate) fn draw(stream: Stream, draw: impl FnOnce() + Send + 'static) -> bool {
     if let Some(outlets) = OUTLETS.get() {
         return outlets[stream as usize].push(OutletJob::Draw(Box::new(draw)));

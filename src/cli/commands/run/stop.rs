@@ -10,7 +10,7 @@ use crate::commands::Command;
 use crate::commands::operate::turn::{OTHERS_TURN, Turn};
 use crate::connect::select::{chosen, failure_of, no_answer};
 use crate::connect::{Target, connect};
-use crate::machine::place::how_to_start;
+use crate::machine::settings::how_to_start;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};

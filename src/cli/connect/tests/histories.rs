@@ -73,12 +73,13 @@ impl Machine {
     /// Gives a node its port, and returns that.
     fn start(&mut self, mut node: Node) -> u16 {
         let others = self.nodes.iter().filter(|it| !it.in_memory).map(|it| it.saved.clone());
-        let (others, place) =
-            (KeptPorts::of(others, &node.saved.swarm_name, node.saved.swarm), &mut node.saved.place);
-        let choice = others.choice(USUAL_PORT, place.port, place);
-        let is_free = |port: &u16| self.nodes.iter().all(|it| !it.runs || it.saved.place.port != Some(*port));
+        let (others, settings) =
+            (KeptPorts::of(others, &node.saved.swarm_name, node.saved.swarm), &mut node.saved.settings);
+        let choice = others.choice(USUAL_PORT, settings.port, settings);
+        let is_free =
+            |port: &u16| self.nodes.iter().all(|it| !it.runs || it.saved.settings.port != Some(*port));
         let port = choice.order.iter().copied().find(is_free).unwrap();
-        (place.port, place.borrowed) =
+        (settings.port, settings.borrowed) =
             (Some(port), choice.is_borrowed(port).then_some(port).into_iter().collect());
         self.nodes.push(Node { runs: true, ..node });
         port
@@ -174,9 +175,9 @@ fn a_trial_that_has_ended_leaves_no_trace() {
         tried.stop_trials();
         let service = tried.nodes.iter().find(|it| it.runs).map(|it| it.saved.clone());
         if let Some(service) = service.as_ref().filter(|it| it.swarm_name == "default") {
-            assert_eq!(service.place.port, Some(USUAL_PORT), "seed {seed}");
+            assert_eq!(service.settings.port, Some(USUAL_PORT), "seed {seed}");
         }
-        let is_reserved = service.is_some_and(|it| it.place.port == Some(USUAL_PORT));
+        let is_reserved = service.is_some_and(|it| it.settings.port == Some(USUAL_PORT));
         assert_eq!(tried.start(node("default", 15)), USUAL_PORT + u16::from(is_reserved), "seed {seed}");
     }
 }

@@ -31,14 +31,14 @@ fn ticket(swarm: &str) -> Ticket {
 fn machine(words: &str) -> Known {
     let (mut nodes, mut directories, mut services) = (Vec::new(), Vec::new(), Vec::new());
     let (mut logins, mut saved) = (Logins::default(), None);
-    for (place, (kind, swarm)) in (0..).zip(words.split_whitespace().map(|it| it.split_once('=').unwrap())) {
+    for (index, (kind, swarm)) in (0..).zip(words.split_whitespace().map(|it| it.split_once('=').unwrap())) {
         let ticket = ticket(swarm);
         let (name, swarm) = (ticket.name.clone(), ticket.swarm);
         let secret = ticket.secret.as_ref().map(|secret| Hidden(secret.to_text()));
         match kind {
             "node" | "joined-node" | "program" => nodes.push(Registration {
                 swarm: name,
-                node: NodeId::from_public_key([place; 32]).to_string(),
+                node: NodeId::from_public_key([index; 32]).to_string(),
                 addresses: ticket.addresses,
                 secret,
                 stage: RegisteredStage::Member(swarm.unwrap()),
@@ -48,7 +48,7 @@ fn machine(words: &str) -> Known {
             "data" | "joined-data" => {
                 let joined = Vec::from_iter((kind == "joined-data").then(|| Hidden(String::new())));
                 let node = KeptNode { swarm, swarm_name: name, joined, ..KeptNode::default() };
-                directories.push((place.to_string().into(), node));
+                directories.push((index.to_string().into(), node));
             }
             "service" | "left-service" => {
                 let end = (kind == "left-service").then_some(End::Left);

@@ -87,7 +87,7 @@ impl Record {
             == runtime_dir.and_then(|it| std::path::absolute(it).ok())
     }
 
-    /// The directory with the node's [place](super::place).
+    /// The directory with the node's [settings](super::settings).
     pub(crate) fn home(&self) -> Option<&Path> {
         self.directory.as_deref().or(self.saved_in.as_deref())
     }

@@ -1,4 +1,4 @@
-//! The name, place and text of the systemd unit.
+//! The name, path and text of the systemd unit.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt::Write as _;

@@ -94,7 +94,7 @@ pub(super) async fn save(
         let bytes = form.encode(&summary.failed, file.extension().is_some_and(|ending| ending == "gz"))?;
         UserFile::save(&file, Readers::AsBefore, &bytes).await
     };
-    let place = match saved.await {
+    let where_listed = match saved.await {
         Ok(()) if summary.failed.is_empty() => return Ok(()),
         Ok(()) => {
             let resume = if summary.is_command && !replaces_input { "--resume, or " } else { "" };
@@ -107,8 +107,11 @@ pub(super) async fn save(
     };
     let (failed, all) = (units::count(summary.failed.len() as u64), counted(summary.input_records, "record"));
     let code = if summary.failed.is_empty() { Code::Failed } else { Code::RecordsFailed };
-    Err(Failure::new(code, format!("{failed} of {all} failed, and the output has the others; {place}"))
-        .partly())
+    Err(Failure::new(
+        code,
+        format!("{failed} of {all} failed, and the output has the others; {where_listed}"),
+    )
+    .partly())
 }
 
 impl InputForm<'_> {

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn each_place_has_what_fits_there() {
+    fn each_position_has_what_fits_there() {
         for (line, live, others, fixed) in [
             ("me", None, Others::None, "members"),
             ("dataset l", None, Others::None, "list"),

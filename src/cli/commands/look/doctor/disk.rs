@@ -74,8 +74,8 @@ async fn of_nodes(target: &Target) -> Option<Vec<PathBuf>> {
 }
 
 async fn check_one(directory: PathBuf) -> Finding {
-    let place = existing(&directory).to_owned();
-    let reading = spawn_blocking(move || read(&place));
+    let path = existing(&directory).to_owned();
+    let reading = spawn_blocking(move || read(&path));
     let reading = match timeout(LIMIT, reading).await {
         Ok(reading) => reading.unwrap_or_else(|error| Err(io::Error::other(error))),
         Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {LIMIT:?}"))),
@@ -193,11 +193,11 @@ mod tests {
     #[test]
     fn a_directory_that_is_not_there_yet_is_measured_above_and_nothing_is_left() {
         let home = tempfile::tempdir().expect("a directory");
-        let place = home.path().join("state/roundtable");
-        assert_eq!(existing(&place), home.path());
-        let reading = read(existing(&place)).expect("a disk");
+        let path = home.path().join("state/roundtable");
+        assert_eq!(existing(&path), home.path());
+        let reading = read(existing(&path)).expect("a disk");
         assert!(reading.free_bytes > 0 && reading.write > Duration::ZERO);
         assert_eq!(fs::read_dir(home.path()).expect("readable").count(), 0);
-        assert!(read(&place).is_err());
+        assert!(read(&path).is_err());
     }
 }

@@ -125,12 +125,12 @@ async fn print_by_names(
     lines: &mut Lines,
 ) -> Result<(), Failure> {
     let mut pages: Vec<_> =
-        client.known_view().await?.places().map(|place| (place, Vec::new(), None)).collect();
-    while let Some((place, after, listing)) = pages.pop() {
+        client.known_view().await?.places().map(|partition| (partition, Vec::new(), None)).collect();
+    while let Some((partition, after, listing)) = pages.pop() {
         let query = Query::Names { database, prefix: prefix.to_vec(), after: after.clone(), listing };
-        match client.read_at(place, query).await {
+        match client.read_at(partition, query).await {
             Ok(Answer::Names { names, listing }) => {
-                pages.extend(listing.and(names.last()).map(|last| (place, last.to_vec(), listing)));
+                pages.extend(listing.and(names.last()).map(|last| (partition, last.to_vec(), listing)));
                 let keys: Vec<_> = names.into_iter().map(|name| database.key(name.into_vec())).collect();
                 for keys in keys.chunks(CONCURRENT_KEYS) {
                     let entries = try_join_all(ALL_AT_ONCE, keys.iter().map(|key| get(client, key))).await?;
@@ -141,9 +141,9 @@ async fn print_by_names(
                     }
                 }
             }
-            Ok(Answer::NoListing) if listing.is_some() => pages.push((place, after, None)),
+            Ok(Answer::NoListing) if listing.is_some() => pages.push((partition, after, None)),
             Ok(_) => return Err(unexpected().into()),
-            Err(Error::Split) => pages.extend(place.halves()?.map(|half| (half, after.clone(), None))),
+            Err(Error::Split) => pages.extend(partition.halves()?.map(|half| (half, after.clone(), None))),
             Err(error) => return Err(error.into()),
         }
     }

@@ -102,11 +102,12 @@ impl<'a> ImportWriter<'a> {
         for write in writes {
             partitions.entry(view.place_of(&write.key.name)).or_default().push(write);
         }
-        let write = |(place, writes): (_, Vec<_>)| async move { self.write_partition(place, &writes).await };
+        let write =
+            |(partition, writes): (_, Vec<_>)| async move { self.write_partition(partition, &writes).await };
         stream::iter(partitions).for_each_concurrent(CONCURRENT_PARTITIONS, write).await;
     }
 
-    async fn write_partition(&self, place: PartitionRef, mut rest: &[ImportWrite]) {
+    async fn write_partition(&self, partition: PartitionRef, mut rest: &[ImportWrite]) {
         while let Some(next) = rest.first() {
             if self.has_failed() {
                 if !next.is_first() {
@@ -116,15 +117,15 @@ impl<'a> ImportWriter<'a> {
             }
             let (batch, later) = rest.split_at(batch_length(rest));
             if next.is_first() || !self.was_kept(&next.key) {
-                self.write_batch(place, batch).await;
+                self.write_batch(partition, batch).await;
             }
             rest = later;
         }
     }
 
-    async fn write_batch(&self, place: PartitionRef, batch: &[ImportWrite]) {
+    async fn write_batch(&self, partition: PartitionRef, batch: &[ImportWrite]) {
         if batch.len() > 1 {
-            match self.client.for_bulk().write_within(place, self.operation(batch)).await {
+            match self.client.for_bulk().write_within(partition, self.operation(batch)).await {
                 Ok(Reply::Transaction(Transacted::Committed { .. })) => {
                     self.bar.inc(batch.len() as u64);
                     self.tally.borrow_mut().written += batch.len() as u64;

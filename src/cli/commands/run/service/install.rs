@@ -15,8 +15,8 @@ use crate::connect::arrival::{Start, arrive};
 use crate::connect::code::has_code;
 use crate::connect::known::Swarm;
 use crate::connect::{Target, secret};
-use crate::machine::place::{Place, Protocol};
 use crate::machine::service::{End, Record, unit};
+use crate::machine::settings::{Protocol, SavedSettings};
 use crate::machine::state::{self, write_private};
 use crate::options::given::given;
 use crate::output::advice::followed_by;
@@ -282,13 +282,13 @@ impl Plan {
 
 /// A line for each kind of address that the service's node answers at. `directory` is that of the service.
 fn addresses(record: &Record, swarm: Option<&Swarm>, directory: &Path) -> String {
-    let place = Place::read(record.directory.as_deref().unwrap_or(directory));
+    let settings = SavedSettings::read(record.directory.as_deref().unwrap_or(directory));
     let nodes = swarm.iter().flat_map(|swarm| &swarm.nodes);
-    let own = |address: &&String| place.port.is_none_or(|port| address.ends_with(&format!("/tcp/{port}")));
+    let own = |address: &&String| settings.port.is_none_or(|port| address.ends_with(&format!("/tcp/{port}")));
     let own: Vec<String> =
         nodes.flat_map(|node| &node.addresses).filter(own).map(|it| plain_address(it)).collect();
     let of_nodes = (!own.is_empty()).then(|| format!("\nthe node listens on {}", own.join(", ")));
-    let of_clients = place.serves.iter().map(|(protocol, address)| match protocol {
+    let of_clients = settings.serves.iter().map(|(protocol, address)| match protocol {
         Protocol::Redis => format!("\nRedis clients connect to {address}"),
         Protocol::Http => format!("\nHTTP clients connect to {address}"),
     });

@@ -16,8 +16,8 @@ use crate::commands::Command;
 use crate::commands::run::up::plan::{MeantSwarm, Purpose};
 use crate::connect::Target;
 use crate::connect::known::Swarm;
-use crate::machine::place::{Place, Protocol};
 use crate::machine::service::{self, End, Record, unit};
+use crate::machine::settings::{Protocol, SavedSettings};
 use crate::output::advice::followed_by;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
@@ -304,7 +304,7 @@ fn is_in_swarm(record: &Record) -> bool {
 
 /// Whether the node has opened the ports for clients that its options name.
 fn has_ports(record: &Record) -> bool {
-    let serves = record.home().map(Place::read).unwrap_or_default().serves;
+    let serves = record.home().map(SavedSettings::read).unwrap_or_default().serves;
     let kinds = [("redis", Protocol::Redis), ("http", Protocol::Http)];
     record.has_older_unit()
         || kinds.iter().all(|(option, kind)| record.option(option).is_none() || serves.contains_key(kind))

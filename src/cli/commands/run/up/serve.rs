@@ -11,8 +11,8 @@ use tokio::task::JoinSet;
 use super::as_service::{self, OwnService};
 use super::events::EventPrinter;
 use super::nearby::OtherSwarms;
-use super::place::{SettledPorts, Started};
 use super::screen::Screen;
+use super::settings::{SettledPorts, Started};
 use super::start::NodeRun;
 use super::storage::Storage;
 use super::{background, notify, quorum};
@@ -72,7 +72,7 @@ impl NodeRun<'_> {
             introduce_http(server, self.up.http.guard.has_new_token(), output)?;
         }
         let serves = [redis.as_ref().map(RedisServer::address), http.as_ref().map(HttpServer::address)];
-        self.keep_place(started, serves);
+        self.save_settings(started, serves);
         Ok((redis, http))
     }
 

@@ -8,16 +8,16 @@ use tokio::time::{Instant, sleep};
 
 use super::as_service::OwnService;
 use super::nearby::OtherSwarms;
-use super::place::{Share, Started};
 use super::plan::{MeantSwarm, StartPlan, Starter};
 use super::serve::Ending;
+use super::settings::{Share, Started};
 use super::storage::Storage;
 use super::{Up, background, notify};
 use crate::connect::Target;
 use crate::machine::directories::{self, Candidates, DirectoryRequest};
 use crate::machine::host_name;
-use crate::machine::place::Place;
 use crate::machine::service::Record;
+use crate::machine::settings::SavedSettings;
 use crate::machine::signals::Signals;
 use crate::output::exit::{Code, Failure};
 use crate::output::outlet::{Stream, draw};
@@ -89,7 +89,8 @@ pub(super) async fn run_node(
         }
         let directory = storage.path().ok_or_else(|| Failure::other(REMOVED))?;
         note("joining as a new node");
-        let (last, opened) = (Place::read(directory), up.open_ports(run.service.as_ref(), target).await?);
+        let (last, opened) =
+            (SavedSettings::read(directory), up.open_ports(run.service.as_ref(), target).await?);
         started = Started { last, ..run.start_at(run.builder(target), Some(directory), share).await? };
         if started.node.id() == id {
             return Err(Failure::other(

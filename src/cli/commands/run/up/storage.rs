@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use super::quorum::Cure;
 use crate::machine::directories::LOCK_FILE;
-use crate::machine::place::how_to_start;
+use crate::machine::settings::how_to_start;
 use roundtable_client::report::plural::counted;
 use roundtable_core::time::Clock;
 

@@ -23,10 +23,10 @@ const SUFFIX: &str = ".journal";
 /// The journals of one command with one input.
 pub(super) struct Journals {
     subject: String,
-    place: Place,
+    location: JournalLocation,
 }
 
-enum Place {
+enum JournalLocation {
     /// The user has named the file.
     File(PathBuf),
     Directory {
@@ -38,21 +38,24 @@ enum Place {
 impl Journals {
     pub(super) fn new(file: Option<PathBuf>, swarm: &str, subject: String) -> Result<Self, Failure> {
         if let Some(file) = file {
-            return Ok(Self { subject, place: Place::File(file) });
+            return Ok(Self { subject, location: JournalLocation::File(file) });
         }
         let here = std::env::current_dir().unwrap_or_default();
         let here =
             crc32c::crc32c_append(crc32c::crc32c(swarm.as_bytes()), here.as_os_str().as_encoded_bytes());
         let path = directory()
             .ok_or_else(|| Failure::other("not run: no directory takes the journal; give --journal"))?;
-        Ok(Self { place: Place::Directory { path, prefix: format!("{subject}{here:08x}") }, subject })
+        Ok(Self {
+            location: JournalLocation::Directory { path, prefix: format!("{subject}{here:08x}") },
+            subject,
+        })
     }
 
     /// Begins a new journal.
     pub(super) fn create(&self, output: Output) -> Result<(Journal, PathBuf), Failure> {
-        let path = match &self.place {
-            Place::File(file) => file.clone(),
-            Place::Directory { path, prefix } => {
+        let path = match &self.location {
+            JournalLocation::File(file) => file.clone(),
+            JournalLocation::Directory { path, prefix } => {
                 for old in make_room(path) {
                     let old = old.display();
                     note(&format!(
@@ -110,9 +113,9 @@ impl Journals {
     }
 
     fn all(&self) -> Vec<PathBuf> {
-        match &self.place {
-            Place::File(file) => vec![file.clone()],
-            Place::Directory { path, prefix } => newest_first(path, prefix),
+        match &self.location {
+            JournalLocation::File(file) => vec![file.clone()],
+            JournalLocation::Directory { path, prefix } => newest_first(path, prefix),
         }
     }
 }

@@ -8,8 +8,8 @@ use super::as_service::OwnService;
 use super::start::{NodeRun, start_in};
 use crate::connect::{Client, Target};
 use crate::machine::directories;
-use crate::machine::place::{Place, Protocol};
 use crate::machine::ports::{KeptPorts, PortChoice};
+use crate::machine::settings::{Protocol, SavedSettings};
 use crate::output::exit::Failure;
 use crate::output::render::note;
 use roundtable_client::net::DEFAULT_PORT;
@@ -53,19 +53,25 @@ pub(super) struct Started {
     pub(super) share: Share,
     /// The directory with its settings, and those of its last start.
     pub(super) home: Option<PathBuf>,
-    pub(super) last: Place,
+    pub(super) last: SavedSettings,
     pub(super) others: KeptPorts,
 }
 
 /// The directory with a node's settings, and those. A new node in an empty one has none yet.
-fn settings<'a>(directory: Option<&'a Path>, service: Option<&'a OwnService>) -> (Option<&'a Path>, Place) {
+fn last_settings<'a>(
+    directory: Option<&'a Path>,
+    service: Option<&'a OwnService>,
+) -> (Option<&'a Path>, SavedSettings) {
     let home = directory.or(service.map(|service| service.directory.as_path()));
     let has_node = |home: &&Path| KeptNode::read(home).is_ok_and(|node| node.swarm.is_some());
-    (home, home.filter(|home| service.is_some() || has_node(home)).map(Place::read).unwrap_or_default())
+    (
+        home,
+        home.filter(|home| service.is_some() || has_node(home)).map(SavedSettings::read).unwrap_or_default(),
+    )
 }
 
 /// The choices of the ports for Redis and for HTTP.
-fn choices(others: &KeptPorts, last: &Place) -> [PortChoice; 2] {
+fn choices(others: &KeptPorts, last: &SavedSettings) -> [PortChoice; 2] {
     [(Protocol::Redis, redis::DEFAULT_PORT), (Protocol::Http, http::DEFAULT_PORT)]
         .map(|(protocol, usual)| others.choice(usual, last.chosen.get(&protocol).copied(), last))
 }
@@ -78,7 +84,7 @@ impl Up {
         target: &Target,
     ) -> Result<Ports, Failure> {
         let tls = self.tls.certificate(self.redis.is_wanted() || self.http.is_wanted())?;
-        let (home, last) = settings(self.data_dir.as_deref(), service);
+        let (home, last) = last_settings(self.data_dir.as_deref(), service);
         self.listen_at(choices(&KeptPorts::read(home, &target.swarm), &last).map(|it| it.order), tls).await
     }
 
@@ -114,7 +120,7 @@ impl NodeRun<'_> {
         directory: Option<&Path>,
         mut share: Share,
     ) -> Result<Started, StartError> {
-        let (home, last) = settings(directory, self.service.as_ref());
+        let (home, last) = last_settings(directory, self.service.as_ref());
         let reach = self.plan.reach.clone().or_else(|| KeptNode::last_reach(home?)).unwrap_or_default();
         let others = KeptPorts::read(home, self.plan.swarm_name()).for_node(reach != Reach::ThisMachine);
         let best = others.choice(DEFAULT_PORT, last.port, &last).order.first().copied();
@@ -150,7 +156,7 @@ impl NodeRun<'_> {
     }
 
     /// Saves the settings of a node that answers Redis and HTTP clients at these addresses.
-    pub(super) fn keep_place(&self, started: &Started, serves: [Option<SocketAddr>; 2]) {
+    pub(super) fn save_settings(&self, started: &Started, serves: [Option<SocketAddr>; 2]) {
         let (Started { node, share, last, others, .. }, home) = (started, started.home.as_deref());
         if last.weight == Some(0) && share.weight != Some(0) {
             note(&format!(
@@ -162,16 +168,17 @@ impl NodeRun<'_> {
         let port = node.addresses().iter().find_map(|address| address.rsplit_once("/tcp/")?.1.parse().ok());
         let port = home.and_then(KeptNode::last_port).or(port.filter(|_| self.up.announce.is_empty()));
         let Share { weight, zone } = share.clone();
-        let mut place = Place { weight, zone, port, chosen: last.chosen.clone(), ..Place::default() };
+        let mut settings =
+            SavedSettings { weight, zone, port, chosen: last.chosen.clone(), ..SavedSettings::default() };
         let of_nodes = others.choice(DEFAULT_PORT, last.port, last);
-        place.borrowed.extend(port.filter(|port| self.up.port.is_none() && of_nodes.is_borrowed(*port)));
+        settings.borrowed.extend(port.filter(|port| self.up.port.is_none() && of_nodes.is_borrowed(*port)));
         let kinds = [
             (Protocol::Redis, "--redis", redis::DEFAULT_PORT, self.up.redis.chooses_port()),
             (Protocol::Http, "--http", http::DEFAULT_PORT, self.up.http.chooses_port()),
         ];
         for ((kind, address), choice) in kinds.into_iter().zip(serves).zip(choices(others, last)) {
             let (protocol, option, usual, is_chosen) = kind;
-            place.serves.extend(address.map(|address| (protocol, address)));
+            settings.serves.extend(address.map(|address| (protocol, address)));
             match (address.filter(|_| is_chosen).map(|it| it.port()), choice.own) {
                 (None, _) => {}
                 (Some(port), Some(own)) if port != own && !others.is_of_same_swarm(own) => note(&format!(
@@ -179,7 +186,7 @@ impl NodeRun<'_> {
                      program. End it, and start this node again."
                 )),
                 (Some(port), _) => {
-                    if place.chosen.insert(protocol, port).is_none()
+                    if settings.chosen.insert(protocol, port).is_none()
                         && let Some(keeper) = others.keeper(usual)
                     {
                         let keeper = keeper.display();
@@ -189,11 +196,13 @@ impl NodeRun<'_> {
                     }
                 }
             }
-            place.borrowed.extend(place.chosen.get(&protocol).filter(|port| choice.is_borrowed(**port)));
+            settings
+                .borrowed
+                .extend(settings.chosen.get(&protocol).filter(|port| choice.is_borrowed(**port)));
         }
         let Some(home) = home else { return };
-        if place != Place::read(home)
-            && let Err(error) = place.write(home)
+        if settings != SavedSettings::read(home)
+            && let Err(error) = settings.write(home)
         {
             note(&format!("WARNING: the next start won't know this node's weight, zone and ports: {error}"));
         }

@@ -25,10 +25,10 @@ pub(crate) enum Protocol {
     Http,
 }
 
-/// A node's place in its swarm and on its machine.
+/// The settings that a node had at its last start.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Place {
+pub(crate) struct SavedSettings {
     pub(crate) weight: Option<u32>,
     pub(crate) zone: Option<String>,
     /// The port for other nodes.
@@ -41,8 +41,9 @@ pub(crate) struct Place {
     pub(crate) serves: BTreeMap<Protocol, SocketAddr>,
 }
 
-impl Place {
-    /// Reads the place in a directory. A released program may have run the node last, so the node's own files count more.
+impl SavedSettings {
+    /// Reads the settings in a directory. An older version may have run the node last, so the node's own files take
+    /// precedence.
     pub(crate) fn read(directory: &Path) -> Self {
         let saved = fs::read(directory.join(FILE)).ok().and_then(|json| serde_json::from_slice(&json).ok());
         let saved: Self = saved.unwrap_or_default();
@@ -71,6 +72,6 @@ pub(crate) fn how_to_start(directory: &Path) -> String {
         return format!("`roundtable up --data-dir {}`", quoted(&directory.to_string_lossy()));
     }
     // Beside a node with data, only its weight leads `up` to the directory of one without.
-    let place = Some(Place::read(directory)).filter(|place| place.weight == Some(0));
-    format!("`roundtable up{}`", place.unwrap_or_default().options())
+    let settings = Some(SavedSettings::read(directory)).filter(|settings| settings.weight == Some(0));
+    format!("`roundtable up{}`", settings.unwrap_or_default().options())
 }
