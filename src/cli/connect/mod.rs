@@ -147,7 +147,7 @@ pub(super) async fn connect(target: &Target) -> Result<Session, Failure> {
     if let Some(ticket) = login {
         logins::refresh(ticket, &client).await;
     }
-    // Admission checks the name and the secret, but no id.
+    // The handshake checks the name and the secret, but no id.
     if choice.id.is_some()
         && !choice.servers.0.is_empty()
         && known::is_id(&target.swarm, choice.id)

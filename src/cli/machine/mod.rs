@@ -3,12 +3,12 @@
 pub(super) mod ctrl_c;
 pub(super) mod directories;
 pub(super) mod inherited;
-pub(super) mod paced;
 pub(crate) mod ports;
 pub(super) mod service;
 pub(super) mod settings;
 pub(super) mod signals;
 pub(super) mod state;
+pub(super) mod syncing_writer;
 pub(super) mod user_file;
 
 use roundtable_core::wire::NodeName;

@@ -11,8 +11,8 @@ use tokio::time::Instant;
 
 use crate::commands::Command;
 use crate::connect::{Session, Target, connect};
-use crate::machine::paced::Paced;
 use crate::machine::signals::interruptible;
+use crate::machine::syncing_writer::SyncingWriter;
 use crate::machine::user_file::{Readers, UserFile, is_stdout, or_stdout};
 use crate::output::exit::{Code, Failure, unlisted};
 use crate::output::progress::bar;
@@ -184,7 +184,7 @@ impl Backup {
             bar.set_message(format!("{keys}, {bytes}"));
         };
         let mut file: &mut (dyn AsyncWrite + Unpin + Send) =
-            if to.is_stream() { &mut to.file } else { &mut Paced::new(&mut to.file).await? };
+            if to.is_stream() { &mut to.file } else { &mut SyncingWriter::new(&mut to.file).await? };
         let summary = if self.stale {
             session.client.backup_stale(&mut file, !self.no_datasets, progress).await
         } else if self.no_datasets {

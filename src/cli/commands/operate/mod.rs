@@ -3,10 +3,10 @@
 pub(crate) mod backup;
 pub(crate) mod grow;
 mod lock_delay;
+pub(crate) mod maintenance;
 pub(crate) mod policy;
 pub(crate) mod recover;
 pub(crate) mod restore;
 pub(crate) mod transfer;
-pub(crate) mod turn;
 pub(crate) mod upgrade;
 pub(crate) mod verify;

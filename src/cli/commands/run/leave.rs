@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::commands::Command;
-use crate::commands::operate::turn::Turn;
+use crate::commands::operate::maintenance::MaintenanceLock;
 use crate::connect::select::{chosen, failure_of, no_answer};
 use crate::connect::{Session, Target, connect};
 use crate::machine::service::End;
@@ -52,17 +52,18 @@ impl Command for Leave {
         let client = &session.client;
         let node = chosen(&session, self.node.as_deref(), "leave").await?;
         let soon = client.with_deadline(ANSWER_LIMIT);
-        // Two nodes settle a stop beside a leave by themselves, and on the last one the turn would count as data that is lost.
+        // Two nodes settle a stop beside a leave by themselves, and on the last one the maintenance lock would count
+        // as data that is lost.
         let has_many =
             |view: SwarmView| view.holders().filter(|it| it.node != node && !it.draining).count() > 1;
-        let turn = if soon.view().await.is_ok_and(has_many) {
-            Turn::take_if_possible(client).await
+        let maintenance = if soon.view().await.is_ok_and(has_many) {
+            MaintenanceLock::take_if_possible(client).await
         } else {
-            Turn::none()
+            MaintenanceLock::none()
         };
         let asked = self.ask(&session, node).await;
         // From now on, `stop --when-safe` sees that the node is leaving.
-        turn.end().await;
+        maintenance.release().await;
         let mut was_confirmed = asked?;
         let (mut before, mut named) = (None, BTreeSet::new());
         loop {

@@ -7,7 +7,7 @@ use clap::Args;
 use tokio::time::Instant;
 
 use crate::commands::Command;
-use crate::commands::operate::turn::{OTHERS_TURN, Turn};
+use crate::commands::operate::maintenance::{MaintenanceLock, OTHER_MAINTENANCE};
 use crate::connect::select::{chosen, failure_of, no_answer};
 use crate::connect::{Target, connect};
 use crate::machine::settings::how_to_start;
@@ -51,14 +51,14 @@ impl Command for Stop {
         let client = &session.client;
         let node = chosen(&session, self.node.as_deref(), "stop").await?;
         let before = client.status(node).await.map_err(|error| failure_of(&session, node, error))?;
-        let (needed_in, turn) = match self.when_safe {
+        let (needed_in, maintenance) = match self.when_safe {
             // The node refuses to stop.
-            _ if before.storage.is_none() => (None, Turn::none()),
+            _ if before.storage.is_none() => (None, MaintenanceLock::none()),
             Some(limit) => (Some(0), wait_until_safe(client, node, limit).await?),
             None if matches!(before.state, SwarmState::Created { .. }) => {
-                (lost_without(client, node).await, Turn::none())
+                (lost_without(client, node).await, MaintenanceLock::none())
             }
-            None => (Some(0), Turn::none()),
+            None => (Some(0), MaintenanceLock::none()),
         };
         match client.stop(node).await {
             Err(Error::Unknown) => return Err(no_answer()),
@@ -88,7 +88,7 @@ impl Command for Stop {
                 _ => tokio::time::sleep(POLL_INTERVAL).await,
             }
         };
-        turn.end().await;
+        maintenance.release().await;
         if has_restarted {
             output.answer(
                 || format!("{} has restarted", name(node)),
@@ -152,32 +152,32 @@ async fn obstacle(client: &Client, node: NodeId) -> Result<Option<String>, Failu
     }))
 }
 
-/// Takes the turn if the node may stop. Otherwise says why not.
-async fn safe_turn(client: &Client, node: NodeId) -> Result<Result<Turn, String>, Failure> {
+/// Takes the maintenance lock if the node may stop. Otherwise says why not.
+async fn lock_if_safe(client: &Client, node: NodeId) -> Result<Result<MaintenanceLock, String>, Failure> {
     // A command that has to wait must not hold up one whose node may stop.
     if let Some(why) = obstacle(client, node).await? {
         return Ok(Err(why));
     }
-    let turn = match Turn::try_take(client).await {
-        Ok(turn) => turn,
-        Err(LockError::NotAcquired { ahead: 1.. }) => return Ok(Err(OTHERS_TURN.to_owned())),
+    let maintenance = match MaintenanceLock::try_take(client).await {
+        Ok(maintenance) => maintenance,
+        Err(LockError::NotAcquired { ahead: 1.. }) => return Ok(Err(OTHER_MAINTENANCE.to_owned())),
         Err(error) => {
             return Ok(Err(format!("it can't be ruled out that another node stops now (lock {error})")));
         }
     };
     let why = match obstacle(client, node).await? {
-        None if turn.is_held() => return Ok(Ok(turn)),
-        why => why.unwrap_or_else(|| OTHERS_TURN.to_owned()),
+        None if maintenance.is_held() => return Ok(Ok(maintenance)),
+        why => why.unwrap_or_else(|| OTHER_MAINTENANCE.to_owned()),
     };
-    turn.end().await;
+    maintenance.release().await;
     Ok(Err(why))
 }
 
-async fn wait_until_safe(client: &Client, node: NodeId, limit: Duration) -> Result<Turn, Failure> {
+async fn wait_until_safe(client: &Client, node: NodeId, limit: Duration) -> Result<MaintenanceLock, Failure> {
     let (began, mut told) = (Instant::now(), String::new());
     loop {
-        let why = match safe_turn(client, node).await? {
-            Ok(turn) => return Ok(turn),
+        let why = match lock_if_safe(client, node).await? {
+            Ok(maintenance) => return Ok(maintenance),
             Err(why) => why,
         };
         if began.elapsed() >= limit {

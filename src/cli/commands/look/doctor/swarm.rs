@@ -83,8 +83,10 @@ pub(super) async fn check(target: &Target) -> Vec<Finding> {
         Some(node) => rivals::diagnose(&client, node).await,
         None => Diagnosis::default(),
     };
-    let rival = |rival| Finding::problem("swarm", rivals::cause(rival), rivals::cure(rival, reading.is_ok()));
-    let mut findings: Vec<Finding> = diagnosis.rivals.iter().map(rival).collect();
+    let finding = |conflict| {
+        Finding::problem("swarm", rivals::cause(conflict), rivals::cure(conflict, reading.is_ok()))
+    };
+    let mut findings: Vec<Finding> = diagnosis.rivals.iter().map(finding).collect();
     match &reading {
         Ok(reading) => {
             findings.extend([reach(reading), links(reading)]);

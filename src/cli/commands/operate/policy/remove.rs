@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::{ANSWER_LIMIT, apply};
 use crate::commands::Command;
-use crate::commands::operate::turn::Turn;
+use crate::commands::operate::maintenance::MaintenanceLock;
 use crate::connect::select::choose;
 use crate::connect::{Client, Target, connect};
 use crate::output::exit::{Code, Failure};
@@ -39,9 +39,9 @@ pub(crate) struct Remove {
 impl Command for Remove {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
-        let turn = Turn::take_if_possible(&session.client).await;
+        let maintenance = MaintenanceLock::take_if_possible(&session.client).await;
         let removed = self.remove(&session.client).await;
-        turn.end().await;
+        maintenance.release().await;
         let node = removed?;
         Ok(output.answer(|| format!("{} is removed", name(node)), || json!({"removed": node.to_string()}))?)
     }

@@ -114,7 +114,7 @@ impl Demo {
         write_line(&format!("\n{}", output.bold("Start")))?;
         start(self.nodes, target, members).await?;
         let sessions = (connect(target).await?, connect(target).await?);
-        let (first, second) = (patient(&sessions.0), patient(&sessions.1));
+        let (first, second) = (with_max_deadline(&sessions.0), with_max_deadline(&sessions.1));
         copied(&first).await?;
         write_line("  every key is on 3 nodes now, so any one node may crash")?;
 
@@ -123,8 +123,8 @@ impl Demo {
 
         heading("Lock").await?;
         let guard = first.lock(LOCK).lease(LEASE).acquire().await?;
-        let rival = second.lock(LOCK);
-        refused(&rival).await?;
+        let contender = second.lock(LOCK);
+        refused(&contender).await?;
         write_line(&format!("  one client holds the lock `{LOCK}`; another asked for it and was refused"))?;
 
         heading("Crash").await?;
@@ -142,9 +142,9 @@ impl Demo {
             "  other nodes took over: no write failed, the longest waited {}",
             duration(longest)
         ))?;
-        read_orders(&patient(&connect(target).await?)).await?;
+        read_orders(&with_max_deadline(&connect(target).await?)).await?;
         write_line(&format!("  a new client read all {ORDERS} keys: nothing is lost"))?;
-        refused(&rival).await?;
+        refused(&contender).await?;
         if !guard.is_held() {
             return Err(LockError::Lost.into());
         }
@@ -162,7 +162,7 @@ impl Demo {
 }
 
 /// A client that waits as long as a slow machine needs.
-fn patient(session: &Session) -> Client {
+fn with_max_deadline(session: &Session) -> Client {
     session.client.with_deadline(MAX_DEADLINE).with_attempt_timeout(MAX_DEADLINE)
 }
 

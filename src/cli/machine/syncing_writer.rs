@@ -14,7 +14,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use roundtable_core::storage::{SYNC_BYTES, evict};
 
 /// Syncs a file after every [`SYNC_BYTES`]. The caller syncs the rest.
-pub(crate) struct Paced<'a> {
+pub(crate) struct SyncingWriter<'a> {
     file: &'a mut File,
     /// The same file, for the thread that syncs it.
     twin: Arc<std::fs::File>,
@@ -22,7 +22,7 @@ pub(crate) struct Paced<'a> {
     syncing: Option<JoinHandle<io::Result<()>>>,
 }
 
-impl<'a> Paced<'a> {
+impl<'a> SyncingWriter<'a> {
     pub(crate) async fn new(file: &'a mut File) -> io::Result<Self> {
         let twin = Arc::new(file.try_clone().await?.into_std().await);
         Ok(Self { file, twin, unsynced: 0, syncing: None })
@@ -40,7 +40,7 @@ impl<'a> Paced<'a> {
     }
 }
 
-impl AsyncWrite for Paced<'_> {
+impl AsyncWrite for SyncingWriter<'_> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -74,9 +74,9 @@ mod tests {
         let named = tempfile::NamedTempFile::new().unwrap();
         let bytes = b"seven b".repeat(usize::try_from(SYNC_BYTES / 2).unwrap());
         let mut file = File::create(&named).await.unwrap();
-        let mut paced = Paced::new(&mut file).await.unwrap();
-        paced.write_all(&bytes).await.unwrap();
-        paced.flush().await.unwrap();
+        let mut writer = SyncingWriter::new(&mut file).await.unwrap();
+        writer.write_all(&bytes).await.unwrap();
+        writer.flush().await.unwrap();
         assert!(std::fs::read(&named).unwrap() == bytes);
     }
 
@@ -86,8 +86,8 @@ mod tests {
     async fn a_sync_on_the_way_that_fails_is_reported() {
         // It takes any write, and no sync.
         let mut file = File::create("/dev/null").await.unwrap();
-        let mut paced = Paced::new(&mut file).await.unwrap();
-        paced.write_all(&vec![7; usize::try_from(SYNC_BYTES).unwrap()]).await.unwrap();
-        paced.write_all(b"more").await.unwrap_err();
+        let mut writer = SyncingWriter::new(&mut file).await.unwrap();
+        writer.write_all(&vec![7; usize::try_from(SYNC_BYTES).unwrap()]).await.unwrap();
+        writer.write_all(b"more").await.unwrap_err();
     }
 }

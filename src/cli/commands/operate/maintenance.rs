@@ -1,8 +1,8 @@
-//! Lets `stop --when-safe`, `leave` and `remove` take turns. Each checks the swarm and then changes it, so two at once
-//! would both count on the node that the other takes away.
+//! The maintenance lock, which lets only one `stop --when-safe`, `leave` or `remove` run at a time. Each checks the
+//! swarm and then changes it, so two at once would both count on the node that the other takes away.
 //!
-//! The turn is an ordinary lock. So it works with the nodes of every release, and a command that is killed gives it up
-//! with its lease.
+//! It is an ordinary lock. So it works with the nodes of every release, and a command that is killed gives it up with
+//! its lease.
 
 use std::time::Duration;
 
@@ -15,14 +15,14 @@ use roundtable_client::client::{Error, LockError, LockGuard};
 const LOCK: &str = "roundtable/maintenance";
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// What a command waits for while another has the turn.
-pub(crate) const OTHERS_TURN: &str = "another `stop`, `leave` or `remove` is under way";
+/// What a command waits for while another has the lock.
+pub(crate) const OTHER_MAINTENANCE: &str = "another `stop`, `leave` or `remove` is under way";
 
 #[must_use]
-pub(crate) struct Turn(Option<LockGuard>);
+pub(crate) struct MaintenanceLock(Option<LockGuard>);
 
-impl Turn {
-    /// No turn, for a command that needs none.
+impl MaintenanceLock {
+    /// No lock, for a command that needs none.
     pub(crate) fn none() -> Self {
         Self(None)
     }
@@ -32,14 +32,14 @@ impl Turn {
     }
 
     /// Waits for other commands. `leave` and `remove` must also work in a swarm that grants no lock, and the members
-    /// carry them out only as far as quorums allow. So they go on without the turn if they must.
+    /// carry them out only as far as quorums allow. So they go on without the lock if they must.
     pub(crate) async fn take_if_possible(client: &Client) -> Self {
         let mut has_told = false;
         loop {
             match Self::try_take(client).await {
-                Ok(turn) => return turn,
+                Ok(lock) => return lock,
                 Err(LockError::NotAcquired { ahead: 1.. }) => {}
-                // No other command gets the turn either.
+                // No other command gets the lock either.
                 Err(LockError::NotAcquired { ahead: 0 } | LockError::Store(Error::NoQuorum)) => {
                     return Self::none();
                 }
@@ -49,7 +49,7 @@ impl Turn {
                 }
             }
             if !std::mem::replace(&mut has_told, true) {
-                note(&format!("waiting: {OTHERS_TURN}"));
+                note(&format!("waiting: {OTHER_MAINTENANCE}"));
             }
             sleep(RETRY_PAUSE).await;
         }
@@ -59,9 +59,9 @@ impl Turn {
         self.0.as_ref().is_some_and(LockGuard::is_held)
     }
 
-    pub(crate) async fn end(self) {
+    pub(crate) async fn release(self) {
         if let Some(guard) = self.0 {
-            // If that fails, the lease ends the turn.
+            // If that fails, the lock ends with its lease.
             let _ = guard.release().await;
         }
     }
