@@ -1,4 +1,4 @@
-//! What the released programs wrote, with every operation that they had, means the same today: see `tests/data`.
+//! What the released versions wrote, with every operation that they had, means the same today: see `tests/data`.
 
 use std::collections::BTreeMap;
 use std::fs;

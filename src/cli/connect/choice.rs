@@ -55,8 +55,8 @@ pub(crate) struct Choice {
     pub(crate) note: Option<String>,
 }
 
-/// Why a swarm is meant, weakest first. This program saves a choice as soon as it meets two swarms, so the claims that
-/// depend on running nodes decide only among the nodes of released programs and of Rust programs.
+/// Why a swarm is meant, weakest first. This version saves a choice as soon as it meets two swarms, so the claims that
+/// depend on running nodes decide only among the nodes of older versions and of Rust applications.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Claim {
     /// It has another name, and only nodes without data.
@@ -67,7 +67,7 @@ enum Claim {
     /// A node runs that has no data, or no swarm yet.
     Transient,
     LastLogin,
-    /// No node runs, but one has its data here. That of a quick start gives way to the nodes of programs.
+    /// No node runs, but one has its data here. That of a quick start gives way to the nodes of applications.
     Data,
     ChosenLogin,
     Runs,

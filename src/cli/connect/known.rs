@@ -188,7 +188,7 @@ impl Known {
         if let Some(saved) = saved {
             known.assume(saved);
         } else if let Some(id) = logins.choice.beside.get(DEFAULT_SWARM).and_then(|id| id.parse().ok()) {
-            // A released program has noted the swarm that commands stayed with. Its node may have no directory.
+            // An older version has noted the swarm that commands stayed with. Its node may have no directory.
             known.entry(DEFAULT_SWARM, Some(id), None).has_data = true;
         }
         known.swarms.sort_by(|one, other| (&one.name, one.id).cmp(&(&other.name, other.id)));

@@ -1,6 +1,6 @@
 //! The logins of a user.
 //!
-//! The file `login` has the current ticket, as released programs expect it. The others are in `logins`, by their ids.
+//! The file `login` has the current ticket, as older versions expect it. The others are in `logins`, by their ids.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -39,10 +39,10 @@ pub(crate) struct Logins {
     pub(crate) damage: Option<Failure>,
 }
 
-/// How the current login came to be that. Released programs choose a swarm by it.
+/// How the current login came to be that. Older versions choose a swarm by it.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Choice {
-    /// The id of its swarm: a released program may have replaced the login since.
+    /// The id of its swarm: an older version may have replaced the login since.
     pub(crate) login: String,
     /// The user chose it, or made it while no node ran.
     pub(crate) is_chosen: bool,

@@ -33,7 +33,7 @@ pub(crate) struct Saved {
 struct Entry {
     machine: Option<String>,
     apart: Option<PathBuf>,
-    /// The id of the last login at that time. A released program logs in without this file, and its choice is newer then.
+    /// The id of the last login at that time. An older version logs in without this file, and its choice is newer then.
     login: Option<String>,
     saved: Saved,
 }

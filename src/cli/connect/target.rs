@@ -184,7 +184,7 @@ impl Target {
             has_set_name: !is_users_name,
         };
         let mut variables = vec![(PARENT_VARIABLE, serde_json::to_string(&parent).ok().map(Into::into))];
-        // `up` and released programs read the name.
+        // `up` and older versions read the name.
         if choice.name != DEFAULT_SWARM || std::env::var_os("ROUNDTABLE_SWARM").is_some() {
             variables.push(("ROUNDTABLE_SWARM", Some(choice.name.clone().into())));
         }

@@ -46,7 +46,7 @@ pub(crate) struct DirectoryRequest {
     pub(crate) invited_to: Vec<SwarmId>,
     /// The nodes that run on this machine in a swarm of this name.
     pub(crate) running: Vec<NodeId>,
-    /// The swarms of these, and of programs' nodes beside them. A directory doesn't remember members without data.
+    /// The swarms of these, and of applications' nodes beside them. A directory doesn't remember members without data.
     pub(crate) running_in: Vec<SwarmId>,
     /// The node is to have no secret.
     pub(crate) open: bool,

@@ -183,7 +183,7 @@ struct Lab {
     flags: BTreeMap<usize, Vec<String>>,
     /// Additional environment variables of a node.
     environment: BTreeMap<usize, Vec<(&'static str, OsString)>>,
-    /// The program of a node, where it is not the one under test.
+    /// The binary of a node, where it is not the one under test.
     programs: BTreeMap<usize, PathBuf>,
     /// How many seconds the clocks of a node are ahead of this machine's.
     clocks: BTreeMap<usize, u64>,

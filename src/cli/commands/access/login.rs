@@ -133,7 +133,7 @@ fn named(mut swarms: Vec<Swarm>, text: &str, what: &str) -> Result<Swarm, Failur
     let has_id =
         |swarm: &Swarm| !text.is_empty() && swarm.id.is_some_and(|id| id.to_string().starts_with(digits));
     swarms.retain(|swarm| if is_name { swarm.name == text } else { has_id(swarm) });
-    // Released programs knew only logins here.
+    // Older versions knew only logins here.
     if swarms.iter().any(|swarm| swarm.login.is_some()) {
         swarms.retain(|swarm| swarm.login.is_some());
     }

@@ -1,4 +1,4 @@
-//! `upgrade`: shows each node's program and the swarm's level, and finishes an upgrade.
+//! `upgrade`: shows each node's version and the swarm's level, and finishes an upgrade.
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -62,32 +62,32 @@ fn failure(error: UpgradeError) -> Failure {
 fn text(status: &UpgradeStatus, output: Output) -> String {
     let mut table = Table::new(&["NODE", "PROGRAM"]);
     for node in status.nodes.keys() {
-        table.row([name(*node), program_text(status, *node)]);
+        table.row([name(*node), version_text(status, *node)]);
     }
     format!("{}\n\n{}", table.render(output), level_text(status))
 }
 
 /// `0.1.0, level 2`.
-pub(crate) fn program_text(status: &UpgradeStatus, node: NodeId) -> String {
-    program_of(status, node).map_or_else(
+pub(crate) fn version_text(status: &UpgradeStatus, node: NodeId) -> String {
+    version_of(status, node).map_or_else(
         || "-".to_owned(),
-        |program| format!("{}, level {}", program.version.escape_debug(), program.level),
+        |binary| format!("{}, level {}", binary.version.escape_debug(), binary.level),
     )
 }
 
 #[derive(Serialize)]
-struct ProgramJson<'a> {
+struct VersionJson<'a> {
     version: &'a str,
     level: Level,
 }
 
-/// The version and level of a node's program as JSON; `null` if the node didn't answer.
-pub(crate) fn program_json(status: &UpgradeStatus, node: NodeId) -> Value {
-    program_of(status, node)
-        .map_or(Value::Null, |program| json!(ProgramJson { version: &program.version, level: program.level }))
+/// The version and level of a node as JSON; `null` if the node didn't answer.
+pub(crate) fn version_json(status: &UpgradeStatus, node: NodeId) -> Value {
+    version_of(status, node)
+        .map_or(Value::Null, |binary| json!(VersionJson { version: &binary.version, level: binary.level }))
 }
 
-fn program_of(status: &UpgradeStatus, node: NodeId) -> Option<&NodeProgram> {
+fn version_of(status: &UpgradeStatus, node: NodeId) -> Option<&NodeProgram> {
     status.nodes.get(&node)?.as_ref()
 }
 
@@ -146,7 +146,7 @@ struct NodeJson {
 }
 
 fn status_json(status: &UpgradeStatus) -> Value {
-    let node = |node: &NodeId| NodeJson { node: node.to_string(), program: program_json(status, *node) };
+    let node = |node: &NodeId| NodeJson { node: node.to_string(), program: version_json(status, *node) };
     json!(UpgradeJson {
         level: status.level,
         finished: status.is_finished(),

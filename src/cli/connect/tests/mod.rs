@@ -36,14 +36,14 @@ fn machine(words: &str) -> Known {
         let (name, swarm) = (ticket.name.clone(), ticket.swarm);
         let secret = ticket.secret.as_ref().map(|secret| Hidden(secret.to_text()));
         match kind {
-            "node" | "joined-node" | "program" => nodes.push(Registration {
+            "node" | "joined-node" | "app" => nodes.push(Registration {
                 swarm: name,
                 node: NodeId::from_public_key([index; 32]).to_string(),
                 addresses: ticket.addresses,
                 secret,
                 stage: RegisteredStage::Member(swarm.unwrap()),
                 is_invited: kind == "joined-node",
-                is_transient: kind == "program",
+                is_transient: kind == "app",
             }),
             "data" | "joined-data" => {
                 let joined = Vec::from_iter((kind == "joined-data").then(|| Hidden(String::new())));
@@ -122,7 +122,7 @@ const SITUATIONS: &[(&str, &str, &str)] = &[
     ("login=shop:1", "", "shop:1 login"),
     ("older-login=shop:1", "", "shop:1 login"),
     ("node=shop:1", "--swarm=default", "default down"),
-    ("node=shop:1 program=demo:2", "", "shop:1 node"),
+    ("node=shop:1 app=demo:2", "", "shop:1 node"),
     // Of several, the saved one, else `default`.
     (TWO, "", "default:1 node"),
     ("data=default:1 node=staging:2", "", "default:1 down"),
@@ -138,7 +138,7 @@ const SITUATIONS: &[(&str, &str, &str)] = &[
     ("node=default:1 data=default:2 login=default:2 saved=default:2", "", "default:2 login"),
     ("node=default:1 login=default:1", "", "default:1 node"),
     ("service=default:1 node=default:2", "", "default:1 down"),
-    ("joined-data=default:1 program=default:2", "", "default:1 down"),
+    ("joined-data=default:1 app=default:2", "", "default:1 down"),
     // A plain node beside a login stands in for it, until the user chooses.
     ("node=default:1 login=shop:2 saved=shop:2", "", "default:1 node"),
     ("node=default:1 login=default:2 saved=default:2", "--swarm=default", "default:1 node"),
@@ -185,14 +185,14 @@ const SITUATIONS: &[(&str, &str, &str)] = &[
     (TWO, "^here=staging:2 --swarm=default", "default:1 node"),
     (TWO, "^here=staging:2 $ticket=shop:3", "shop:3 server"),
     (TWO, "^here=staging:2 --address=9", "default server"),
-    // What released programs and Rust programs leave, without a saved choice.
+    // What older versions and Rust applications leave, without a saved choice.
     ("node=default:1 joined-node=default:2", "", "default:2 node"),
     ("node=default:1 node=default:2", "", "exit 2"),
-    ("node=default:1 program=default:2", "", "default:1 node"),
-    ("data=default:1 program=default:2", "", "default:2 node"),
+    ("node=default:1 app=default:2", "", "default:1 node"),
+    ("data=default:1 app=default:2", "", "default:2 node"),
     ("data=default:1 chosen-login=shop:2", "", "shop:2 login"),
     ("node=default:1 chosen-login=shop:2", "", "default:1 node"),
-    ("program=default:1 login=shop:2", "", "shop:2 login"),
+    ("app=default:1 login=shop:2", "", "shop:2 login"),
     ("data=default:1 login=default:2", "", "default:1 down"),
     ("data=default:1 login=default:1 login=default:2", "", "default:1 login"),
     ("beside=default:1 login=default:2", "", "default:1 down"),
@@ -217,7 +217,7 @@ fn a_saved_choice_holds_whatever_else_is_known_or_runs() {
         "login=default:1",
         "joined-node=default:2",
         "service=default:2",
-        "program=default:3",
+        "app=default:3",
         "node=staging:4",
         "chosen-login=default:5",
     ];

@@ -228,7 +228,7 @@ impl Record {
             (Rendezvous::open(self.option("runtime-dir").map(PathBuf::from))?, Instant::now());
         loop {
             let mut nodes = here.nodes(&self.name).into_iter().filter(|node| !node.addresses.is_empty());
-            // A program that started before the service may have created a swarm of its own.
+            // An application that started before the service may have created a swarm of its own.
             let swarm = self.swarm.filter(|_| self.end.is_none()).map(RegisteredStage::Member);
             if nodes.any(|node| !node.is_transient || swarm.is_none_or(|swarm| node.stage == swarm)) {
                 return Ok(());

@@ -17,7 +17,7 @@ impl Record {
         };
         let mut record = Self {
             unit: Some(path.to_owned()),
-            // The program and `up` come first.
+            // The binary and `up` come first.
             options: unit::unquoted(&command.replace("%%", "%").replace("$$", "$"))
                 .into_iter()
                 .skip(2)

@@ -78,19 +78,16 @@ fn environment(name: &str, value: &OsStr) -> Result<String, String> {
 
 /// The unit for the record in a `directory`, for the machine or for a user.
 pub(crate) fn text(
-    program: &Path,
+    binary: &Path,
     record: &Record,
     directory: &Path,
     for_machine: bool,
 ) -> Result<String, String> {
     // systemd takes no escapes there.
-    if program.to_string_lossy().contains(|c: char| c.is_control() || "\"'\\$".contains(c)) {
-        return Err(format!(
-            "systemd can't run a program at {}. Move it to a plain path.",
-            program.display()
-        ));
+    if binary.to_string_lossy().contains(|c: char| c.is_control() || "\"'\\$".contains(c)) {
+        return Err(format!("systemd can't run a program at {}. Move it to a plain path.", binary.display()));
     }
-    let words = [program.as_os_str(), "up".as_ref()].into_iter().chain(record.options.iter().map(OsStr::new));
+    let words = [binary.as_os_str(), "up".as_ref()].into_iter().chain(record.options.iter().map(OsStr::new));
     let words: Vec<String> = words.map(quoted).collect::<Result<_, _>>()?;
     let command = words.join(" ").replace('$', "$$");
     let (mut needs, mut target) = (String::new(), "default.target");

@@ -1,4 +1,4 @@
-//! Channels between released programs and this one, as clients and as members.
+//! Channels between released versions and this one, as clients and as members.
 
 use std::path::{Path, PathBuf};
 

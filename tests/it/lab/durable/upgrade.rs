@@ -1,4 +1,4 @@
-//! Upgrades from the released programs themselves. `ROUNDTABLE_RELEASED` names the directory in which `.ci/released` has
+//! Upgrades from the released binaries themselves. `ROUNDTABLE_RELEASED` names the directory in which `.ci/released` has
 //! built them; without it, these tests are skipped.
 
 use std::collections::BTreeMap;
@@ -21,10 +21,10 @@ const SOME: usize = 200;
 /// The longest that an operation may take while nodes are replaced.
 const PAUSE_LIMIT: Duration = Duration::from_millis(500);
 
-/// The level of the program under test.
+/// The level of the version under test.
 const NEW: u64 = Level::LATEST.get() as u64;
 
-/// The program of a release. A slow test may ask only for the oldest or the newest.
+/// The binary of a release. A slow test may ask only for the oldest or the newest.
 pub(super) fn released(version: &str) -> Option<PathBuf> {
     let directory = setting("ROUNDTABLE_RELEASED");
     if directory.is_none() {
@@ -46,7 +46,7 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-/// A swarm that the old program has created, under load.
+/// A swarm that the old version has created, under load.
 struct Upgrade {
     load: Load,
     lab: Lab,
@@ -89,7 +89,7 @@ impl Upgrade {
         Lab::said(command)
     }
 
-    /// Checks the level of the swarm, and those of the programs, once all have answered.
+    /// Checks the level of the swarm, and those of the versions, once all have answered.
     fn assert_levels(&self, swarm: u64, programs: &[u64]) {
         let levels = within(LIMIT, "all members answer", || {
             let members = self.lab.json(0, &["members"])?;
@@ -200,7 +200,7 @@ fn replace_put_back_replace_and_finish(release: Release) {
     }
 }
 
-/// Checks that the old program neither joins the finished swarm, nor uses one of its directories.
+/// Checks that the old version neither joins the finished swarm, nor uses one of its directories.
 fn assert_is_kept_out(mut lab: Lab, old: PathBuf, level: u64) {
     let refusal = match level {
         1 => "it speaks protocol version 16, this program speaks version 15".to_owned(),
@@ -242,7 +242,7 @@ fn from_each_other_release_an_upgrade_survives_kills_snapshots_both_ways_and_a_c
 fn upgrade_with_faults(release: Release) {
     let Some(mut upgrade) = Upgrade::begin(release.version) else { return };
     let level = u64::from(release.level);
-    // A new node gets its replicas as snapshots: from old leaders, then from new ones, to an old program.
+    // A new node gets its replicas as snapshots: from old leaders, then from new ones, to an old version.
     upgrade.start(NODES, false);
     for node in 0..NODES {
         upgrade.lab.kill(node);

@@ -1,7 +1,7 @@
 //! `bench`: generates load and measures it.
 //!
 //! Closed loop: each of `clients` times `pipeline` tasks sends its next operation when the last one is answered. So a
-//! slow answer also delays the operations after it, as in a program that waits for its answers; `bench` does not
+//! slow answer also delays the operations after it, as in an application that waits for its answers; `bench` does not
 //! simulate a fixed request rate. All tasks share `connections` clients.
 
 mod day;

@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::commands::Command;
-use crate::commands::operate::upgrade::{level_text, program_json, program_text};
+use crate::commands::operate::upgrade::{level_text, version_json, version_text};
 use crate::connect::{Target, connect};
 use crate::output::advice::aimed;
 use crate::output::exit::Failure;
@@ -139,7 +139,7 @@ pub(crate) fn members_text(view: &SwarmView, statuses: &[NodeStatus], output: Ou
     listing(view, &Shown::default(), statuses, None, output)
 }
 
-/// The table of members, with round trips, programs and the level if they are known.
+/// The table of members, with round trips, versions and the level if they are known.
 fn listing(
     view: &SwarmView,
     shown: &Shown,
@@ -172,7 +172,7 @@ fn listing(
             memory.map_or_else(|| if member.holds_data() { "-" } else { "no data" }.to_owned(), memory_text),
         ];
         let more = details.map(|(upgrade, peers)| {
-            [peers.of(member.node).round_trip_text(), program_text(upgrade, member.node)]
+            [peers.of(member.node).round_trip_text(), version_text(upgrade, member.node)]
         });
         table.row(
             cells
@@ -322,7 +322,7 @@ fn members_json(
             zone: Domain::Zone.of(member.node, &layout.hosts),
             leads: leads.get(&member.node).copied().unwrap_or(0),
             memory: memory_of(member.node, statuses),
-            program: program_json(upgrade, member.node),
+            program: version_json(upgrade, member.node),
             health: peers.of(member.node),
         })
         .collect();

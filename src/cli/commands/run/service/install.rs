@@ -74,21 +74,21 @@ impl Install {
         let old = service.record()?;
         let plan = self.plan(old.as_ref(), target)?;
         let old_text = old.as_ref().map(|_| fs::read_to_string(&service.unit)).transpose()?;
-        let (begins, own_program) = (plan.begins, std::env::current_exe()?);
+        let (begins, own_binary) = (plan.begins, std::env::current_exe()?);
         // Cargo marks the directories that `cargo clean` removes.
-        let is_copied = own_program.ancestors().any(|directory| directory.join("CACHEDIR.TAG").exists());
-        let program = if is_copied { service.directory.join("roundtable") } else { own_program.clone() };
+        let is_copied = own_binary.ancestors().any(|directory| directory.join("CACHEDIR.TAG").exists());
+        let binary = if is_copied { service.directory.join("roundtable") } else { own_binary.clone() };
         let text = |record: &Record| {
-            unit::text(&program, record, &service.directory, service.manager.is_of_machine).map_err(refusal)
+            unit::text(&binary, record, &service.directory, service.manager.is_of_machine).map_err(refusal)
         };
         // Find what a unit can't hold before a code is used up.
         text(&Record { options: words_as_asked(&plan.up)?, ..Record::default() })?;
         plan.up.check_owner()?;
         let at = |error| refusal(format!("{}: {error}", service.directory.display()));
         private::make_directory(&service.directory).map_err(at)?;
-        let is_replaced = is_copied && fs::read(&program).ok() != Some(fs::read(&own_program)?);
+        let is_replaced = is_copied && fs::read(&binary).ok() != Some(fs::read(&own_binary)?);
         if is_replaced {
-            copy_program(&own_program, &program).map_err(at)?;
+            copy_binary(&own_binary, &binary).map_err(at)?;
         }
         if begins && old.is_some() {
             note("stopping the service, which is to begin as a new node");
@@ -323,7 +323,7 @@ fn words(up: &Up, plan: &StartPlan, data_dir: Option<&Path>) -> Result<Vec<Strin
         .map_err(|word| refusal(format!("a unit holds only UTF-8: {}", word.display())))
 }
 
-/// Replaces the service's copy of the program, which may be running.
-fn copy_program(from: &Path, to: &Path) -> io::Result<()> {
+/// Replaces the service's copy of the binary, which may be running.
+fn copy_binary(from: &Path, to: &Path) -> io::Result<()> {
     state::replace(to, |new| fs::hard_link(from, new).or_else(|_| fs::copy(from, new).map(drop)))
 }

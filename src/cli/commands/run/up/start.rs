@@ -210,7 +210,7 @@ impl NodeRun<'_> {
             };
             self.wait_for_kept_addresses(&directory, signals).await?;
             match self.start_at(node, Some(&directory), self.share()).await {
-                // A released program has left no sign whether its node had the weight 0.
+                // An older version has left no sign whether its node had the weight 0.
                 Err(StartError::HoldsData) => next = candidates.next(),
                 Err(error) if directories::is_in_use(&error) => {
                     // The node has locked the directory but is not registered: it is starting or stopping. If this
