@@ -465,7 +465,7 @@ mod tests {
         };
         let text = advice(3, &[1, 2], &DirectoryRequest { lan: true, ..plain() }).expect("advice");
         assert!(text.contains("the other 2, each with `roundtable up --lan`"), "{text}");
-        assert!(text.ends_with("`roundtable up --lan --new`"), "{text}");
+        assert!(text.ends_with("`roundtable up --lan --new`."), "{text}");
         assert_eq!(
             advice(3, &[1, 2], &DirectoryRequest { running: vec![node(1)], ..plain() }),
             None,

@@ -99,7 +99,7 @@ fn a_server_warns_of_an_unknown_variable_and_suggests_the_nearest() {
     for line in ["up --tls-key key", "serve --redis 0 --tls-key key"] {
         let said = lab.with_variable("MEMORY_LIMT", "hush", line).err;
         assert!(
-            said.contains("ROUNDTABLE_MEMORY_LIMT is ignored: did you mean ROUNDTABLE_MEMORY_LIMIT?"),
+            said.contains("ROUNDTABLE_MEMORY_LIMT is ignored. Did you mean ROUNDTABLE_MEMORY_LIMIT?"),
             "{said}"
         );
         assert!(said.matches("ignored").count() == 1 && !said.contains("hush"), "{said}");
