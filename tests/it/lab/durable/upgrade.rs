@@ -1,5 +1,5 @@
-//! Upgrades from the released binaries themselves. `ROUNDTABLE_RELEASED` names the directory in which `.ci/released` has
-//! built them; without it, these tests are skipped.
+//! Upgrades from the released binaries themselves. `ROUNDTABLE_RELEASED` names the directory in which `.ci/released`
+//! has built them; without it, these tests are skipped.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -89,7 +89,7 @@ impl Upgrade {
         Lab::said(command)
     }
 
-    /// Checks the level of the swarm, and those of the versions, once all have answered.
+    /// Checks the level of the swarm, and those of its nodes, once all have answered.
     fn assert_levels(&self, swarm: u64, programs: &[u64]) {
         let levels = within(LIMIT, "all members answer", || {
             let members = self.lab.json(0, &["members"])?;
