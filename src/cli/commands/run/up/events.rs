@@ -17,6 +17,15 @@ use roundtable_client::report::view::{name, plain_address};
 use roundtable_core::id::NodeId;
 use roundtable_node::{MemberChange, NodeEvent};
 
+const DISK_HANGS: &str =
+    "the disk hangs: other nodes accept writes if they are a majority, and reads continue";
+const WITHOUT_DATA: &str =
+    "this node holds no data, and may end at any time. With --weight 1 or more it takes a share.";
+const DISK_FULL: &str = "disk full: other nodes accept writes if they are a majority, and reads continue. \
+    Free space on this disk.";
+const MEMORY_FULL: &str = "memory full: refuses writes that need more, but reads, deletes and locks continue. \
+    Delete keys, add a node, or raise --memory-limit.";
+
 /// Prints events; knows what they do not say.
 #[derive(Debug)]
 pub(crate) struct EventPrinter {
@@ -109,20 +118,11 @@ impl EventPrinter {
                 units::ranges(partitions)
             ),
             NodeEvent::StorageFinding { finding } => format!("disk: {finding}"),
-            NodeEvent::StorageFull => {
-                "disk full: other nodes accept writes if they are a majority, and reads continue. Free space on \
-                 this disk.".to_owned()
-            }
+            NodeEvent::StorageFull => DISK_FULL.to_owned(),
             NodeEvent::StorageNotFull => "disk no longer full: writes continue".to_owned(),
-            NodeEvent::StorageHangs => {
-                "the disk hangs: other nodes accept writes if they are a majority, and reads continue".to_owned()
-            }
+            NodeEvent::StorageHangs => DISK_HANGS.to_owned(),
             NodeEvent::StorageAnswers => "the disk answers again".to_owned(),
-            NodeEvent::MemoryFull => {
-                "memory full: refuses writes that need more, but reads, deletes and locks continue. Delete keys, \
-                 add a node, or raise --memory-limit."
-                    .to_owned()
-            }
+            NodeEvent::MemoryFull => MEMORY_FULL.to_owned(),
             NodeEvent::MemoryNotFull => "memory no longer full: writes continue".to_owned(),
             NodeEvent::TooLarge { partition, node, bytes } => format!(
                 "no room on {} for a replica of partition {partition} ({}). Check with `roundtable members` \
@@ -130,28 +130,32 @@ impl EventPrinter {
                 name(*node),
                 units::bytes(*bytes)
             ),
-            NodeEvent::WithoutData => {
-                "this node holds no data, and may end at any time. With --weight 1 or more it takes a share."
-                    .to_owned()
-            }
+            NodeEvent::WithoutData => WITHOUT_DATA.to_owned(),
             NodeEvent::DependsOnMemory { nodes } => format!(
                 "WARNING: the data here has a quorum only with {}, in memory. If such a node ends without \
                  leaving, the swarm stops. Start more nodes with disks, or let those leave and join again.",
                 units::first_few(nodes.iter().map(|node| name(*node))).join(", ")
             ),
             NodeEvent::OnOneDisk { until } => {
-                format!("{} has stopped: this node goes on alone, and writes are on one disk until it is back", name(*until))
+                format!(
+                    "{} has stopped: this node goes on alone, and writes are on one disk until it is back",
+                    name(*until)
+                )
             }
             NodeEvent::StorageFailed { reason } => format!("the disk failed: {reason}"),
             NodeEvent::SecretChanged => "the swarm has a new secret".to_owned(),
             NodeEvent::Expelled => "the other members have shut this node out".to_owned(),
             NodeEvent::Removed => "this node was removed while it was away, and holds nothing now".to_owned(),
             NodeEvent::Stopping => "stopping: asked by a client".to_owned(),
-            NodeEvent::Draining { remaining } => format!("leaving: {} to move", counted(*remaining, "replica")),
+            NodeEvent::Draining { remaining } => {
+                format!("leaving: {} to move", counted(*remaining, "replica"))
+            }
             NodeEvent::NotLeft { reason } => format!("not left: {reason}"),
             NodeEvent::Lost { what } => format!("lost: no other node could take over {what}"),
             NodeEvent::Left => "left".to_owned(),
-            NodeEvent::OnlyDialsOut => format!("WARNING: other machines cannot dial this node. To let them, {CURE}."),
+            NodeEvent::OnlyDialsOut => {
+                format!("WARNING: other machines cannot dial this node. To let them, {CURE}.")
+            }
             NodeEvent::MemberStopped { .. } => unreachable!("it is a part of the next line"),
             _ => unlisted(),
         }
