@@ -53,6 +53,8 @@ pub use gossip as membership;
 
 // Only the crates of the workspace use these.
 #[doc(hidden)]
+pub mod congestion;
+#[doc(hidden)]
 pub mod future;
 #[doc(hidden)]
 pub mod invariant;
@@ -64,8 +66,6 @@ pub mod log;
 pub mod mutation;
 #[doc(hidden)]
 pub mod overload;
-#[doc(hidden)]
-pub mod pace;
 #[doc(hidden)]
 pub mod private;
 #[doc(hidden)]

@@ -13,7 +13,7 @@ const CRATES: &[(&str, &str)] = &[
     ("roundtable_client::handle::ending", "roundtable::client::lock::keeper"),
     ("roundtable_client::shards", "roundtable::client::shards"),
     ("roundtable_net::link::connection", "roundtable::net::connection"),
-    ("roundtable_net::admission::refusals", "roundtable::net::refusals"),
+    ("roundtable_net::auth::refusals", "roundtable::net::refusals"),
     ("roundtable_net::transport::names", "roundtable::net::names"),
     ("roundtable_cli::commands::run", "roundtable::cli"),
     ("roundtable_cli::connect::logins", "roundtable::cli::login"),

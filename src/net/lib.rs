@@ -10,7 +10,7 @@
 //!
 //! **Method.** One task owns the libp2p swarm, and only dials, listens and reports. Each connection has two substreams
 //! with their own tasks (`link`), so no data passes through the swarm task. A connection is accepted in three steps:
-//! the Noise handshake over a hash of name and secret (`identity`), a mutual proof (`admission`), and one link per node
+//! the Noise handshake over a hash of name and secret (`identity`), a mutual proof (`auth`), and one link per node
 //! (`registry`). Which node to dial and when is a pure function of time (`book`): libp2p doesn't reconnect by itself.
 //!
 //! **Don't depend on this crate.** It promises nothing. Use `roundtable` or `roundtable-client`.
@@ -19,7 +19,7 @@
 #![cfg_attr(doc, doc(hidden))]
 
 mod address;
-mod admission;
+mod auth;
 mod discovery;
 mod identity;
 mod interfaces;
@@ -46,10 +46,10 @@ use tokio_util::task::TaskTracker;
 
 pub use address::{AddressError, DEFAULT_PORT};
 pub use address::{canonical, ip_in};
-pub use admission::access::SecretSource;
-pub use admission::budget::LinkBudget;
-pub use admission::refusals::ClientPort;
-pub use admission::ticket::{Ticket, TicketError, is_loopback};
+pub use auth::access::SecretSource;
+pub use auth::budget::LinkBudget;
+pub use auth::refusals::ClientPort;
+pub use auth::ticket::{Ticket, TicketError, is_loopback};
 pub use discovery::mdns::{discovered, nearby};
 pub use identity::Identity;
 pub use interfaces::Interfaces;
@@ -63,8 +63,8 @@ pub use transport::names::UnknownHost;
 #[doc(hidden)]
 pub use {discovery::rendezvous, transport::protocol_6};
 
-use admission::LocalNode;
-use admission::access::Access;
+use auth::LocalNode;
+use auth::access::Access;
 use discovery::book::Book;
 use link::Link;
 use link::outbox::QueueBudget;
@@ -654,7 +654,8 @@ impl Net {
         message.into_flows().map(|(flow, part)| send(&part, flow)).fold(Ok(()), Result::and)
     }
 
-    /// As [`Rpc::call_patiently`]. If the request `forwards` another one, its caller waits for a large response too.
+    /// As [`Rpc::call_with_soft_timeout`]. If the request `forwards` another one, its caller waits for a large response
+    /// too.
     #[doc(hidden)]
     pub fn ask<'a>(
         &'a self,
@@ -744,7 +745,7 @@ impl Rpc for Net {
         self.ask(to, &request, (timeout, timeout), None)
     }
 
-    fn call_patiently(
+    fn call_with_soft_timeout(
         &self,
         to: NodeId,
         request: Request,

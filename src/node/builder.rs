@@ -470,7 +470,7 @@ impl NodeBuilder {
             discovery_window: self.window(&reach, registered.is_some()),
             replace_after: self.replace_after,
             ignores_time_off: self.ignores_time_off,
-            pacing: super::runtime::background::pacing(),
+            slice_config: super::runtime::background::slice_config(),
             ticket: Ticket::of_node(&swarm, kept_swarm, secret.as_ref(), &addresses).to_string().into(),
             addresses,
             durable: data.is_some(),

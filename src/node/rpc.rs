@@ -12,8 +12,8 @@ use roundtable_client::client::Erasable;
 use roundtable_client::net::Net;
 use roundtable_core::access::AccessList;
 use roundtable_core::codec::encoded_bytes;
+use roundtable_core::congestion::allowance;
 use roundtable_core::id::NodeId;
-use roundtable_core::pace::allowance;
 use roundtable_core::time::Clock;
 use roundtable_core::wire::{NodeEnd, Request, Response, Rpc, RpcError};
 
@@ -72,10 +72,10 @@ impl Rpc for NodeRpc {
         request: Request,
         timeout: Duration,
     ) -> impl Future<Output = Result<Response, RpcError>> {
-        self.call_patiently(to, request, timeout, timeout)
+        self.call_with_soft_timeout(to, request, timeout, timeout)
     }
 
-    fn call_patiently(
+    fn call_with_soft_timeout(
         &self,
         to: NodeId,
         request: Request,
@@ -85,7 +85,7 @@ impl Rpc for NodeRpc {
         if to == self.me {
             Either::Left(self.call_here(Box::new(request), soft_timeout, limit))
         } else {
-            Either::Right(self.net.call_patiently(to, request, soft_timeout, limit))
+            Either::Right(self.net.call_with_soft_timeout(to, request, soft_timeout, limit))
         }
     }
 

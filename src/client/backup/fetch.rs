@@ -184,7 +184,7 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
     let view = client.map().await?;
     let header = Header::of(&view);
     let logs = Logs { client: client.clone(), reader: lock(&client.shared.router.rng).random() };
-    let (surveyed, level) = survey(client, view.places().collect()).await?;
+    let (surveyed, level) = survey(client, view.partitions().collect()).await?;
     let is_split = surveyed.len() > view.partitions as usize;
     let format = match level {
         // The older formats cannot hold a partition that is split.

@@ -255,7 +255,7 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
 
 /// Records that the swarm has all of a backup of `from`. Clients of that swarm wait for this.
 pub(crate) async fn end_restore(client: &Client, from: SwarmId) -> Result<(), RestoreError> {
-    let first = client.map().await?.places().next().ok_or_else(unexpected)?;
+    let first = client.map().await?.partitions().next().ok_or_else(unexpected)?;
     let target = RestoreTarget { client: client.clone().telling_unfinished(), backup: 0 };
     let ending = async {
         if let (_, Some(state)) = target.clone().contents(first).await?
@@ -340,7 +340,7 @@ impl ImportParts {
     }
 
     fn push(&mut self, item: Imported) {
-        let Some(partition) = item.key().map(|key| self.view.place_of(key)) else { return };
+        let Some(partition) = item.key().map(|key| self.view.partition_of(key)) else { return };
         let bytes = item.bytes();
         let (open_bytes, open) = self.open.entry(partition).or_default();
         let is_full = open.len() >= MAX_IMPORTED || *open_bytes + bytes > MAX_IMPORTED_BYTES;
@@ -393,13 +393,13 @@ impl RestoreTarget {
     /// Sends a request to all partitions, several at a time; the results are in order.
     async fn all<T: Send, Asking>(
         &self,
-        partitions: &Map,
+        map: &Map,
         ask: impl Fn(Self, PartitionRef) -> Asking,
     ) -> Result<Vec<T>, RestoreError>
     where
         Asking: Future<Output = Result<T, RestoreError>> + Send,
     {
-        try_join_all(CONCURRENT_PARTITIONS, partitions.places().map(|partition| ask(self.clone(), partition)))
+        try_join_all(CONCURRENT_PARTITIONS, map.partitions().map(|partition| ask(self.clone(), partition)))
             .await
     }
 

@@ -87,7 +87,7 @@ pub async fn remove_abandoned(client: &Client, me: NodeId) -> Infallible {
 
 async fn unowned(client: &Client, me: NodeId) -> Result<Vec<Vec<u8>>, Error> {
     let (map, mut names) = (client.map().await?, Vec::new());
-    for (partition, _) in map.places().zip(&map.leaders).filter(|(_, leader)| **leader == Some(me)) {
+    for (partition, _) in map.partitions().zip(&map.leaders).filter(|(_, leader)| **leader == Some(me)) {
         let mut next = Some(b".".to_vec());
         while let Some(after) = next.filter(|after| after.starts_with(b".")) {
             let query = Query::Datasets { after: after.clone(), limit: MAX_LISTED_DATASETS };

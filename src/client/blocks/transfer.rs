@@ -234,7 +234,7 @@ impl BlockTransfer {
     ) -> Answered {
         let rpc = self.client.rpc();
         let request = Request::Blocks { swarm: placement.swarm(), request };
-        match rpc.call_patiently(node, request, limit, BLOCK_LIMIT).await {
+        match rpc.call_with_soft_timeout(node, request, limit, BLOCK_LIMIT).await {
             Ok(Response::Blocks(response)) => Answered::Yes(response),
             // Storing or fetching a block twice does no harm.
             Ok(Response::Refused(Refusal::Overloaded | Refusal::NotServing)) | Err(RpcError::Lost(_)) => {

@@ -262,7 +262,7 @@ impl Fetcher<'_> {
         // This process's own node may always have an answer at once.
         tokio::task::coop::consume_budget().await;
         let (rpc, request) = (self.client.rpc(), Request::Channels(request));
-        match rpc.call_patiently(self.node, request, wait + ANSWER_TIMEOUT, MAX_DEADLINE).await {
+        match rpc.call_with_soft_timeout(self.node, request, wait + ANSWER_TIMEOUT, MAX_DEADLINE).await {
             Ok(Response::Channels(response)) => Ok(response),
             Ok(Response::Refused(Refusal::Unfinished)) => Err(Error::Unfinished),
             Ok(Response::Refused(Refusal::BadRequest(why))) => Err(Error::Refused(why)),

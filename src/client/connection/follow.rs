@@ -1,7 +1,7 @@
 //! Finds the swarm of a login at addresses that its ticket doesn't have.
 //!
-//! The client asks a node for the id of its swarm as a guest. The answer only chooses whom to dial: admission still
-//! checks the secret.
+//! The client asks a node for the id of its swarm as a guest. The answer only chooses whom to dial: authentication
+//! still checks the secret.
 
 use std::time::Duration;
 

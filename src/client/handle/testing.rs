@@ -576,10 +576,10 @@ impl World {
         let answer = match watch {
             Watch::Lease(asked) => table.ask(tag, asked, now.as_micros(), now).map(|_| None).unwrap(),
             Watch::Turn { key, turn, is_over: false } => {
-                table.ask_turn(tag, key, *turn, now.as_micros()).map(|_| None).unwrap()
+                table.ask_single_key(tag, key, *turn, now.as_micros()).map(|_| None).unwrap()
             }
             Watch::Turn { key, turn, .. } => {
-                table.end_turn(key, *turn);
+                table.end_single_key(key, *turn);
                 Some(Answer::Turn)
             }
             Watch::EndLease { holder } => {

@@ -135,7 +135,7 @@ impl RangeFetch {
             let permit = self.permits.acquire().await.ok()?;
             let request = WorkRequest::Part { job, task, range, offset, limit };
             let request = Request::Work { swarm: self.swarm, request };
-            match self.rpc.call_patiently(node, request, PART_LIMIT, BLOCK_LIMIT).await {
+            match self.rpc.call_with_soft_timeout(node, request, PART_LIMIT, BLOCK_LIMIT).await {
                 Ok(Response::Work(WorkResponse::Part(bytes))) => return Some(bytes),
                 Ok(Response::Work(_)) => return None,
                 Ok(Response::Refused(Refusal::Overloaded)) => busy += PAUSE,

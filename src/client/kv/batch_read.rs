@@ -90,7 +90,7 @@ impl Client {
     fn by_leader(&self, view: &Map, keys: &[&Key]) -> Vec<LedKeys> {
         let mut by_leader = VecMap::<NodeId, Vec<usize>>::new();
         for (number, key) in keys.iter().enumerate().filter(|(_, key)| key.check().is_ok()) {
-            if let Some(leader) = self.shared.router.leader(view.place_of(&key.name).span.id()) {
+            if let Some(leader) = self.shared.router.leader(view.partition_of(&key.name).span.id()) {
                 by_leader.entry(leader).or_default().push(number);
             }
         }
@@ -126,7 +126,7 @@ impl Client {
     async fn read_by_partition(&self, view: &Map, keys: &[&Key]) -> Vec<Option<Answer>> {
         let mut by_partition = VecMap::<_, Vec<usize>>::new();
         for (number, key) in keys.iter().enumerate().filter(|(_, key)| key.check().is_ok()) {
-            by_partition.entry(view.place_of(&key.name)).or_default().push(number);
+            by_partition.entry(view.partition_of(&key.name)).or_default().push(number);
         }
         let mut pages = Vec::new();
         for (partition, numbers) in by_partition {
@@ -162,8 +162,8 @@ async fn a_read_at_one_moment_fails_if_a_key_of_another_node_changes_around_that
     net.world().home = Some(node(1));
     let client = net.client();
     let view = client.known_view().await.unwrap();
-    let [near, far] =
-        [0, 1].map(|id| (1..=255).map(|it| vec![it]).find(|it| view.place_of(it).span.id().0 == id).unwrap());
+    let [near, far] = [0, 1]
+        .map(|id| (1..=255).map(|it| vec![it]).find(|it| view.partition_of(it).span.id().0 == id).unwrap());
     let keys = [&Key::from(near), &Key::from(far.clone())];
     for exists in [false, true] {
         let entries = client.read_at_one_moment(&keys).await.unwrap();

@@ -48,7 +48,7 @@ impl Client {
 
     /// A queue position for [`Client::wait_for_elements`].
     #[doc(hidden)]
-    pub fn place_since(&self, unix_us: u64) -> (u64, u32) {
+    pub fn queue_position_since(&self, unix_us: u64) -> (u64, u32) {
         (unix_us, lock(&self.shared.router.rng).random())
     }
 

@@ -232,7 +232,7 @@ impl Watcher {
             Watch::Prefix { prefix: self.prefix.clone(), after: None }.check()?;
             let view = self.client.known_view().await?;
             let known = mem::take(&mut self.inherited);
-            self.begin(view.places(), known);
+            self.begin(view.partitions(), known);
         }
         let (partition, mut news, _) =
             self.requests.join_next().await.and_then(Result::ok).ok_or(Error::Unreachable)?;

@@ -36,7 +36,8 @@ impl<R: Rpc> Client<R> {
                 Err(error) => Err(error),
             }
         };
-        let ends = client.map().await?.places().map(|partition| partition.in_parts(end)).collect::<Vec<_>>();
+        let ends =
+            client.map().await?.partitions().map(|partition| partition.in_parts(end)).collect::<Vec<_>>();
         join_all(ALL_AT_ONCE, ends).await.into_iter().try_for_each(|ended| ended.map(drop))
     }
 }
@@ -45,7 +46,8 @@ impl Client {
     /// The longest lock delay of the partitions that answer. `None`: the swarm is below level 6, and has none.
     #[doc(hidden)]
     pub async fn lock_delay(&self) -> Result<Option<Duration>, Error> {
-        let delays = self.map().await?.places().map(|partition| self.delay_in(partition)).collect::<Vec<_>>();
+        let delays =
+            self.map().await?.partitions().map(|partition| self.delay_in(partition)).collect::<Vec<_>>();
         let mut delays = join_all(ALL_AT_ONCE, delays).await;
         if delays.contains(&Err(Error::Unfinished)) {
             return Ok(None);
@@ -58,7 +60,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn delay_of_lock(&self, name: &[u8]) -> Duration {
         let Some(view) = self.shared.router.cached() else { return Duration::ZERO };
-        self.delay_in(view.place_of(name)).await.unwrap_or_default()
+        self.delay_in(view.partition_of(name)).await.unwrap_or_default()
     }
 
     async fn delay_in(&self, partition: PartitionRef) -> Result<Duration, Error> {

@@ -125,9 +125,9 @@ impl Held {
     /// Changes one key, and returns the change's result.
     async fn change(&self, key: Vec<u8>, change: Change) -> Result<Option<i64>, Error> {
         let (view, LockGrant { name, token }) = (self.client.known_view().await?, &*self.grant);
-        let partition = view.place_of(name);
+        let partition = view.partition_of(name);
         // A shortcut past the engine of transactions, for the cost of a put.
-        if partition == view.place_of(&key) && !planted(Mutation::LostHolderWrites) {
+        if partition == view.partition_of(&key) && !planted(Mutation::LostHolderWrites) {
             let conditions = vec![(name.clone().into(), Condition::Holding(*token))];
             let mut part = Part { conditions, changes: vec![(key.clone().into(), change.clone())] };
             if self.client.may_fence() {

@@ -400,7 +400,7 @@ async fn renew(renewer: Renewer, news: Arc<Notify>) {
             let Some(shared) = shared.upgrade() else { return };
             let view = shared.router.cached();
             let locate = |name: &[u8]| {
-                let partition = view.as_ref().map(|view| view.place_of(name));
+                let partition = view.as_ref().map(|view| view.partition_of(name));
                 (partition, partition.and_then(|partition| shared.router.leader(partition.span.id())))
             };
             let busy: BTreeSet<ClaimPartition> = under_way.keys().copied().collect();

@@ -32,7 +32,7 @@ type Answered = Result<Response, RpcError>;
 /// [`Rpc`] with boxed futures.
 trait DynRpc: Send + Sync {
     fn call(&self, to: NodeId, request: Request, timeout: Duration) -> Boxed<'_, Answered>;
-    fn call_patiently(
+    fn call_with_soft_timeout(
         &self,
         to: NodeId,
         request: Request,
@@ -93,14 +93,14 @@ impl<R: Rpc> DynRpc for Boxing<R> {
         boxed(self.0.call(to, request, timeout))
     }
 
-    fn call_patiently(
+    fn call_with_soft_timeout(
         &self,
         to: NodeId,
         request: Request,
         soft_timeout: Duration,
         limit: Duration,
     ) -> Boxed<'_, Answered> {
-        boxed(self.0.call_patiently(to, request, soft_timeout, limit))
+        boxed(self.0.call_with_soft_timeout(to, request, soft_timeout, limit))
     }
 
     delegate!();
@@ -117,14 +117,14 @@ impl Rpc for AnyRpc {
         self.0.call(to, request, timeout)
     }
 
-    fn call_patiently(
+    fn call_with_soft_timeout(
         &self,
         to: NodeId,
         request: Request,
         soft_timeout: Duration,
         limit: Duration,
     ) -> impl Future<Output = Answered> {
-        self.0.call_patiently(to, request, soft_timeout, limit)
+        self.0.call_with_soft_timeout(to, request, soft_timeout, limit)
     }
 
     delegate!();

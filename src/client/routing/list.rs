@@ -21,7 +21,7 @@ impl Client {
     ) -> impl Stream<Item = Result<(Vec<u8>, T), Error>> + Send + use<T> {
         let client = self.for_bulk();
         stream::once(async move {
-            let partitions: Vec<_> = client.known_view().await?.places().collect();
+            let partitions: Vec<_> = client.known_view().await?.partitions().collect();
             let page = move |partition, after: Vec<u8>| {
                 let client = client.clone();
                 async move {

@@ -76,7 +76,7 @@ impl Map {
     }
 
     /// All partitions, in the order of their numbers.
-    pub fn places(&self) -> impl Iterator<Item = PartitionRef> + use<> {
+    pub fn partitions(&self) -> impl Iterator<Item = PartitionRef> + use<> {
         let swarm = self.swarm;
         self.division.spans().map(move |span| PartitionRef { swarm, span })
     }
@@ -94,7 +94,7 @@ impl Map {
     }
 
     /// The partition of a key.
-    pub fn place_of(&self, key: &[u8]) -> PartitionRef {
+    pub fn partition_of(&self, key: &[u8]) -> PartitionRef {
         let position = RingPosition::of_key(self.swarm.placed_by(key));
         let mut span = self.division.holding(position);
         while self.split.contains(&span)

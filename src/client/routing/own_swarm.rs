@@ -98,7 +98,7 @@ impl OwnSwarm {
 
 /// Queries the first partition of a swarm.
 async fn ask_first(other: &Map, query: Query, rpc: &AnyRpc) -> Option<Answer> {
-    let ((swarm, partition), consistency) = (other.places().next()?.named(), Consistency::Linearizable);
+    let ((swarm, partition), consistency) = (other.partitions().next()?.named(), Consistency::Linearizable);
     let request = Request::Read { swarm, partition, consistency, query, forwarded: false };
     match rpc.call(other.node, request, CONTENTS_TIMEOUT).await {
         Ok(Response::Answer { answer, .. }) => Some(answer),

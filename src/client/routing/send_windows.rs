@@ -1,8 +1,8 @@
 //! Sends writes to a node only as fast as it answers them: see [`roundtable_core::overload`].
 //!
 //! The others wait in this process. There they use no link, other callers can overtake them, and they are certainly not
-//! applied. A node queues what it forwards in the same way. Each `client()` and each connection of a port has its own turns
-//! here; at the leader, they are one client. Waits for a change count apart from work, on links and in nodes.
+//! applied. A node queues what it forwards in the same way. Each `client()` and each connection of a port has its own
+//! queue here; at the leader, they are one client. Waits for a change count apart from work, on links and in nodes.
 
 use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use crate::handle::{Clock, Error};
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::overload::{Demand, Pass, Place, QueueLimits, WriteEnd, WriteQueue};
+use roundtable_core::overload::{Demand, Pass, QueueLimits, QueuePosition, WriteEnd, WriteQueue};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
@@ -75,7 +75,7 @@ pub struct SendWindows {
 pub struct SendPermit<'a> {
     windows: &'a SendWindows,
     to: NodeId,
-    waiting: Option<(Place, oneshot::Receiver<Pass>)>,
+    waiting: Option<(QueuePosition, oneshot::Receiver<Pass>)>,
     pass: Option<Pass>,
     end: WriteEnd,
     /// `None`: the write was not sent, or cancelled.
@@ -178,8 +178,8 @@ impl Drop for SendPermit<'_> {
     fn drop(&mut self) {
         let mut queues = lock(&self.windows.queues);
         let Some(Queue { writes: queue, answers }) = queues.get_mut(&self.to) else { return };
-        if let Some((place, passed)) = &mut self.waiting {
-            queue.withdraw(*place);
+        if let Some((position, passed)) = &mut self.waiting {
+            queue.withdraw(*position);
             self.pass = passed.try_recv().ok();
         }
         let now = (self.windows.clock)();

@@ -46,7 +46,13 @@ impl Link {
     /// `None`: the node did not answer, or refused.
     async fn ask(&self, node: NodeId, message: ShardMessage, wait: Duration) -> Option<ShardResponse> {
         let request = self.pool.request(message);
-        match self.pool.client.rpc().call_patiently(node, request, wait + SOFT_TIMEOUT, MAX_DEADLINE).await {
+        match self
+            .pool
+            .client
+            .rpc()
+            .call_with_soft_timeout(node, request, wait + SOFT_TIMEOUT, MAX_DEADLINE)
+            .await
+        {
             Ok(Response::Shards(response)) => Some(response),
             Ok(Response::Refused(Refusal::BadRequest(why))) => {
                 warn!(%node, why, "a node refuses to queue the requests of a pool's member");

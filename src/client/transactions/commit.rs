@@ -55,13 +55,13 @@ async fn divide(
 ) -> (Parts, Numbers) {
     let (mut parts, mut numbers, mut yielder) = (Parts::new(), Numbers::new(), Yielder::default());
     for (number, (key, condition)) in conditions.iter().enumerate() {
-        let partition = view.place_of(&key.name).span;
+        let partition = view.partition_of(&key.name).span;
         parts.entry(partition).or_default().conditions.push((key.clone(), condition.clone().into()));
         numbers.entry(partition).or_default().push(number);
         yielder.after(key.name.len()).await;
     }
     for (key, change) in changes {
-        let part = parts.entry(view.place_of(&key.name).span).or_default();
+        let part = parts.entry(view.partition_of(&key.name).span).or_default();
         part.changes.push((key.clone(), change.clone()));
         yielder.after(key.name.len() + change.bytes()).await;
     }
@@ -104,7 +104,7 @@ impl Client {
                 .and_then(|()| parts.values().filter(|_| fence.is_some()).try_for_each(has_room));
             let bytes: usize = parts.values().map(Part::bytes).sum();
             let is_large = may_stage && (fits.is_err() || bytes > MAX_UNSTAGED_BYTES);
-            let is_beside_keys = |grant: &LockGrant| parts.keys().eq([&view.place_of(&grant.name).span]);
+            let is_beside_keys = |grant: &LockGrant| parts.keys().eq([&view.partition_of(&grant.name).span]);
             let reads_grant = grant.is_some_and(|grant| !log_checks_grants || !is_beside_keys(grant));
             let stages = is_large || (reads_grant && fits.is_ok());
             let partitions =

@@ -133,7 +133,7 @@ impl Engine {
 
     /// Gives up if it must wait longer than this for key leases.
     #[must_use]
-    pub fn with_patience(self, lease_timeout: Duration) -> Self {
+    pub fn with_lease_timeout(self, lease_timeout: Duration) -> Self {
         Self { lease_timeout, ..self }
     }
 

@@ -89,7 +89,7 @@ impl KeyLeases {
         let view = self.client.known_view().await?;
         let mut parts = BTreeMap::<_, Vec<_>>::new();
         for (name, mode) in keys.iter().filter(|(name, _)| (1..=MAX_KEY_BYTES).contains(&name.len())) {
-            parts.entry(view.place_of(name)).or_default().push((KeyBytes::from(name.clone()), *mode));
+            parts.entry(view.partition_of(name)).or_default().push((KeyBytes::from(name.clone()), *mode));
         }
         let (holder, duration_ms) = (self.holder, u32::try_from(duration.as_millis()).unwrap_or(u32::MAX));
         let client = &self.client;

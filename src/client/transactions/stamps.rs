@@ -64,7 +64,7 @@ impl Client {
             {
                 seen.insert(number, (term, stamp));
             } else {
-                numbers.entry(view.place_of(&keys[number].name)).or_default().push(number);
+                numbers.entry(view.partition_of(&keys[number].name)).or_default().push(number);
             }
         }
         let mut pages = Vec::new();

@@ -25,10 +25,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::codec::encoded_bytes;
+use crate::congestion::{SMALL_BYTES, allowance};
 use crate::id::PartitionId;
 use crate::invariant::{Checked, ensure};
 use crate::mutation::{Mutation, planted};
-use crate::pace::{SMALL_BYTES, allowance};
 use crate::state_machine::Operation;
 use crate::time::Timestamp;
 use crate::vec_map::VecMap;
@@ -57,15 +57,20 @@ enum Class {
 pub struct Demand {
     /// Identifies the sender.
     pub client: u128,
-    /// See [`Operation::keeps_promise`].
-    pub keeps_promise: bool,
+    /// See [`Operation::is_high_priority`].
+    pub is_high_priority: bool,
     partition: PartitionId,
     cost: usize,
 }
 
 impl Demand {
     pub fn new(client: u128, partition: PartitionId, operation: &Operation) -> Self {
-        Self { client, keeps_promise: operation.keeps_promise(), partition, cost: Self::cost_of(operation) }
+        Self {
+            client,
+            is_high_priority: operation.is_high_priority(),
+            partition,
+            cost: Self::cost_of(operation),
+        }
     }
 
     /// The bytes that an operation counts as.
@@ -79,13 +84,13 @@ impl Demand {
     }
 
     /// How long a node lets the write wait: half of the time after which its client sends it again.
-    pub fn patience(&self) -> Duration {
+    pub fn queue_timeout(&self) -> Duration {
         (Duration::from_secs(1) + allowance(self.cost)) / 2
     }
 
     fn lane(&self) -> Lane {
         let class = match self.cost {
-            ..=SMALL_BYTES if self.keeps_promise => Class::Priority,
+            ..=SMALL_BYTES if self.is_high_priority => Class::Priority,
             ..=SMALL_BYTES => Class::Small,
             _ => Class::Large,
         };
@@ -94,7 +99,7 @@ impl Demand {
 
     /// A client's high-priority writes don't wait for its other writes.
     fn flow(&self) -> (u128, bool) {
-        (self.client, self.keeps_promise)
+        (self.client, self.is_high_priority)
     }
 }
 
@@ -103,7 +108,7 @@ type Lane = (Class, PartitionId);
 
 /// Where a write waits. The lowest position is next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct QueuePosition {
     is_low_priority: bool,
     /// The virtual finish time: the bytes that each busy client will have got when this write has passed.
     virtual_finish: u64,
@@ -175,7 +180,7 @@ pub struct WriteQueue<T> {
     by_class: [usize; 3],
     by_partition: Vec<usize>,
     // Invariant: no lane is empty.
-    lanes: VecMap<Lane, BTreeMap<Place, (Demand, T)>>,
+    lanes: VecMap<Lane, BTreeMap<QueuePosition, (Demand, T)>>,
     // Invariant: the costs of the waiting writes by flow, without zeros, and their sum.
     backlogs: BTreeMap<(u128, bool), usize>,
     waiting_bytes: usize,
@@ -227,13 +232,13 @@ impl<T> WriteQueue<T> {
     }
 
     /// Lets a write wait.
-    pub fn push(&mut self, demand: Demand, write: T) -> Place {
+    pub fn push(&mut self, demand: Demand, write: T) -> QueuePosition {
         let backlog = self.backlogs.entry(demand.flow()).or_default();
         *backlog += demand.cost;
         self.waiting_bytes += demand.cost;
         self.next_number += 1;
         let lane = demand.lane();
-        let mut position = Place {
+        let mut position = QueuePosition {
             is_low_priority: lane.0 != Class::Priority,
             virtual_finish: self.virtual_time + *backlog as u64,
             number: self.next_number,
@@ -257,7 +262,7 @@ impl<T> WriteQueue<T> {
     }
 
     /// Takes a write out, if it still waits.
-    pub fn withdraw(&mut self, position: Place) -> Option<T> {
+    pub fn withdraw(&mut self, position: QueuePosition) -> Option<T> {
         self.take(position).map(|(_, write)| write)
     }
 
@@ -313,7 +318,7 @@ impl<T> WriteQueue<T> {
         Pass { lane, cost, since: now, is_alone: self.under_way() <= SMALL_BYTES }
     }
 
-    fn take(&mut self, position: Place) -> Option<(Demand, T)> {
+    fn take(&mut self, position: QueuePosition) -> Option<(Demand, T)> {
         let lane = self.lanes.get_mut(&position.lane)?;
         let (demand, write) = lane.remove(&position)?;
         if lane.is_empty() {

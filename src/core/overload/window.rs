@@ -1,8 +1,8 @@
 //! How many bytes of writes may be under way.
 //!
-//! As in `pace`, the window grows while writes finish sooner than a target, and shrinks while they take longer. A slow disk
-//! or a far majority is no queue, so the target includes the time of a write that is alone. It includes it twice, because a
-//! write may have to wait for the sync or the round trip before its own.
+//! As in `congestion`, the window grows while writes finish sooner than a target, and shrinks while they take longer. A
+//! slow disk or a far majority is no queue, so the target includes the time of a write that is alone. It includes it
+//! twice, because a write may have to wait for the sync or the round trip before its own.
 //!
 //! Under load no write is alone. If the path gets slower then, the window shrinks until it is narrow, and writes are still
 //! slow. So it *probes*, as BBR does: it lets nearly all writes drain, and times the next. That one is fast on a slow link, and

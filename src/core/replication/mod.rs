@@ -77,7 +77,7 @@ pub use message::{
 pub use observed::{AppliedConfig, Observed};
 pub use quorum::Quorum;
 #[cfg(feature = "member")]
-pub use time_slicer::Pacing;
+pub use time_slicer::SliceConfig;
 
 use crate::id::{NodeId, PartitionId, ReplicaId, SwarmId};
 use crate::state_machine::{Answer, Frozen, Reply};

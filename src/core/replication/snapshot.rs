@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use super::config::{Roster, VoterConfig};
 use super::message::SnapshotChunk;
 use crate::codec::DecodeError;
+use crate::congestion::{CongestionWindow, PIECE_BYTES, WINDOW_PIECES};
 use crate::id::{NodeId, ReplicaId};
-use crate::pace::{CongestionWindow, PIECE_BYTES, WINDOW_PIECES};
 use crate::state_machine::{Frozen, Restoring, StateMachine};
 use crate::time::Timestamp;
 

@@ -28,14 +28,14 @@ const MAX_QUERIES: usize = 64;
 /// How a node does its long work.
 #[derive(Debug, Clone, Copy)]
 #[doc(hidden)]
-pub struct Pacing {
+pub struct SliceConfig {
     /// The length of a slice.
     pub slice_us: usize,
     /// Runs a function in the background.
     pub spawn: fn(Box<dyn FnOnce() + Send>),
 }
 
-impl Default for Pacing {
+impl Default for SliceConfig {
     /// Without threads: functions run at once.
     fn default() -> Self {
         Self { slice_us: SLICE_US, spawn: |work| work() }
@@ -60,7 +60,7 @@ impl<T> Background<T> {
 /// The slices of one node.
 #[derive(Debug, Default)]
 pub(super) struct TimeSlicer {
-    pub(super) config: Pacing,
+    pub(super) config: SliceConfig,
     /// Microseconds of this slice that groups have already been granted.
     used_us: usize,
     /// The groups that wait, each with the microseconds that it needs.

@@ -232,7 +232,7 @@ impl Operation {
     /// Whether a holder or other clients suffer while the operation waits: it renews or ends a claim, or goes on with a
     /// transaction that has locked keys.
     #[doc(hidden)]
-    pub fn keeps_promise(&self) -> bool {
+    pub fn is_high_priority(&self) -> bool {
         matches!(
             self,
             Self::Renew { .. }

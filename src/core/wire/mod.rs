@@ -77,7 +77,7 @@ pub trait Rpc: Clone + Send + Sync + 'static {
     /// # Errors
     /// As [`call`](Self::call).
     #[doc(hidden)]
-    fn call_patiently(
+    fn call_with_soft_timeout(
         &self,
         to: NodeId,
         request: Request,

@@ -18,7 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::frame::{self, FRAME_OVERHEAD_BYTES, FrameKind, MAX_BODY_BYTES};
-use roundtable_core::pace::{CongestionWindow, PIECE_BYTES, SMALL_BYTES};
+use roundtable_core::congestion::{CongestionWindow, PIECE_BYTES, SMALL_BYTES};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 

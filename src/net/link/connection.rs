@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{Link, Rhythm};
 use crate::address::ip_of;
-use crate::admission::{self, AuthError, LocalNode, Verdict, WITHOUT_LEVELS};
+use crate::auth::{self, AuthError, LocalNode, Verdict, WITHOUT_LEVELS};
 use crate::discovery::book::{DialFailure, DialTarget};
 use crate::identity::NO_PEER;
 use crate::link;
@@ -138,11 +138,11 @@ async fn authenticate(
     node: NodeId,
     stream: &mut Stream,
     has_levels: bool,
-) -> Result<(admission::Peer, Rights, super::registry::LinkClaim), Denial> {
+) -> Result<(auth::Peer, Rights, super::registry::LinkClaim), Denial> {
     let list = shared.access.towards(node);
     let version = if has_levels { shared.us.version } else { shared.us.version.min(WITHOUT_LEVELS) };
     let us = LocalNode { version, lowest: *lock(&shared.lowest), ..shared.us.clone() };
-    let introduced = admission::introduce(stream, &us, &list, node).await?;
+    let introduced = auth::introduce(stream, &us, &list, node).await?;
     let claimed = async {
         let peer = introduced?;
         // Before the rights: the backup may bring the peer's ticket.
@@ -154,7 +154,7 @@ async fn authenticate(
     };
     let claimed = claimed.await;
     let ours = claimed.as_ref().err().copied().unwrap_or(Verdict::Welcome);
-    let theirs = admission::conclude(stream, ours).await?;
+    let theirs = auth::conclude(stream, ours).await?;
     // Judged again: a peer may hold its verdict back until it is expelled itself.
     if introduced.and_then(|peer| shared.rights_of(&peer, &list)) == Ok(Rights::Member) {
         let host = ip_of(&connection.address);
@@ -182,7 +182,7 @@ const UNKNOWN_TICKET: &str =
 impl NetState {
     /// The current rights of a peer. A member goes by its present access list; a client by the one with which it has
     /// `introduced` itself.
-    fn rights_of(&self, peer: &admission::Peer, introduced: &AccessList) -> Result<Rights, Verdict> {
+    fn rights_of(&self, peer: &auth::Peer, introduced: &AccessList) -> Result<Rights, Verdict> {
         match self.us.role {
             Role::Member => peer.rights(&self.access.list.borrow()),
             Role::Client => peer.rights(introduced),

@@ -19,7 +19,7 @@ use tokio::sync::Notify;
 use super::batching::Batching;
 use super::bulk::{Bulk, Flow};
 use super::frame::{self, FrameKind, MAX_BODY_BYTES};
-use roundtable_core::pace::SMALL_BYTES;
+use roundtable_core::congestion::SMALL_BYTES;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Clock;
 

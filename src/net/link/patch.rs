@@ -18,7 +18,7 @@ const SLOTS: usize = 16;
 /// Longest message that is kept: the heartbeats of some 200 partitions.
 const MAX_KEPT_BYTES: usize = 4 * 1024;
 // A longer patch would be bulk, which later frames overtake.
-const _: () = assert!(MAX_KEPT_BYTES <= roundtable_core::pace::SMALL_BYTES);
+const _: () = assert!(MAX_KEPT_BYTES <= roundtable_core::congestion::SMALL_BYTES);
 const WORD_BYTES: usize = 4;
 
 /// The bytes to skip, and how much more than in the step before to add to the word after them.

@@ -23,8 +23,8 @@ use libp2p::swarm::ConnectionId;
 use tokio::sync::Notify;
 
 use super::{Heartbeat, Link};
-use crate::admission::budget::LinkBudget;
-use crate::admission::{Peer, Verdict};
+use crate::auth::budget::LinkBudget;
+use crate::auth::{Peer, Verdict};
 use crate::{ClientPort, Interfaces, Role};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;

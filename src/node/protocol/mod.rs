@@ -87,7 +87,7 @@ pub(super) struct CoreConfig {
     pub(super) replace_after: Option<Duration>,
     /// Whether keys don't age while their partition is off.
     pub(super) ignores_time_off: bool,
-    pub(super) pacing: replication::Pacing,
+    pub(super) slice_config: replication::SliceConfig,
     /// Where this node listens.
     pub(super) addresses: Vec<String>,
     /// The ticket with which other nodes join.

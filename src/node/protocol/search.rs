@@ -30,7 +30,7 @@ use roundtable_core::wire::{Hello, SwarmState};
 const HELLO_GRACE: Duration = Duration::from_secs(10);
 /// How long a node creates no swarm after a node answered but didn't let it in. It dials again meanwhile.
 const BUSY_GRACE: Duration = Duration::from_secs(20);
-/// How long a handshake with admission may take. Only a lost report of its end takes longer.
+/// How long a handshake with authentication may take. Only a lost report of its end takes longer.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(60);
 /// How long nodes that haven't proved that they know the secret can prevent the creation of a swarm: on a network, any
 /// process can pretend to be a node that hangs.

@@ -3,13 +3,13 @@
 use tokio::sync::Semaphore;
 
 use roundtable_core::future::{boxed, spawn_blocking};
-use roundtable_core::replication::Pacing;
+use roundtable_core::replication::SliceConfig;
 
 /// Computations of a process that run at a time. More would take the processors from the node's task.
 static RUNNING: Semaphore = Semaphore::const_new(2);
 
-pub(crate) fn pacing() -> Pacing {
-    Pacing { spawn, ..Pacing::default() }
+pub(crate) fn slice_config() -> SliceConfig {
+    SliceConfig { spawn, ..SliceConfig::default() }
 }
 
 #[expect(

@@ -58,7 +58,7 @@ impl Forwarder {
             Request::Wait { timeout_ms, .. } => {
                 (&mut self.waits, MAX_FORWARDED_WAITS, timeout_ms.min(MAX_WAIT_MS))
             }
-            _ if demand.is_some_and(|it| it.keeps_promise) => (&mut self.work, 2 * MAX_FORWARDS, 0),
+            _ if demand.is_some_and(|it| it.is_high_priority) => (&mut self.work, 2 * MAX_FORWARDS, 0),
             _ => (&mut self.work, MAX_FORWARDS, 0),
         };
         if tasks.len() >= limit {
@@ -69,7 +69,7 @@ impl Forwarder {
         tasks.spawn(boxed(async move {
             let mut permit = None;
             if let Some(demand) = demand {
-                permit = windows.enter(to, demand, demand.patience()).await.ok();
+                permit = windows.enter(to, demand, demand.queue_timeout()).await.ok();
                 if permit.is_none() {
                     return refusals.refuse(respond);
                 }

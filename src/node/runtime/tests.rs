@@ -43,7 +43,7 @@ fn config_of_a_node() -> CoreConfig {
         discovery_window: Duration::ZERO,
         replace_after: Some(Duration::ZERO),
         ignores_time_off: false,
-        pacing: background::pacing(),
+        slice_config: background::slice_config(),
         addresses: Vec::new(),
         ticket: String::new().into(),
         durable: false,

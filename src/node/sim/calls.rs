@@ -141,7 +141,8 @@ impl Call {
             (Ask::Read(query), None) => Done::Answer(client.read(query).await?),
             (Ask::Read(query), Some(partition)) => Done::Answer(client.read_at(partition, query).await?),
             (Ask::Wait(watch, wait), partition) => {
-                let partition = partition.unwrap_or_else(|| view.place_of(watch.key().unwrap_or_default()));
+                let partition =
+                    partition.unwrap_or_else(|| view.partition_of(watch.key().unwrap_or_default()));
                 client
                     .with_deadline(wait)
                     .wait_at(partition, watch)

@@ -18,8 +18,8 @@ use super::network::SlowLink;
 use super::rpc::SimulatedRpc;
 use super::run::{CONVERGED, Failure, Simulation};
 use roundtable_client::client::{Client, Map};
+use roundtable_core::congestion::allowance;
 use roundtable_core::id::SessionId;
-use roundtable_core::pace::allowance;
 use roundtable_core::state_machine::{Operation, Origin};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Member as _, Request, Response, Rpc as _};
@@ -189,7 +189,7 @@ impl GreedyWriter {
     }
 
     async fn put_as_released(&self, key: Vec<u8>, value: Vec<u8>, sequence: u64) -> bool {
-        let target = self.map.place_of(&key);
+        let target = self.map.partition_of(&key);
         let (swarm, partition) = (target.swarm, target.span.id());
         let timeout = Duration::from_secs(1) + allowance(value.len());
         let leader = self.map.leaders[partition.0 as usize].expect("the swarm has settled");
@@ -263,7 +263,7 @@ mod tests {
             let versions = run.run_task(boxed(async move {
                 let first = client.put("key", "first").await.unwrap();
                 let map = client.map().await.unwrap();
-                let target = map.place_of(b"key");
+                let target = map.partition_of(b"key");
                 let (swarm, partition) = (target.swarm, target.span.id());
                 let origin = Origin { session: SessionId(1), sequence: 0, settled_below: 0 };
                 let operation = Operation::Put { key: b"key".to_vec(), value: Vec::new(), ttl_ms: None };

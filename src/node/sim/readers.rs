@@ -175,7 +175,7 @@ async fn staging(rpc: SimulatedRpc, mut rng: StdRng, closing: CancellationToken)
     let client = rpc.client(&mut rng).0.with_deadline(SECOND);
     let (view, mut keys, mut readers) = (client.known_view().await.unwrap(), Keys::new(), Vec::new());
     for name in (10..40).map(|number| format!("k{number}")) {
-        keys.entry(view.place_of(name.as_bytes())).or_default().push(name.into());
+        keys.entry(view.partition_of(name.as_bytes())).or_default().push(name.into());
     }
     let nodes = rpc.nodes();
     for (partition, keys) in &keys {

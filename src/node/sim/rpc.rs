@@ -17,10 +17,10 @@ use super::world::World;
 use crate::services::ShardQueues;
 use roundtable_client::client::{Client, Clock};
 use roundtable_core::codec::encoded_bytes;
+use roundtable_core::congestion::{SMALL_BYTES, allowance};
 use roundtable_core::future::{ALL_AT_ONCE, boxed, finish_anyway, try_join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
-use roundtable_core::pace::{SMALL_BYTES, allowance};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Names, Refusal, Renewal, Request, Response, Rpc, RpcError, ShardMessage};
@@ -206,7 +206,7 @@ impl Rpc for SimulatedRpc {
     }
 
     /// A large write gets time for its transfer, as on a real link. Nodes count on that when they let it wait.
-    async fn call_patiently(
+    async fn call_with_soft_timeout(
         &self,
         to: NodeId,
         request: Request,

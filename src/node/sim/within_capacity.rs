@@ -21,9 +21,9 @@ use super::rpc::SimulatedRpc;
 use super::run::{CONVERGED, Failure, Simulation};
 use roundtable_client::client::{Client, Error, KeyChange, ListOptions};
 use roundtable_core::codec::encoded_bytes;
+use roundtable_core::congestion::SMALL_BYTES;
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
-use roundtable_core::pace::SMALL_BYTES;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Request, Response, Rpc, RpcError};
@@ -219,11 +219,11 @@ impl Downlink {
 
 impl Rpc for Downlink {
     async fn call(&self, to: NodeId, request: Request, limit: Duration) -> Result<Response, RpcError> {
-        self.call_patiently(to, request, limit, limit).await
+        self.call_with_soft_timeout(to, request, limit, limit).await
     }
 
     /// As on a real link, a large response is announced, and its caller then waits until its `limit`.
-    async fn call_patiently(
+    async fn call_with_soft_timeout(
         &self,
         to: NodeId,
         request: Request,

@@ -23,7 +23,7 @@ use roundtable_client::report::layout::Layout;
 use roundtable_core::codec::encoded_bytes;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
-use roundtable_core::replication::Pacing;
+use roundtable_core::replication::SliceConfig;
 use roundtable_core::ring::{Host, PartitionCount, ReplicaCount, Ring, Span};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{
@@ -321,10 +321,10 @@ impl World {
             discovery_window: Duration::from_secs(2),
             replace_after: (!self.expects_successors).then_some(self.setting.replace_after),
             ignores_time_off: false,
-            pacing: if self.setting.has_short_slices && seed.is_multiple_of(2) {
-                Pacing { slice_us: 16, ..Pacing::default() }
+            slice_config: if self.setting.has_short_slices && seed.is_multiple_of(2) {
+                SliceConfig { slice_us: 16, ..SliceConfig::default() }
             } else {
-                Pacing::default()
+                SliceConfig::default()
             },
             addresses: vec![me.to_string()],
             ticket: String::new().into(),

@@ -89,11 +89,11 @@ pub(super) async fn serve(
             roundtable_core::log::warn!(peer = %session.peer, "closed a Redis connection that spoke HTTP: a web page may be attacking this machine");
             return Ok(());
         };
-        let patience = session.time_to_log_in();
-        if patience == Some(Duration::ZERO) {
+        let read_timeout = session.time_to_log_in();
+        if read_timeout == Some(Duration::ZERO) {
             return Ok(());
         }
-        socket.input.most_ahead = patience.map_or(MAX_AHEAD_BYTES, |_| MAX_UNTRUSTED_AHEAD_BYTES);
+        socket.input.most_ahead = read_timeout.map_or(MAX_AHEAD_BYTES, |_| MAX_UNTRUSTED_AHEAD_BYTES);
         let has_run = !batch.plans.is_empty();
         if has_run {
             // The store holds its share of the memory until the answers are written.
@@ -131,7 +131,8 @@ pub(super) async fn serve(
             Wait::Input if socket.input.ended => return Ok(()),
             Wait::Input => {
                 let is_queued = session.queue.as_ref().is_some_and(|queue| queue.memory.is_counted());
-                let patience = patience.or((parser.holds_memory() || is_queued).then_some(STALL_TIMEOUT));
+                let read_timeout =
+                    read_timeout.or((parser.holds_memory() || is_queued).then_some(STALL_TIMEOUT));
                 tokio::select! {
                     biased;
                     () = &mut stopped => break,
@@ -143,7 +144,7 @@ pub(super) async fn serve(
                         message.encode(session.protocol, &mut socket.output);
                         socket.write_messages(&mut session).await?;
                     }
-                    Some(()) = OptionFuture::from(patience.map(sleep)) => return Ok(()),
+                    Some(()) = OptionFuture::from(read_timeout.map(sleep)) => return Ok(()),
                 }
             }
         }

@@ -33,7 +33,7 @@ pub(super) async fn answer(stream: &mut DuplexStream, lines: usize) -> String {
     String::from_utf8(said).unwrap().replace("\r\n", "|")
 }
 
-/// Clients of a swarm whose locks know no places, and of one that does.
+/// Clients of a swarm whose locks know no queue leases, and of one that does.
 fn old_and_new() -> [Client; 2] {
     [Net::new().client(), Net::new().upgraded().client()]
 }
@@ -110,7 +110,7 @@ async fn waiting_clients_get_a_lock_in_their_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_left_keeps_its_place_only_for_a_while() {
+async fn a_client_that_left_keeps_its_position_only_for_a_while() {
     let client = Net::new().upgraded().client();
     let ((mut one, serve_one), (mut two, serve_two)) = (connect(&client), connect(&client));
     let talk = async {

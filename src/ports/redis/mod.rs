@@ -1,7 +1,7 @@
 //! Any member speaks the Redis protocol, for the whole swarm.
 //!
-//! **Problem.** Redis clients exist in every language. A swarm that answers them can be used from everywhere, by programs
-//! that know nothing of it.
+//! **Problem.** Redis clients exist in every language. A swarm that answers them can be used from everywhere, by
+//! applications that know nothing of it.
 //!
 //! **Guarantee.** Each command that names its keys is atomic and linearizable, whichever member it is sent to. The commands
 //! of a connection take effect in their order, and an answer means

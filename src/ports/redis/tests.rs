@@ -178,7 +178,7 @@ async fn clients_that_change_a_key_at_once_lose_no_change() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn clients_that_meet_at_a_hash_take_turns() {
+async fn clients_that_meet_at_a_hash_take_key_leases() {
     let net = Net::new();
     let server = session(None).shared.clone();
     let clients = (0..30).map(|field| {
@@ -192,7 +192,7 @@ async fn clients_that_meet_at_a_hash_take_turns() {
         }
     });
     futures::future::join_all(clients).await;
-    // Without turns, each of them would fail about as often as there are others.
+    // Without key leases, each of them would fail about as often as there are others.
     assert!(net.asked() < 5 * 150, "{}", net.asked());
 }
 

@@ -141,7 +141,7 @@ fn locks_stay_held_and_their_queues_keep_their_order() {
 #[tokio::test(start_paused = true)]
 async fn a_page_without_progress_ends_a_list() {
     let (_net, client) = filled(1, 3).await;
-    let partition = client.known_view().await.unwrap().place_of(b"");
+    let partition = client.known_view().await.unwrap().partition_of(b"");
     let query = Query::Scan { prefix: Vec::new(), after: Vec::new(), limit: 1 };
     let read =
         |answer| if let Answer::Page { entries, more } = answer { Some((entries, more)) } else { None };

@@ -175,7 +175,7 @@ async fn partitions_have_a_common_moment_while_clients_write() {
     let client = Net::new().client();
     let view = client.map().await.unwrap();
     let (a, b) = apart();
-    let partitions = [&a, &b].map(|key| view.place_of(key.as_bytes()));
+    let partitions = [&a, &b].map(|key| view.partition_of(key.as_bytes()));
     let writes = async {
         for _ in 0..20 {
             client.increment(a.as_str(), 1).await.unwrap();

@@ -63,7 +63,7 @@ impl Take {
                 return Err(self.list.refused("a transaction cannot wait for an element"));
             }
             let began = client.now();
-            let position = client.place_since(Clock::unix_ms().saturating_mul(1000));
+            let position = client.queue_position_since(Clock::unix_ms().saturating_mul(1000));
             let _waiting = ListWait { list: &self.list, position };
             let element =
                 Watch::Elements { key: key.clone(), want: Some(Want::Element(Kind::List)), place: position };

@@ -115,7 +115,7 @@ impl Merge {
         Query::Scan { prefix: prefix.clone(), after: after.clone(), limit: 1 }.check()?;
         let part = |partition| Part { partition, held: VecDeque::new(), rest: Some(Rest::default()) };
         Ok(Self {
-            parts: client.known_view().await?.places().map(part).collect(),
+            parts: client.known_view().await?.partitions().map(part).collect(),
             lister: Lister::new(&client, prefix, !names_only, budget),
             client,
             last: after,

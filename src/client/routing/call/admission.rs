@@ -25,11 +25,11 @@ use crate::routing::driven::driven;
 use crate::routing::map::PartitionRef;
 use crate::routing::send_windows::{SendPermit, SendWindows};
 use crate::routing::session::Session;
+use roundtable_core::congestion::allowance;
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::{NodeId, SessionId};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::overload::Demand;
-use roundtable_core::pace::allowance;
 use roundtable_core::state_machine::{MAX_DEADLINE, Query};
 
 /// The highest cost of a direct write.
@@ -125,7 +125,7 @@ impl<'a> Call<'a> {
         let operation = self.action.operation().expect("only writes are queued");
         let mut demand = Demand::new(self.options.caller.into(), id, operation);
         // Later writes to its partition may be waiting for the number of a retry.
-        demand.keeps_promise |= self.options.holds_keys || self.in_flight.is_some();
+        demand.is_high_priority |= self.options.holds_keys || self.in_flight.is_some();
         let (latest, transfer) = (self.began + MAX_DEADLINE, allowance(demand.cost()));
         let until = if self.options.is_bulk { latest } else { self.deadline };
         let limit = until.since(self.client.now());

@@ -42,7 +42,7 @@ use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Listed, MAX_WAIT_MS, Refusal, Request, Response, Rpc, RpcError};
 
 /// Timeout of the first attempt: a silent node must not use up the whole deadline. Doubles with each lost attempt.
-/// Large values get more: see [`Rpc::call_patiently`].
+/// Large values get more: see [`Rpc::call_with_soft_timeout`].
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest single wait for a change: a leader that fell silent costs no more.
 const WAIT_SLICE: Duration = Duration::from_secs(5);
@@ -489,10 +489,12 @@ impl<'a> Call<'a> {
                     return Err(Error::Refused("not a client's operation".to_owned()));
                 };
                 let before = self.in_flight.as_ref().map(InFlight::partition).or(self.whole);
-                before.filter(|partition| partition.swarm == view.swarm).unwrap_or_else(|| view.place_of(key))
+                before
+                    .filter(|partition| partition.swarm == view.swarm)
+                    .unwrap_or_else(|| view.partition_of(key))
             }
-            Action::Ask { query } => view.place_of(query.key().unwrap_or_default()),
-            Action::Wait(watch) => view.place_of(watch.key().unwrap_or_default()),
+            Action::Ask { query } => view.partition_of(query.key().unwrap_or_default()),
+            Action::Wait(watch) => view.partition_of(watch.key().unwrap_or_default()),
             Action::Scan { partition, .. }
             | Action::WritePartition { partition, .. }
             | Action::Commit { partition, .. }
@@ -564,7 +566,9 @@ impl<'a> Call<'a> {
         // Only the first attempt is shared: a stuck one holds up the others' answers.
         Ok(match self.outbox.take() {
             Some(outbox) => Either::Left(Box::pin(outbox.call(node, request, timeout))),
-            None => Either::Right(self.client.router.rpc.call_patiently(node, request, timeout, limit)),
+            None => {
+                Either::Right(self.client.router.rpc.call_with_soft_timeout(node, request, timeout, limit))
+            }
         })
     }
 

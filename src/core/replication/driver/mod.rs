@@ -15,8 +15,8 @@ use super::group::{DamagedReplica, FullDisk, Group, Survivor, WallClock, clock_f
 use super::message::{Body, FRAME_BYTES, GroupMessage, RaftKind};
 use super::partitions::{PartitionMap, PartitionSet};
 use super::{
-    Change, ChangeError, DriverConfig, GroupStatus, MemoryUse, NO_HOLDER, Output, Pacing, Quorum,
-    RecoverError, Refusal,
+    Change, ChangeError, DriverConfig, GroupStatus, MemoryUse, NO_HOLDER, Output, Quorum, RecoverError,
+    Refusal, SliceConfig,
 };
 use crate::id::{NodeId, PartitionId, ReplicaId, Version};
 use crate::invariant::{CheckBudget, Checked, ENTRY_BYTES, ensure};
@@ -204,8 +204,8 @@ impl Driver {
     }
 
     #[doc(hidden)]
-    pub fn set_pacing(&mut self, pacing: Pacing) {
-        self.cx.slicer.config = pacing;
+    pub fn set_slice_config(&mut self, slice_config: SliceConfig) {
+        self.cx.slicer.config = slice_config;
     }
 
     /// Sets whether another member has a higher weight than this node.

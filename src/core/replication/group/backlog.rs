@@ -14,8 +14,8 @@ use raft::eraftpb::MessageType;
 
 use super::followers::Followers;
 use super::{Group, MAX_APPEND_BYTES, MAX_INFLIGHT_APPENDS, RawRaft, SnapshotTransfers};
+use crate::congestion::SMALL_BYTES;
 use crate::id::ReplicaId;
-use crate::pace::SMALL_BYTES;
 use crate::replication::message::RaftMessage;
 
 /// The narrow window has about this many entries, or this many bytes if that is less. A node handles either in some

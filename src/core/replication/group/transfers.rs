@@ -19,9 +19,9 @@ use super::messages::MAX_NUMBER;
 use super::replicas::Replicas;
 use super::{Group, GroupContext, Persistence, RawRaft, Readability};
 use crate::codec;
+use crate::congestion::PIECE_BYTES;
 use crate::id::{NodeId, ReplicaId};
 use crate::invariant::{Checked, ensure};
-use crate::pace::PIECE_BYTES;
 use crate::replication::message::{Body, SnapshotAck, SnapshotChunk, SnapshotState};
 use crate::replication::snapshot::{
     self, ArrivedSnapshot, IncomingSnapshot, OutgoingSnapshot, SnapshotHeader, TimedOut, TransferTotals,

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 use super::*;
 use crate::level::Level;
-use crate::replication::Pacing;
+use crate::replication::SliceConfig;
 use crate::state_machine::collection::Action;
 use crate::state_machine::logged::{Change, Kind};
 use crate::state_machine::{
@@ -25,8 +25,10 @@ fn sliced_cluster(sliced: usize) -> (Sim, Vec<NodeId>) {
     for partition in [P, OTHER] {
         sim.driver(nodes[0]).raise_level(partition, Level::THREE, now);
     }
-    sim.driver(nodes[sliced])
-        .set_pacing(Pacing { slice_us: 10, spawn: |work| BACKGROUND.with_borrow_mut(|all| all.push(work)) });
+    sim.driver(nodes[sliced]).set_slice_config(SliceConfig {
+        slice_us: 10,
+        spawn: |work| BACKGROUND.with_borrow_mut(|all| all.push(work)),
+    });
     sim.settle(nodes[0]);
     sim.run(ms(100));
     (sim, nodes)

@@ -10,7 +10,9 @@ use std::time::Duration;
 use roundtable_core::id::{SessionId, Version};
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::overload::{Demand, MAX_WAITING_BYTES, Pass, Place, QueueLimits, WriteEnd, WriteQueue};
+use roundtable_core::overload::{
+    Demand, MAX_WAITING_BYTES, Pass, QueueLimits, QueuePosition, WriteEnd, WriteQueue,
+};
 use roundtable_core::request_map::RequestMap;
 use roundtable_core::ring::Span;
 use roundtable_core::state_machine::{Operation, Origin, TransactionId};
@@ -60,7 +62,7 @@ struct OpenWrite {
 
 #[derive(Debug)]
 enum Stage {
-    Waiting { place: Place, until: Timestamp },
+    Waiting { position: QueuePosition, until: Timestamp },
     Admitted(Pass),
 }
 
@@ -106,7 +108,7 @@ impl WriteAdmission {
             return Some(request);
         }
         let mut demand = Demand::new(origin.session.0, span.id(), operation);
-        demand.keeps_promise |= holds_keys(*turn);
+        demand.is_high_priority |= holds_keys(*turn);
         let key = WriteId::of(*origin, operation).map(|id| (span, demand.cost(), id));
         if let Some(key) = key
             && let Some(first) = self.open.get_mut(self.by_key.entry(key).or_insert(request_id))
@@ -118,9 +120,9 @@ impl WriteAdmission {
             self.meter.note_delay(Duration::ZERO, now);
             (Stage::Admitted(pass), Some(request))
         } else {
-            let until = now + demand.patience();
+            let until = now + demand.queue_timeout();
             self.due.insert((until, request_id));
-            (Stage::Waiting { place: self.queue.push(demand, (request_id, request)), until }, None)
+            (Stage::Waiting { position: self.queue.push(demand, (request_id, request)), until }, None)
         };
         self.open.insert(request_id, OpenWrite { key, retries: Vec::new(), arrived: now, stage });
         admitted
@@ -173,8 +175,8 @@ impl WriteAdmission {
         }
         match write.stage {
             Stage::Admitted(pass) => self.queue.finish(pass, end, now),
-            Stage::Waiting { place, until } => {
-                self.queue.withdraw(place);
+            Stage::Waiting { position, until } => {
+                self.queue.withdraw(position);
                 self.due.remove(&(until, request_id));
                 self.meter.note_delay(now.since(write.arrived), now);
             }

@@ -162,7 +162,7 @@ impl JoinedSwarm {
         driver.set_key_rule(id.key_rule());
         driver.set_memory_limit(memory_limit);
         driver.set_container_limit(usize::try_from(config.container_limit).unwrap_or(usize::MAX));
-        driver.set_pacing(config.pacing);
+        driver.set_slice_config(config.slice_config);
         if config.ignores_time_off {
             driver.ignore_time_off();
         }

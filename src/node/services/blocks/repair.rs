@@ -319,7 +319,7 @@ impl Repair {
 
     async fn ask(&self, swarm: SwarmId, node: NodeId, request: BlockRequest) -> Option<BlockResponse> {
         let request = Request::Blocks { swarm, request };
-        match self.client.rpc().call_patiently(node, request, ANSWER_LIMIT, BLOCK_LIMIT).await {
+        match self.client.rpc().call_with_soft_timeout(node, request, ANSWER_LIMIT, BLOCK_LIMIT).await {
             Ok(Response::Blocks(response)) => Some(response),
             _ => None,
         }

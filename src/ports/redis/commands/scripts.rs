@@ -24,7 +24,7 @@ pub(super) const COMMANDS: &[Command] = &[
 const FOR_SCRIPTS: [&str; 10] =
     ["command", "echo", "info", "ping", "publish", "pubsub", "select", "spublish", "time", "wait"];
 
-/// Refuses scripts if this program cannot run them.
+/// Refuses scripts if this binary cannot run them.
 fn check_feature() -> Result<(), Reply> {
     if IS_BUILT_IN {
         return Ok(());

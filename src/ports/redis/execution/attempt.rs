@@ -13,7 +13,7 @@ use super::store::{PARALLEL_KEYS, PipelineStore, Read};
 use super::view::{AttemptState, CommandEffects, KeysView, Missing, Question, Thread, Unfinished};
 use crate::redis::failure::{ExecFailure, too_much};
 use crate::redis::plan::{CommandOutput, MAX_RANGE_BYTES, RedisTransaction, Remote, Slot};
-use crate::redis::server::PublishTurn;
+use crate::redis::server::PublishPermit;
 use roundtable_client::client::{Basis, Draft, Engine, Error, TransactionError};
 use roundtable_core::state_machine::logged::Change;
 use roundtable_core::state_machine::{Edited, Key, MAX_KEY_BYTES, MAX_STAGED_KEYS};
@@ -56,7 +56,7 @@ impl PipelineStore<'_> {
         };
         let result = match engine.run(attempt).await {
             Ok(((None, _), _) | (_, Err(TransactionError::Condition { .. }))) => Ok(None),
-            Ok(((Some(mut outputs), _turns), Ok(_))) => {
+            Ok(((Some(mut outputs), _permits), Ok(_))) => {
                 self.publish(transaction, &mut outputs).await;
                 Ok(Some(outputs))
             }
@@ -90,8 +90,8 @@ impl PipelineStore<'_> {
     }
 }
 
-/// The outputs of an attempt, as in [`Executed`], and its turns to publish. These end with an attempt that fails.
-type Attempted = (Option<Vec<CommandOutput>>, Vec<PublishTurn>);
+/// The outputs of an attempt, as in [`Executed`], and its permits to publish. These end with an attempt that fails.
+type Attempted = (Option<Vec<CommandOutput>>, Vec<PublishPermit>);
 
 /// One attempt at a transaction.
 struct ExecAttempt<'a> {
@@ -120,9 +120,10 @@ impl ExecAttempt<'_> {
         store.postpone(due + extra_time(keys, store.memory.bytes() + bytes));
         store.memory.resize(before);
         store.count(bytes)?;
-        let turns =
-            store.publish_turns(self.transaction, outputs.as_deref().unwrap_or_default(), &mut draft).await?;
-        Ok(((outputs, turns), Draft { extra_time: store.due().since(due), ..draft }))
+        let permits = store
+            .publish_permits(self.transaction, outputs.as_deref().unwrap_or_default(), &mut draft)
+            .await?;
+        Ok(((outputs, permits), Draft { extra_time: store.due().since(due), ..draft }))
     }
 
     /// Runs the commands to their end, and fetches what they need.

@@ -33,13 +33,13 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Time to tell the leaders that a client waits no longer. They would find out by themselves.
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A blocked client's places in the queues of its keys. Dropping this leaves the queues.
-struct Places<'a> {
+/// A blocked client's positions in the queues of its keys. Dropping this leaves the queues.
+struct QueuePositions<'a> {
     client: Client,
     /// The number of the server's clients that wait.
     blocked: &'a AtomicUsize,
     wants: Vec<(Key, Want)>,
-    place: (u64, u32),
+    position: (u64, u32),
     /// Whether a leader may have the client in a queue, and so must be told when it leaves.
     is_known: bool,
 }
@@ -61,7 +61,7 @@ impl PipelineStore<'_> {
             Plan::Lock(terms) => tokio::select! {
                 biased;
                 reply = take_lock(&self.client, terms) => Ok(reply),
-                // The client keeps its place for some seconds, as it may ask again over another connection.
+                // The client keeps its queue position for some seconds, as it may ask again over another connection.
                 left = left => left.map_or(Ok(try_again("the server stops")), Err),
             },
             plan => Ok(self.run(plan).await),
@@ -76,8 +76,8 @@ impl PipelineStore<'_> {
         gone: impl Future<Output = io::Error>,
     ) -> io::Result<Reply> {
         let mut timeout = pin!(sleep(blocks.timeout.unwrap_or(Duration::MAX)));
-        let mut places = match self.places(blocks.awaited).await {
-            Ok(places) => places,
+        let mut queues = match self.queue_positions(blocks.awaited).await {
+            Ok(queues) => queues,
             Err(reply) => return Ok(reply),
         };
         // The leader sees such a command take the element, so it needs no notice that the client has left.
@@ -85,7 +85,7 @@ impl PipelineStore<'_> {
         let (plan, mut gone) = (Arc::new(Plan::Update(update)), pin!(gone));
         // With one key, queue before trying, which is fair to earlier clients. With several, try first: the element
         // must come from the first key that has one, not from the first leader to answer.
-        let (mut runs, mut is_late) = (places.wants.len() > 1, false);
+        let (mut runs, mut is_late) = (queues.wants.len() > 1, false);
         loop {
             if let Some(error) = (&mut gone).now_or_never() {
                 return Err(error);
@@ -100,7 +100,7 @@ impl PipelineStore<'_> {
                         sleep(PAUSE).await;
                     }
                     reply => {
-                        places.is_known &= !is_single || is_late || matches!(reply, Reply::Error(_));
+                        queues.is_known &= !is_single || is_late || matches!(reply, Reply::Error(_));
                         return Ok(reply);
                     }
                 }
@@ -108,7 +108,7 @@ impl PipelineStore<'_> {
             if is_late {
                 return Ok(Reply::NilArray);
             }
-            places.is_known = true;
+            queues.is_known = true;
             let woken = tokio::select! {
                 biased;
                 error = &mut gone => return Err(error),
@@ -116,10 +116,10 @@ impl PipelineStore<'_> {
                     // The timeout may have been too short for a leader to answer, so look at the keys once more.
                     is_late = true;
                     self.extend();
-                    let keys = places.wants.iter().map(|(key, _)| key.clone()).collect();
+                    let keys = queues.wants.iter().map(|(key, _)| key.clone()).collect();
                     self.read_all(keys).await.map(|read| read.values().any(Slot::exists))
                 }
-                woken = places.wait() => woken.map(|()| true),
+                woken = queues.wait() => woken.map(|()| true),
             };
             match woken {
                 Ok(woken) => runs = woken,
@@ -128,7 +128,7 @@ impl PipelineStore<'_> {
         }
     }
 
-    async fn places(&self, awaited: Vec<(Key, Awaited)>) -> Result<Places<'_>, Reply> {
+    async fn queue_positions(&self, awaited: Vec<(Key, Awaited)>) -> Result<QueuePositions<'_>, Reply> {
         let bytes = awaited.iter().map(|(key, _)| WAIT_BYTES + 3 * key.name.len()).sum();
         self.count(bytes).map_err(|error| refusal(&error))?;
         let mut wants = Vec::with_capacity(awaited.len());
@@ -144,10 +144,10 @@ impl PipelineStore<'_> {
         }
         let blocked = &self.shared.counters.blocked_clients;
         blocked.fetch_add(1, Ordering::Relaxed);
-        let place = self.client.place_since(self.shared.unix_us());
+        let position = self.client.queue_position_since(self.shared.unix_us());
         // A wait outlives every failover.
         let client = self.client.with_deadline(MAX_DEADLINE).with_attempt_timeout(MAX_DEADLINE);
-        Ok(Places { client, blocked, wants, place, is_known: false })
+        Ok(QueuePositions { client, blocked, wants, position, is_known: false })
     }
 
     async fn last_id(&self, key: Key) -> Result<u128, Reply> {
@@ -161,20 +161,20 @@ impl PipelineStore<'_> {
     }
 }
 
-impl Places<'_> {
+impl QueuePositions<'_> {
     /// Waits until a leader wakes the client.
     async fn wait(&self) -> Result<(), Error> {
         use Error::{Denied, Limit, Refused, Revoked, Unfinished};
         let at_key = |(key, want): (Key, Want)| async move {
             loop {
-                match self.client.wait_for_elements(key.clone(), Some(want), self.place).await {
+                match self.client.wait_for_elements(key.clone(), Some(want), self.position).await {
                     Ok(true) => return Ok(()),
                     Err(it @ (Limit(_) | Refused(_) | Unfinished | Denied(_) | Revoked)) => return Err(it),
                     Ok(false) | Err(_) => {}
                 }
             }
         };
-        // A client has one place at a key. If it reads a stream twice, the lower id wakes it.
+        // A client has one queue position at a key. If it reads a stream twice, the lower id wakes it.
         let mut wants = self.wants.clone();
         wants.sort_by_key(|(key, want)| (key.clone(), if let Want::After(id) = want { *id } else { 0 }));
         wants.dedup_by(|later, first| later.0 == first.0);
@@ -182,16 +182,16 @@ impl Places<'_> {
     }
 }
 
-impl Drop for Places<'_> {
+impl Drop for QueuePositions<'_> {
     fn drop(&mut self) {
         self.blocked.fetch_sub(1, Ordering::Relaxed);
         let Some(runtime) = tokio::runtime::Handle::try_current().ok().filter(|_| self.is_known) else {
             return;
         };
-        let (client, place) = (self.client.with_deadline(LEAVE_TIMEOUT), self.place);
+        let (client, position) = (self.client.with_deadline(LEAVE_TIMEOUT), self.position);
         let keys = std::mem::take(&mut self.wants).into_iter().map(|(key, _)| key);
         drop(runtime.spawn(boxed(async move {
-            join_all(ALL_AT_ONCE, keys.map(|key| client.wait_for_elements(key, None, place))).await;
+            join_all(ALL_AT_ONCE, keys.map(|key| client.wait_for_elements(key, None, position))).await;
         })));
     }
 }

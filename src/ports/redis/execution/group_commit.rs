@@ -93,16 +93,16 @@ impl PipelineStore<'_> {
     /// Commits the pipelines of this server. Few of them may need a key that is leased, or a partition that has no
     /// quorum, so the joint commit doesn't wait for those.
     async fn commit_pipelines(&self, head: QueueHead, own: &Arc<RedisTransaction>) -> Executed {
-        let turn = if self.client.is_contended(PIPELINES) { self.take_turn().await } else { None };
+        let lease = if self.client.is_contended(PIPELINES) { self.lease_pipelines().await } else { None };
         let hasty = PipelineStore::new(&self.client()?.with_quorum_wait(Duration::ZERO), self.shared);
-        let mut engine = hasty.engine(PIPELINE_ATTEMPTS)?.with_patience(self.patience());
+        let mut engine = hasty.engine(PIPELINE_ATTEMPTS)?.with_lease_timeout(self.lease_timeout());
         let (began, (all, others)) = (self.client.now(), head.merge(own, self.client.rights()));
         let result = hasty.execute(&all, &mut engine).await;
-        // Stay contended: without a turn, the next pipelines would conflict again.
-        if engine.has_lost() || (turn.is_some() && !others.is_empty()) {
+        // Stay contended: without the lease, the next pipelines would conflict again.
+        if engine.has_lost() || (lease.is_some() && !others.is_empty()) {
             self.client.note_contended(PIPELINES);
         }
-        drop(turn);
+        drop(lease);
         if result.is_ok() && !others.is_empty() {
             // These clients will probably send again. If they missed the next commit, two groups would alternate.
             let pause = MAX_PAUSE.min(self.client.now().since(began) / 2);
@@ -120,15 +120,15 @@ impl PipelineStore<'_> {
 
     /// The key lease on the queue of pipelines, which ends when it is dropped. It has an engine of its own, because the
     /// first write of a commit would end it. `None`: its partition has no quorum, or another server hangs.
-    async fn take_turn(&self) -> Option<Engine> {
-        let mut turn =
-            Engine::new(&self.client.with_deadline(self.patience()).with_quorum_wait(Duration::ZERO));
-        turn.lease_keys([(PIPELINES, LeaseMode::Exclusive)]);
-        turn.begin().await.ok().map(|()| turn)
+    async fn lease_pipelines(&self) -> Option<Engine> {
+        let mut lease =
+            Engine::new(&self.client.with_deadline(self.lease_timeout()).with_quorum_wait(Duration::ZERO));
+        lease.lease_keys([(PIPELINES, LeaseMode::Exclusive)]);
+        lease.begin().await.ok().map(|()| lease)
     }
 
     /// Longest wait of joint pipelines for key leases: time must be left for each to commit by itself.
-    fn patience(&self) -> Duration {
+    fn lease_timeout(&self) -> Duration {
         self.client.deadline() / 4
     }
 
@@ -236,17 +236,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn pipelines_that_have_met_others_wait_for_their_turn_but_not_for_long() {
+    async fn pipelines_that_have_met_others_wait_for_the_lease_but_not_for_long() {
         for (has_met, held, expected) in [(false, 100, 0), (true, 100, 100), (true, 400, 250)] {
             let (net, servers) = (Net::new().upgraded(), [(); 2].map(|()| session(None).shared.clone()));
             let ours = PipelineStore::new(&net.client_drawing(1).with_deadline(1000 * MS), &servers[0]);
-            let turn = PipelineStore::new(&net.client_drawing(2), &servers[1]).take_turn().await.unwrap();
+            let lease =
+                PipelineStore::new(&net.client_drawing(2), &servers[1]).lease_pipelines().await.unwrap();
             if has_met {
                 ours.client.note_contended(PIPELINES);
             }
             let hold = async {
                 sleep(held * MS).await;
-                drop(turn);
+                drop(lease);
             };
             let began = Instant::now();
             let took = tokio::join!(pipeline(&ours, 0), hold).0 - began;
@@ -257,7 +258,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_server_takes_turns_for_as_long_as_its_pipelines_queue() {
+    async fn a_server_takes_the_lease_for_as_long_as_its_pipelines_queue() {
         let server = session(None).shared.clone();
         let store = PipelineStore::new(&Net::new().upgraded().client(), &server);
         store.client.note_contended(PIPELINES);

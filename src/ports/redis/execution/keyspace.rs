@@ -85,7 +85,7 @@ pub(super) fn total(all: &[Sizes], database: Database) -> (u64, u64) {
 impl PipelineStore<'_> {
     /// Asks whether the swarm has all databases. The first answer counts: other partitions may have no quorum.
     pub(in crate::redis) async fn look_for_databases(&self) -> Result<(), ExecFailure> {
-        let asked = self.partitions().await?.into_iter().map(|place| self.sizes_of(place));
+        let asked = self.partitions().await?.into_iter().map(|partition| self.sizes_of(partition));
         let mut answers = stream::iter(asked).buffer_unordered(PARALLEL_PARTITIONS);
         let mut last = unexpected();
         while let Some(answer) = answers.next().await {
@@ -104,12 +104,12 @@ impl PipelineStore<'_> {
     }
 
     async fn partitions(&self) -> Result<Vec<PartitionRef>, Error> {
-        Ok(self.client()?.known_view().await?.places().collect())
+        Ok(self.client()?.known_view().await?.partitions().collect())
     }
 
     async fn page(
         &self,
-        place: PartitionRef,
+        partition: PartitionRef,
         KeysWanted { database, prefix, kind }: KeysWanted<'_>,
         from: u32,
         limit: u32,
@@ -132,7 +132,7 @@ impl PipelineStore<'_> {
             client.read_at(part, query).await
         };
         let (mut all, mut end) = (Vec::new(), None);
-        for answer in place.in_parts(read).await? {
+        for answer in partition.in_parts(read).await? {
             match answer {
                 Answer::Keys { keys, next } if next.is_none_or(|next| next > from) => {
                     all.extend(keys.into_iter().map(KeyBytes::into_vec));
@@ -164,11 +164,11 @@ impl PipelineStore<'_> {
             return Ok((keys, 0));
         }
         let limit = u32::try_from(count).unwrap_or(MAX_SCAN_ENTRIES).clamp(MIN_PAGE_KEYS, MAX_SCAN_ENTRIES);
-        let places = (at.partition..).map_while(|number| view.numbered(at.depth, PartitionId(number)));
-        let mut places = places.collect::<Vec<_>>().into_iter();
-        let first = places.next().map(|place| self.page(place, wanted, at.checksum, limit));
+        let partitions = (at.partition..).map_while(|number| view.numbered(at.depth, PartitionId(number)));
+        let mut partitions = partitions.collect::<Vec<_>>().into_iter();
+        let first = partitions.next().map(|partition| self.page(partition, wanted, at.checksum, limit));
         // Partitions with few keys: several in one answer.
-        let others = stream::iter(places).map(|place| self.page(place, wanted, 0, limit));
+        let others = stream::iter(partitions).map(|partition| self.page(partition, wanted, 0, limit));
         let mut pages = stream::iter(first).buffered(1).chain(others.buffered(PARALLEL_PARTITIONS));
         while let Some((more, next)) = pages.next().await.transpose()? {
             keys.extend(more);
@@ -182,7 +182,8 @@ impl PipelineStore<'_> {
 
     /// The names that fit a pattern, in order.
     pub(super) async fn keys(&self, database: Database, pattern: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
-        let ask = |place: PartitionRef| place.in_parts(move |part| self.keys_of(part, database, pattern));
+        let ask =
+            |partition: PartitionRef| partition.in_parts(move |part| self.keys_of(part, database, pattern));
         let asked = try_join_all(PARALLEL_PARTITIONS, self.partitions().await?.into_iter().map(ask));
         let mut keys: Vec<_> = asked.await?.into_iter().flatten().flatten().collect();
         keys.sort();
@@ -192,7 +193,7 @@ impl PipelineStore<'_> {
     /// The names in a partition that fit a pattern, at one moment.
     async fn keys_of(
         &self,
-        place: PartitionRef,
+        partition: PartitionRef,
         database: Database,
         pattern: &[u8],
     ) -> Result<Vec<Vec<u8>>, Error> {
@@ -201,7 +202,7 @@ impl PipelineStore<'_> {
         let (mut found, mut after, mut listing) = (Vec::new(), Vec::new(), None);
         loop {
             let query = Query::Names { database, prefix: prefix.to_vec(), after: after.clone(), listing };
-            let names: Vec<_> = match self.client()?.read_at(place, query).await {
+            let names: Vec<_> = match self.client()?.read_at(partition, query).await {
                 Ok(Answer::Names { names, listing: next }) => {
                     listing = next;
                     names.into_iter().map(KeyBytes::into_vec).collect()
@@ -212,10 +213,10 @@ impl PipelineStore<'_> {
                     continue;
                 }
                 Ok(_) => return Err(unexpected()),
-                // A program of level 1 reads each page at its own moment. A newer leader doesn't have this listing.
+                // A binary of level 1 reads each page at its own moment. A newer leader doesn't have this listing.
                 Err(Error::Unfinished) if database == Database::FIRST => {
                     let (entries, more) =
-                        self.client()?.page_of(place, prefix, &after, MAX_SCAN_ENTRIES).await?;
+                        self.client()?.page_of(partition, prefix, &after, MAX_SCAN_ENTRIES).await?;
                     listing = more.then_some(0);
                     entries.into_iter().map(|(name, _)| name).collect()
                 }
@@ -236,9 +237,9 @@ impl PipelineStore<'_> {
     }
 
     /// The level of a partition, and the sizes of its databases.
-    async fn sizes_of(&self, place: PartitionRef) -> Result<(Level, Vec<DatabaseSize>), Error> {
-        let answer = match self.client()?.read_at(place, Query::Sizes).await {
-            Err(Error::Unfinished) => self.client()?.read_at(place, Query::Contents).await,
+    async fn sizes_of(&self, partition: PartitionRef) -> Result<(Level, Vec<DatabaseSize>), Error> {
+        let answer = match self.client()?.read_at(partition, Query::Sizes).await {
+            Err(Error::Unfinished) => self.client()?.read_at(partition, Query::Contents).await,
             answer => answer,
         };
         match answer? {
@@ -250,36 +251,40 @@ impl PipelineStore<'_> {
 
     pub(super) async fn sizes(&self) -> Result<Vec<Sizes>, Error> {
         let ask = move |part| async move { self.sizes_of(part).await.map(|(_, sizes)| (part, sizes)) };
-        let asked = self.partitions().await?.into_iter().map(|place| place.in_parts(ask));
+        let asked = self.partitions().await?.into_iter().map(|partition| partition.in_parts(ask));
         Ok(try_join_all(PARALLEL_PARTITIONS, asked).await?.into_iter().flatten().collect())
     }
 
     pub(super) async fn random_key(&self, database: Database) -> Result<Option<Vec<u8>>, Error> {
-        let mut places = self.sizes().await?;
+        let mut partitions = self.sizes().await?;
         let keys = |it: &Sizes| it.1.get(database.index()).map_or(0, |size| size.keys);
         // A partition may have lost its keys since.
         loop {
-            let Ok(&(place, _)) = places.choose_weighted(&mut rand::rng(), keys) else {
+            let Ok(&(partition, _)) = partitions.choose_weighted(&mut rand::rng(), keys) else {
                 return Ok(None);
             };
             for from in [rand::random(), 0] {
-                if let Some(key) = self.page(place, database.into(), from, 1).await?.0.pop() {
+                if let Some(key) = self.page(partition, database.into(), from, 1).await?.0.pop() {
                     return Ok(Some(key));
                 }
             }
-            places.retain(|(other, _)| *other != place);
+            partitions.retain(|(other, _)| *other != partition);
         }
     }
 
     /// The name of any key that a partition has in a database; `None`: in any.
-    async fn any_name(&self, place: PartitionRef, only: Option<Database>) -> Result<Option<Vec<u8>>, Error> {
+    async fn any_name(
+        &self,
+        partition: PartitionRef,
+        only: Option<Database>,
+    ) -> Result<Option<Vec<u8>>, Error> {
         let mut database = only.unwrap_or_default();
         loop {
-            let name = self.page(place, database.into(), 0, 1).await?.0.pop();
+            let name = self.page(partition, database.into(), 0, 1).await?.0.pop();
             if name.is_some() || only.is_some() {
                 return Ok(name);
             }
-            let (_, sizes) = self.sizes_of(place).await?;
+            let (_, sizes) = self.sizes_of(partition).await?;
             let Some((used, _)) = Database::all().zip(sizes).find(|(_, size)| size.keys > 0) else {
                 return Ok(None);
             };
@@ -289,24 +294,25 @@ impl PipelineStore<'_> {
 
     /// Deletes the keys of each partition at once.
     pub(super) async fn flush(&self, database: Option<Database>) -> Result<Reply, ExecFailure> {
-        let clear = |place| async move {
-            let Some(key) = self.any_name(place, database).await? else { return Ok(Reply::Integer(0)) };
+        let clear = |partition| async move {
+            let Some(key) = self.any_name(partition, database).await? else { return Ok(Reply::Integer(0)) };
             if database != Some(Database::FIRST) {
                 let flush = Operation::Flush { key: key.clone(), database };
-                match self.client()?.write_within(place, flush).await {
+                match self.client()?.write_within(partition, flush).await {
                     // The partition has only the first database.
                     Err(Error::Unfinished) if database.is_none() => {}
                     result => return result.map(|_| Reply::OK),
                 }
             }
-            self.client()?.write_within(place, Operation::Clear { key }).await.map(|_| Reply::OK)
+            self.client()?.write_within(partition, Operation::Clear { key }).await.map(|_| Reply::OK)
         };
-        let in_parts = |place: PartitionRef| async move {
-            let replies = place.in_parts(clear).await?;
+        let in_parts = |partition: PartitionRef| async move {
+            let replies = partition.in_parts(clear).await?;
             Ok(replies.into_iter().find(|reply| *reply == Reply::OK).unwrap_or(Reply::Integer(0)))
         };
-        let places = self.partitions().await?;
-        all_deleted(join_all(PARALLEL_PARTITIONS, places.into_iter().map(in_parts)).await).map(|_| Reply::OK)
+        let partitions = self.partitions().await?;
+        all_deleted(join_all(PARALLEL_PARTITIONS, partitions.into_iter().map(in_parts)).await)
+            .map(|_| Reply::OK)
     }
 }
 

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use crate::redis::reply::Reply;
 
 /// Round trips of a script before it first guesses.
-const PATIENCE: usize = 16;
+const TRIPS_BEFORE_GUESS: usize = 16;
 /// Guesses that a run may make for each key or step that it has really read. The limit ends loops that a wrong guess
 /// would make endless.
 const GUESSES_PER_FACT: usize = 32;
@@ -59,10 +59,10 @@ impl Lookahead {
         if self.samples.len() < MAX_SAMPLES.0 && reply.memory() <= MAX_SAMPLES.1 {
             self.samples.insert(shape, reply.clone());
         }
-        let patience = PATIENCE.saturating_mul(2_usize.saturating_pow(self.misses));
-        if self.trips >= patience {
+        let min_trips = TRIPS_BEFORE_GUESS.saturating_mul(2_usize.saturating_pow(self.misses));
+        if self.trips >= min_trips {
             let facts = facts();
-            self.misses += u32::from(self.facts > 0 && facts < self.facts + 4 * patience);
+            self.misses += u32::from(self.facts > 0 && facts < self.facts + 4 * min_trips);
             (self.facts, self.left) = (facts, Some(facts * GUESSES_PER_FACT));
         }
     }

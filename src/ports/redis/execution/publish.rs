@@ -5,17 +5,17 @@ use tokio::time::timeout;
 use super::store::PipelineStore;
 use crate::redis::failure::ExecFailure;
 use crate::redis::plan::{CommandOutput, Plan, RedisTransaction, ServerCommand};
-use crate::redis::server::PublishTurn;
+use crate::redis::server::PublishPermit;
 use roundtable_client::client::{Basis, Draft, TransactionError};
 
 impl PipelineStore<'_> {
     /// Waits until earlier transactions at the keys of a draft have published, if it has messages itself.
-    pub(super) async fn publish_turns(
+    pub(super) async fn publish_permits(
         &self,
         transaction: &RedisTransaction,
         outputs: &[CommandOutput],
         draft: &mut Draft,
-    ) -> Result<Vec<PublishTurn>, ExecFailure> {
+    ) -> Result<Vec<PublishPermit>, ExecFailure> {
         if !outputs
             .iter()
             .zip(&transaction.steps)
@@ -24,13 +24,13 @@ impl PipelineStore<'_> {
             return Ok(Vec::new());
         }
         if draft.basis == Basis::OneRead {
-            // The key must still be as it was read when the turn has come.
+            // The key must still be as it was read when the permit is granted.
             draft.basis = Basis::Reads;
         }
         let read = draft.conditions.iter().map(|(key, _)| &key.name[..]);
         let names = read.chain(draft.changes.iter().map(|(key, _)| &key.name[..])).collect();
-        let turns = timeout(self.client()?.deadline(), self.shared.publish_order.turns(names));
-        Ok(turns.await.map_err(|_| TransactionError::Contended)?)
+        let permits = timeout(self.client()?.deadline(), self.shared.publish_order.permits(names));
+        Ok(permits.await.map_err(|_| TransactionError::Contended)?)
     }
 
     /// Takes the messages out of the outputs and sends them, and answers each `PUBLISH`.

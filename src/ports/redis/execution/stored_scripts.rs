@@ -26,7 +26,7 @@ use roundtable_core::time::Timestamp;
 
 /// Bytes per record of such a dataset.
 const RECORD_BYTES: usize = 64 * 1024;
-/// A server adds no more scripts when the swarm has this many. Only a program that writes a new text for each call
+/// A server adds no more scripts when the swarm has this many. Only an application that writes a new text for each call
 /// reaches it.
 const MAX_STORED: usize = 1000;
 /// Time between two counts of the scripts in the swarm. Until the next one, a server counts only what it adds itself.
@@ -95,9 +95,9 @@ impl PipelineStore<'_> {
     /// Adds a script to the swarm, unless it is there.
     pub(super) async fn keep_script(&self, script: &Script) {
         let now = self.client.now();
-        let is_program = || self.shared.scripts.known(script.hash).is_some();
+        let is_valid = || self.shared.scripts.known(script.hash).is_some();
         let is_paused = now.as_micros() < self.shared.scripts.add_after.load(Ordering::Relaxed);
-        if script.is_kept.load(Ordering::Relaxed) || is_paused || self.client.only_reads() || !is_program() {
+        if script.is_kept.load(Ordering::Relaxed) || is_paused || self.client.only_reads() || !is_valid() {
             return;
         }
         self.count_scripts(now).await;

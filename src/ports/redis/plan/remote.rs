@@ -33,25 +33,25 @@ pub(in crate::redis) struct Remote {
     /// Memory of the wanted steps, and of the used ones that change something.
     pub(super) bytes: usize,
     /// After so many steps, it is cheaper to fetch all elements than to ask again.
-    patience: usize,
+    max_steps: usize,
 }
 
 impl Remote {
     pub(super) fn new(version: Version, length: u64) -> Self {
-        let patience = usize::try_from(length / ELEMENTS_PER_STEP).map_or(usize::MAX, |it| it + MIN_STEPS);
-        Self { version, length, tried: Arc::default(), used: 0, wanted: Vec::new(), bytes: 0, patience }
+        let max_steps = usize::try_from(length / ELEMENTS_PER_STEP).map_or(usize::MAX, |it| it + MIN_STEPS);
+        Self { version, length, tried: Arc::default(), used: 0, wanted: Vec::new(), bytes: 0, max_steps }
     }
 
     /// The whole collection, if it is time to fetch that, and it fits a message.
     pub(super) fn fetch(&mut self, kind: Kind) -> Option<Collection> {
         let flat = Edits::of(kind, Action::Flat);
         let is_next = lock(&self.tried).get(self.used).map(|next| next.0 == flat);
-        let is_due = is_next.unwrap_or(self.used >= self.patience);
-        if !is_due || !self.wanted.is_empty() || self.patience == usize::MAX {
+        let is_due = is_next.unwrap_or(self.used >= self.max_steps);
+        if !is_due || !self.wanted.is_empty() || self.max_steps == usize::MAX {
             return None;
         }
         let fetched = self.step(&flat)?.result;
-        self.patience = usize::MAX;
+        self.max_steps = usize::MAX;
         Some(Collection::from_flat(kind, &fetched.ok()?.strings))
     }
 
@@ -94,7 +94,7 @@ impl Remote {
         tried.truncate(self.used);
         tried.extend(self.wanted.drain(..answers.len().min(self.wanted.len())).zip(answers));
         self.used = tried.len();
-        !self.wanted.is_empty() && self.used < self.patience
+        !self.wanted.is_empty() && self.used < self.max_steps
     }
 
     /// Wants the next page, if the last step has returned only a part of a range. Returns whether it has.

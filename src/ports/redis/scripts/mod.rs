@@ -193,7 +193,7 @@ impl Scripts {
         })
     }
 
-    /// Forgets a text that is no program.
+    /// Forgets a text that doesn't compile.
     pub(super) fn forget(&self, hash: ScriptHash) {
         lock(&self.known).remove(&hash);
     }

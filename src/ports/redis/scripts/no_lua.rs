@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use super::{Invocation, Script};
 use crate::redis::reply::Reply;
 
-/// Whether this program can run scripts.
+/// Whether this binary can run scripts.
 pub(in crate::redis) const IS_BUILT_IN: bool = false;
 
 #[derive(Debug, Default)]

@@ -27,7 +27,7 @@ const RECORDED: &str = include_str!("redis-7.2.jsonl");
 const UNKNOWN: &str = "Unknown Redis command called from script: 'nope'";
 
 /// With a deadline that suits a slow machine.
-fn patient_client() -> Client {
+fn long_deadline_client() -> Client {
     let members = Members::new();
     // Times to live stay as they were set, however slow the machine is.
     members.net.stop_time(true);
@@ -36,7 +36,7 @@ fn patient_client() -> Client {
 
 #[tokio::test]
 async fn answers_are_those_of_redis_to_the_byte() {
-    let client = patient_client();
+    let client = long_deadline_client();
     let server = session(None).shared.clone();
     // Storing so many takes long.
     server.scripts.add_after.store(u64::MAX, Ordering::Relaxed);
@@ -78,7 +78,7 @@ async fn a_script_sees_what_it_wrote_and_needs_not_declare_its_keys() {
     let script = "local a = redis.call('get', 'a') or 1; redis.call('set', 'b', a + 1); \
                   redis.call('rename', 'b', 'c'); return {redis.call('incr', 'c'), redis.call('exists', 'a', 'b', 'c')}";
     converse(
-        &patient_client(),
+        &long_deadline_client(),
         &[
             (&eval(script), "*2|:3|:1"),
             ("set a 7 ex 100", "+OK"),
@@ -101,7 +101,7 @@ async fn a_script_sees_what_it_wrote_and_needs_not_declare_its_keys() {
 async fn a_token_of_sixteen_digits_stays_exact_as_a_number() {
     let script = "local token = tonumber(ARGV[1]) redis.call('set', 'n', token) return {redis.call('get', 'n'), token}";
     let command = format!("{} 4503599627370497", eval(script));
-    converse(&patient_client(), &[(&command, "*2|$16|4503599627370497|:4503599627370497")]).await;
+    converse(&long_deadline_client(), &[(&command, "*2|$16|4503599627370497|:4503599627370497")]).await;
 }
 
 #[tokio::test]
@@ -109,7 +109,7 @@ async fn a_script_goes_on_when_it_has_read_a_key_that_it_did_not_declare() {
     // Beginning again for each key would take longer than the deadline.
     let script =
         "for i = 1, 1e7 do end for i = 1, 1500 do redis.call('incr', i) end return redis.call('get', 1500)";
-    converse(&patient_client(), &[(&eval(script), "$1|1")]).await;
+    converse(&long_deadline_client(), &[(&eval(script), "$1|1")]).await;
 }
 
 #[tokio::test]
@@ -124,7 +124,7 @@ async fn a_script_finds_keys_also_those_that_it_has_written() {
         (&eval(&keys), "*2|$2|k2|$2|k3"),
         (&eval(scan), "*2|$2|k3|$2|k4"),
     ];
-    converse(&patient_client(), &lines).await;
+    converse(&long_deadline_client(), &lines).await;
 }
 
 #[tokio::test]
@@ -133,7 +133,7 @@ async fn no_script_sees_a_time_before_one_that_another_has_stored() {
         "local time = redis.call('time') local now = time[1] * 1000 + time[2] / 1000 \
          local last = tonumber(redis.call('getset', 'last', now) or 0) return now >= last and 1 or 0",
     );
-    let client = patient_client();
+    let client = long_deadline_client();
     let lines = [script.as_str(); 10];
     for said in join_all([(); 4].map(|()| said(&client, &lines))).await {
         assert_eq!(said, ":1|".repeat(10));
@@ -148,7 +148,7 @@ async fn scripts_use_hashes() {
                 return redis.call('ttl', KEYS[1])";
     let take = |owner| format!("eval \"{take}\" 1 lock {owner}");
     converse(
-        &patient_client(),
+        &long_deadline_client(),
         &[
             (&take("me"), "$-1"),
             (&take("me"), "$-1"),
@@ -167,7 +167,7 @@ async fn scripts_use_hashes() {
 #[tokio::test]
 async fn a_script_is_known_to_all_members_until_it_is_removed() {
     // Each connection is that of another server, which knows nothing.
-    let client = patient_client();
+    let client = long_deadline_client();
     let (one, two) = (ScriptHash::of(b"return 'one'"), ScriptHash::of(b"return 'two'"));
     converse(
         &client,
@@ -185,7 +185,7 @@ async fn a_script_is_known_to_all_members_until_it_is_removed() {
             (&format!("script exists {one} {two}"), "*2|:1|:1"),
             ("script flush", "+OK"),
             (&format!("evalsha {one} 0"), "-NOSCRIPT No matching script. Please use EVAL."),
-            // What is no program is not kept.
+            // A text that doesn't compile is not kept.
             (
                 "script load \"return +\"",
                 "-ERR Error compiling script (new function): user_script:1: unexpected symbol near '+'",
@@ -202,7 +202,7 @@ async fn a_script_is_known_to_all_members_until_it_is_removed() {
 
 #[tokio::test]
 async fn a_script_is_stored_again_when_another_server_removed_it() {
-    let client = patient_client();
+    let client = long_deadline_client();
     let (one, other) = (session(None).shared.clone(), session(None).shared.clone());
     let ask = async |server, line: &str| {
         answers_in(Session::of_script(Arc::clone(server)), &client, format!("{line}\r\n").as_bytes()).await
@@ -219,7 +219,7 @@ async fn a_script_is_stored_again_when_another_server_removed_it() {
 
 #[tokio::test]
 async fn a_stored_script_that_cannot_be_read_is_replaced() {
-    let client = patient_client();
+    let client = long_deadline_client();
     let hash = ScriptHash::of(b"return 1");
     let mut damaged = client.dataset(format!(".script/{hash}")).create(Format::Records).await.unwrap();
     damaged.write_record(b"return 2").await.unwrap();
@@ -237,7 +237,7 @@ async fn a_stored_script_that_cannot_be_read_is_replaced() {
 
 #[tokio::test]
 async fn a_script_that_writes_without_end_is_refused() {
-    let client = patient_client();
+    let client = long_deadline_client();
     for script in [
         "local i = 0 while true do i = i + 1 redis.call('set', i, '') end",
         "while true do redis.call('publish', 'c', '') end",
@@ -254,13 +254,13 @@ async fn a_script_that_writes_without_end_is_refused() {
 #[tokio::test]
 async fn a_script_is_told_that_its_message_is_too_long() {
     let script = eval("return redis.call('publish', 'c', string.rep('x', 1100000))");
-    let said = said(&patient_client(), &[&script]).await;
+    let said = said(&long_deadline_client(), &[&script]).await;
     assert!(said.contains("a message has at most"), "{said}");
 }
 
 #[tokio::test]
 async fn scripts_are_steps_of_a_transaction() {
-    let client = patient_client();
+    let client = long_deadline_client();
     let lines = [
         "set k 1",
         "watch k",
@@ -294,7 +294,7 @@ const TRANSFER: &str = "local left = tonumber(redis.call('get', KEYS[1])); if le
 
 #[tokio::test]
 async fn scripts_that_run_at_once_lose_no_change() {
-    let client = patient_client();
+    let client = long_deadline_client();
     said(&client, &["mset a 100 b 100 c 100"]).await;
     let transfer = |client: Client, from: &'static str, to: &'static str| async move {
         // Without `PING` between them, they would be one transaction.
@@ -451,7 +451,7 @@ fn structures_are_packed_as_in_c() {
 }
 
 #[test]
-fn compiled_scripts_make_place_for_others() {
+fn compiled_scripts_make_room_for_others() {
     let mut interpreter = Interpreter::default();
     for number in 0..20 {
         let text = format!("local f = {number} {}", "f() ".repeat(250_000));
@@ -738,7 +738,7 @@ async fn neighbours_look_for_an_unknown_script_once() {
 
 #[tokio::test]
 async fn a_later_page_has_the_keys_that_a_neighbour_has_changed() {
-    let client = patient_client();
+    let client = long_deadline_client();
     let fill = eval("for i = 1, 3000 do redis.call('set', i, 1) end");
     let page = eval("return #redis.call('scan', redis.call('scan', 0)[1])[2]");
     said(&client, &[&fill]).await;
@@ -748,7 +748,7 @@ async fn a_later_page_has_the_keys_that_a_neighbour_has_changed() {
 
 #[tokio::test]
 async fn a_script_keeps_its_time_while_it_waits_for_an_endless_one() {
-    let (client, server) = (patient_client(), session(None).shared.clone());
+    let (client, server) = (long_deadline_client(), session(None).shared.clone());
     server.scripts.add_after.store(u64::MAX, Ordering::Relaxed);
     let send = async |seconds, script: &str| {
         let (client, input) =

@@ -420,7 +420,7 @@ impl Drop for Subscriber {
     }
 }
 
-/// Does some work while it is wanted, and a little longer: many programs listen for one answer, again and again.
+/// Does some work while it is wanted, and a little longer: many applications listen for one answer, again and again.
 async fn while_wanted<F: Future>(
     mut wanted: watch::Receiver<bool>,
     ready: Option<&watch::Sender<bool>>,

@@ -193,10 +193,11 @@ impl Failover {
 }
 
 async fn reads_most_partitions(client: &Client) -> Result<bool, Error> {
-    let places: Vec<_> = client.known_view().await?.places().collect();
-    let step = places.len().div_ceil(PROBED_PARTITIONS).max(1);
-    let read = |place: PartitionRef| place.in_parts(move |part| client.read_at(part, Query::Contents));
-    let answers = join_all(PROBED_PARTITIONS, places.into_iter().step_by(step).map(read)).await;
+    let partitions: Vec<_> = client.known_view().await?.partitions().collect();
+    let step = partitions.len().div_ceil(PROBED_PARTITIONS).max(1);
+    let read =
+        |partition: PartitionRef| partition.in_parts(move |part| client.read_at(part, Query::Contents));
+    let answers = join_all(PROBED_PARTITIONS, partitions.into_iter().step_by(step).map(read)).await;
     Ok(2 * answers.iter().flatten().count() >= answers.len())
 }
 
@@ -281,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn an_election_closes_no_connection_and_a_cut_closes_them_repeatedly() {
+    fn an_election_closes_no_connection_and_a_network_partition_closes_them_repeatedly() {
         let mut demotion = Demotion::default();
         let due = (0..40).filter(|second| {
             let has_quorum = !matches!(second, 1..=3 | 10..=30);

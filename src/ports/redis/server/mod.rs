@@ -25,7 +25,7 @@ pub(super) use channels::{Channels, SWITCH_MASTER, Subscriber};
 pub(super) use commit_queue::{CommitQueues, Deadline, Dequeued, QueueHead, QueuedCommit};
 pub(super) use failover::{Failover, ip_of, reachable};
 pub(super) use notifications::Selection;
-pub(super) use publish_order::{PublishOrder, PublishTurn};
+pub(super) use publish_order::{PublishOrder, PublishPermit};
 use roundtable_client::client::Client;
 use roundtable_core::time::{Clock, Timestamp};
 

@@ -29,7 +29,7 @@ use roundtable_core::wire::ChannelMessage;
 pub(super) const PREFIX: &[u8] = b"__key";
 /// Pause before a partition that did not answer is asked again.
 const PAUSE: Duration = Duration::from_millis(200);
-/// For this long, a partition whose leader runs a program of level 1 is asked only about the first database.
+/// For this long, a partition whose leader runs a binary of level 1 is asked only about the first database.
 const OLDER_PAUSE: Duration = Duration::from_secs(1);
 /// The classes of events, as Redis writes them; `A` stands for all. Redis also has `n` and `m`, for new and missed
 /// keys, which leaders don't record.
@@ -136,8 +136,9 @@ pub(super) async fn listen(
         }
     };
     let missing = AtomicUsize::new(view.partitions as usize);
-    let follow = |place, due| follow(client, (place, due), (&missing, ready), tell, gap);
-    let mut partitions: FuturesUnordered<_> = view.places().map(|place| follow(place, due)).collect();
+    let follow = |partition, due| follow(client, (partition, due), (&missing, ready), tell, gap);
+    let mut partitions: FuturesUnordered<_> =
+        view.partitions().map(|partition| follow(partition, due)).collect();
     while let Some(Some(halves)) = partitions.next().await {
         partitions.extend(halves.map(|half| follow(half, client.now())));
     }
@@ -149,7 +150,7 @@ pub(super) async fn listen(
 /// have not begun. Returns its halves when it is split.
 async fn follow(
     client: &Client,
-    (place, due): (PartitionRef, Timestamp),
+    (partition, due): (PartitionRef, Timestamp),
     (missing, ready): (&AtomicUsize, &watch::Sender<bool>),
     tell: &impl Fn(&Key, KeyEvent),
     gap: &impl Fn(),
@@ -159,7 +160,7 @@ async fn follow(
         let is_older = client.now() < older_until;
         let watch =
             if is_older { |after| Watch::Events { after } } else { |after| Watch::AllEvents { after } };
-        match client.events_at(place, position, watch).await {
+        match client.events_at(partition, position, watch).await {
             Ok((next, events)) => {
                 let starts_over = next != position && events.is_empty();
                 if starts_over && (position.is_some() || client.now() >= due) {
@@ -175,10 +176,12 @@ async fn follow(
             }
             Err(Error::Split) => {
                 missing.fetch_add(1 + usize::from(position.is_some()), Ordering::Relaxed);
-                return place.halves().ok();
+                return partition.halves().ok();
             }
             Err(Error::Unfinished) => older_until = client.now() + OLDER_PAUSE,
-            Err(_) if client.known_view().await.is_ok_and(|view| view.swarm != place.swarm) => return None,
+            Err(_) if client.known_view().await.is_ok_and(|view| view.swarm != partition.swarm) => {
+                return None;
+            }
             Err(_) => sleep(PAUSE).await,
         }
     }

@@ -1,7 +1,7 @@
 //! Transactions that share a key publish in the order of their commits.
 //!
 //! Their messages leave after the commit, where a later transaction could overtake them. So a transaction with messages
-//! takes a turn at each of its keys before it commits, and keeps these turns until it has published.
+//! takes a permit for each of its keys before it commits, and keeps these permits until it has published.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, Weak};
@@ -14,17 +14,17 @@ use roundtable_core::sync::lock;
 #[derive(Debug, Default)]
 pub(in crate::redis) struct PublishOrder(Mutex<HashMap<u32, Weak<Queue<()>>>>);
 
-/// The turn at one key. Dropping it passes it on.
-pub(in crate::redis) type PublishTurn = OwnedMutexGuard<()>;
+/// The permit for one key. Dropping it passes it on.
+pub(in crate::redis) type PublishPermit = OwnedMutexGuard<()>;
 
 impl PublishOrder {
-    /// Waits for the turns at these keys. All callers take them in one order, so none wait in a circle.
-    pub(in crate::redis) async fn turns(&self, names: Vec<&[u8]>) -> Vec<PublishTurn> {
-        let mut turns = Vec::new();
+    /// Waits for the permits for these keys. All callers take them in one order, so none wait in a circle.
+    pub(in crate::redis) async fn permits(&self, names: Vec<&[u8]>) -> Vec<PublishPermit> {
+        let mut permits = Vec::new();
         for checksum in names.into_iter().map(crc32c::crc32c).collect::<BTreeSet<_>>() {
-            turns.push(self.queue(checksum).lock_owned().await);
+            permits.push(self.queue(checksum).lock_owned().await);
         }
-        turns
+        permits
     }
 
     fn queue(&self, checksum: u32) -> Arc<Queue<()>> {

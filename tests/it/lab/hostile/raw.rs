@@ -1,4 +1,4 @@
-//! A client that speaks libp2p and the admission exchange, and then sends whatever a test wants. It implements
+//! A client that speaks libp2p and the authentication exchange, and then sends whatever a test wants. It implements
 //! the wire format itself, and uses nothing of the library's own network.
 
 use std::future::poll_fn;
@@ -49,7 +49,7 @@ pub(super) struct Raw {
     _driving: JoinSet<()>,
 }
 
-/// One side of an admission exchange, as the other side receives it.
+/// One side of an authentication exchange, as the other side receives it.
 #[derive(Debug, Clone)]
 pub(super) struct Introduction {
     pub(super) hello: Vec<u8>,

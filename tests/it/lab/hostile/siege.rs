@@ -207,7 +207,7 @@ fn strangers_do_not_get_in_by_replaying_an_introduction() {
     }
     siege.lab.says(0, "it has another secret");
 
-    // Half of an admission, then silence.
+    // Half of an authentication, then silence.
     siege.runtime.block_on(async {
         let stranger = Raw::dial(&ticket, &address).await.expect("it listens");
         let mut requests = stranger.open(raw::REQUESTS).await.expect("a substream");

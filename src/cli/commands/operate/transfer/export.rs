@@ -125,7 +125,7 @@ async fn print_by_names(
     lines: &mut Lines,
 ) -> Result<(), Failure> {
     let mut pages: Vec<_> =
-        client.known_view().await?.places().map(|partition| (partition, Vec::new(), None)).collect();
+        client.known_view().await?.partitions().map(|partition| (partition, Vec::new(), None)).collect();
     while let Some((partition, after, listing)) = pages.pop() {
         let query = Query::Names { database, prefix: prefix.to_vec(), after: after.clone(), listing };
         match client.read_at(partition, query).await {

@@ -100,7 +100,7 @@ impl<'a> ImportWriter<'a> {
         };
         let mut partitions = BTreeMap::<_, Vec<_>>::new();
         for write in writes {
-            partitions.entry(view.place_of(&write.key.name)).or_default().push(write);
+            partitions.entry(view.partition_of(&write.key.name)).or_default().push(write);
         }
         let write =
             |(partition, writes): (_, Vec<_>)| async move { self.write_partition(partition, &writes).await };

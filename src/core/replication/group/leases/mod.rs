@@ -45,10 +45,10 @@ impl LeaderState {
         let replaced = match watch {
             Watch::Lease(asked) => leases.ask(request, asked, unix_us, cx.now),
             Watch::Turn { key, turn: holder, is_over: false } => {
-                leases.ask_turn(request, key, *holder, unix_us)
+                leases.ask_single_key(request, key, *holder, unix_us)
             }
             Watch::Turn { key, turn: holder, is_over: true } => {
-                leases.end_turn(key, *holder);
+                leases.end_single_key(key, *holder);
                 return cx.wake([request]);
             }
             Watch::EndLease { holder } => {

@@ -228,7 +228,7 @@ impl LeaseTable {
 
     /// [`LeaseTable::ask`] for the single-key lease of a released client.
     #[doc(hidden)]
-    pub fn ask_turn(
+    pub fn ask_single_key(
         &mut self,
         request: u64,
         key: &[u8],
@@ -282,7 +282,7 @@ impl LeaseTable {
     }
 
     /// Ends a single-key lease, if it was granted.
-    pub fn end_turn(&mut self, key: &[u8], holder: HolderId) {
+    pub fn end_single_key(&mut self, key: &[u8], holder: HolderId) {
         self.end_granted(self.find(holder, Some(key)));
     }
 

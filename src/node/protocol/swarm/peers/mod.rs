@@ -19,8 +19,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use record::{FaultHistory, RoundTrips, SAMPLES, SyncTimes};
+use roundtable_core::congestion::{SMALL_BYTES, allowance};
 use roundtable_core::id::NodeId;
-use roundtable_core::pace::{SMALL_BYTES, allowance};
 use roundtable_core::replication::{GroupMessage, GroupStatus};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;

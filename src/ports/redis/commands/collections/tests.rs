@@ -53,7 +53,7 @@ async fn those_who_wait_are_served_in_order_and_one_who_has_left_takes_nothing()
     let asked = net.asked();
     sleep(Duration::from_secs(3)).await;
     assert_eq!(net.asked(), asked, "nothing polls");
-    // They ask again meanwhile, and keep their places.
+    // They ask again meanwhile, and keep their queue positions.
     sleep(Duration::from_secs(8)).await;
     for (number, expected) in ["*2|$4|jobs|$1|0|", "$1|1|", "*2|$4|jobs|*1|$1|2|"].into_iter().enumerate() {
         converse(&client, &[(&format!("lpush jobs {number}"), ":1")]).await;

@@ -36,7 +36,7 @@ use rand::{RngExt, SeedableRng};
 use super::{Invocation, Script, ScriptHash};
 use crate::redis::reply::{Protocol, Reply};
 
-/// Whether this program can run scripts.
+/// Whether this binary can run scripts.
 pub(in crate::redis) const IS_BUILT_IN: bool = true;
 
 /// Memory of one script, in bytes, with what it has not collected.
@@ -356,11 +356,11 @@ fn define<A: FromLuaMulti, R: IntoLuaMulti>(
     let run = move |lua: &Lua, arguments: A| {
         check_stop(lua)?;
         function(lua, arguments).map_err(|why| {
-            let place = lua.inspect_stack(1, |caller| {
+            let location = lua.inspect_stack(1, |caller| {
                 let (source, line) = (caller.source().short_src, caller.current_line());
                 source.zip(line).map(|(source, line)| format!("{source}:{line}: "))
             });
-            mlua::Error::runtime(place.flatten().unwrap_or_default() + &why)
+            mlua::Error::runtime(location.flatten().unwrap_or_default() + &why)
         })
     };
     table.raw_set(name, lua.create_function(run)?)
@@ -393,7 +393,7 @@ fn random(lua: &Lua, control: &Rc<Control>) -> mlua::Result<Table> {
     Ok(math)
 }
 
-/// Compiles a text for a script, with the globals of scripts. Returns nil and an error if it is no program.
+/// Compiles a text for a script, with the globals of scripts. Returns nil and an error if it doesn't compile.
 fn load(
     lua: &Lua,
     (environment, text, name): (Table, LuaString, Option<LuaString>),

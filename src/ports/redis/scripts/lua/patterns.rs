@@ -34,7 +34,7 @@ pub(super) enum Fault {
     Stopped,
 }
 
-/// Finds the first place from `from` on where a pattern fits. `anchored`: only there.
+/// Finds the first position from `from` on where a pattern fits. `anchored`: only there.
 pub(super) fn search(
     text: &[u8],
     pattern: &[u8],

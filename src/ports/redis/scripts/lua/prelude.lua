@@ -242,7 +242,7 @@ local function sort_part(list, first, last, less)
             list[low], list[high] = list[high], list[low]
         end
         list[last - 1], list[low] = list[low], list[last - 1]
-        -- The shorter side now, the longer one in the next turn: so the depth stays small.
+        -- The shorter side now, the longer one in the next round: so the depth stays small.
         local from, to
         if low - first < last - low then
             from, to, first = first, low - 1, low + 1
@@ -269,7 +269,7 @@ function tables.sort(list, less)
     end
 end
 
--- Lua's own `insert` would move two thousand million entries to make place at a negative position.
+-- Lua's own `insert` would move two thousand million entries to make room at a negative position.
 function tables.insert(list, ...)
     local count, position, value = select("#", ...), ...
     if type(list) ~= "table" then

@@ -321,7 +321,7 @@ pub(super) fn error(lua: &Lua, error: Value) -> mlua::Result<Value> {
     }
 }
 
-/// Makes a table of the error that ends a script, with the place where it arose.
+/// Makes a table of the error that ends a script, with the location where it arose.
 pub(super) fn locate(lua: &Lua, raised: Value) -> mlua::Result<Table> {
     let table = match error(lua, raised)? {
         Value::Table(table) => table,
