@@ -15,6 +15,7 @@ const CRATES: &[(&str, &str)] = &[
     ("roundtable_net::link::connection", "roundtable::net::connection"),
     ("roundtable_net::auth::refusals", "roundtable::net::refusals"),
     ("roundtable_net::transport::names", "roundtable::net::names"),
+    ("roundtable_cli::commands::run::up::settings", "roundtable::cli::up::place"),
     ("roundtable_cli::commands::run", "roundtable::cli"),
     ("roundtable_cli::connect::logins", "roundtable::cli::login"),
     ("roundtable_core::gossip", "roundtable::membership"),

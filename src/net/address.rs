@@ -130,7 +130,7 @@ fn parse_any(text: &str, default_port: u16) -> Result<Multiaddr, &'static str> {
         Some((host, port)) => (host, port.parse().map_err(|_| "the port is not a number up to 65535")?),
     };
     if host.split('.').any(|label| label.len() > MAX_LABEL_BYTES) {
-        return Err("it is too long for the name of a host; a ticket begins with rt1");
+        return Err("it is too long for the name of a host, and a ticket begins with rt1");
     }
     let is_name = !host.is_empty()
         && host.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_'))

@@ -310,7 +310,8 @@ pub enum NetError {
     Address(#[from] AddressError),
     /// Another process uses the port.
     #[error(
-        "port {port} of {ip} is in use by another program; choose another port, or omit it to use the next free one"
+        "port {port} of {ip} is in use by another program. Choose another port, or omit it to use the next free \
+         one."
     )]
     PortInUse {
         /// The IP address.

@@ -317,7 +317,7 @@ async fn a_client_learns_why_it_is_refused() {
         (
             secret.sibling([1; 16]),
             PROTOCOL_VERSION,
-            "it has another secret, or doesn't know this ticket: after a restore without --tickets, get a new one",
+            "it has another secret, or doesn't know this ticket. After a restore without --tickets, get a new one",
         ),
         (secret.clone(), 77, &other_version),
     ] {

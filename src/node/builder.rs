@@ -578,7 +578,7 @@ impl NodeBuilder {
             Some(kept) => Ok(kept.name.clone()),
             // Refuse this only for a new swarm: earlier versions allowed such names, and those swarms must go on.
             None if self.join.is_empty() && requested.contains(char::is_control) => Err(StartError::Name(
-                format!("the swarm's name {requested:?} has control characters: choose another"),
+                format!("the swarm's name {requested:?} has control characters. Choose another."),
             )),
             None => Ok(requested),
         }

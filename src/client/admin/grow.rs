@@ -36,7 +36,8 @@ pub enum GrowError {
     /// Nothing was changed: within the last minute, clients of level 1 have asked these nodes for a scan, a watch, a backup,
     /// a transaction, a dataset or a job. Those would fail once.
     #[error(
-        "the partitions cannot double until older clients pause their scans, watches, backups, transactions, datasets and jobs"
+        "the swarm can't grow while older clients use scans, watches, backups, transactions, datasets or jobs. \
+         Upgrade or pause those clients."
     )]
     OlderClients(Vec<NodeId>),
     /// The growth may have begun. Then the members complete it as soon as they can, and it can't be undone.

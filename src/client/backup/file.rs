@@ -145,7 +145,7 @@ pub enum FileError {
     NotABackup,
     /// A later version of Roundtable wrote the file.
     #[error(
-        "the backup has format {0}, but this program reads format {FORMAT_WITH_TICKETS}: use a later version"
+        "the backup has format {0}, but this version reads format {FORMAT_WITH_TICKETS}. Use a later version."
     )]
     Format(u16),
     /// The file differs from what was written.

@@ -41,8 +41,8 @@ const DIAL_MORE_AFTER: Duration = Duration::from_millis(500);
 /// The most reasons for failed addresses that an error lists.
 const MAX_REASONS: usize = 4;
 /// Why a node refuses a client that has no secret.
-const NEEDS_SECRET: &str = "it needs the swarm's secret, or has another swarm name: run `roundtable invite` there and \
-                            `roundtable login CODE` here, or give --secret-file";
+const NEEDS_SECRET: &str = "it needs the swarm's secret, or has another swarm name. Run `roundtable invite` there \
+    and `roundtable login CODE` here, or give --secret-file";
 
 /// The configuration of a connection; see [`Connection::builder`].
 #[derive(Debug, Clone)]
@@ -383,7 +383,7 @@ impl Inbound for ClientInbound {
 }
 
 fn listed(reasons: &[String]) -> String {
-    reasons.iter().flat_map(|reason| ["; ", reason]).collect()
+    reasons.iter().flat_map(|reason| [". ", reason]).collect()
 }
 
 /// Why the swarm was not reached.

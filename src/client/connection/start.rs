@@ -57,7 +57,7 @@ pub enum StartError {
     #[error("bad ticket: {0}")]
     Ticket(#[from] TicketError),
     /// The ticket is that of a client.
-    #[error("this ticket has {0}, and is for clients: a node needs one that was made without --rights")]
+    #[error("this ticket has {0}, and is for clients. For a node, use one that was made without --rights.")]
     ClientTicket(Rights),
     /// The ticket is for a swarm of another name.
     #[error("the ticket is for the swarm `{ticket}`, not `{swarm}`")]
@@ -89,14 +89,14 @@ pub enum StartError {
     Zone(#[from] ZoneError),
     /// The weight is 0, but the data directory has replicas.
     #[error(
-        "the weight 0 is for a node without data, but this directory holds replicas: start it with another weight and \
-         let it leave first, or use another directory"
+        "the weight 0 is for a node without data, but this directory holds replicas. Start it with another weight \
+         and let it leave first, or use another directory."
     )]
     HoldsData,
     /// The data directory holds a part of a backup.
     #[error(
-        "{path} holds only a part of a backup: repeat `roundtable up --restore FILE` with the same file, or begin anew with \
-         an empty --data-dir, or with --new instead of --data-dir"
+        "{path} holds only a part of a backup. Repeat `roundtable up --restore FILE` with the same file, or begin \
+         anew with an empty --data-dir, or with --new instead of --data-dir."
     )]
     HalfRestored {
         /// The directory.
@@ -104,8 +104,9 @@ pub enum StartError {
     },
     /// A backup is to be restored, but the data directory has a swarm.
     #[error(
-        "not restored: {path} has the data of another swarm, and was not touched; give an empty --data-dir, or --new \
-         instead of --data-dir; leave --new out of later starts, because it sets the usual directory aside each time"
+        "not restored: {path} has the data of another swarm, and was not touched. Give an empty --data-dir, or \
+         --new instead of --data-dir. Leave --new out of later starts, because it sets the usual directory aside \
+         each time."
     )]
     OtherData {
         /// The directory.

@@ -95,11 +95,12 @@ impl FromStr for Code {
 pub enum CodeError {
     /// It doesn't have a number and two words.
     #[error(
-        "a code has a number and two words, as in 4-violin-harbor: read it again where `roundtable invite` shows it"
+        "a code has a number and two words, as in 4-violin-harbor. Read it again where `roundtable invite` shows \
+         it."
     )]
     Parts,
     /// One of the words is in no code.
-    #[error("no code has the word `{0}`: read it again; the first three letters are enough")]
+    #[error("no code has the word `{0}`. Read it again. The first three letters are enough.")]
     Word(String),
 }
 

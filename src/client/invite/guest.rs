@@ -51,23 +51,23 @@ pub struct Admission {
 pub enum RedeemError {
     /// A node has the invitation, but another code. Or it pretends to.
     #[error(
-        "the code is wrong: type the new one that the other machine shows; if it still shows this one, somebody else \
-         answered: give its address too"
+        "the code is wrong. Type the new one that the other machine shows. If it still shows this one, somebody \
+         else answered. In that case, also give the address that it shows."
     )]
     WrongCode,
     /// The connection broke, or another guest was faster.
-    #[error("the code was used up before this machine got the ticket: get a new one on the other machine")]
+    #[error("the code was used up before this machine got the ticket. Get a new one on the other machine.")]
     Lost,
     /// Too many wrong codes came from the address of this machine, or from its IPv6 network. Or a node pretends that.
     #[error(
-        "too many wrong codes from this machine or its network: use a ticket, or wait for ten minutes; if nobody typed \
-         them, somebody else may have answered: give the address of the other machine too"
+        "too many wrong codes from this machine or its network. Use a ticket, or wait for ten minutes. If nobody \
+         typed them, somebody else may have answered. In that case, give the address of the other machine too."
     )]
     TooManyGuesses,
     /// No node has the invitation.
     #[error(
-        "no node here has the invitation {number} (asked: {asked}): look whether the other machine still shows that \
-         code; if it is in another network, give its address too"
+        "no node here has the invitation {number} (asked: {asked}). Check that the other machine still shows that \
+         code. If it is in another network, give its address too."
     )]
     NotFound {
         /// The number of the code.
@@ -84,7 +84,7 @@ pub enum RedeemError {
         reason: String,
     },
     /// Multicast DNS doesn't work.
-    #[error("cannot look for nodes on the network: {0}; give the address of the other machine too")]
+    #[error("cannot look for nodes on the network ({0}). Give the address of the other machine too.")]
     Discovery(#[from] io::Error),
 }
 
@@ -136,7 +136,7 @@ pub async fn redeem(code: Code, addresses: &[String], limit: Duration) -> Result
                         unknown.insert(address.clone());
                         error.to_string()
                     } else {
-                        format!("{error}: see that a node runs there with --lan, and that its port is open")
+                        format!("{error}. Check that a node runs there with --lan, and that its port is open.")
                     };
                     if addresses.contains(&address) {
                         unreachable = Some(RedeemError::Unreachable { address: plain_address(&address), reason });

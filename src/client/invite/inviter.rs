@@ -60,7 +60,7 @@ impl<R: Rpc> Invitation<R> {
                 }
                 Ok(Response::Refused(Refusal::Overloaded)) => {
                     return Err(Error::Refused(format!(
-                        "a node has at most {MAX_INVITATIONS} open invitations: end one, or ask another node"
+                        "a node has at most {MAX_INVITATIONS} open invitations. End one, or ask another node."
                     )));
                 }
                 Ok(Response::Refused(Refusal::Denied(rights))) => return Err(Error::Denied(rights)),

@@ -15,8 +15,8 @@ const WITNESSES: usize = 2;
 /// Time for a member to connect, shake hands and answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
-pub const CURE: &str = "allow its TCP port in the firewall; behind NAT, as in WSL or a container, forward the port and give \
-                        --announce the address at which others reach it";
+pub const CURE: &str = "allow its TCP port in the firewall. Behind NAT, as in WSL or a container, forward the \
+    port and give --announce the address at which others reach it";
 
 /// Lets some of the members that `node` is `linked` with dial it. `None`: no member on another machine has answered.
 pub async fn can_be_dialled(

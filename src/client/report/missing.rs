@@ -26,12 +26,13 @@ pub fn advice(missing: &BTreeSet<NodeId>, layout: &Layout) -> String {
     match (names(returning).as_str(), names(in_memory).as_str()) {
         ("", "") => "a new leader is being elected".to_owned(),
         ("", in_memory) => format!(
-            "{in_memory} kept the data in memory, and can't return from a crash: unless only the network has failed, \
-             `roundtable recover` shows what is left"
+            "{in_memory} kept the data in memory, and can't return from a crash. Unless only the network has \
+             failed, `roundtable recover` shows what is left"
         ),
         (returning, _) => {
             format!(
-                "check the network, or start {returning} again; if that is impossible, `roundtable recover` shows what is left"
+                "check the network, or start {returning} again. If that is impossible, `roundtable recover` shows \
+                 what is left"
             )
         }
     }
@@ -82,7 +83,7 @@ impl QuorumLoss<'_> {
     /// The cause, and then the steps: first the one that loses nothing.
     pub fn advice(&self) -> String {
         if let Some(cause) = objection(self.diagnosis) {
-            return format!("{cause}: don't run `roundtable recover` here");
+            return format!("{cause}. Don't run `roundtable recover` here");
         }
         let (out, missing): (BTreeSet<_>, BTreeSet<_>) =
             self.missing().into_iter().partition(|node| self.is_out(*node));
@@ -92,19 +93,20 @@ impl QuorumLoss<'_> {
         let damaged = names(damaged.map(|status| &status.node).collect::<Vec<_>>());
         if !running.is_empty() {
             format!(
-                "links are missing between nodes that run: `roundtable doctor` on {} checks the network",
+                "links are missing between nodes that run. `roundtable doctor` on {} checks the network",
                 names(&running)
             )
         } else if !silent.is_empty() {
             advice(&silent, self.layout)
         } else if !out.is_empty() {
             format!(
-                "{} can't return after `expel` or `leave`: `roundtable recover` shows what is left",
+                "{} can't return after `expel` or `leave`. `roundtable recover` shows what is left",
                 names(&out)
             )
         } else if !damaged.is_empty() {
             format!(
-                "data is damaged on {damaged}: wait for the rebuild; without one, `roundtable recover` shows what is left"
+                "data is damaged on {damaged}. Wait for the rebuild. Without one, `roundtable recover` shows what \
+                 is left"
             )
         } else if self.layout.disk_hangs {
             "the disk of this node hangs: it goes on when the disk answers".to_owned()
@@ -210,7 +212,7 @@ mod tests {
         let hosts = [(node(1), Host { durable: true, ..Host::default() }), (node(2), Host::default())].into();
         let layout = Layout { hosts, ..Layout::default() };
         let both = advice(&[node(1), node(2)].into(), &layout);
-        assert!(both.starts_with(&format!("check the network, or start {} again;", name(node(1)))), "{both}");
+        assert!(both.starts_with(&format!("check the network, or start {} again.", name(node(1)))), "{both}");
         let in_memory = advice(&[node(2)].into(), &layout);
         assert!(!in_memory.contains("start") && in_memory.contains("roundtable recover"), "{in_memory}");
     }

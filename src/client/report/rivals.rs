@@ -27,12 +27,12 @@ pub fn cause(rival: &Rival) -> String {
     match rival.kind {
         RivalKind::Swarm(swarm) => {
             let which =
-                if rival.prevails { "this is a second swarm: the main one" } else { "a second swarm" };
+                if rival.prevails { "this is a second swarm. The main one" } else { "a second swarm" };
             format!("{which} of this name runs{at} ({swarm}), and each has its own keys and locks")
         }
         RivalKind::NewerSecret => format!("the swarm{at} has a newer secret, and refuses this node"),
         RivalKind::Twin(node) => {
-            format!("another process{at} has the id of {}: a data directory was copied", name(node))
+            format!("another process{at} has the id of {}, because a data directory was copied", name(node))
         }
     }
 }
@@ -41,9 +41,9 @@ pub fn cause(rival: &Rival) -> String {
 pub fn cure(rival: &Rival, has_swarm: bool) -> String {
     const NEW_SECRET: &str = "the file of `roundtable ticket --save FILE` from there as its --secret-file";
     let restart = match rival.kind {
-        _ if !rival.prevails => return "`roundtable status` there says what to do".to_owned(),
+        _ if !rival.prevails => return "`roundtable status` there says what to do.".to_owned(),
         RivalKind::NewerSecret if !has_swarm => {
-            return format!("this node creates no second swarm: start it again with {NEW_SECRET}");
+            return format!("This node creates no second swarm. Start it again with {NEW_SECRET}.");
         }
         RivalKind::NewerSecret => format!("this node with an empty data directory and {NEW_SECRET}"),
         RivalKind::Swarm(_) => {
@@ -52,14 +52,14 @@ pub fn cure(rival: &Rival, has_swarm: bool) -> String {
         RivalKind::Twin(_) => "the copy with an empty data directory (or `up --new`)".to_owned(),
     };
     format!(
-        "if keys were written here, save them with `roundtable export > FILE`; then restart {restart}, and run \
-         `roundtable import --if-absent FILE`. Without a quorum, first run `roundtable backup --stale BACKUP`, and give \
-         `export` the option --from BACKUP."
+        "If keys were written here, save them with `roundtable export > FILE`. Then restart {restart}, and run \
+         `roundtable import --if-absent FILE`. Without a quorum, first run `roundtable backup --stale BACKUP`, \
+         and give `export` the option --from BACKUP."
     )
 }
 
 pub fn warning(rival: &Rival, has_swarm: bool) -> String {
-    format!("{}; {}", cause(rival), cure(rival, has_swarm))
+    format!("{}. {}", cause(rival), cure(rival, has_swarm))
 }
 
 /// A line for each conflict, each after a line break.

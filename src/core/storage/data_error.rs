@@ -19,7 +19,7 @@ pub enum DataError {
     Store(#[from] StoreError),
     /// The disk has too little space for the first files of a node.
     #[error(
-        "the disk of {} is full: free at least {} MiB and start again; nothing was changed",
+        "the disk of {} is full, and nothing was changed. Free at least {} MiB and start again",
         path.display(),
         bytes / (1024 * 1024)
     )]
@@ -31,8 +31,8 @@ pub enum DataError {
     },
     /// A part of the directory is missing, and with it votes or acknowledged writes.
     #[error(
-        "{} is missing, but other files of this node exist: restore it or, if it is lost, start a new node with an \
-         empty data directory; nothing was changed",
+        "{} is missing, but other files of this node exist, so nothing was changed. Restore the file. If it is \
+         lost, start a new node with an empty data directory",
         path.display()
     )]
     Missing {
@@ -40,7 +40,7 @@ pub enum DataError {
         path: PathBuf,
     },
     /// A file with unexpected contents.
-    #[error("{path}: unexpected contents; the file is damaged, or from another version")]
+    #[error("{path} has unexpected contents. The file is damaged, or from another version")]
     Contents {
         /// The file.
         path: String,

@@ -368,7 +368,8 @@ pub enum OpenError {
     },
     /// The directory is not empty and is no data directory.
     #[error(
-        "{} is not a data directory: it has other files, but no `{FORMAT_FILE}`; nothing was changed",
+        "{} is not a data directory, so nothing was changed. It has other files, but no `{FORMAT_FILE}`. Choose \
+         an empty directory",
         path.display()
     )]
     Foreign {
@@ -377,7 +378,7 @@ pub enum OpenError {
     },
     /// A newer version of Roundtable wrote it.
     #[error(
-        "the data directory {} has format {found}, this version of Roundtable knows {known}: use a newer version",
+        "the data directory {} has format {found}, this version of Roundtable knows {known}. Use a newer version",
         path.display()
     )]
     Newer {

@@ -140,8 +140,8 @@ pub enum StoreError {
     /// The log is so damaged that the store doesn't know which replicas it held. Their votes are lost, so this node
     /// must not continue under its old identity: remove the swarm's data *and* the identity, and join as a new node.
     #[error(
-        "{} is damaged: its list of replicas is lost; nothing was deleted: start with another, \
-         empty data directory, as a new node, and keep this one if no other node has its data",
+        "{} is damaged, and its list of replicas is lost, but nothing was deleted. Start a new node with another, \
+         empty data directory. Keep this one if no other node has its data",
         path.display()
     )]
     Forgotten {

@@ -141,8 +141,8 @@ pub(crate) enum AuthError {
     #[error("it speaks protocol version {theirs}, this program speaks version {ours}")]
     OtherVersion { ours: u8, theirs: u8 },
     #[error(
-        "the versions of the two programs differ: one has level {older}, and the other's swarm is at level {swarm}; \
-         upgrade the older one"
+        "the versions of the two programs differ (one has level {older}, and the other's swarm is at level \
+         {swarm}). Upgrade the older one"
     )]
     Finished { older: Level, swarm: Level },
     #[error("it is not Roundtable")]

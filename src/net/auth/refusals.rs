@@ -42,7 +42,8 @@ impl ClientPort {
         if warned.is_none_or(|at| Clock.now().since(at) >= WARNING_INTERVAL) {
             *warned = Some(Clock.now());
             roundtable_core::log::warn!(
-                "too many clients at the {} port, {refused} refused so far: raise the limit of open files, or add nodes",
+                "too many clients at the {} port, {refused} refused so far. Raise the limit of open files, or add \
+                 nodes.",
                 self.name()
             );
         }

@@ -150,7 +150,7 @@ pub enum TicketError {
     #[error("the ticket has version {0}, this program reads version 1")]
     OtherVersion(char),
     /// The checksum is wrong.
-    #[error("the ticket is damaged: its checksum is wrong; copy it again, all of it")]
+    #[error("the ticket is damaged (its checksum is wrong). Copy it again, all of it")]
     Damaged,
     /// The text is too long for a ticket.
     #[error("too long for a ticket: more than {MAX_TICKET_CHARS} characters")]

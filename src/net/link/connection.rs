@@ -177,7 +177,7 @@ async fn authenticate(
 
 /// The handshake has succeeded, so the swarm has the ticket's first half.
 const UNKNOWN_TICKET: &str =
-    "it has another secret, or doesn't know this ticket: after a restore without --tickets, get a new one";
+    "it has another secret, or doesn't know this ticket. After a restore without --tickets, get a new one";
 
 impl NetState {
     /// The current rights of a peer. A member goes by its present access list; a client by the one with which it has
@@ -288,7 +288,7 @@ impl NetState {
                     self.refuse(connection, "this ticket was revoked");
                 }
                 (_, Verdict::Outdated) => {
-                    self.refuse(connection, "the swarm's secret has changed; get a new ticket or code");
+                    self.refuse(connection, "the swarm's secret has changed. Get a new ticket or code");
                 }
                 (_, Verdict::OnlyClient) => {
                     self.refuse(connection, "this ticket is for clients, not for nodes");

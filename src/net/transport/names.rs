@@ -23,7 +23,7 @@ const MAX_PER_NAME: usize = 64;
 
 /// A name without an address.
 #[derive(Debug, thiserror::Error)]
-#[error("no host of this name is known here: check the spelling, or give an IP address")]
+#[error("no host of this name is known here. Check the spelling, or give an IP address")]
 #[doc(hidden)]
 pub struct UnknownHost;
 

@@ -14,8 +14,8 @@ use libp2p::{noise, tcp, yamux};
 
 /// What to report of such a node.
 #[doc(hidden)]
-pub const REASON: &str = "the versions of the two programs differ: it speaks protocol version 6; stop all \
-                                 nodes, and start the new program everywhere";
+pub const REASON: &str = "the versions of the two programs differ, and it speaks protocol version 6. Stop all \
+    nodes, and start the new version everywhere";
 /// Time limit of the second handshake.
 const LIMIT: Duration = Duration::from_secs(2);
 

@@ -134,7 +134,7 @@ impl Data {
     /// The addresses that the node was told to announce at its last start.
     pub(crate) fn last_announced(&self) -> Vec<String> {
         let bytes = self.dir.load(ANNOUNCE_FILE).unwrap_or_else(|error| {
-            roundtable_core::log::warn!(%error, "unknown what the node announced: give --announce again");
+            roundtable_core::log::warn!(%error, "unknown what the node announced. Give --announce again.");
             None
         });
         bytes.and_then(|bytes| decode(&bytes).ok()).unwrap_or_default()

@@ -338,8 +338,8 @@ impl Data {
         }
         let path = self.dir.set_aside(swarm)?;
         roundtable_core::log::warn!(
-            "this node is no longer in the swarm {swarm}, but may have the last copy of its data, which is kept in {}: \
-             delete it if you don't need it; to continue with it, see `operations`",
+            "this node is no longer in the swarm {swarm}, but may have the last copy of its data, which is kept \
+             in {}. Delete it if you don't need it. To continue with it, see `operations`.",
             path.display()
         );
         Ok(())

@@ -66,8 +66,9 @@ async fn save(dir: PathBuf, header: Header, copies: Vec<LocalCopy>) -> io::Resul
     fs::rename(&unfinished, &path).await?;
     File::open(&dir).await?.sync_all().await?;
     roundtable_core::log::warn!(
-        "partitions {} were recovered from other copies, so this node gives up its own, which may have newer writes; \
-         they are set aside in {}: read it with `roundtable export --from FILE`, and delete it when you don't need it",
+        "partitions {} were recovered from other copies, so this node gives up its own, which may have newer \
+         writes. They are set aside in {}. Read that file with `roundtable export --from FILE`, and delete it \
+         when you don't need it.",
         units::ranges(&numbers),
         path.display()
     );

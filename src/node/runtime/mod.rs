@@ -762,7 +762,8 @@ fn set_aside(data: Option<&mut Data>, copy: LocalCopy) {
     }
     roundtable_core::log::warn!(
         partition = %copy.number,
-        "the partition was recovered from another copy; this node has no disk, and drops its own with any newer writes"
+        "the partition was recovered from another copy. This node has no disk, and drops its own with any newer \
+         writes."
     );
 }
 

@@ -109,7 +109,7 @@ fn a_node_with_an_outdated_secret_creates_no_swarm() {
     lab.put(0, "key", "old");
     assert_eq!(lab.cli(0, &["secret", "rotate"]).code, Some(0));
     boot(&mut lab, 1, "new", &[]);
-    lab.says(1, "this node creates no second swarm");
+    lab.says(1, "This node creates no second swarm");
     assert_eq!(lab.cli(1, &["put", "key", "new", "--timeout", "3s"]).code, Some(6));
     assert!(lab.cli(1, &["status"]).err.contains("has a newer secret"));
 
@@ -152,5 +152,5 @@ fn the_clone_of_a_member_is_not_told_to_recover() {
     boot(&mut lab, 2, "clone", &[]);
     warns(&mut lab, 1, &format!("another process at {}", address(2)), true);
     warns(&mut lab, 2, "a data directory was copied", false);
-    assert!(lab.cli(2, &["status"]).out.contains("don't run `roundtable recover` here"));
+    assert!(lab.cli(2, &["status"]).out.contains("Don't run `roundtable recover` here"));
 }

@@ -108,10 +108,7 @@ fn failure(error: &GrowError) -> Failure {
             format!("; free disk space on {}, or raise --memory-limit there", named(nodes))
         }
         GrowError::OlderClients(nodes) => {
-            format!(
-                "; they have asked {} within a minute: upgrade or pause them, or use --force",
-                named(nodes)
-            )
+            format!(" They have asked {} within the last minute. To grow anyway, use --force.", named(nodes))
         }
         GrowError::TooMany | GrowError::Unfinished => String::new(),
         _ => unlisted(),

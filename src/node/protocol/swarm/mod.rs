@@ -599,8 +599,9 @@ impl JoinedSwarm {
         if let Some(suppressed) = self.warnings.next(peer, "dissolved", now) {
             roundtable_core::log::warn!(
                 %peer, %partition, suppressed,
-                "a peer says that this swarm has dissolved into {into}, but this node holds data of it: it stays, and \
-                 nothing is deleted; if you don't need that data, let the node leave and start it again",
+                "a peer says that this swarm has dissolved into {into}, but this node holds data of it. The node \
+                 stays, and nothing is deleted. If you don't need that data, let the node leave and start it \
+                 again.",
             );
         }
         false
@@ -681,8 +682,8 @@ impl JoinedSwarm {
                     roundtable_core::log::error!(
                         %partition,
                         index,
-                        "this replica needs a newer version of roundtable: its log holds an entry that this version \
-                         cannot read; it keeps its data and serves nothing until then"
+                        "this replica needs a newer version of roundtable, because its log holds an entry that \
+                         this version cannot read. It keeps its data and serves nothing. Upgrade this node."
                     );
                 }
                 replication::Output::Superseded { partition, state } => {

@@ -134,8 +134,8 @@ impl Verifier {
             VerifyStep::Result(digests) if digests.differ() => {
                 if self.differing.is_empty() {
                     roundtable_core::log::error!(
-                        "replicas on this node differ from those on others, so writes may be lost; nothing was deleted: \
-                         `roundtable verify` shows which, and what to do"
+                        "replicas on this node differ from those on others, so writes may be lost, but nothing \
+                         was deleted. `roundtable verify` shows which, and what to do."
                     );
                 }
                 self.differing.insert(partition, digests);

@@ -222,7 +222,7 @@ fn a_new_node_on_a_full_disk_says_what_it_needs() {
     let said = output.lines().last().unwrap_or_default();
     say(&format!("a newcomer to a full disk ends with {status}: {said}"));
     assert_eq!(status.code(), Some(1));
-    assert!(said.contains("is full") && said.contains("free at least 16 MiB"), "{output}");
+    assert!(said.contains("is full") && said.contains("Free at least 16 MiB"), "{output}");
     disk.make_room();
     lab.up(0, &["--lan", "--open", "--data-dir", &dir]);
     lab.says(0, "created the swarm");

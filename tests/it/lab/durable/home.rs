@@ -244,7 +244,7 @@ fn a_node_that_cannot_keep_its_data_does_not_start() {
     let Some(disk) = SmallDisk::mount(&state, 4) else { return };
     disk.fill();
     let said = lab.refused(0, &[]);
-    assert!(said.contains("free at least") && said.contains("--in-memory"), "{said}");
+    assert!(said.contains("Free at least") && said.contains("--in-memory"), "{said}");
     disk.make_room();
     drop(disk);
     lab.up_with(0, &[]);

@@ -30,7 +30,7 @@ fn one_of_two_machines_goes_on_after_a_stop_and_says_what_helps_after_a_crash() 
     let last = lab.id(0);
     lab.stop(0);
     lab.up_durable_with(1, &SMALL);
-    assert!(lab.says(1, "again; if that is impossible").contains(&last[last.len() - 6..]));
+    assert!(lab.says(1, "again. If that is impossible").contains(&last[last.len() - 6..]));
     assert_eq!(lab.cli(1, &["get", "key0", "--timeout", "3s"]).code, Some(5));
 
     lab.up_durable_with(0, &SMALL);
@@ -43,7 +43,7 @@ fn one_of_two_machines_goes_on_after_a_stop_and_says_what_helps_after_a_crash() 
     lab.up_durable_with(0, &SMALL);
     lab.settled();
     lab.kill(1);
-    lab.says(0, "again; if that is impossible, `roundtable recover`");
+    lab.says(0, "again. If that is impossible, `roundtable recover`");
 }
 
 #[test]

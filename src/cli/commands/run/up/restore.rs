@@ -37,12 +37,13 @@ impl Up {
         let refused = |why: &str| Err(Failure::new(Code::Usage, format!("not restored: {why}")));
         if !self.join.is_empty() || self.expect.is_some() || self.weight == Some(0) {
             return refused(
-                "--restore founds a swarm: leave --join, --expect and --weight 0 out, and let the other nodes join this one",
+                "--restore founds a swarm. Leave --join, --expect and --weight 0 out, and let the other nodes \
+                 join this one.",
             );
         }
         if !running_here(target.runtime_dir.as_deref(), &target.swarm).is_empty() && asked.is_new(target)? {
             return refused(
-                "a node of this swarm runs on this machine; stop it first, or give --swarm with another name",
+                "a node of this swarm runs on this machine. Stop it first, or give --swarm with another name.",
             );
         }
         Ok(())
