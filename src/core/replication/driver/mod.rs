@@ -485,7 +485,11 @@ impl Driver {
     #[doc(hidden)]
     pub fn read_at_once(&mut self, partition: PartitionId, query: &Query, now: Timestamp) -> Option<Answer> {
         self.advance_to(now);
-        self.groups.get_mut(partition)?.read_at_once(query, &self.cx)
+        let group = self.groups.get_mut(partition)?;
+        if group.renew_leader_lease(&mut self.cx) {
+            self.touched.insert(partition);
+        }
+        group.read_at_once(query, &self.cx)
     }
 
     /// Reads this node's copy, which may be outdated; of a damaged replica, what is left of it.

@@ -228,9 +228,7 @@ impl Group {
         }
         self.follow_role(cx);
         if self.holds_leader_lease(cx.now) {
-            if let Some(lead) = self.lead.as_mut().filter(|lead| lead.needs_round(cx)) {
-                lead.waits.begin_round(&mut self.raw, cx);
-            }
+            self.renew_leader_lease(cx);
             return self.serve(read, cx);
         }
         let Some(lead) = &mut self.lead else {
@@ -242,6 +240,14 @@ impl Group {
         }
         lead.waits.reads.push_back(read);
         lead.waits.begin_round(&mut self.raw, cx);
+    }
+
+    /// Renews the leader lease if it still runs, but not for long. Returns whether a pass is due.
+    pub(in crate::replication) fn renew_leader_lease(&mut self, cx: &mut GroupContext) -> bool {
+        let runs = self.holds_leader_lease(cx.now);
+        let Some(lead) = self.lead.as_mut().filter(|lead| runs && lead.needs_round(cx)) else { return false };
+        lead.waits.begin_round(&mut self.raw, cx);
+        true
     }
 
     /// Renews the leader lease while most of it is left, as cache leases end with it. Returns whether a pass is due.

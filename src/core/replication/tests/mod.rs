@@ -671,3 +671,20 @@ fn saving_a_state_also_saves_the_unapplied_entries() {
     let behind = before.entries.len() - after.entries.len();
     assert!(before.entries.iter().skip(behind).eq(&after.entries));
 }
+
+#[test]
+fn reads_at_once_renew_the_leader_lease_but_only_with_a_quorum() {
+    let (mut sim, nodes) = cluster(1, 1, 3);
+    let (leader, query) = (nodes[0], Query::Get { key: b"key".to_vec() });
+    sim.run(ms(500));
+    sim.get(leader, P, b"key");
+    let is_answered = |sim: &mut Sim| {
+        sim.settle(leader);
+        sim.run(ms(20));
+        let now = sim.now;
+        sim.driver(leader).read_at_once(P, &query, now).is_some()
+    };
+    assert!((0..200).all(|_| is_answered(&mut sim)));
+    sim.blocked.extend([(leader, nodes[1]), (leader, nodes[2])]);
+    assert!((0..50).any(|_| !is_answered(&mut sim)));
+}
