@@ -3,7 +3,7 @@
 //! This is only a faster way, for small strings that nobody changes meanwhile. Anything else runs as a transaction.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::store::PipelineStore;
 use crate::redis::plan::Plan;
@@ -11,22 +11,21 @@ use crate::redis::reply::Reply;
 use roundtable_core::state_machine::collection::AnyEntry;
 use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::{Entry, Key};
-use roundtable_core::sync::lock;
 
-/// After a failure, the server doesn't try for this long: its clients' next pipelines are probably alike.
-const PAUSE: Duration = Duration::from_millis(500);
+/// After a failure, so many of the server's next pipelines don't try: they are probably alike.
+const SKIPPED: usize = 16;
 
 impl PipelineStore<'_> {
     /// The answers to these commands. `None`: they need a transaction.
     pub(super) async fn run_gets(&self, plans: &[Arc<Plan>]) -> Option<Vec<Reply>> {
         let keys: Vec<_> = plans.iter().map(|plan| key_of_get(plan)).collect::<Option<_>>()?;
-        if self.client.now() < *lock(&self.shared.gets_paused_until) {
+        if self.shared.gets_to_skip.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok() {
             return None;
         }
         let replies = self.read_strings(&keys).await;
         match replies {
             Some(_) => self.extend(),
-            None => *lock(&self.shared.gets_paused_until) = self.client.now() + PAUSE,
+            None => self.shared.gets_to_skip.store(SKIPPED, Relaxed),
         }
         replies
     }
@@ -54,5 +53,20 @@ fn reply_to_get(entry: Option<Entry>) -> Option<Reply> {
             Some(Reply::Bulk(value))
         }
         Some(_) => None,
+    }
+}
+
+#[cfg(test)]
+#[tokio::test(start_paused = true)]
+async fn one_failure_slows_only_the_next_few_pipelines() {
+    use crate::redis::tests::{answers, merged, session};
+
+    let client = roundtable_client::client::testing::Net::new().upgraded().client();
+    answers(&client, None, b"set a 1\nrpush list x\n").await;
+    let server = session(None).shared.clone();
+    let store = PipelineStore::new(&client, &server);
+    assert!(store.run_gets(&merged(["get list"]).steps).await.is_none());
+    for number in 0..2 * SKIPPED {
+        assert_eq!(store.run_gets(&merged(["get a"]).steps).await.is_some(), number >= SKIPPED);
     }
 }

@@ -105,8 +105,8 @@ pub(super) struct ServerState {
     pub(super) queues: CommitQueues,
     pub(super) lone_pipelines: Semaphore,
     pub(super) batch_sizes: BatchSizes,
-    /// Until this time, pipelines of `GET` run as transactions.
-    pub(super) gets_paused_until: Mutex<Timestamp>,
+    /// So many of the next pipelines of `GET` run as transactions.
+    pub(super) gets_to_skip: AtomicUsize,
     pub(super) channels: Arc<Channels>,
     pub(super) publish_order: PublishOrder,
     pub(super) scripts: Scripts,
@@ -138,7 +138,7 @@ impl ServerState {
             queues: CommitQueues::default(),
             lone_pipelines: Semaphore::new(MAX_LONE_PIPELINES),
             batch_sizes: BatchSizes::default(),
-            gets_paused_until: Mutex::default(),
+            gets_to_skip: AtomicUsize::new(0),
             publish_order: PublishOrder::default(),
             scripts: Scripts::default(),
             has_databases: AtomicBool::new(false),
