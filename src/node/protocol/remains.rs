@@ -4,7 +4,8 @@
 //! moves there. A node with data keeps it, because it may be newer than the backup. But it no longer counts its members
 //! against the restored swarm, and draws no new node away from it.
 //!
-//! A swarm that has run beside this one while this one served is a drill. It draws nobody away, not even in a later outage.
+//! A swarm that has run beside this one while this one served is a drill. It doesn't draw this node away in a later
+//! outage, unless the node has restarted since.
 
 use std::time::Duration;
 
