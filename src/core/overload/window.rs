@@ -40,8 +40,9 @@ pub(super) struct Window {
     distance: Duration,
     /// The shortest time of a write from the last probe on.
     latency: Duration,
-    /// The most of that time that distance and disks explain. The rest was the queue of another node.
-    max_latency: Duration,
+    /// The most of that time that distance and disks explain. The rest was the queue of another node. A client doesn't
+    /// know it.
+    max_latency: Option<Duration>,
     probe: Probe,
     /// The end of the last probe that found no longer path. Writes that passed until then were fast only because of it.
     drained_at: Option<Timestamp>,
@@ -66,7 +67,7 @@ impl Window {
             alone: MAX_ALONE,
             distance: Duration::ZERO,
             latency: Duration::ZERO,
-            max_latency: Duration::MAX,
+            max_latency: None,
             probe: Probe::NotBefore(Timestamp::ZERO),
             drained_at: None,
             needed_at: Timestamp::ZERO,
@@ -117,7 +118,7 @@ impl Window {
         let target = self.whole_target();
         self.bytes <= NARROW_BYTES
             && took > target * 3 / 4
-            && target < self.target_at(self.max_latency)
+            && target < self.target_at(self.max_latency.unwrap_or(Duration::MAX))
             && !planted(Mutation::LatencyTakenForQueue)
     }
 
@@ -137,11 +138,11 @@ impl Window {
     }
 
     pub(super) fn set_max_latency(&mut self, latency: Duration) {
-        self.max_latency = latency;
+        self.max_latency = Some(latency);
     }
 
     fn latency(&self) -> Duration {
-        self.latency.min(self.max_latency)
+        self.max_latency.map_or(self.latency, |max| max.min(self.latency))
     }
 
     /// How long a write should take, with its own time.
@@ -153,7 +154,12 @@ impl Window {
     fn target_at(&self, latency: Duration) -> Duration {
         let known = self.target + 2 * self.alone.max(self.distance);
         // A probe may have met the queue of another node, so it gets no time for a queue on top.
-        known.max(latency.saturating_mul(5) / 2).min(self.target + 2 * MAX_ALONE)
+        let mut probed = latency.saturating_mul(5) / 2;
+        if self.max_latency.is_none() {
+            // A client's windows at other nodes may fill the same disks, and would drive each other up.
+            probed = probed.min(latency.saturating_add(self.target));
+        }
+        known.max(probed).min(self.target + 2 * MAX_ALONE)
     }
 
     /// A write of this cost has taken so long.

@@ -254,6 +254,12 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
+    fn the_windows_of_one_client_do_not_drive_each_other_up_on_slow_disks() {
+        assert_eq!(simulation(5160).overload(), Ok(()));
+    }
+
+    #[test]
     fn a_retry_joins_the_write_that_is_under_way() {
         finds(Mutation::RetryProposedAgain, || {
             let mut run = simulation(0);
