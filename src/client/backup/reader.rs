@@ -175,7 +175,7 @@ impl<'a, R: AsyncRead + AsyncSeek + Unpin> BackupReader<'a, R> {
             match section {
                 Section::Again(partition) => *self.index.of(partition)? = PartitionIndex::default(),
                 Section::Piece(partition, piece) => {
-                    self.index.of(partition)?.pieces.push_back(extent(&piece))
+                    self.index.of(partition)?.pieces.push_back(extent(&piece));
                 }
                 Section::Log(partition, commands) => self.index.of(partition)?.log.push(extent(&commands)),
                 Section::Cut(partition, cut) => self.index.of(partition)?.cut = Some(cut),

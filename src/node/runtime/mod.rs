@@ -723,7 +723,7 @@ impl Runtime {
             }
             NetEvent::Answered { node } => self.core.answered(node, self.clock.now()),
             NetEvent::Rival { peer, rival } => {
-                self.core.note_swarm_conflict(rival, Some(peer), self.clock.now())
+                self.core.note_swarm_conflict(rival, Some(peer), self.clock.now());
             }
             NetEvent::Reached { node, .. } => self.core.reached(node),
             NetEvent::PortClosed { node } => self.core.port_closed(node, self.clock.now()),

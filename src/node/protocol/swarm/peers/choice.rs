@@ -107,7 +107,7 @@ impl Peers {
 
     /// How long this node's syncs take, if that is much longer than those of most replica peers.
     pub(in crate::protocol::swarm) fn slow_sync_ms(&self) -> Option<u16> {
-        let nodes: Vec<_> = self.replica_peers.keys().copied().chain([self.me]).collect();
+        let nodes: Vec<_> = self.replica_nodes.keys().copied().chain([self.me]).collect();
         self.told(self.me, self.me)
             .filter(|_| self.has_slow_disk(self.me, &nodes))
             .map(|disk| disk.distance_ms)

@@ -57,7 +57,7 @@ pub(super) struct Peers {
     records: VecMap<NodeId, Peer>,
     syncs: SyncTimes,
     /// The replica peers, each with the least time between this node's pings while their link is calm.
-    replica_peers: VecMap<NodeId, Duration>,
+    replica_nodes: VecMap<NodeId, Duration>,
     /// The sum of the configurations of this node's groups, and the heartbeats since it has changed.
     configs: u64,
     settled_beats: usize,
@@ -105,7 +105,7 @@ impl Peers {
             me,
             records: VecMap::new(),
             syncs: SyncTimes::default(),
-            replica_peers: VecMap::new(),
+            replica_nodes: VecMap::new(),
             configs: 0,
             settled_beats: 0,
             farthest_majority: Duration::ZERO,
@@ -129,7 +129,7 @@ impl Peers {
 
     /// Whether this node sends a member a ping or an answer every few heartbeats.
     pub(super) fn exchanges_pings(&self, node: NodeId) -> bool {
-        self.replica_peers.contains_key(&node) && self.samples(node) > 0
+        self.replica_nodes.contains_key(&node) && self.samples(node) > 0
     }
 
     pub(super) fn is_stopping(&self, node: NodeId) -> bool {
@@ -193,7 +193,7 @@ impl Peers {
         let peer = self.records.entry(node).or_default();
         peer.history.note_return(now);
         peer.link = Some(PeerLink::default());
-        if self.replica_peers.contains_key(&node) {
+        if self.replica_nodes.contains_key(&node) {
             self.syncs.restart();
         }
         self.review(now);
@@ -204,7 +204,7 @@ impl Peers {
     pub(super) fn link_down(&mut self, node: NodeId, now: Timestamp) {
         if let Some(peer) = self.records.get_mut(&node)
             && peer.link.take().is_some_and(|link| !link.is_stopping)
-            && self.replica_peers.contains_key(&node)
+            && self.replica_nodes.contains_key(&node)
         {
             peer.history.note_break(now);
         }
@@ -232,7 +232,7 @@ impl Peers {
             self.settled_beats = 0;
         }
         roles.remove(&self.me);
-        if roles.keys().any(|node| !self.replica_peers.contains_key(node)) {
+        if roles.keys().any(|node| !self.replica_nodes.contains_key(node)) {
             self.syncs.restart();
         }
         let interval = |node: NodeId, role: (bool, bool)| match role {
@@ -241,7 +241,7 @@ impl Peers {
             (false, false) if self.me < node => Duration::ZERO,
             (false, _) => RARE_PINGS,
         };
-        self.replica_peers = roles.into_iter().map(|(node, role)| (node, interval(node, role))).collect();
+        self.replica_nodes = roles.into_iter().map(|(node, role)| (node, interval(node, role))).collect();
     }
 
     /// The longest round trip that a commit of this node needs, as of [`Peers::set_groups`].
@@ -256,7 +256,7 @@ impl Peers {
             let sync = Duration::from_millis(self.told(*node, *node)?.distance_ms.into());
             Some(self.link(*node)?.last_round_trip + sync.max(self.syncs.latest()))
         };
-        self.replica_peers.keys().filter_map(through).fold(self.syncs.latest(), Duration::max)
+        self.replica_nodes.keys().filter_map(through).fold(self.syncs.latest(), Duration::max)
     }
 
     /// Writes wait, perhaps because a path has become longer.
@@ -287,7 +287,7 @@ impl Peers {
         self.syncs.expire(now);
         self.records.retain(|_, peer| peer.link.is_some() || !peer.history.is_forgotten(now));
         if is_stall(now.since(due), now < self.busy_until) {
-            for (_, peer) in self.records.iter_mut().filter(|(node, _)| self.replica_peers.contains_key(node))
+            for (_, peer) in self.records.iter_mut().filter(|(node, _)| self.replica_nodes.contains_key(node))
             {
                 peer.history.note_stall(due, now);
             }
@@ -302,7 +302,7 @@ impl Peers {
     fn is_ping_due(&self, node: NodeId, now: Timestamp) -> bool {
         let Some(link) = self.link(node) else { return false };
         let (trips, since) = (&link.round_trips, now.since(link.pinged_at));
-        let Some(interval) = self.replica_peers.get(&node) else {
+        let Some(interval) = self.replica_nodes.get(&node) else {
             return trips.count() < FEW_SAMPLES || since >= RARE_PINGS;
         };
         // A link that may cost either end the lead is measured with every heartbeat.
@@ -327,7 +327,7 @@ impl Peers {
         let delay = took.saturating_sub(link.round_trips.shortest().unwrap_or(took));
         link.round_trips.note(took, is_busy);
         (link.last_round_trip, link.answered_ping) = (took, Some(sent));
-        if is_stall(delay, is_busy) && self.replica_peers.contains_key(&from) && history.note_stall(sent, now)
+        if is_stall(delay, is_busy) && self.replica_nodes.contains_key(&from) && history.note_stall(sent, now)
         {
             if !history.is_unsteady(now) {
                 // A lossy link soon shows its next stall.
@@ -342,7 +342,7 @@ impl Peers {
         let unknown = Peer::default();
         let judge = |node: &NodeId| (*node, self.records.get(node).unwrap_or(&unknown).quality(now));
         let poor =
-            self.replica_peers.keys().map(judge).filter(|(_, quality)| *quality != LinkQuality::default());
+            self.replica_nodes.keys().map(judge).filter(|(_, quality)| *quality != LinkQuality::default());
         let disk = LinkQuality {
             is_unsteady: false,
             faults: self.syncs.seconds().try_into().unwrap_or(u8::MAX),
@@ -392,8 +392,8 @@ impl Peers {
     /// off itself.
     pub(super) fn watch(&mut self, vouches: impl Fn(NodeId) -> bool) -> impl Iterator<Item = (NodeId, bool)> {
         let is_calm =
-            !self.replica_peers.is_empty() && self.replica_peers.keys().all(|node| self.is_linked(*node));
-        let replica_peers = &self.replica_peers;
+            !self.replica_nodes.is_empty() && self.replica_nodes.keys().all(|node| self.is_linked(*node));
+        let replica_peers = &self.replica_nodes;
         self.records.iter_mut().filter_map(move |(node, peer)| {
             let is_watched = !is_calm || replica_peers.contains_key(node) || !vouches(*node);
             let before = peer.link.as_mut()?.is_watched.replace(is_watched);
@@ -410,7 +410,7 @@ impl Peers {
             PeerView {
                 node,
                 round_trip_us: peer.round_trip().map(|it| it.as_micros().try_into().unwrap_or(u32::MAX)),
-                is_unsteady: self.replica_peers.contains_key(&node).then_some(is_unsteady),
+                is_unsteady: self.replica_nodes.contains_key(&node).then_some(is_unsteady),
                 can_be_dialled: peer.can_be_dialled(now),
                 passed_over: owned
                     .find_map(|(_, voters)| self.handicap(node, voters))
