@@ -61,7 +61,11 @@ fn a_swarm_grows_under_new_and_released_clients_and_is_the_same_after_a_crash() 
         holder
     });
     let refused = lab.cli(0, &["grow"]);
-    assert!(refused.code == Some(1) && refused.err.contains("nothing was changed: older"), "{refused:?}");
+    assert!(
+        refused.code == Some(1)
+            && refused.err.contains("nothing was changed: the swarm can't grow while older clients"),
+        "{refused:?}"
+    );
 
     let counted = std::thread::scope(|scope| {
         let growing = scope.spawn(|| grow(&lab, &["--to", "8", "--force"]));
