@@ -86,7 +86,7 @@ async fn a_backup_has_all_databases_and_an_older_program_is_told_that_it_cannot_
         .await
         .unwrap();
     let response = Rpc::call(&net, old.id(), export, MAX_DEADLINE).await.unwrap();
-    assert!(matches!(response, Response::Refused(Refusal::BadRequest(why)) if why.contains("newer program")));
+    assert!(matches!(response, Response::Refused(Refusal::BadRequest(why)) if why.contains("newer version")));
     let new = start(on(&new_machine).partitions(5)).await;
     assert_eq!(client_of(&new).restore(&mut Cursor::new(&file), |_| {}).await.unwrap().keys, 4);
     converse(&new, FILLED).await;

@@ -51,7 +51,7 @@ pub struct NodeProgram {
 pub enum UpgradeError {
     /// Nothing was changed: a node runs an older binary or is away, or a partition has no quorum.
     #[error(
-        "not finished, nothing was changed: every node must run the new program, and every partition needs a quorum"
+        "not finished, nothing was changed: every node must run the new version, and every partition needs a quorum"
     )]
     NotReady(Box<UpgradeStatus>),
     /// The finish may have begun. Then the members complete it as soon as they can, and it can't be undone.

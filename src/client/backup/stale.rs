@@ -23,7 +23,7 @@ use roundtable_core::wire::{Describe, ExportCopy, ListCopies, MAX_PIECE_BYTES};
 
 /// Members that are asked at the same time.
 const CONCURRENT_MEMBERS: usize = 64;
-const OLDER_BINARY: &str = "a member runs an older program, which exports nothing without a quorum; if its data is on disk, upgrade it";
+const OLDER_BINARY: &str = "a member runs an older version, which exports nothing without a quorum; if its data is on disk, upgrade it";
 
 type Copies = Vec<(NodeId, ReplicaCopy)>;
 

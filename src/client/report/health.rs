@@ -138,7 +138,7 @@ impl Reports<'_> {
         if let Some(node) = self.present().find(|node| kind.of(*node, hosts).is_none()) {
             let why = match kind {
                 _ if !hosts.contains_key(&node) => {
-                    "has not told where it runs; does it run an older program?"
+                    "has not told where it runs; does it run an older version?"
                 }
                 Domain::Zone => "names none; start every node with --zone",
                 Domain::Machine => "cannot tell its machine; start every node with --zone",

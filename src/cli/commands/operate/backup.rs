@@ -157,13 +157,13 @@ impl Command for Backup {
             warn_if_stale(true, missing);
         } else if !whole_transactions {
             note(
-                "roundtable: this backup is for the older program, so it may hold half of a transaction that ran \
+                "roundtable: this backup is for the older version, so it may hold half of a transaction that ran \
                  meanwhile: stop the writers first, or run `roundtable upgrade finish`",
             );
         } else if !one_moment {
             note(
                 "roundtable: this backup has whole transactions, but is not of one moment: a node runs an older \
-                 program, or the leaders answer too slowly. Stop the writers first, or back up closer to the nodes",
+                 version, or the leaders answer too slowly. Stop the writers first, or back up closer to the nodes",
             );
         }
         output.beside_data(to_stdout).answer(text, json)?;

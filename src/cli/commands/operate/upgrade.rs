@@ -14,11 +14,11 @@ use roundtable_client::report::view::name;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 
-/// Show each node's program and the swarm's level; finish an upgrade
+/// Show each node's version and the swarm's level; finish an upgrade
 #[derive(Debug, Args)]
 #[command(after_help = "\
-To upgrade, restart one node after the other with the new program. Until `roundtable upgrade finish`, each node can go \
-back to the old program, and the swarm refuses features that need the new one.")]
+To upgrade, restart one node after the other with the new version. Until `roundtable upgrade finish`, each node can go \
+back to the old version, and the swarm refuses features that need the new one.")]
 pub(crate) struct Upgrade {
     #[command(subcommand)]
     command: Option<Sub>,
@@ -26,9 +26,9 @@ pub(crate) struct Upgrade {
 
 #[derive(Debug, Subcommand)]
 enum Sub {
-    /// Raise the swarm to the level of this program, once all nodes run it
+    /// Raise the swarm to the level of this version, once all nodes run it
     #[command(after_help = "\
-Afterwards, an older program can't run a node on these data directories, but still works as a client. The only way \
+Afterwards, an older version can't run a node on these data directories, but still works as a client. The only way \
 back is to restore a backup from before the upgrade. If this command is interrupted, the members finish the upgrade by \
 themselves.")]
     Finish,
@@ -109,7 +109,7 @@ pub(crate) fn level_text(status: &UpgradeStatus) -> String {
         format!("the swarm is going to level {}, with {behind} left{waits}", Level::LATEST)
     } else if status.is_ready() {
         format!(
-            "the swarm is at level {level}, and all nodes run the new program: run `roundtable upgrade finish`"
+            "the swarm is at level {level}, and all nodes run the new version: run `roundtable upgrade finish`"
         )
     } else {
         format!("the swarm is at level {level}; before `roundtable upgrade finish`, {}", obstacles(status))
@@ -122,7 +122,7 @@ fn obstacles(status: &UpgradeStatus) -> String {
     let (older, away) = (named(status.older().collect()), named(status.away().collect()));
     let leaderless = units::partitions(status.without_quorum.len());
     let steps = [
-        (!older.is_empty()).then(|| format!("restart {older} with the new program")),
+        (!older.is_empty()).then(|| format!("restart {older} with the new version")),
         (!away.is_empty()).then(|| format!("bring back {away}, or wait until other nodes have taken over")),
         (!status.without_quorum.is_empty()).then(|| format!("restore the quorum of {leaderless}")),
     ];

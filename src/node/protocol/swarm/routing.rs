@@ -289,7 +289,7 @@ impl JoinedSwarm {
                     .state(partition)
                     .is_some_and(|state| state.level_of_contents() > Level::ONE) =>
             {
-                let why = "the swarm has Redis databases or kinds of values that this program lacks: back it up with a newer program";
+                let why = "the swarm has Redis databases or kinds of values that this version lacks: back it up with a newer version";
                 return Err(Box::new(Response::Refused(Refusal::BadRequest(why.to_owned()))));
             }
             Request::Export { partition, .. } | Request::ExportAll { partition, .. } => {

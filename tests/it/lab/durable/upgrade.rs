@@ -186,7 +186,7 @@ fn replace_put_back_replace_and_finish(release: Release) {
     let said = upgrade.lab.cli(0, &[&["register", "web", "v", "--"][..], &old_backup].concat());
     // Registered keys came with level 3.
     if level < 3 {
-        assert!(said.code != Some(0) && said.err.contains("back it up with a newer program"), "{said:?}");
+        assert!(said.code != Some(0) && said.err.contains("back it up with a newer version"), "{said:?}");
         assert!(!second.exists());
     } else {
         assert!(said.code == Some(0) && second.exists(), "{said:?}");
@@ -218,7 +218,7 @@ fn assert_is_kept_out(mut lab: Lab, old: PathBuf, level: u64) {
     lab.up_durable(2);
     lab.says(2, &format!("has format {NEW}, this version of Roundtable knows {level}"));
     assert!(!lab.node(2).ended(LIMIT).success());
-    assert!(files(&lab.data_dir(2)) == before, "the old program changed the directory");
+    assert!(files(&lab.data_dir(2)) == before, "the old version changed the directory");
 }
 
 #[test]

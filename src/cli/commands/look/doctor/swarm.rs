@@ -296,7 +296,7 @@ fn version(statuses: &[NodeStatus]) -> Finding {
         return Finding::ok("version", format!("{ours}, as {}", counted(statuses.len(), "member")));
     }
     let other: Vec<String> = other.into_iter().collect();
-    let fix = "finish the upgrade: restart one node after the other with the new program";
+    let fix = "finish the upgrade: restart one node after the other with the new version";
     Finding::note("version", format!("this is {ours}, but {}", named(&other)), fix)
 }
 
