@@ -244,10 +244,12 @@ impl Group {
 
     /// Renews the leader lease if it still runs, but not for long. Returns whether a pass is due.
     pub(in crate::replication) fn renew_leader_lease(&mut self, cx: &mut GroupContext) -> bool {
-        let runs = self.holds_leader_lease(cx.now);
-        let Some(lead) = self.lead.as_mut().filter(|lead| runs && lead.needs_round(cx)) else { return false };
-        lead.waits.begin_round(&mut self.raw, cx);
-        true
+        let is_due =
+            self.lead.as_ref().is_some_and(|lead| lead.needs_round(cx)) && self.holds_leader_lease(cx.now);
+        if is_due && let Some(lead) = &mut self.lead {
+            lead.waits.begin_round(&mut self.raw, cx);
+        }
+        is_due
     }
 
     /// Renews the leader lease while most of it is left, as cache leases end with it. Returns whether a pass is due.
