@@ -32,8 +32,6 @@ use roundtable_core::wire::Rpc as _;
 const MAX_PIPELINE: usize = 256;
 /// A batch takes no more commands once the replies that planning has produced take this many bytes.
 const MAX_KNOWN_BYTES: usize = 64 * 1024;
-/// A batch reads no further once it has this many commands that read keys: all their answers must fit its memory.
-const MAX_READING_COMMANDS: usize = 32;
 /// Space for what arrives next; grows with what is already there.
 const READ_BYTES: usize = 4 * 1024;
 /// Most space for the next piece of a long argument.
@@ -177,10 +175,11 @@ enum Wait {
 }
 
 impl Batch {
-    /// Whether the batch has writes that further commands could share a commit with.
-    fn gains_by_more(&self) -> bool {
-        let reading = self.plans.iter().filter(|plan| plan.only_reads()).count();
-        reading < self.plans.len().min(MAX_READING_COMMANDS)
+    /// Whether the batch has commands, and those from this index on cost only their own bytes. Stored values could be so
+    /// large that a longer batch would miss its deadline.
+    fn may_read_on(&self, from: usize) -> bool {
+        let may_fetch = |index: usize| self.plans[index].may_fetch_values(self.plans[..index].last());
+        !self.plans.is_empty() && !(from..self.plans.len()).any(may_fetch)
     }
 
     /// Takes the commands that have arrived completely. `None`: the connection must be closed at once.
@@ -195,7 +194,7 @@ impl Batch {
         session.now = Clock.now();
         // A batch runs with the rights that its client had before it.
         let ticket = |session: &Session| session.bearer.as_ref().map(|bearer| bearer.id);
-        let first_ticket = ticket(session);
+        let (first_ticket, mut checked) = (ticket(session), 0);
         while self.plans.len() < MAX_PIPELINE
             && self.known_bytes < MAX_KNOWN_BYTES
             && !session.ends
@@ -206,7 +205,8 @@ impl Batch {
         {
             let first = self.next.take().map(|words| Ok(Next::Command(words)));
             let plan = match first.unwrap_or_else(|| parser.next(&mut input.bytes, session.is_trusted())) {
-                Ok(Next::Incomplete) if input.has_more && self.gains_by_more() && room.may_grow() => {
+                Ok(Next::Incomplete) if input.has_more && room.may_grow() && self.may_read_on(checked) => {
+                    checked = self.plans.len();
                     room.grow(input.read_arrived(parser.expected()), client.now());
                     continue;
                 }

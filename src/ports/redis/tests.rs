@@ -93,6 +93,21 @@ async fn a_pipeline_of_documents_shares_its_commits() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_commands_that_fetch_no_values_make_long_batches() {
+    let blind = ["set K V ex 9", "set K V\nexpire K 9", "hset K f V\nexpire K 9", "rpush l V\nincr n"];
+    let fetching = ["append K V", "set K V get", "set K V\nget other", "del K\nset K V", "set K V\nlpop l"];
+    for commands in blind.into_iter().chain(fetching) {
+        let line = format!("{commands}\n").replace('V', &"x".repeat(2000));
+        let input: String = (0..100).map(|key| line.replace('K', &key.to_string())).collect();
+        let (client, start) = (Net::new().upgraded().client(), Instant::now());
+        let said = answers(&client, None, input.as_bytes()).await;
+        assert!(!said.lines().any(|line| line.starts_with('-')), "{said}");
+        // The input is 50 reads of the socket, and a request takes a millisecond.
+        assert_eq!(start.elapsed() < 25 * MS, blind.contains(&commands), "{commands}: {:?}", start.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn gets_of_one_leader_need_one_request_and_other_kinds_keep_their_error() {
     let net = Net::new().upgraded();
     let client = net.client();

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::redis::plan::{CommandOutput, RedisTransaction, Slot, Update};
+use crate::redis::plan::{CommandOutput, Plan, RedisTransaction, Slot, Update};
 use crate::redis::reply::Reply;
 use roundtable_core::state_machine::collection::Returned;
 use roundtable_core::state_machine::logged::Change;
@@ -50,6 +50,19 @@ impl RedisTransaction {
             None => unread(update).0,
         };
         self.steps.iter().map(|step| CommandOutput(step.answer(answer), Vec::new())).collect()
+    }
+}
+
+impl Plan {
+    /// Whether the command may fetch large values, if it runs in one transaction with the `previous` one.
+    pub(in crate::redis) fn may_fetch_values(&self, previous: Option<&Self>) -> bool {
+        let may_fetch = |update: &Update| match update.shortcut {
+            // Their answer is a number, and a large collection stays at its leader.
+            Some(Change::Edit { .. } | Change::Increment { .. }) => false,
+            Some(_) if previous.is_some_and(|previous| previous.keys().eq(&update.keys)) => false,
+            _ => unread(update).1.iter().any(Slot::is_missing),
+        };
+        self.updates().is_none_or(|updates| updates.iter().any(may_fetch))
     }
 }
 
