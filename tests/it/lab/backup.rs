@@ -97,6 +97,14 @@ fn a_node_that_is_founded_from_a_backup_serves_all_of_it_or_nothing() {
         lab.try_script(0, r#"head -c 9000 all.rtb >cut.rtb; "$0" up --data-dir restored --restore cut.rtb"#);
     assert!(said.code == Some(1) && said.err.contains("damaged"), "{said:?}");
 
+    // Nor does a file that is interrupted during its verification keep the directory.
+    assert_eq!(lab.try_script(0, "head -c -100 all.rtb >all.rtb.cut").code, Some(0));
+    lab.up(0, &["--data-dir", &directory, "--restore", &format!("{file}.cut")]);
+    lab.says(0, "restoring:");
+    let mut interrupted = lab.nodes.remove(&0).expect("it was started");
+    interrupted.signal(Signal::INT);
+    assert!(!interrupted.ended(LIMIT).success());
+
     let flags = ["--data-dir", &directory, "--restore", &file];
     lab.up(0, &flags);
     lab.says(0, "restoring:");
@@ -123,6 +131,8 @@ fn a_node_that_is_founded_from_a_backup_serves_all_of_it_or_nothing() {
     lab.kill(0);
     let said = lab.cli(0, &["up", "--data-dir", &format!("{directory}.other"), "--restore", &file]);
     assert!(said.code != Some(0) && said.err.contains(&directory), "{said:?}");
+    let said = lab.cli(0, &["up", "--data-dir", &format!("{directory}.other"), "--restore", "typo.rtb"]);
+    assert!(said.code == Some(1) && said.err.contains("typo.rtb"), "{said:?}");
 }
 
 #[test]

@@ -69,6 +69,16 @@ impl FromBackup {
         }
     }
 
+    /// Why the node has not started. If its directory refuses a file that can't be read, that file is the cause.
+    pub(super) async fn explain(&self, failure: Failure) -> Failure {
+        match self.command() {
+            Some(restore) if failure.code == Code::Conflict => {
+                restore.claimed_id().await.err().unwrap_or(failure)
+            }
+            _ => failure,
+        }
+    }
+
     /// Restores the backup, unless the node has it, and then lets others in. `is_new`: the node has begun without data.
     pub(super) async fn restore(
         &self,
@@ -81,28 +91,35 @@ impl FromBackup {
         let Some(restore) = self.command() else { return Ok(()) };
         if !node.is_restoring() {
             note(
-                "this node has completed a restore before. It continues with its own data, and ignores the file.",
+                "not restored: this node has completed a restore before, and continues with its own data. To restore \
+                 the file, stop the node, and give an empty --data-dir, or --new instead of --data-dir.",
             );
             return Ok(());
         }
         note("restoring: clients and other nodes wait until that is complete");
-        let restored = async {
+        let interrupted = || unfinished(&Failure::new(Code::Interrupted, "interrupted"));
+        let client = node.client().erased().with_deadline(target.timeout);
+        let verified = async {
             node.in_swarm().await;
-            let client = node.client().erased().with_deadline(target.timeout);
-            if let Err(failure) = restore.verify().await {
-                // So the directory can take another file. A node that holds a part of the backup keeps it.
-                if is_new && client.leave_and_discard(node.id()).await.is_ok() {
-                    node.left().await;
-                }
-                node.end().await;
-                return Err(failure);
+            restore.verify().await
+        };
+        let verified = tokio::select! {
+            verified = Box::pin(verified) => verified,
+            _ = signals.next() => Err(interrupted()),
+        };
+        if verified.is_err() {
+            // So the directory can take another file. A node that holds a part of the backup keeps it.
+            if is_new && node.swarm().is_some() && client.leave_and_discard(node.id()).await.is_ok() {
+                node.left().await;
             }
-            restore.restore(restore.open().await?, &client).await.map_err(|failure| unfinished(&failure))
-        };
+            node.end().await;
+            return verified;
+        }
         let restored = tokio::select! {
-            restored = Box::pin(restored) => restored?,
-            _ = signals.next() => return Err(unfinished(&Failure::new(Code::Interrupted, "interrupted"))),
+            restored = Box::pin(restore.restore(restore.open().await?, &client)) => restored,
+            _ = signals.next() => return Err(interrupted()),
         };
+        let restored = restored.map_err(|failure| unfinished(&failure))?;
         node.end_restore()?;
         Ok(output
             .answer(|| restored.text(output), || merged(restored.json(), json!({"event": "restored"})))?)

@@ -76,7 +76,10 @@ pub(super) async fn run_node(
 
     let run = NodeRun { up, plan, service, entered: Cell::new(None) };
     let builder = backup.into_iter().fold(run.builder(target), NodeBuilder::restoring);
-    let (mut started, storage) = run.start(builder, target, &mut signals).await?;
+    let (mut started, storage) = match run.start(builder, target, &mut signals).await {
+        Ok(started) => started,
+        Err(failure) => return Err(up.backup.explain(failure).await),
+    };
     // Clients wait at the ports during a restore, so those must not move afterwards.
     let mut ports = run.settle_ports(ports, &started).await?;
     up.backup.restore(&started.node, restores_anew, target, &mut signals, output).await?;
