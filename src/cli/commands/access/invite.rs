@@ -64,7 +64,7 @@ impl Command for Invite {
         if addresses.is_empty() {
             let cure = match target.service() {
                 Some(service) => service.how_to_set("--lan"),
-                None => "run `roundtable up --lan`".to_owned(),
+                None => "stop it, and run `roundtable up --lan`".to_owned(),
             };
             note(&format!(
                 "this node listens on this machine only, so no other machine can use the code. To let others \

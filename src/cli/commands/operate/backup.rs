@@ -127,9 +127,11 @@ impl Command for Backup {
                 with = format!("{with}, {}", counted(summary.tickets, "ticket"));
             }
             // The keys were counted in the snapshots. The logs that follow them may add and delete some.
-            let about = if *whole_transactions { "about " } else { "" };
+            if *whole_transactions {
+                with += ", plus any writes during the backup";
+            }
             format!(
-                "{about}{keys} of {} of the swarm `{name}`{with}: {bytes} in {took}, {without}",
+                "{keys} of {} of the swarm `{name}`{with}: {bytes} in {took}, {without}",
                 counted(*partitions, "partition")
             )
         };

@@ -42,8 +42,8 @@ impl Up {
             return Ok(());
         }
         Err(Failure::other(format!(
-            "not installed: a node of the swarm `{}` runs on this machine. Stop it first (`roundtable stop`), and \
-             the service continues with its data. For a second node, give --data-dir.",
+            "not installed: a node of the swarm `{}` runs on this machine. Stop it first (`roundtable stop`). \
+             Without --new, the service continues with its data. For a second node, give --data-dir.",
             target.swarm
         )))
     }
