@@ -18,7 +18,7 @@ mod record;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use record::{FaultHistory, RoundTrips, SAMPLES, SyncTimes};
+use record::{BaseRoundTrip, FaultHistory, RoundTrips, SAMPLES, SyncTimes};
 use roundtable_core::congestion::{SMALL_BYTES, allowance};
 use roundtable_core::id::NodeId;
 use roundtable_core::replication::{GroupMessage, GroupStatus};
@@ -84,8 +84,7 @@ struct Peer {
 #[derive(Debug, Default)]
 struct PeerLink {
     round_trips: RoundTrips,
-    /// As it was measured, also while a node was busy.
-    last_round_trip: Duration,
+    base_round_trip: BaseRoundTrip,
     pinged_at: Timestamp,
     /// When the last ping that got an answer was sent. `None` for ever with versions that know no pings.
     answered_ping: Option<Timestamp>,
@@ -249,12 +248,12 @@ impl Peers {
         self.farthest_majority
     }
 
-    /// What the latest round trips and syncs would make a commit take, if it needed the slowest replica peer.
+    /// What distance and the latest syncs would make a commit take, if it needed the slowest replica peer.
     pub(super) fn slowest_commit(&self) -> Duration {
         let through = |node: &NodeId| {
             // A replica peer tells of its disk only after some seconds. Until then, it is taken to be like this node's.
             let sync = Duration::from_millis(self.told(*node, *node)?.distance_ms.into());
-            Some(self.link(*node)?.last_round_trip + sync.max(self.syncs.latest()))
+            Some(self.link(*node)?.base_round_trip.get() + sync.max(self.syncs.latest()))
         };
         self.replica_nodes.keys().filter_map(through).fold(self.syncs.latest(), Duration::max)
     }
@@ -326,7 +325,8 @@ impl Peers {
         let (took, is_busy) = (now.since(sent), ping.is_busy || now < self.busy_until);
         let delay = took.saturating_sub(link.round_trips.shortest().unwrap_or(took));
         link.round_trips.note(took, is_busy);
-        (link.last_round_trip, link.answered_ping) = (took, Some(sent));
+        link.base_round_trip.note(took, is_busy);
+        link.answered_ping = Some(sent);
         if is_stall(delay, is_busy) && self.replica_nodes.contains_key(&from) && history.note_stall(sent, now)
         {
             if !history.is_unsteady(now) {

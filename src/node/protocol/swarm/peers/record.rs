@@ -128,6 +128,30 @@ impl RoundTrips {
     }
 }
 
+/// The round trip of a link without its queues. Unlike [`RoundTrips`], it follows a path that gets longer under load.
+///
+/// Queues swing, and distance doesn't. So a busy link counts as longer only when three round trips agree within an eighth.
+#[derive(Debug, Default)]
+pub(super) struct BaseRoundTrip {
+    base: Duration,
+    previous: [Duration; 2],
+}
+
+impl BaseRoundTrip {
+    pub(super) fn note(&mut self, took: Duration, is_busy: bool) {
+        let [older, last] = self.previous;
+        let (shortest, longest) = (took.min(last).min(older), took.max(last).max(older));
+        if !is_busy || took < self.base || longest <= shortest + shortest / 8 {
+            self.base = took;
+        }
+        self.previous = [last, took];
+    }
+
+    pub(super) fn get(&self) -> Duration {
+        self.base
+    }
+}
+
 /// The longest sync in each of the last seconds with syncs, the oldest first. So a few long syncs count like many short ones.
 #[derive(Debug, Default)]
 pub(super) struct SyncTimes(VecDeque<(Timestamp, Duration)>);
@@ -239,5 +263,18 @@ mod tests {
         assert_eq!(trips.shortest(), Some(near));
         trips.note(far, false);
         assert_eq!(trips.shortest(), Some(far));
+    }
+
+    #[test]
+    fn the_base_round_trip_follows_distance_but_no_queue() {
+        let mut trip = BaseRoundTrip::default();
+        let mut base_after = |ms, is_busy| {
+            trip.note(Duration::from_millis(ms), is_busy);
+            trip.get().as_millis()
+        };
+        assert_eq!(base_after(2, false), 2);
+        assert_eq!([111, 106, 156, 90, 258, 49].map(|ms| base_after(ms, true)), [2; 6], "a full link");
+        assert_eq!([120, 128, 122].map(|ms| base_after(ms, true)), [2, 2, 122], "a longer path");
+        assert_eq!([300, 180, 3].map(|ms| base_after(ms, true)), [122, 122, 3], "its queue, and its end");
     }
 }
