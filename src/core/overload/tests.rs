@@ -150,3 +150,17 @@ fn a_window_narrows_after_a_refusal_and_when_it_is_not_used() {
     window.forget_unused(0, false, NOW + Duration::from_secs(5));
     assert_eq!(window.bytes(), first);
 }
+
+#[test]
+fn a_probe_goes_on_while_writes_drain_and_gives_up_without_them() {
+    let at = |ms| NOW + Duration::from_millis(ms);
+    let mut window = Window::new(LIMITS.target);
+    let whole = window.bytes();
+    window.note_time(Duration::ZERO, true);
+    window.probe(at(0), true, at(120));
+    window.probe(at(110), true, at(330));
+    window.end_overdue_probe(at(540));
+    assert!(window.bytes() < whole);
+    window.end_overdue_probe(at(1000));
+    assert_eq!(window.bytes(), whole);
+}

@@ -100,6 +100,7 @@ impl Window {
     /// A write that passed at this time has finished. That may begin a probe, or end one.
     pub(super) fn probe(&mut self, passed: Timestamp, is_needed: bool, now: Timestamp) {
         let took = now.since(passed);
+        let until = now + 3 * took.min(2 * MAX_ALONE);
         match self.probe {
             Probe::Running { since, .. } if passed >= since => {
                 let target = self.whole_target();
@@ -107,9 +108,13 @@ impl Window {
                 self.drained_at = (self.whole_target() <= target).then_some(now);
             }
             Probe::NotBefore(due) if is_needed && now >= due && self.needs_probe(took) => {
-                self.probe = Probe::Running { since: now, until: now + 3 * took.min(2 * MAX_ALONE) };
+                self.probe = Probe::Running { since: now, until };
             }
-            _ => {}
+            // The write that began the probe may have gone half of its way on the faster path.
+            Probe::Running { since, until: before } => {
+                self.probe = Probe::Running { since, until: until.max(before) };
+            }
+            Probe::NotBefore(_) => {}
         }
     }
 

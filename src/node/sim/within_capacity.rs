@@ -276,6 +276,16 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
+    fn nothing_is_refused_when_nodes_with_slow_disks_become_far() {
+        let far = Path { round_trip_ms: 133, sync_ms: 79, bytes_per_second: 9_000_000 };
+        for seed in seeds(2) {
+            let result = simulation(seed).write_steadily([Path { sync_ms: 55, ..LAN }, far], 57_000);
+            assert_eq!(result, Ok(()), "ROUNDTABLE_SEED={seed}");
+        }
+    }
+
+    #[test]
     fn a_write_that_is_not_polled_holds_up_no_other() {
         finds(Mutation::CallerDrivesQueuedWrite, || simulation(0).leave_writes_unpolled(10_000).unwrap());
     }
