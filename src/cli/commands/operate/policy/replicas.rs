@@ -51,7 +51,9 @@ impl Command for Replicas {
             Some(count) => change(client, &view, count).await.map(|()| count)?,
             None => replica_count(client, view.node).await?,
         };
-        let (count, nodes) = (count.get(), on_ring(&view).count());
+        // After a restart, the ring lacks the members that are not back yet. They still have their replicas.
+        let holders = view.members.iter().filter(|member| member.on_ring || member.since_ms.is_none());
+        let (count, nodes) = (count.get(), holders.count());
         let lack =
             if nodes < count { format!(" once it has {count} nodes; it has {nodes}") } else { String::new() };
         output.answer(
