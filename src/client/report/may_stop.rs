@@ -15,6 +15,7 @@ use super::units;
 use super::view::{is_small, missing_text, name};
 use super::votes::{PartitionVotes, SwarmVotes};
 use crate::client::Client;
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
 use roundtable_core::ring::ReplicaCount;
 use roundtable_core::wire::{NodeStatus, PartitionStatus, SwarmView};
@@ -291,7 +292,27 @@ pub struct MayStopWatch {
     client: Client,
     /// The pause before the next check; `None`: no check is needed.
     pause: Option<Duration>,
-    reported: Option<MayStop>,
+    reported: Option<Report>,
+}
+
+/// An answer of a [`MayStopWatch`].
+#[derive(Debug)]
+struct Report {
+    verdict: MayStop,
+    /// Whether a quorum is lost while a member with data is dead. That needs other advice than an election.
+    lacks_members: bool,
+}
+
+impl Report {
+    fn new(verdict: MayStop, view: &SwarmView) -> Self {
+        let lacks_members = matches!(verdict, MayStop::Needed(Obstacle::NoQuorum(_)))
+            && view.members.iter().any(|member| member.holds_data() && member.state == MemberState::Dead);
+        Self { verdict, lacks_members }
+    }
+
+    fn is_news_after(&self, last: &Self) -> bool {
+        !last.verdict.is_like(&self.verdict) || (self.lacks_members && !last.lacks_members)
+    }
 }
 
 impl MayStopWatch {
@@ -312,9 +333,9 @@ impl MayStopWatch {
             let Ok(view) = super::names::named_view(&self.client).await else { continue };
             let verdict = MayStop::look_briefly(&self.client, &view).await;
             self.pause = (!verdict.is_settled()).then_some((pause * 2).min(MAX_PAUSE));
-            if !self.reported.as_ref().is_some_and(|last| last.is_like(&verdict)) {
-                self.reported = Some(verdict.clone());
-                return verdict;
+            let report = Report::new(verdict, &view);
+            if self.reported.as_ref().is_none_or(|last| report.is_news_after(last)) {
+                return self.reported.insert(report).verdict.clone();
             }
         }
     }
@@ -324,7 +345,6 @@ impl MayStopWatch {
 mod tests {
     use super::*;
     use crate::report::testing::{joint_replica, member, node, replica, status, view};
-    use roundtable_core::gossip::MemberState;
     use roundtable_core::wire::StorageStatus;
 
     /// A swarm of two partitions with these voters.
@@ -479,6 +499,16 @@ mod tests {
             status.replicas[0].has_quorum = false;
         }
         assert_eq!(judge(&swarm), MayStop::Needed(Obstacle::NoQuorum(1)));
+    }
+
+    #[test]
+    fn an_outage_is_reported_once_even_if_the_last_check_saw_an_election() {
+        let (mut view, _) = swarm(&[1, 2, 3], [&[1, 2, 3], &[1, 2, 3]]);
+        let election = Report::new(MayStop::Needed(Obstacle::NoQuorum(1)), &view);
+        view.members[2].state = MemberState::Dead;
+        let outage = Report::new(MayStop::Needed(Obstacle::NoQuorum(2)), &view);
+        assert!(outage.is_news_after(&election));
+        assert!(!outage.is_news_after(&outage) && !election.is_news_after(&outage));
     }
 
     #[test]
