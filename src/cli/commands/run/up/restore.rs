@@ -92,7 +92,8 @@ impl FromBackup {
         if !node.is_restoring() {
             note(
                 "not restored: this node has completed a restore before, and continues with its own data. To restore \
-                 the file, stop the node, and give an empty --data-dir, or --new instead of --data-dir.",
+                 the file, stop the node, and give an empty --data-dir, or --new instead of --data-dir. Leave --new \
+                 out of later starts, because it sets the usual directory aside each time.",
             );
             return Ok(());
         }
@@ -109,10 +110,16 @@ impl FromBackup {
         };
         if verified.is_err() {
             // So the directory can take another file. A node that holds a part of the backup keeps it.
-            if is_new && node.swarm().is_some() && client.leave_and_discard(node.id()).await.is_ok() {
-                node.left().await;
+            let ended = async {
+                if is_new && node.swarm().is_some() && client.leave_and_discard(node.id()).await.is_ok() {
+                    node.left().await;
+                }
+                node.end().await;
+            };
+            tokio::select! {
+                () = Box::pin(ended) => {}
+                _ = signals.next() => {}
             }
-            node.end().await;
             return verified;
         }
         let restored = tokio::select! {
