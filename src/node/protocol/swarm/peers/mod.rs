@@ -327,6 +327,9 @@ impl Peers {
         link.round_trips.note(took, is_busy);
         link.base_round_trip.note(took, is_busy);
         link.answered_ping = Some(sent);
+        // Only the answer to the latest ping counts, so that pings don't multiply.
+        let may_be_longer = sent == link.pinged_at
+            && took > link.base_round_trip.get() + Duration::from_millis(FAR_MS.into());
         if is_stall(delay, is_busy) && self.replica_nodes.contains_key(&from) && history.note_stall(sent, now)
         {
             if !history.is_unsteady(now) {
@@ -334,6 +337,9 @@ impl Peers {
                 self.ping(from, now);
             }
             self.review(now);
+        } else if may_be_longer && self.pings_soon {
+            // Writes wait, and three heartbeats would take half of their deadline.
+            self.ping(from, now);
         }
     }
 
