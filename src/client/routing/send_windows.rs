@@ -36,26 +36,29 @@ struct Queue {
 #[derive(Debug, Default, Clone, Copy)]
 struct AnswerTimes {
     round_began: Timestamp,
-    /// The longest time in this round, and in the two before it.
-    longest: [Duration; 3],
+    /// The last three rounds that have ended, latest first: when each began, and the longest time of a write sent in it.
+    rounds: [(Timestamp, Duration); 3],
     /// Whether the last write that ended got an answer. `None`: none has ended yet.
     is_answering: Option<bool>,
 }
 
 impl AnswerTimes {
     fn note(&mut self, sent: Timestamp, now: Timestamp) {
-        let [this, last, _] = self.longest;
         if sent >= self.round_began {
-            (self.round_began, self.longest) = (now, [now.since(sent), this, last]);
-        } else {
-            self.longest[0] = this.max(now.since(sent));
+            self.rounds.rotate_right(1);
+            self.rounds[0] = (self.round_began, Duration::ZERO);
+            self.round_began = now;
+        }
+        if let Some((_, longest)) = self.rounds.iter_mut().find(|(began, _)| sent >= *began) {
+            *longest = now.since(sent).max(*longest);
         }
     }
 
     /// The median of the rounds, so that one pause doesn't count.
-    fn usual(mut self) -> Duration {
-        self.longest.sort_unstable();
-        self.longest[1]
+    fn usual(self) -> Duration {
+        let mut times = self.rounds.map(|(_, longest)| longest);
+        times.sort_unstable();
+        times[1]
     }
 }
 
@@ -206,6 +209,20 @@ mod tests {
     use crate::report::testing::node;
     use roundtable_core::id::PartitionId;
     use roundtable_core::state_machine::Operation;
+
+    #[test]
+    fn a_pause_counts_once_even_if_later_writes_overtake_its_answers() {
+        let usual_ms = |writes: &[(u64, u64)]| {
+            let at = |ms| Timestamp::ZERO + Duration::from_millis(ms);
+            let mut answers = AnswerTimes::default();
+            for &(sent, answered) in writes {
+                answers.note(at(sent), at(answered));
+            }
+            answers.usual().as_millis()
+        };
+        assert_eq!(usual_ms(&[(0, 480), (480, 482), (0, 483)]), 2);
+        assert_eq!(usual_ms(&[(0, 480), (480, 482), (481, 990)]), 480, "the node stays slow");
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_wait_that_ends_in_any_way_leaves_the_window_to_others() {
