@@ -12,7 +12,7 @@ use futures::FutureExt as _;
 use futures::future::OptionFuture;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::budget::{MAX_COMMAND_BYTES, Share, no_memory};
@@ -34,6 +34,8 @@ const MAX_PIPELINE: usize = 256;
 const MAX_KNOWN_BYTES: usize = 64 * 1024;
 /// Space for what arrives next; grows with what is already there.
 const READ_BYTES: usize = 4 * 1024;
+/// How long a batch waits for the rest of a long pipeline. A socket holds only some 100 KB, and its sender must refill it.
+const REFILL: Duration = Duration::from_millis(5);
 /// Most space for the next piece of a long argument.
 const PIECE_BYTES: usize = 256 * 1024;
 /// Pause before a command that waits for memory asks again.
@@ -194,7 +196,7 @@ impl Batch {
         session.now = Clock.now();
         // A batch runs with the rights that its client had before it.
         let ticket = |session: &Session| session.bearer.as_ref().map(|bearer| bearer.id);
-        let (first_ticket, mut checked) = (ticket(session), 0);
+        let (first_ticket, mut checked, mut refill_until) = (ticket(session), 0, None);
         while self.plans.len() < MAX_PIPELINE
             && self.known_bytes < MAX_KNOWN_BYTES
             && !session.ends
@@ -205,12 +207,21 @@ impl Batch {
         {
             let first = self.next.take().map(|words| Ok(Next::Command(words)));
             let plan = match first.unwrap_or_else(|| parser.next(&mut input.bytes, session.is_trusted())) {
-                Ok(Next::Incomplete) if input.has_more && room.may_grow() && self.may_read_on(checked) => {
+                Ok(Next::Incomplete) => {
+                    // A client that has sent half a command of a long pipeline is about to send more.
+                    let is_sending = checked > 0 && (parser.is_in_command() || !input.bytes.is_empty());
+                    if !((input.has_more || is_sending) && room.may_grow() && self.may_read_on(checked)) {
+                        break;
+                    }
                     checked = self.plans.len();
-                    room.grow(input.read_arrived(parser.expected()), client.now());
+                    let until =
+                        is_sending.then(|| *refill_until.get_or_insert_with(|| Instant::now() + REFILL));
+                    match input.read_on(parser.expected(), until).await {
+                        0 => break,
+                        bytes => room.grow(bytes, client.now()),
+                    }
                     continue;
                 }
-                Ok(Next::Incomplete) => break,
                 Ok(Next::NeedsMemory) => return Some(Wait::Memory),
                 Ok(Next::Command(words)) if commands::is_named(&words, &HTTP) => return None,
                 Ok(Next::Command(words)) => {
@@ -357,12 +368,16 @@ impl<S: AsyncRead + Unpin> Input<S> {
         Ok(())
     }
 
-    /// [`Input::read`] without waiting. Returns the number of new bytes.
-    fn read_arrived(&mut self, expected: usize) -> usize {
+    /// [`Input::read`], which waits until a time, or not at all. Returns the number of new bytes.
+    async fn read_on(&mut self, expected: usize, until: Option<Instant>) -> usize {
         let before = self.bytes.len();
         self.has_more = false;
         // Tokio would otherwise hide the input from a task that has read often.
-        let read = tokio::task::unconstrained(self.read(expected)).now_or_never();
+        let read = tokio::task::unconstrained(self.read(expected));
+        let read = match until {
+            Some(until) => timeout_at(until, read).await.ok(),
+            None => read.now_or_never(),
+        };
         // The commands that came before an error still run.
         self.ended |= matches!(read, Some(Err(_)));
         self.bytes.len() - before

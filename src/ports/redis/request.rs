@@ -151,6 +151,11 @@ impl Parser {
         self.rest
     }
 
+    /// Whether it has taken a part of the next command.
+    pub(super) fn is_in_command(&self) -> bool {
+        self.missing > 0 || self.rest > 0
+    }
+
     /// Whether it has memory that others could use.
     pub(super) fn holds_memory(&self) -> bool {
         self.memory.is_counted()

@@ -93,6 +93,30 @@ async fn a_pipeline_of_documents_shares_its_commits() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_batch_outgrows_its_socket_but_hardly_waits_for_a_client_that_stops() {
+    let time_of = async |count: usize, tail: &str| {
+        let set = |key| format!("*3\r\n$3\r\nSET\r\n$3\r\n{key:03}\r\n$2000\r\n{}\r\n", "x".repeat(2000));
+        let input = (0..count).map(set).collect::<String>() + tail;
+        let ((mut ours, theirs), client) = (duplex(30_000), Net::new().upgraded().client());
+        let (start, mut said) = (Instant::now(), vec![0; 5 * count]);
+        let talk = async {
+            ours.write_all(input.as_bytes()).await.unwrap();
+            ours.read_exact(&mut said).await.unwrap();
+        };
+        tokio::select! {
+            () = talk => assert_eq!(said, b"+OK\r\n".repeat(count)),
+            ended = connection::serve(theirs, session(None), client, CancellationToken::new()) => panic!("{ended:?}"),
+        }
+        start.elapsed()
+    };
+    // A request takes a millisecond.
+    let long = time_of(500, "").await;
+    assert!(long < 15 * MS, "{long:?}");
+    assert_eq!(time_of(10, "*3\r\n").await, time_of(10, "").await + 5 * MS);
+    assert_eq!(time_of(1, "*3\r\n").await, time_of(1, "").await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_commands_that_fetch_no_values_make_long_batches() {
     let blind = ["set K V ex 9", "set K V\nexpire K 9", "hset K f V\nexpire K 9", "rpush l V\nincr n"];
     let fetching = ["append K V", "set K V get", "set K V\nget other", "del K\nset K V", "set K V\nlpop l"];
