@@ -279,7 +279,7 @@ mod tests {
     #[ignore = "slow"]
     fn nothing_is_refused_when_nodes_with_slow_disks_become_far() {
         let far = Path { round_trip_ms: 133, sync_ms: 79, bytes_per_second: 9_000_000 };
-        for seed in seeds(2) {
+        for seed in seeds(4) {
             let result = simulation(seed).write_steadily([Path { sync_ms: 55, ..LAN }, far], 57_000);
             assert_eq!(result, Ok(()), "ROUNDTABLE_SEED={seed}");
         }
