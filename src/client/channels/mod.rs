@@ -32,12 +32,14 @@ pub use fetcher::Delivery;
 pub use subscription::{Message, Subscription, SubscriptionBuilder};
 pub use topics::Topics;
 
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
 use rand::seq::IteratorRandom as _;
 
 use crate::client::{Client, Error, KeyError, unexpected};
+use crate::routing::burst::unconstrained_after_yield;
 use roundtable_core::id::NodeId;
 use roundtable_core::state_machine::LimitError;
 use roundtable_core::sync::lock;
@@ -101,7 +103,8 @@ impl Client {
     /// If no node took it. [`Error::Unknown`]: it may have arrived.
     #[doc(hidden)]
     pub async fn publish_message(&self, message: ChannelMessage) -> Result<(), Error> {
-        match self.ask_about_channels(ChannelRequest::Publish(message)).await? {
+        let published = pin!(self.ask_about_channels(ChannelRequest::Publish(message)));
+        match unconstrained_after_yield(published).await? {
             ChannelResponse::Published => Ok(()),
             ChannelResponse::TooLong => {
                 Err(Error::Refused(format!("a message has at most {MAX_MESSAGE_BYTES} bytes")))

@@ -11,6 +11,7 @@ use futures::FutureExt as _;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::handle::watchdog::free_woken_task;
+use crate::routing::burst::unconstrained_after_yield;
 use roundtable_core::future::Boxed;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::sync::lock;
@@ -44,7 +45,7 @@ pub(crate) async fn driven<T: Send + 'static>(mut work: Boxed<'static, T>) -> Op
         lock(&work).as_mut().map_or(Poll::Pending, |work| work.poll_unpin(context))
     })));
     free_woken_task();
-    match task.await {
+    match unconstrained_after_yield(task).await {
         Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
         output => output.ok(),
     }

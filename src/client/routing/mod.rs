@@ -4,6 +4,7 @@
 //! `session` numbers writes, so that a partition applies each once. `send_windows` holds writes back from a busy node.
 
 pub(super) mod any_rpc;
+pub(super) mod burst;
 pub(super) mod call;
 pub(super) mod driven;
 pub(super) mod list;

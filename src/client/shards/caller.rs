@@ -1,6 +1,7 @@
 //! Sends a request to the owner of its key, and looks for the owner again while it is certain that none has got it.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use super::pool::{Owner, Pool, shard_of};
 use super::{MAX_SHARD_BODY_BYTES, ShardError, Shards, millis};
 use crate::handle::Error;
 use crate::kv::values::exact_json;
+use crate::routing::burst::unconstrained_after_yield;
 use crate::routing::call::{Action, Call, CallOutcome};
 use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, Version};
@@ -145,7 +147,8 @@ impl Pool {
         let last_deadline =
             if self.client.options.is_deadline_firm { deadline } else { deadline + DEFAULT_HANDOVER };
         let (key, body) = (Bytes::copy_from_slice(key), body.into());
-        Asking { pool: self, key, body, deadline, last_deadline, seen: None }.run().await
+        let asking = Asking { pool: self, key, body, deadline, last_deadline, seen: None };
+        unconstrained_after_yield(pin!(asking.run())).await
     }
 }
 

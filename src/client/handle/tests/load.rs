@@ -20,6 +20,27 @@ async fn burst(client: &Client, count: usize) -> Vec<Result<Version, Error>> {
 }
 
 #[tokio::test(start_paused = true)]
+async fn each_call_of_a_large_burst_is_polled_only_a_few_times() {
+    async fn polls_per_call<F: Future<Output = bool>>(call: impl Fn() -> F) -> usize {
+        const CALLS: usize = 3000;
+        let polls = &std::cell::Cell::new(0);
+        let counted = |_| {
+            let mut call = Box::pin(call());
+            std::future::poll_fn(move |context| {
+                polls.set(polls.get() + 1);
+                call.poll_unpin(context)
+            })
+        };
+        assert_eq!(join_all((0..CALLS).map(counted)).await, [true; CALLS]);
+        polls.get() / CALLS
+    }
+    let (_net, client) = connected().await;
+    let gets = polls_per_call(|| client.get("key").map(|it| it.is_ok())).await;
+    let puts = polls_per_call(|| client.put("key", "").map(|it| it.is_ok())).await;
+    assert!(gets <= 3 && puts <= 3, "{gets} polls for a get, {puts} for a put");
+}
+
+#[tokio::test(start_paused = true)]
 async fn writes_that_are_not_polled_cost_no_other_write_and_no_lock() {
     let (_net, client) = connected().await;
     let guard = client.lock("lock").lease(2000 * MS).acquire().await.unwrap();

@@ -15,6 +15,7 @@
 
 mod admission;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ use super::router::{Asked, NextNode};
 use super::session::InFlight;
 use crate::handle::error::Error;
 use crate::handle::{CallOptions, Client, ClientState};
+use crate::routing::burst::unconstrained_after_yield;
 use admission::Lane;
 pub(crate) use admission::Lanes;
 use roundtable_core::future::{Boxed, boxed};
@@ -298,6 +300,10 @@ impl<'a> Call<'a> {
 
     /// By reference, because the future would otherwise hold the call twice.
     pub(crate) async fn run(&mut self) -> Result<CallOutcome, Error> {
+        unconstrained_after_yield(pin!(self.run_rounds())).await
+    }
+
+    async fn run_rounds(&mut self) -> Result<CallOutcome, Error> {
         loop {
             let mut hops = 0;
             // One round: several nodes without a pause.
