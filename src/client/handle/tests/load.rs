@@ -31,7 +31,11 @@ async fn each_call_of_a_large_burst_is_polled_only_a_few_times() {
                 call.poll_unpin(context)
             })
         };
-        assert_eq!(join_all((0..CALLS).map(counted)).await, [true; CALLS]);
+        let mut all = join_all((0..CALLS).map(counted));
+        assert!((&mut all).now_or_never().is_none());
+        // The task is busy while the answers arrive.
+        sleep(100 * MS).await;
+        assert_eq!(all.await, [true; CALLS]);
         polls.get() / CALLS
     }
     let (_net, client) = connected().await;
