@@ -44,8 +44,10 @@ async fn the_demo_loses_nothing_when_a_node_crashes() {
     let mut up = machine.begin(machine.program(PROGRAM).args(words).envs(EXPORTED), "up");
     up.says("joined the swarm `demo`").await;
 
-    let refused = machine.typed("demo");
-    assert!(refused.0 != 0 && refused.1.is_empty(), "{refused:?}");
+    for second in ["demo", "demo --once"] {
+        let refused = machine.typed(second);
+        assert!(refused.0 != 0 && refused.1.is_empty(), "{refused:?}");
+    }
 
     // Only what is not typed must fit the screen.
     let is_wide = |line: &&str| line.chars().count() > 80 && !is_command(&line.trim_start());
@@ -63,4 +65,13 @@ async fn the_nodes_of_a_killed_demo_end_too() {
     let (demo, _, processes) = demo(&machine).await;
     demo.signal(Signal::KILL);
     until("its nodes have ended", || !processes.iter().any(|process| runs(*process))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_demo_fails_its_script() {
+    let machine = machine();
+    let mut demo = machine.begin(&mut machine.command("demo --once --nodes 16"), "said");
+    demo.says("Start").await;
+    demo.signal(Signal::TERM);
+    assert!(!demo.ended().await.success());
 }

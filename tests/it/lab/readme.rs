@@ -102,8 +102,9 @@ impl Reader {
 
     fn first_screen(&mut self) {
         let (demo, test) = self.text.block("sh").split_once('\n').unwrap();
-        let demo = self.opens(0, &demo.replace("cargo run", "roundtable"), "Ctrl-C ends the demo");
-        self.presses_ctrl_c(demo);
+        let said = self.types(0, &format!("{} && echo succeeded", demo.replace("cargo run", "roundtable")));
+        assert!(said.contains("nothing is lost"), "{said}");
+        assert!(said.ends_with("\"Quick start\" in README.md.\nsucceeded\n"), "{said}");
         assert_eq!(test, "cargo test");
         self.text.block("text");
     }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::commands::Command;
 use crate::connect::{Client, Session, Target, connect};
-use crate::machine::signals::Signals;
+use crate::machine::signals::{self, Signals};
 use crate::output::exit::Failure;
 use crate::output::render::{Output, note, write_line};
 use member::Member;
@@ -57,6 +57,9 @@ pub(crate) struct Demo {
     /// Number of nodes, 3 to 16
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=16))]
     nodes: u8,
+    /// End the nodes and exit after the crash, instead of waiting for Ctrl-C
+    #[arg(long)]
+    once: bool,
     /// Be one of the nodes, until standard input ends
     #[arg(long, hide = true)]
     member: bool,
@@ -82,18 +85,21 @@ impl Command for Demo {
         let mut members = Vec::new();
         let shown = tokio::select! {
             shown = self.show(&target, output, &mut members) => shown,
-            _ = signals.next() => Ok(()),
+            // A script must not take an unfinished demo for a success.
+            _ = signals.next() => if self.once { signals::check() } else { Ok(()) },
         };
         join_all(ALL_AT_ONCE, members.into_iter().map(Member::end)).await;
-        if shown.is_ok() {
-            note("\nThe demo and its nodes have ended.");
+        shown?;
+        note("\nThe demo and its nodes have ended.");
+        if self.once {
+            write_line("Next, start a swarm of your own: see \"Quick start\" in README.md.")?;
         }
-        shown
+        Ok(())
     }
 }
 
 impl Demo {
-    /// Runs the demo, then waits for Ctrl-C.
+    /// Runs the demo, then waits for Ctrl-C unless it runs `--once`.
     async fn show(&self, target: &Target, output: Output, members: &mut Vec<Member>) -> Result<(), Failure> {
         let heading = async |text: &str| {
             if output.terminal {
@@ -150,6 +156,9 @@ impl Demo {
         }
         write_line("  the lock is still held by the first client; the other was refused again")?;
         guard.release().await?;
+        if self.once {
+            return Ok(());
+        }
 
         heading("Now you, in another terminal").await?;
         for command in commands::next(target)? {
