@@ -15,6 +15,16 @@ use super::swarm::{LIMIT, until};
 /// The program under test.
 pub(super) const PROGRAM: &str = env!("CARGO_BIN_EXE_roundtable");
 
+/// The variable of `--threads`.
+pub(super) const THREADS: &str = "ROUNDTABLE_THREADS";
+
+/// The threads of a test's node or host with this number. Tokio has one scheduler for one thread and another for
+/// several, so each gets half of the nodes. The test's name decides which half, so a failure repeats.
+pub(super) fn threads_of(number: usize) -> &'static str {
+    let test: usize = std::thread::current().name().unwrap_or_default().bytes().map(usize::from).sum();
+    ["1", "3"][(test + number) % 2]
+}
+
 /// A command for [`PROGRAM`], or for a program that starts it, with its own state directory.
 pub(super) fn isolated(program: impl AsRef<OsStr>, state_dir: &Path) -> Command {
     let mut command = Command::new(program);
@@ -89,7 +99,7 @@ impl Machine {
     /// Any program, such as a shell, in this directory.
     pub(super) fn program(&self, program: &str) -> Command {
         let mut command = isolated(program, &self.path().join("state"));
-        command.current_dir(self.path()).stderr(captured());
+        command.env(THREADS, threads_of(0)).current_dir(self.path()).stderr(captured());
         command
     }
 
@@ -128,6 +138,14 @@ impl Machine {
     pub(super) fn begin(&self, command: &mut Command, file: &str) -> Running {
         let output = self.path().join(file);
         Running { child: command.stdout(fs::File::create(&output).unwrap()).spawn().unwrap(), output }
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("the processes of this test had {THREADS}={}", threads_of(0));
+        }
     }
 }
 

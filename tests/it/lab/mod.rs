@@ -77,7 +77,7 @@ use rustix::time::{ClockId, clock_gettime};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::program::{PROGRAM, isolated};
+use super::program::{PROGRAM, THREADS, isolated, threads_of};
 use super::skip::skip;
 use memory::MemoryGroup;
 use network::{Network, address};
@@ -171,6 +171,8 @@ struct Host {
     runtime_dir: PathBuf,
     /// Where nodes keep their data if nothing is said.
     state_dir: PathBuf,
+    /// The `--threads` of its processes. Nodes that share a host have their own.
+    threads: &'static str,
 }
 
 /// Nodes on their machines.
@@ -235,6 +237,7 @@ impl Lab {
             namespace: network.as_ref().map(|network| network.host(host)),
             runtime_dir: directory.path().join(format!("run{host}")),
             state_dir: directory.path().join(format!("state{host}")),
+            threads: threads_of(host),
         };
         let hosts = (0..hosts).map(host).collect();
         Self {
@@ -273,7 +276,10 @@ impl Lab {
             }
             None => isolated(program, &host.state_dir),
         };
-        command.env("ROUNDTABLE_RUNTIME_DIR", &host.runtime_dir).env("NO_COLOR", "1");
+        command
+            .env("ROUNDTABLE_RUNTIME_DIR", &host.runtime_dir)
+            .env(THREADS, host.threads)
+            .env("NO_COLOR", "1");
         if let Some(log) = setting("ROUNDTABLE_LOG") {
             command.env("ROUNDTABLE_LOG", log);
         }
@@ -334,7 +340,7 @@ impl Lab {
     fn up_with(&mut self, node: usize, flags: &[&str]) {
         assert!(!self.nodes.contains_key(&node), "node {node} runs");
         let mut command = self.node_command(node);
-        command.arg("up").args(flags);
+        command.arg("up").args(flags).env(THREADS, threads_of(node));
         self.flags.insert(node, flags.iter().map(ToString::to_string).collect());
         command.envs(self.environment.get(&node).into_iter().flatten().map(|(name, value)| (name, value)));
         let output = self.file(&format!("node{node}-{}.log", self.ended.len()));
@@ -592,6 +598,11 @@ impl Lab {
 impl Drop for Lab {
     fn drop(&mut self) {
         if std::thread::panicking() {
+            say(&format!(
+                "{THREADS} was {} for even hosts and nodes, and {} for odd ones",
+                threads_of(0),
+                threads_of(1)
+            ));
             for (number, process) in self.ended.iter().enumerate() {
                 say(&format!("-- output of ended process {number} --\n{}", process.output()));
             }
