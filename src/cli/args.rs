@@ -143,6 +143,22 @@ const ADVISING: &[&str] = &[
     "revoke", "expel", "secret", "upgrade", "grow", "remove", "replicas", "verify",
 ];
 
+/// Commands that run a node or a port, or move much data. All others mostly wait, and one thread does for that.
+const BUSY: &[&str] = &[
+    "demo",
+    "up",
+    "serve",
+    "dashboard",
+    "dataset",
+    "sort",
+    "job",
+    "backup",
+    "restore",
+    "export",
+    "import",
+    "bench",
+];
+
 const ABOUT: &str = "A peer-to-peer key-value store and lock service";
 
 const EXIT_CODES: &str = "\
@@ -158,6 +174,7 @@ pub(super) struct Invocation {
     pub(super) target: Target,
     pub(super) format: Format,
     pub(super) log_format: Format,
+    /// `None`: the number of processors decides.
     pub(super) threads: Option<usize>,
     pub(super) reads_join_variable: bool,
     /// It runs unattended, often with its options in variables.
@@ -202,7 +219,7 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
         target,
         format,
         log_format,
-        threads: threads.map(usize::from),
+        threads: threads.map(usize::from).or((!BUSY.contains(&entry.name)).then_some(1)),
         reads_join_variable,
         is_server: ["up", "serve"].contains(&entry.name),
         commits_input: ["dataset", "import", "job", "sort"].contains(&entry.name),
@@ -375,6 +392,15 @@ mod tests {
         assert_eq!(invocation.target.timeout, Duration::from_millis(250));
         assert_eq!(invocation.target.swarm, "default");
         assert!(rejected("get k --timeout 0s").contains("longer than zero"));
+    }
+
+    #[test]
+    fn a_command_that_only_waits_has_one_thread_by_default() {
+        let threads = |line| parse_words(line).expect(line).threads;
+        assert_eq!(["get k", "lock a -- true", "watch k", "status"].map(threads), [Some(1); 4]);
+        assert_eq!(["up", "serve --redis", "export", "bench"].map(threads), [None; 4]);
+        assert_eq!(["get k --threads 3", "up --threads 3"].map(threads), [Some(3); 2]);
+        assert!(BUSY.iter().all(|name| entry(name).is_some()));
     }
 
     #[test]
