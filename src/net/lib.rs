@@ -746,7 +746,7 @@ impl Rpc for Net {
         self.ask(to, &request, (timeout, timeout), None)
     }
 
-    fn call_with_soft_timeout(
+    fn call_patiently(
         &self,
         to: NodeId,
         request: Request,

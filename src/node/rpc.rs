@@ -75,7 +75,7 @@ impl Rpc for NodeRpc {
         self.call_with_soft_timeout(to, request, timeout, timeout)
     }
 
-    fn call_with_soft_timeout(
+    fn call_patiently(
         &self,
         to: NodeId,
         request: Request,

@@ -117,7 +117,7 @@ impl Rpc for AnyRpc {
         self.0.call(to, request, timeout)
     }
 
-    fn call_with_soft_timeout(
+    fn call_patiently(
         &self,
         to: NodeId,
         request: Request,
