@@ -291,7 +291,7 @@ async fn start_with_an_aged_transaction(to: &Path) -> (Node, Writer) {
     let mut writer = Writer::connect(&node, 0).await;
     // Only an empty partition accepts these.
     seals_and_imports(&mut writer).await;
-    let home = node.client().map().await.unwrap().place_of(&key("home"));
+    let home = node.client().map().await.unwrap().partition_of(&key("home"));
     let Ok(Answer::HomeClock(clock)) = node.client().read_at(home, Query::HomeClock).await else { panic!() };
     HOME.set(clock).unwrap();
     let lock = writer.stage(0, id(10), "aged", LONG).await;
