@@ -61,7 +61,7 @@ pub(super) enum Input {
     /// A member has said whether it has a data directory.
     HasDisk { node: NodeId, is_durable: bool },
     /// Another swarm has said whether it was restored from a backup of this one.
-    Origin { theirs: SwarmId, continues_ours: bool },
+    Origin { theirs: SwarmId, is_copy: bool, host: Option<std::net::IpAddr> },
     /// Another process has the id of this node.
     Twin(Rival),
     /// Leave the swarm.

@@ -170,10 +170,12 @@ impl Client {
         request: impl Fn(Duration) -> AccessRequest,
     ) -> Result<AccessResponse, Error> {
         let (rpc, until) = (self.rpc(), self.now() + self.deadline());
-        self.known_view().await?;
+        let mut view = self.known_view().await?;
         let mut last = Error::Unreachable;
         while self.now() + PAUSE < until {
-            let others = rpc.linked().into_iter().filter(|node| Some(*node) != avoid);
+            // A client may also be linked with a copy of its swarm.
+            let is_member = |node: &NodeId| view.members.iter().any(|member| member.node == *node);
+            let others = rpc.linked().into_iter().filter(|node| Some(*node) != avoid && is_member(node));
             let chosen = rpc.home().or_else(|| others.choose(&mut *lock(&self.shared.router.rng)));
             if let Some(node) = chosen {
                 let left = until.since(self.now());
@@ -191,6 +193,8 @@ impl Client {
             }
             self.shared.router.dial_members();
             tokio::time::sleep(PAUSE).await;
+            self.update_view().await;
+            view = self.shared.router.cached().unwrap_or(view);
         }
         Err(if last == Error::Unreachable { self.unreachable() } else { last })
     }

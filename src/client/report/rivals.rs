@@ -6,11 +6,14 @@ use serde_json::{Value, json};
 
 use super::view::name;
 use crate::client::Client;
+use crate::net::ip_in;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{Diagnose, Diagnosis, Rival, RivalKind};
+use roundtable_core::wire::{Diagnose, Diagnosis, Rival, RivalKind, SwarmView};
 
 /// How long the node has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+/// The first advice for a node without a quorum.
+const MAY_BE_LATE: &str = "The other nodes of this swarm may only be late: start them, or wait. ";
 
 /// Asks a node. One that runs an older binary knows nothing.
 pub async fn diagnose(client: &Client, node: NodeId) -> Diagnosis {
@@ -25,6 +28,10 @@ pub fn objection(diagnosis: &Diagnosis) -> Option<String> {
 pub fn cause(rival: &Rival) -> String {
     let at = rival.host.map(|host| format!(" at {host}")).unwrap_or_default();
     match rival.kind {
+        RivalKind::COPY => format!(
+            "a second swarm of this name runs{at}. It was restored from a backup of this one, and each has its own \
+             keys and locks"
+        ),
         RivalKind::Swarm(swarm) => {
             let which =
                 if rival.prevails { "this is a second swarm. The main one" } else { "a second swarm" };
@@ -37,12 +44,21 @@ pub fn cause(rival: &Rival) -> String {
     }
 }
 
-/// What to do; the step that saves data comes first.
-pub fn cure(rival: &Rival, has_swarm: bool) -> String {
+/// What to do; the step that saves data comes first. `view` is that of the node, if it has a swarm.
+pub fn cure(rival: &Rival, view: Option<&SwarmView>) -> String {
     const NEW_SECRET: &str = "the file of `roundtable ticket --save FILE` from there as its --secret-file";
     let restart = match rival.kind {
+        RivalKind::COPY => return cure_beside_copy(view),
+        RivalKind::NewerSecret if view.is_some_and(|view| !rival.prevails || !has_member_at(view, rival)) => {
+            let late = if rival.prevails { MAY_BE_LATE } else { "" };
+            return format!(
+                "{late}No known member has refused this node. If that swarm is a restored copy, change nothing here. Only \
+                 if this node belongs there, save its keys with `roundtable backup --stale FILE`, and restart it with \
+                 --new and {NEW_SECRET}."
+            );
+        }
         _ if !rival.prevails => return "`roundtable status` there says what to do.".to_owned(),
-        RivalKind::NewerSecret if !has_swarm => {
+        RivalKind::NewerSecret if view.is_none() => {
             return format!("This node creates no second swarm. Start it again with {NEW_SECRET}.");
         }
         RivalKind::NewerSecret => format!("this node with an empty data directory and {NEW_SECRET}"),
@@ -58,13 +74,40 @@ pub fn cure(rival: &Rival, has_swarm: bool) -> String {
     )
 }
 
-pub fn warning(rival: &Rival, has_swarm: bool) -> String {
-    format!("{}. {}", cause(rival), cure(rival, has_swarm))
+/// Whether a member announces the host of a rival.
+fn has_member_at(view: &SwarmView, rival: &Rival) -> bool {
+    let others = view.members.iter().filter(|member| member.node != view.node);
+    others.flat_map(|member| &member.addresses).any(|address| ip_in(address) == rival.host)
+}
+
+/// Only the operator knows whether the copy is a drill or replaces this swarm.
+fn cure_beside_copy(view: Option<&SwarmView>) -> String {
+    let Some(view) = view.filter(|view| view.is_cut_off(|_| false)) else {
+        return "Stop the one that clients should not use. Give a drill another name with --swarm."
+            .to_owned();
+    };
+    let steps = if view.holders().any(|member| member.node == view.node) {
+        "this node may have newer values than the backup. Save them with `roundtable backup --stale BACKUP` and \
+         `roundtable export --from BACKUP > FILE`. Run `roundtable import FILE` in the restored swarm: for these keys, \
+         it overwrites what was written since the restore. Then get a code there with `roundtable invite`, and restart \
+         this node with --new --join CODE"
+    } else {
+        "get a code with `roundtable invite` in the restored swarm. Restart this node with --weight 0 --join CODE, and \
+         with --new if it has a data directory"
+    };
+    format!(
+        "{MAY_BE_LATE}If they are lost for good, {steps}. For a service, run `roundtable stop`, \
+         and give `service install` those options."
+    )
+}
+
+pub fn warning(rival: &Rival, view: Option<&SwarmView>) -> String {
+    format!("{}. {}", cause(rival), cure(rival, view))
 }
 
 /// A line for each conflict, each after a line break.
-pub fn lines(diagnosis: &Diagnosis, has_swarm: bool) -> String {
-    diagnosis.rivals.iter().map(|rival| "\nWARNING: ".to_owned() + &warning(rival, has_swarm)).collect()
+pub fn lines(diagnosis: &Diagnosis, view: Option<&SwarmView>) -> String {
+    diagnosis.rivals.iter().map(|rival| "\nWARNING: ".to_owned() + &warning(rival, view)).collect()
 }
 
 /// Adds the conflicts to a JSON report.

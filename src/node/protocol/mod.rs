@@ -46,7 +46,7 @@ use roundtable_core::wire::{
 };
 use search::{SearchDecision, SwarmSearch};
 use swarm::{JoinedSwarm, LastCopies, LeaveProgress};
-use swarm_conflicts::SwarmConflicts;
+use swarm_conflicts::{SwarmConflicts, SwarmReport};
 
 /// Interval between hellos. A hello may be lost in a full queue, and a peer without it ignores this node's messages.
 /// They also carry the highest number that any partition has issued.
@@ -173,6 +173,8 @@ pub(super) enum Output {
     AskForDisk { node: NodeId },
     /// Ask a linked node whether its swarm was restored from a backup of ours; report with [`Core::note_origin`].
     AskForOrigin { node: NodeId, theirs: SwarmId, ours: SwarmId },
+    /// This node and a linked one are now in the same swarm: they may merge their access lists.
+    ShareAccess { node: NodeId },
     /// Keep a link to this member.
     Keep { node: NodeId, addresses: Vec<String> },
     /// Keep no link to this member, but dial it for a request.
@@ -394,6 +396,7 @@ impl Core {
         if let Stage::Searching(search) = &mut self.stage {
             search.peer_up(node, now);
         }
+        self.tell_stranger_of_outage(node, now);
         let hello = Message::Hello(self.hello());
         self.outputs.push_back(Output::Send { to: node, message: hello });
     }
@@ -426,8 +429,15 @@ impl Core {
                 }
                 return;
             }
+            // Before a hello, it says that the peer is cut off. That concerns only a new node.
+            Message::OtherSwarm { size, .. } if hello.is_none() => {
+                if let (0, Stage::Searching(search)) = (size, &mut self.stage) {
+                    search.note_cut_off(from);
+                }
+                return;
+            }
             Message::OtherSwarm { swarm, size, host } => {
-                return self.hear_of_swarm(from, swarm, size, host, now);
+                return self.hear_of_swarm(SwarmReport { from, swarm, size, host }, now);
             }
             message => message,
         };
@@ -611,7 +621,7 @@ impl Core {
                 swarm.tidy_up(now);
             }
             self.repeat_hellos();
-            self.look_for_successor(now);
+            self.look_for_copies(now);
             self.tell_other_swarms(now);
             self.look_for_seals(now);
             self.look_for_desertion(now);
@@ -783,8 +793,10 @@ impl Core {
         if let Stage::Serving(swarm) = &mut self.stage {
             for node in members {
                 swarm.link_up(node, now);
+                self.outputs.push_back(Output::ShareAccess { node });
             }
         }
+        self.look_for_copies(now);
     }
 
     fn hello_from(&mut self, from: NodeId, mut hello: Hello, now: Timestamp) {
@@ -801,6 +813,9 @@ impl Core {
             return;
         }
         *last = Some(hello.clone());
+        if before != after && after.is_some() && after != self.swarm_id() {
+            self.look_for_copies(now);
+        }
         if is_older {
             return self.shut_out_older();
         }
@@ -818,14 +833,12 @@ impl Core {
             Stage::Serving(swarm) if before != after => {
                 if after == Some(swarm.id()) {
                     swarm.link_up(from, now);
+                    self.outputs.push_back(Output::ShareAccess { node: from });
                 } else if before == Some(swarm.id()) {
                     swarm.link_down(from, now);
                 }
             }
             Stage::Serving(_) | Stage::Left => {}
-        }
-        if before != after && after.is_some() && after != self.swarm_id() {
-            self.look_for_successor(now);
         }
     }
 
@@ -885,8 +898,7 @@ impl Core {
             Stage::Serving(swarm) => swarm.issued(),
             Stage::Searching(_) | Stage::Left => Version(0),
         };
-        // New nodes prefer a swarm that is not empty.
-        Hello { state, empty: self.empty || self.has_successor(), issued }
+        Hello { state, empty: self.empty, issued }
     }
 
     fn say_hello(&mut self) {
@@ -912,6 +924,12 @@ impl Core {
         if let Some(swarm) = self.serving() {
             swarm.repeat_to(to);
         }
+    }
+
+    /// Whether a peer is in this node's swarm; `None`: it has no link, or has not said hello.
+    pub(super) fn shares_swarm_with(&self, node: NodeId) -> Option<bool> {
+        let theirs = self.peers.get(&node)?.as_ref()?.swarm();
+        Some(theirs.is_some() && theirs == self.swarm_id())
     }
 
     /// The linked members of a swarm.

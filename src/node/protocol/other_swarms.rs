@@ -64,10 +64,10 @@ impl Core {
     }
 
     /// The swarm to dissolve into. An empty swarm gives way to one with data; of two empty ones, the one with the
-    /// larger id gives way.
+    /// larger id gives way. No swarm gives way to its own copy.
     pub(super) fn swarm_to_give_way_to(&self) -> Option<SwarmId> {
         let ours = self.swarm_id().filter(|_| self.empty)?;
-        let (theirs, their_empty) = self.other_swarm()?;
+        let (theirs, their_empty) = self.other_swarm().filter(|(theirs, _)| !self.may_be_copy(*theirs))?;
         let may_follow = |peer| self.config.seeds.allowed_from(peer, theirs) < Timestamp::NEVER;
         ((!their_empty || ours > theirs) && self.linked_members(theirs).into_iter().any(may_follow))
             .then_some(theirs)

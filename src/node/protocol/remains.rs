@@ -1,124 +1,103 @@
-//! What is left of a lost swarm gives way to the swarm that was restored from its backup.
+//! What a node does beside a *copy* of its swarm: another swarm that was restored from its backup.
 //!
-//! A node that is cut off asks each other swarm of its name whether that continues its own. If so, a member without data
-//! moves there. A node with data keeps it, because it may be newer than the backup. But it no longer counts its members
-//! against the restored swarm, and draws no new node away from it.
-//!
-//! A swarm that has run beside this one while this one served is a drill. It doesn't draw this node away in a later
-//! outage, unless the node has restarted since.
+//! To a node without a quorum, a disaster looks like an outage during a drill. So it never moves to the copy: it stays,
+//! and tells the operator. But it may be the remains of a lost swarm, so it doesn't count its members against the copy,
+//! and lets new nodes look for a swarm with a quorum first.
 
-use std::time::Duration;
+use std::net::IpAddr;
 
-use super::{Core, HELLO_INTERVAL, HeldData, Output, Seeds, Stage};
+use super::swarm_conflicts::SwarmReport;
+use super::{Core, Output, Stage};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::log::warn;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Member as _, Rival, RivalKind};
+use roundtable_core::wire::{Member as _, Message, Rival, RivalKind};
 
-/// Longer than a node needs to notice the loss of its swarm.
-const DRILL_AFTER: Duration = HELLO_INTERVAL.saturating_mul(2);
-/// How long a member stays cut off beside a successor before it moves. After a restart, it may meet a drill first.
-const MOVE_AFTER: Duration = Duration::from_secs(20);
-/// The most other swarms to remember.
-const MAX_SWARMS: usize = 64;
-
-/// What another swarm is to this one.
+/// What a linked swarm is to this one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Relation {
-    /// It was met at this time, and has not answered yet.
-    Unknown(Timestamp),
-    /// It doesn't continue this swarm, or not yet.
+    /// It has not answered yet. Its last report waits, because the advice depends on the answer.
+    Unknown(Option<SwarmReport>),
+    /// It is no copy of this swarm, or not yet.
     Unrelated,
-    Drill,
-    /// It was restored from a backup of this swarm, which has not served since this time.
-    Successor(Timestamp),
+    Copy {
+        host: Option<IpAddr>,
+        /// Its members with data, as it last reported them.
+        size: u32,
+        /// Whether this node was cut off when it last warned of the copy.
+        was_cut_off: bool,
+    },
 }
 
 impl Core {
-    fn is_cut_off(&self, now: Timestamp) -> bool {
+    pub(super) fn is_cut_off(&self, now: Timestamp) -> bool {
         self.view(now).is_ok_and(|view| view.is_cut_off(|_| false))
     }
 
-    /// Decides what the linked swarms are to this one, or asks them.
-    pub(super) fn look_for_successor(&mut self, now: Timestamp) {
+    /// Warns of the linked copies, and asks the other linked swarms whether they have become one.
+    pub(super) fn look_for_copies(&mut self, now: Timestamp) {
         let Some(ours) = self.swarm_id() else { return };
         let linked = self.peers.iter().filter_map(|(node, hello)| Some((hello.as_ref()?.swarm()?, *node)));
         let others: VecMap<SwarmId, NodeId> = linked.filter(|(swarm, _)| *swarm != ours).collect();
-        let has_room = self.relations.len() < MAX_SWARMS;
-        self.relations.retain(|swarm, it| others.contains_key(swarm) || *it == Relation::Drill && has_room);
-        let is_cut_off = !others.is_empty() && self.is_cut_off(now);
+        self.relations.retain(|swarm, _| others.contains_key(swarm));
         for (theirs, node) in others {
-            let relation = self.relations.entry(theirs).or_insert(Relation::Unknown(now));
-            match *relation {
-                Relation::Drill => {}
-                _ if is_cut_off => self.outputs.push_back(Output::AskForOrigin { node, theirs, ours }),
-                Relation::Unknown(since) if now.since(since) >= DRILL_AFTER => *relation = Relation::Drill,
-                Relation::Unknown(_) => {}
-                Relation::Unrelated | Relation::Successor(_) => *relation = Relation::Unknown(now),
+            match self.relations.entry(theirs).or_insert(Relation::Unknown(None)) {
+                Relation::Copy { .. } => self.warn_of_copy(theirs, now),
+                _ => self.outputs.push_back(Output::AskForOrigin { node, theirs, ours }),
             }
         }
     }
 
-    /// The answer to [`Output::AskForOrigin`].
-    pub(crate) fn note_origin(&mut self, theirs: SwarmId, continues_ours: bool, now: Timestamp) {
-        if !self.is_cut_off(now) {
-            return;
-        }
+    /// The answer to [`Output::AskForOrigin`], from a node at `host`.
+    pub(crate) fn note_origin(
+        &mut self,
+        theirs: SwarmId,
+        is_copy: bool,
+        host: Option<IpAddr>,
+        now: Timestamp,
+    ) {
         let Some(relation) = self.relations.get_mut(&theirs) else { return };
-        let (since, is_news) = match *relation {
-            Relation::Drill => return,
-            Relation::Successor(since) => (since, false),
-            Relation::Unknown(_) | Relation::Unrelated => (now, true),
+        let waiting = match *relation {
+            Relation::Copy { .. } => return,
+            Relation::Unknown(report) => report,
+            Relation::Unrelated => None,
         };
-        *relation = if continues_ours { Relation::Successor(since) } else { Relation::Unrelated };
-        if !continues_ours {
-            return;
+        *relation =
+            if is_copy { Relation::Copy { host, size: 0, was_cut_off: false } } else { Relation::Unrelated };
+        if let Some(report) = waiting {
+            self.hear_of_swarm(report, now);
         }
-        // A new node has no data either: it has joined the swarm that answered first.
-        if self.serving().is_some_and(|swarm| !swarm.has_copies() && !swarm.is_leaving()) {
-            if now.since(since) >= MOVE_AFTER {
-                self.move_to(theirs, now);
-            } else if is_news {
-                self.say_hello();
-            }
-            return;
-        }
-        self.note_swarm_conflict(
-            Rival { kind: RivalKind::Swarm(theirs), host: None, prevails: true },
-            None,
-            now,
-        );
-        if is_news {
-            warn!(
-                restored = %theirs,
-                "this node's swarm has no quorum, and its backup was restored into another one. This node keeps its \
-                 data, which may be newer. Save that with `roundtable backup --stale FILE`, then stop the node."
-            );
-            self.say_hello();
-        }
+        self.warn_of_copy(theirs, now);
     }
 
-    fn move_to(&mut self, restored: SwarmId, now: Timestamp) {
-        warn!(%restored, "this node's swarm has no quorum, so it moves to the one that was restored from its backup");
-        if let Stage::Serving(swarm) = &mut self.stage {
-            swarm.dissolve(&mut self.outputs, now);
+    /// Does nothing unless that swarm is a copy.
+    fn warn_of_copy(&mut self, theirs: SwarmId, now: Timestamp) {
+        let Some(&Relation::Copy { host, size, was_cut_off }) = self.relations.get(&theirs) else { return };
+        let is_cut_off = self.is_cut_off(now);
+        self.relations.insert(theirs, Relation::Copy { host, size, was_cut_off: is_cut_off });
+        self.swarm_conflicts.forget(RivalKind::Swarm(theirs));
+        if is_cut_off && !was_cut_off {
+            warn!(copy = %theirs, "this node's swarm has no quorum, and a restored copy of it runs. This node stays.");
+            // The advice has changed, so the copy is news again.
+            self.swarm_conflicts.forget(RivalKind::COPY);
         }
-        self.config.seeds.add_swarm(restored);
-        self.search(HeldData::Nothing, now);
-        if let Stage::Searching(search) = &mut self.stage {
-            search.seeds = Seeds::given([restored].into(), true, now);
-            search.never_create();
-        }
+        let prevails = self.is_outranked_by(theirs, size, now);
+        self.note_swarm_conflict(Rival { kind: RivalKind::COPY, host, prevails }, None, now);
     }
 
-    pub(super) fn has_successor(&self) -> bool {
-        self.relations.values().any(|it| matches!(it, Relation::Successor(_)))
+    /// Whether a linked swarm is a copy of this one, or has not said yet.
+    pub(super) fn may_be_copy(&self, theirs: SwarmId) -> bool {
+        self.relations.get(&theirs) != Some(&Relation::Unrelated)
     }
 
-    /// Whether this swarm's members don't count against another swarm, because that is or may be its successor.
-    pub(super) fn yields_to(&self, theirs: SwarmId, now: Timestamp) -> bool {
-        !matches!(self.relations.get(&theirs), Some(Relation::Unrelated | Relation::Drill))
-            && self.is_cut_off(now)
+    /// If this node is cut off, tells a peer that is no member, as a report of a swarm without members. That must precede
+    /// the first hello, at which a new node would join.
+    pub(super) fn tell_stranger_of_outage(&mut self, to: NodeId, now: Timestamp) {
+        let Stage::Serving(swarm) = &self.stage else { return };
+        if !swarm.members().knows(to) && self.is_cut_off(now) {
+            let message = Message::OtherSwarm { swarm: swarm.id(), size: 0, host: None };
+            self.outputs.push_back(Output::Send { to, message });
+        }
     }
 }

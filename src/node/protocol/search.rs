@@ -1,6 +1,7 @@
 //! Finds a swarm to join or creates one, and avoids creating two.
 //!
-//! A node joins the swarm of any member that it is linked with, if its [`Seeds`] allow that.
+//! A node joins the swarm of any member that it is linked with, if its [`Seeds`] allow that. If that member is cut
+//! off from its swarm, the node first listens as before a creation: a restored swarm may have taken that one's place.
 //!
 //! Otherwise it listens until it has met no new node for a while (the *discovery window*). If it has then met only nodes
 //! that have no swarm either, the one with the smallest id creates a swarm and the others wait for it. If it has met no
@@ -13,9 +14,10 @@
 //! A node that *expects* others may create a swarm only while it is linked with enough new nodes. Its hello says so, and
 //! it then listens for another window, in which it learns whether a smaller node may as well.
 //!
-//! Of several swarms, a node prefers one with data, then the smallest id. The creator is the only voter of every
-//! partition, and all later replicas arrive by Raft membership changes.
+//! Of several swarms, a node prefers one that its user has named, then one with a quorum, then one with data, then the
+//! smallest id. The creator is the only voter of every partition, and all later replicas arrive by Raft membership changes.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Seeds;
@@ -80,6 +82,8 @@ pub(super) struct SwarmSearch {
     pub(super) seeds: Seeds,
     /// Linked nodes, since when, and their last hello.
     peers: VecMap<NodeId, (Timestamp, Option<Hello>)>,
+    /// Those of them that were cut off from their swarms when they linked.
+    cut_off: BTreeSet<NodeId>,
 }
 
 /// What to do now.
@@ -109,6 +113,7 @@ impl SwarmSearch {
             has_untried: false,
             seeds: Seeds::default(),
             peers: VecMap::new(),
+            cut_off: BTreeSet::new(),
         }
     }
 
@@ -185,6 +190,11 @@ impl SwarmSearch {
 
     pub(super) fn peer_down(&mut self, node: NodeId) {
         self.peers.remove(&node);
+        self.cut_off.remove(&node);
+    }
+
+    pub(super) fn note_cut_off(&mut self, node: NodeId) {
+        self.cut_off.insert(node);
     }
 
     pub(super) fn hello(&mut self, node: NodeId, hello: Hello, now: Timestamp) {
@@ -193,11 +203,11 @@ impl SwarmSearch {
     }
 
     pub(super) fn decide(&self, now: Timestamp) -> SearchDecision {
-        if let Some((swarm, partitions)) = self.swarm_to_join(now) {
-            return SearchDecision::Join { swarm, partitions };
-        }
-        if !self.may_create {
-            return SearchDecision::Wait(Timestamp::NEVER);
+        let found = self.swarm_to_join(now);
+        match found {
+            Some((peer, join)) if !self.cut_off.contains(&peer) => return join,
+            None if !self.may_create => return SearchDecision::Wait(Timestamp::NEVER),
+            _ => {}
         }
         let others = self
             .busy
@@ -218,16 +228,17 @@ impl SwarmSearch {
         if now < silent_until {
             return SearchDecision::Wait(silent_until);
         }
-        if self.creators().all(|peer| self.me < peer) {
+        if let Some((_, join)) = found {
+            join
+        } else if self.creators().all(|peer| self.me < peer) {
             SearchDecision::Create
         } else {
             SearchDecision::Wait(Timestamp::NEVER)
         }
     }
 
-    /// The swarm to join among those met: preferably one known to hold data, then the smallest id, so that nodes with
-    /// the same view choose the same.
-    fn swarm_to_join(&self, now: Timestamp) -> Option<(SwarmId, PartitionCount)> {
+    /// The best swarm among those met, and the peer that is in it. Nodes with the same view choose the same.
+    fn swarm_to_join(&self, now: Timestamp) -> Option<(NodeId, SearchDecision)> {
         self.peers
             .iter()
             .filter_map(|(peer, (_, hello))| match hello {
@@ -235,12 +246,14 @@ impl SwarmSearch {
                     if self.seeds.allowed_from(*peer, *swarm) <= now =>
                 {
                     let partitions = PartitionCount::new(*partitions).ok()?;
-                    Some((*empty, *swarm, partitions))
+                    let rank =
+                        (!self.seeds.names(*peer, *swarm), self.cut_off.contains(peer), *empty, *swarm);
+                    Some((rank, *peer, SearchDecision::Join { swarm: *swarm, partitions }))
                 }
                 _ => None,
             })
-            .min_by_key(|(empty, swarm, _)| (*empty, *swarm))
-            .map(|(_, swarm, partitions)| (swarm, partitions))
+            .min_by_key(|(rank, ..)| *rank)
+            .map(|(_, peer, join)| (peer, join))
     }
 
     /// The peers that would create a swarm if this node did not.
@@ -440,6 +453,23 @@ mod tests {
             search.decide(Timestamp::ZERO),
             SearchDecision::Join { swarm: SwarmId(10), partitions: eight() }
         );
+    }
+
+    #[test]
+    fn a_node_listens_for_a_swarm_with_a_quorum_before_it_joins_one_without() {
+        let join = |id| SearchDecision::Join { swarm: SwarmId(id), partitions: eight() };
+        let mut search = SwarmSearch::new(node(1), true, WINDOW, Timestamp::ZERO);
+        search.note_cut_off(node(2));
+        search.hello(node(2), created(7, false), Timestamp::ZERO);
+        assert_eq!(search.decide(Timestamp::ZERO), SearchDecision::Wait(after(WINDOW)));
+        assert_eq!(search.decide(after(WINDOW)), join(7), "it creates no second swarm");
+        search.found_busy(node(3), true, Timestamp::ZERO);
+        assert_eq!(search.decide(after(WINDOW)), SearchDecision::Wait(after(BUSY_GRACE)), "a restore runs");
+        search.peer_up(node(3), after(WINDOW));
+        search.hello(node(3), created(8, true), after(WINDOW));
+        assert_eq!(search.decide(after(WINDOW)), join(8));
+        search.seeds.add_node(node(2));
+        assert_eq!(search.decide(after(WINDOW * 2)), join(7), "it was sent there");
     }
 
     #[test]

@@ -37,13 +37,14 @@ impl Seeds {
         insert_bounded(&mut self.swarms, swarm);
     }
 
+    /// Whether the user has named this peer or its swarm.
+    pub(super) fn names(&self, peer: NodeId, swarm: SwarmId) -> bool {
+        self.nodes.contains(&peer) || self.swarms.contains(&swarm)
+    }
+
     /// From when on the node may follow `peer` into its swarm.
     pub(super) fn allowed_from(&self, peer: NodeId, swarm: SwarmId) -> Timestamp {
-        if self.nodes.contains(&peer) || self.swarms.contains(&swarm) {
-            Timestamp::ZERO
-        } else {
-            self.binding_until
-        }
+        if self.names(peer, swarm) { Timestamp::ZERO } else { self.binding_until }
     }
 }
 

@@ -4,12 +4,15 @@
 //! members prevails, and only then the older one: a machine that boots with a new disk often has a wrong clock, and must
 //! not take a whole swarm out of its load balancer. Only the `remains` of a lost swarm yield whatever their number.
 //!
+//! A newer secret prevails, unless this swarm has a quorum and doesn't know the node that refuses: that is another swarm.
+//!
 //! Evidence expires unless it is repeated, so a warning ends soon after its cause.
 
 use std::cmp::Reverse;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use super::remains::Relation;
 use super::{Core, Creation, HELLO_INTERVAL, NodeEvent, Output, Stage};
 use roundtable_client::net::ip_in;
 use roundtable_client::report::rivals::warning;
@@ -23,6 +26,15 @@ use roundtable_core::wire::{Hello, MAX_RIVALS, Member as _, Message, Rival, Riva
 const SEEN_TTL: Duration = HELLO_INTERVAL.saturating_mul(3);
 /// How long a refused connection counts: longer than the longest pause between two dials.
 const REFUSED_TTL: Duration = Duration::from_secs(90);
+
+/// A [`Message::OtherSwarm`] and its sender.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct SwarmReport {
+    pub(super) from: NodeId,
+    pub(super) swarm: SwarmId,
+    pub(super) size: u32,
+    pub(super) host: Option<IpAddr>,
+}
 
 /// The evidence that a node has, the latest last; at most [`MAX_RIVALS`].
 #[derive(Debug, Default)]
@@ -58,10 +70,14 @@ impl SwarmConflicts {
         self.0.retain(|evidence| evidence.peer != Some(node));
     }
 
-    /// One of each kind, those that prevail first.
-    pub(super) fn current(&self, now: Timestamp) -> Vec<Rival> {
+    pub(super) fn forget(&mut self, kind: RivalKind) {
+        self.0.retain(|evidence| evidence.rival.kind != kind);
+    }
+
+    /// One of each kind, those that prevail first. `judged` gets each with its peer, and says how it counts now.
+    fn current(&self, now: Timestamp, judged: impl Fn(Rival, Option<NodeId>) -> Rival) -> Vec<Rival> {
         let mut conflicts: Vec<Rival> =
-            self.0.iter().filter(|it| now < it.until).map(|it| it.rival).collect();
+            self.0.iter().filter(|it| now < it.until).map(|it| judged(it.rival, it.peer)).collect();
         conflicts.sort_by_key(|rival| (rival.kind, !rival.prevails, Reverse(rival.host)));
         conflicts.dedup_by_key(|rival| rival.kind);
         conflicts.sort_by_key(|rival| !rival.prevails);
@@ -75,6 +91,20 @@ fn rank(swarm: SwarmId, size: u32) -> impl Ord {
 }
 
 impl Core {
+    pub(super) fn conflicts(&self, now: Timestamp) -> Vec<Rival> {
+        self.swarm_conflicts.current(now, |rival, peer| self.judged(rival, peer, now))
+    }
+
+    /// Decides whether a newer secret prevails. A refusal outlasts an outage, so each look decides anew.
+    fn judged(&self, rival: Rival, peer: Option<NodeId>, now: Timestamp) -> Rival {
+        match (rival.kind, peer, &self.stage) {
+            (RivalKind::NewerSecret, Some(peer), Stage::Serving(swarm)) => {
+                Rival { prevails: swarm.members().knows(peer) || self.is_cut_off(now), ..rival }
+            }
+            _ => rival,
+        }
+    }
+
     /// Notes a conflicting swarm or process. `peer`: a connection with this node was refused because of it.
     pub(crate) fn note_swarm_conflict(&mut self, rival: Rival, peer: Option<NodeId>, now: Timestamp) {
         if let Stage::Searching(search) = &mut self.stage
@@ -83,8 +113,9 @@ impl Core {
             self.config.creation = Creation::Never;
             search.never_create();
         }
+        let rival = self.judged(rival, peer, now);
         if self.swarm_conflicts.note(rival, peer, now) {
-            let warning = warning(&rival, self.swarm_id().is_some());
+            let warning = warning(&rival, self.view(now).ok().as_ref());
             self.outputs.push_back(Output::Event(NodeEvent::Rival { warning, prevails: rival.prevails }));
         }
     }
@@ -95,29 +126,28 @@ impl Core {
         let theirs = |hello: &Hello| hello.swarm().filter(|theirs| *theirs != swarm && !hello.empty);
         let others = self.peers.iter().filter_map(|(node, hello)| Some((*node, theirs(hello.as_ref()?)?)));
         for (to, theirs) in others.collect::<Vec<_>>() {
-            let size = if self.yields_to(theirs, now) { 0 } else { self.size(now) };
+            let size = if self.may_be_copy(theirs) && self.is_cut_off(now) { 0 } else { self.size(now) };
             let host = self.config.addresses.iter().find_map(|it| ip_in(it));
             if self.link_level(to) >= Level::THREE {
                 self.outputs
                     .push_back(Output::Send { to, message: Message::OtherSwarm { swarm, size, host } });
             } else {
                 // A node below level 3 doesn't report its swarm's size.
-                self.hear_of_swarm(to, theirs, 0, None, now);
+                self.hear_of_swarm(SwarmReport { from: to, swarm: theirs, size: 0, host: None }, now);
             }
         }
     }
 
     /// Handles [`Message::OtherSwarm`].
-    pub(super) fn hear_of_swarm(
-        &mut self,
-        from: NodeId,
-        swarm: SwarmId,
-        size: u32,
-        host: Option<IpAddr>,
-        now: Timestamp,
-    ) {
+    pub(super) fn hear_of_swarm(&mut self, report: SwarmReport, now: Timestamp) {
+        let SwarmReport { from, swarm, size, host } = report;
         let Some(ours) = self.joined_swarm().filter(|ours| *ours != swarm) else { return };
-        let prevails = rank(swarm, size) < rank(ours, self.size(now));
+        match self.relations.get_mut(&swarm) {
+            Some(Relation::Unknown(waiting)) => return *waiting = Some(report),
+            Some(Relation::Copy { size: known, .. }) => return *known = size,
+            Some(Relation::Unrelated) | None => {}
+        }
+        let prevails = self.is_outranked_by(swarm, size, now);
         self.note_swarm_conflict(Rival { kind: RivalKind::Swarm(swarm), host, prevails }, None, now);
         // Pass on only first-hand reports, and only those of one member of that swarm, to avoid duplicates.
         if self.linked_members(swarm).first() == Some(&from) {
@@ -126,6 +156,10 @@ impl Core {
                     .push_back(Output::Send { to, message: Message::OtherSwarm { swarm, size, host } });
             }
         }
+    }
+
+    pub(super) fn is_outranked_by(&self, theirs: SwarmId, size: u32, now: Timestamp) -> bool {
+        self.joined_swarm().is_some_and(|ours| rank(theirs, size) < rank(ours, self.size(now)))
     }
 
     fn size(&self, now: Timestamp) -> u32 {
@@ -155,10 +189,10 @@ mod tests {
         let secret = Rival { kind: RivalKind::NewerSecret, host: None, prevails: true };
         assert!(conflicts.note(swarm, None, now) && conflicts.note(secret, Some(node(1)), now));
         assert!(!conflicts.note(secret, Some(node(2)), now));
-        assert_eq!(conflicts.current(now), [secret, swarm]);
+        assert_eq!(conflicts.current(now, |it, _| it), [secret, swarm]);
         conflicts.link_up(node(1));
-        assert_eq!(conflicts.current(now + SEEN_TTL), [secret]);
+        assert_eq!(conflicts.current(now + SEEN_TTL, |it, _| it), [secret]);
         conflicts.link_up(node(2));
-        assert_eq!(conflicts.current(now), [swarm]);
+        assert_eq!(conflicts.current(now, |it, _| it), [swarm]);
     }
 }

@@ -1,4 +1,7 @@
 //! Changes the access list, saves it, and spreads it: each change to all linked members, and all of it over each new link.
+//!
+//! Lists merge only within a swarm: a restored copy has the same name and secret, but its own tickets. Sender and receiver
+//! both check, because versions up to 0.1.6 don't.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -32,19 +35,29 @@ const TELL_TIMEOUT: Duration = Duration::from_secs(10);
 const TELL_PAUSE: Duration = Duration::from_millis(250);
 
 /// What is in progress.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct AccessTasks {
     /// One task for each member: a newer one replaces it.
     telling: VecMap<NodeId, JoinSet<bool>>,
     answering: JoinSet<()>,
     /// For each linked member.
     confirmed: VecMap<NodeId, Confirmed>,
+    /// The last list of each linked node that is not known to be in this swarm. It waits unanswered, because either node
+    /// may be about to join, and an older sender would not repeat a list that was refused.
+    waiting: VecMap<NodeId, (AccessList, Respond)>,
 }
 
 /// The last list that a member has confirmed over its present link.
 type Confirmed = Arc<Mutex<Option<Arc<AccessList>>>>;
 
 impl AccessTasks {
+    /// The link with a node has ended or is new, so the node may be in any swarm.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.telling.remove(&node);
+        self.confirmed.remove(&node);
+        self.waiting.remove(&node);
+    }
+
     fn confirmed_by(&self, node: NodeId) -> Confirmed {
         self.confirmed.get(&node).cloned().unwrap_or_default()
     }
@@ -70,6 +83,13 @@ impl Runtime {
         match request {
             AccessRequest::Tickets => respond.send(Response::Access(AccessResponse::Tickets(list.grants()))),
             AccessRequest::Save => respond.send(Response::Access(AccessResponse::Saved(list.saved()))),
+            AccessRequest::Merge(theirs) if self.core.shares_swarm_with(caller) != Some(true) => {
+                self.access.waiting.retain(|node, _| self.net.is_linked(*node));
+                if self.access.waiting.len() >= MAX_UNANSWERED {
+                    return respond.send(Response::Refused(Refusal::Overloaded));
+                }
+                self.access.waiting.insert(caller, (theirs, respond));
+            }
             AccessRequest::Merge(theirs) => {
                 match list.merge(theirs, &self.members().unwrap_or_default(), rand::random()) {
                     Ok(()) => {
@@ -123,7 +143,7 @@ impl Runtime {
                 list.rotate(members.clone(), expel, Clock::unix_ms(), rand::random()).map_err(refusal)?;
             }
         }
-        members.retain(|node| !list.is_expelled(*node));
+        members.retain(|node| !list.is_expelled(*node) && self.core.shares_swarm_with(*node) != Some(false));
         Ok(members)
     }
 
@@ -153,15 +173,19 @@ impl Runtime {
         }
     }
 
-    /// Sends a member with a new link the whole list, in the background.
-    pub(super) fn tell_access(&mut self, node: NodeId) {
-        self.access.confirmed.retain(|other, _| self.net.is_linked(*other));
+    /// Sends a newly linked member the whole list in the background, and merges a list that it has sent already.
+    pub(super) fn share_access(&mut self, node: NodeId) {
         self.access.confirmed.insert(node, Confirmed::default());
         self.tell_changes(node);
+        if let Some((theirs, respond)) = self.access.waiting.remove(&node) {
+            self.serve_access(AccessRequest::Merge(theirs), respond);
+        }
     }
 
     fn tell_changes(&mut self, node: NodeId) {
-        if self.net.access_list().is_some_and(|list| !list.is_blank()) {
+        if self.core.shares_swarm_with(node) == Some(true)
+            && self.net.access_list().is_some_and(|list| !list.is_blank())
+        {
             self.access.telling.retain(|_, task| task.try_join_next().is_none());
             let telling = tell(self.net.clone(), node, self.access.confirmed_by(node));
             self.access.telling.insert(node, JoinSet::from_iter([telling]));

@@ -40,7 +40,7 @@ use crate::protocol::{Core, NodeEvent, Output, SealPurpose};
 use access::AccessTasks;
 use forwards::Forwarder;
 use roundtable_client::backup::LocalCopy;
-use roundtable_client::net::{Batching, Net, NetEvent, Ticket, stand_back};
+use roundtable_client::net::{Batching, Net, NetEvent, Ticket, ip_in, stand_back};
 use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
@@ -355,13 +355,13 @@ impl Runtime {
     fn handle_links(&mut self) -> Vec<NodeId> {
         let mut broken = Vec::new();
         for (node, change) in self.inbox.links.take() {
+            self.access.forget(node);
             if let Some(level) = change.up {
                 let now = self.clock.now();
                 if change.down {
                     self.core.link_down(node, now);
                 }
                 self.core.link_up(node, level, now);
-                self.tell_access(node);
             } else {
                 broken.push(node);
             }
@@ -421,7 +421,7 @@ impl Runtime {
                     swarm.note_disk_of(node, is_durable);
                 }
             }
-            Input::Origin { theirs, continues_ours } => self.core.note_origin(theirs, continues_ours, now),
+            Input::Origin { theirs, is_copy, host } => self.core.note_origin(theirs, is_copy, host, now),
             Input::Twin(twin) => self.core.note_swarm_conflict(twin, None, now),
             Input::Leave => self.core.leave(now),
             Input::HandOver(done) => {
@@ -533,6 +533,7 @@ impl Runtime {
                 Output::Renew { request_id, span, request } => self.renew(request_id, span, *request),
                 Output::AskForDisk { node } => self.ask_for_disk(node),
                 Output::AskForOrigin { node, theirs, ours } => self.ask_for_origin(node, theirs, ours),
+                Output::ShareAccess { node } => self.share_access(node),
                 Output::Keep { node, addresses } => self.net.keep(node, addresses),
                 Output::Spare { node, addresses } => self.net.spare(node, &addresses),
                 Output::Dial { node } => self.net.request_link(node, Vec::new()),
@@ -668,14 +669,11 @@ impl Runtime {
 
     fn ask_for_origin(&mut self, node: NodeId, theirs: SwarmId, ours: SwarmId) {
         let (net, inputs) = (self.net.clone(), self.rpc.inputs.clone());
-        let (partition, consistency, query) = (PartitionId(0), Consistency::Linearizable, Query::Contents);
-        let request = Request::Read { swarm: theirs, partition, consistency, query, forwarded: false };
+        let host = net.links().iter().find(|link| link.node == node).and_then(|link| ip_in(&link.address));
         self.errands.spawn(boxed(async move {
-            let response = net.ask(node, &request, (ASK_TIMEOUT, ASK_TIMEOUT), None).await;
-            if let Ok(Response::Answer { answer: Answer::Contents { import, .. }, .. }) = response {
-                let continues_ours = import.is_some_and(|import| import.continues(ours));
+            if let Some(is_copy) = is_copy(&net, node, theirs, ours).await {
                 // The node may have ended.
-                drop(inputs.send(Input::Origin { theirs, continues_ours }).await);
+                drop(inputs.send(Input::Origin { theirs, is_copy, host }).await);
             }
         }));
     }
@@ -746,6 +744,24 @@ impl Runtime {
             _ => {}
         }
     }
+}
+
+/// Asks a node whether its swarm was restored from a backup of ours. `None`: it doesn't respond.
+async fn is_copy(net: &Net, node: NodeId, theirs: SwarmId, ours: SwarmId) -> Option<bool> {
+    let mut known = None;
+    // Without a quorum, any replica will do.
+    for consistency in [Consistency::Linearizable, Consistency::Stale] {
+        let query = Query::Contents;
+        let request =
+            Request::Read { swarm: theirs, partition: PartitionId(0), consistency, query, forwarded: false };
+        match net.ask(node, &request, (ASK_TIMEOUT, ASK_TIMEOUT), None).await {
+            Ok(Response::Answer { answer: Answer::Contents { import, .. }, .. }) => {
+                return Some(import.is_some_and(|import| import.continues(ours)));
+            }
+            response => known = response.is_ok().then_some(false),
+        }
+    }
+    known
 }
 
 /// The next event of the disk; never returns for a node without one.

@@ -251,6 +251,7 @@ async fn an_attempt_to_dissolve_outlasts_the_join_of_its_swarm() {
             runtime.core.poll_output(now).unwrap();
         }
     }
+    runtime.core.note_origin(SwarmId(1), false, None, Clock.now());
     runtime.carry_out().unwrap();
     assert_eq!(runtime.swarm, Some(SwarmId(2)));
     tokio::select! {

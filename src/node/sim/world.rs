@@ -190,6 +190,8 @@ pub(crate) struct World {
     pub(crate) physical: u8,
     /// How often each of those has rebooted.
     pub(crate) reboots: BTreeMap<u8, u32>,
+    /// For each swarm that counts as restored, the swarm whose backup that was.
+    pub(crate) originals: BTreeMap<SwarmId, SwarmId>,
     /// The nodes that an operator has expelled.
     expelled: BTreeSet<NodeId>,
     queue: BTreeMap<(Timestamp, u64), Event>,
@@ -226,6 +228,7 @@ impl World {
             pinged: BTreeMap::new(),
             physical: 1,
             reboots: BTreeMap::new(),
+            originals: BTreeMap::new(),
             expelled: BTreeSet::new(),
             queue: BTreeMap::new(),
             sequence: 0,
@@ -822,10 +825,12 @@ impl World {
                         swarm.note_disk_of(member, is_durable);
                     }
                 }
-                // No world has a restored swarm beside the lost one.
-                Output::AskForOrigin { theirs, .. } => {
-                    self.with(node, |core, now| core.note_origin(theirs, false, now));
+                Output::AskForOrigin { theirs, ours, .. } => {
+                    let is_copy = self.originals.get(&theirs) == Some(&ours);
+                    self.with(node, |core, now| core.note_origin(theirs, is_copy, None, now));
                 }
+                // Access lists belong to the runtime.
+                Output::ShareAccess { .. } => {}
                 Output::Keep { node: peer, .. } => self.keep_link(node, peer, Some(true)),
                 Output::Spare { node: peer, .. } => self.keep_link(node, peer, Some(false)),
                 Output::Forget { node: peer } => self.keep_link(node, peer, None),

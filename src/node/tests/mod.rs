@@ -4,6 +4,7 @@
 //! A scenario needs few verbs: start, kill, cut, heal, leave, put, get, run. Each test runs with several seeds, and a
 //! panic names the one that failed.
 
+mod copies;
 mod disks;
 mod growth;
 mod large;

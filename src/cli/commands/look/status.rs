@@ -58,13 +58,14 @@ impl Command for Status {
             None => readiness(client, &status).await.map_err(Failure::from),
         };
         let has_swarm = matches!(status.state, SwarmState::Created { .. });
+        let view = if has_swarm { client.view_of(node).await.ok() } else { None };
+        let warnings = rivals::lines(&diagnosis, view.as_ref());
         let text = |members: &[MemberView], disk_hangs| {
-            status_text(&status, &served, members, disk_hangs) + &rivals::lines(&diagnosis, has_swarm)
+            status_text(&status, &served, members, disk_hangs) + &warnings
         };
         let json = |members: &[MemberView], disk_hangs| {
             rivals::beside(&diagnosis, status_json(&status, served.is_ok(), members, disk_hangs))
         };
-        let view = if has_swarm { client.view_of(node).await.ok() } else { None };
         let Some(view) = view else {
             output.answer(|| text(&[], false), || json(&[], false))?;
             return served;

@@ -119,10 +119,6 @@ impl JoinedSwarm {
         self.leaving.is_some()
     }
 
-    pub(crate) fn has_copies(&self) -> bool {
-        self.replicas_held() + self.blocks > 0
-    }
-
     /// What this node holds and no other node can currently take over.
     pub(crate) fn stuck(&self) -> StuckData {
         let has_successor = self.members.has_successor(&self.peers);

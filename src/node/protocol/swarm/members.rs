@@ -87,6 +87,11 @@ impl KnownMembers {
         self.missing.keys().copied()
     }
 
+    /// Whether a node is a member, present or not.
+    pub(crate) fn knows(&self, node: NodeId) -> bool {
+        self.whereabouts(node).is_some()
+    }
+
     /// The last known state and addresses of a member.
     pub(super) fn whereabouts(&self, node: NodeId) -> Option<(MemberState, &Vec<String>)> {
         if let Some(member) = self.get(node) {

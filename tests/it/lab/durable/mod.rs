@@ -1,6 +1,7 @@
 //! Nodes that keep everything on their disks: killed, stopped, restarted, and on disks that fail.
 
 mod channels;
+mod copies;
 mod crash;
 mod disk;
 mod fault;

@@ -145,12 +145,12 @@ fn a_backup_is_restored_beside_a_survivor_and_a_member_without_data() {
 
     lab.erase_disks(0..survivor);
     lab.up_durable_with(0, &restoring);
-    lab.says(survivor, "keeps its data");
-    // The new node meets the remains first.
-    lab.pause(0);
+    lab.says(survivor, "`roundtable import FILE`");
+    lab.says(member, "Restart this node with --weight 0 --join");
     lab.up_durable_with(new, &FLAGS);
-    lab.says(new, "joined the swarm");
-    lab.resume(0);
+    assert_eq!(lab.swarm(member), lab.swarm(survivor));
+    lab.kill(member);
+    lab.up(member, &[&FLAGS[..], &["--weight", "0", "--join", &lab.addresses()[0]]].concat());
     for host in [0, member, new] {
         within(LIMIT, "it serves the backup", || {
             (lab.cli(host, &["get", "order"]).out == "soup").then_some(())

@@ -84,7 +84,11 @@ pub(super) async fn check(target: &Target) -> Vec<Finding> {
         None => Diagnosis::default(),
     };
     let finding = |conflict| {
-        Finding::problem("swarm", rivals::cause(conflict), rivals::cure(conflict, reading.is_ok()))
+        Finding::problem(
+            "swarm",
+            rivals::cause(conflict),
+            rivals::cure(conflict, reading.as_ref().ok().map(|it| &it.view)),
+        )
     };
     let mut findings: Vec<Finding> = diagnosis.rivals.iter().map(finding).collect();
     match &reading {

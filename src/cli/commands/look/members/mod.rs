@@ -117,7 +117,7 @@ impl Command for Members {
                     + &unlinked_text(&view, &statuses)
                     + &peers.lines(&view)
                     + &crowded_text(&view)
-                    + &rivals::lines(&diagnosis, true)
+                    + &rivals::lines(&diagnosis, Some(&view))
                     + &differences.warning();
                 listing + &fitted(&format!("{notes}\n{}", health.text()), output)
             },
