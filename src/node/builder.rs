@@ -22,7 +22,7 @@ use super::services::{Offers, Programs, Services, WorkerSetup};
 use super::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES, Node, Parts, StartError};
 use crate::protocol::{Core, CoreConfig, Creation, Seeds, TakesData};
 use roundtable_client::connection::rendezvous::{
-    Registered, RegisteredStage, Registration, Rendezvous, may_create,
+    Registered, RegisteredStage, Registration, Rendezvous, UnixSession, may_create,
 };
 use roundtable_client::connection::{addresses_in, split};
 use roundtable_client::jobs::MIN_JOB_MEMORY;
@@ -101,6 +101,7 @@ pub struct NodeBuilder {
     memory_limit: Option<u64>,
     /// The process does nothing but run this node.
     owns_process: bool,
+    started_in: Option<UnixSession>,
     block_budget: Option<u64>,
     job_memory: Option<u64>,
     programs: Vec<Program>,
@@ -154,6 +155,7 @@ impl Default for NodeBuilder {
             on_loading: None,
             memory_limit: None,
             owns_process: false,
+            started_in: None,
             block_budget: None,
             job_memory: None,
             programs: Vec::new(),
@@ -366,6 +368,13 @@ impl NodeBuilder {
     #[doc(hidden)]
     pub fn owning_the_process(mut self) -> Self {
         self.owns_process = true;
+        self
+    }
+
+    /// Tells the commands on this machine which session has started the node.
+    #[doc(hidden)]
+    pub fn started_in(mut self, session: Option<UnixSession>) -> Self {
+        self.started_in = session;
         self
     }
 
@@ -705,6 +714,8 @@ impl NodeBuilder {
             stage: stage.unwrap_or(RegisteredStage::Looking),
             is_invited,
             is_transient: self.weight == Some(0) || self.data_dir.is_none() && !self.owns_process,
+            started_in: self.started_in,
+            client_ports: Vec::new(),
         };
         let beside: Vec<_> = others.into_iter().filter(|other| other.is_beside(&registration)).collect();
         if stage.is_none() && self.creates() && matches!(lock, Ok(Some(_))) && may_create(&beside) {
@@ -861,6 +872,7 @@ fn signals(core: &Core) -> NodeSignals {
         swarm: watch::channel(core.swarm_id()).0,
         entered: watch::channel(core.swarm_id()).0,
         without_data: false.into(),
+        client_ports: watch::Sender::default(),
         left: CancellationToken::new(),
         stop: CancellationToken::new(),
     }
@@ -880,6 +892,8 @@ mod tests {
             stage,
             is_invited: false,
             is_transient: false,
+            started_in: None,
+            client_ports: Vec::new(),
         }
     }
 

@@ -59,6 +59,8 @@ impl LocalNodes {
     pub(super) async fn run(mut self, signals: Arc<NodeSignals>, inputs: mpsc::Sender<Input>) {
         let mut swarm = signals.entered.subscribe();
         let mut access = self.net.watch_access();
+        let mut client_ports = signals.client_ports.subscribe();
+        client_ports.mark_changed();
         let mut waiting_since = Some(Instant::now());
         let mut last_look = Instant::now();
         let mut pause = FIRST_PAUSE;
@@ -102,6 +104,10 @@ impl LocalNodes {
                     }
                 }
                 Some(()) = async { access.as_mut()?.changed().await.ok() } => {}
+                Ok(()) = client_ports.changed() => {
+                    self.update(|us| us.client_ports.clone_from(&client_ports.borrow()));
+                    continue;
+                }
             }
             pause = (pause * 2).min(MAX_PAUSE);
         }
@@ -152,9 +158,21 @@ impl LocalNodes {
 
     fn register(&mut self, stage: RegisteredStage) {
         let secret = self.net.secret().map(|secret| secret.to_text().into());
-        if let Err(error) = self.registered.update(|us| (us.stage, us.secret) = (stage, secret)) {
+        self.update(|us| (us.stage, us.secret) = (stage, secret));
+    }
+
+    fn update(&mut self, change: impl FnOnce(&mut Registration)) {
+        if let Err(error) = self.registered.update(change) {
             roundtable_core::log::warn!(%error, "cannot write to the runtime directory: local commands may not find this node");
         }
+    }
+}
+
+impl crate::Node {
+    /// Tells the other nodes on this machine at which ports this one answers Redis and HTTP clients.
+    #[doc(hidden)]
+    pub fn register_client_ports(&self, ports: Vec<u16>) {
+        self.signals.client_ports.send_replace(ports);
     }
 }
 

@@ -72,6 +72,16 @@ pub(super) fn settled<'a>(
             quoted(&known.option_for(current))
         );
         (current, Some(news))
+    } else if start == Start::Up
+        && ours.name == DEFAULT_SWARM
+        && current.is_named_service()
+        && !known.is_fixed()
+    {
+        let news = format!(
+            "while this node runs, it gets the commands of the terminal or script that has started it. All others stay \
+             with the swarm {theirs}, unless they give --swarm."
+        );
+        (current, Some(news))
     } else if takes_over {
         let news = format!(
             "WARNING: from now on, commands use the swarm of this node, and not {theirs}. {back} switches back."

@@ -3,7 +3,8 @@
 //! 1. An option beats a variable, and that beats the swarm of the command that started this one.
 //! 2. A name and a ticket of equal strength must agree.
 //! 3. Without any of these, the saved choice counts, else the swarm `default`, else the only one.
-//! 4. While a plain node runs, it stands in for a login that the user has not chosen with `login --use`.
+//! 4. While a plain node runs, it stands in for a login that the user has not chosen with `login --use`. In the Unix
+//!    session that has started it, it also stands in for such a service, unless that is called `default`.
 //!
 //! A swarm whose node is down stays the choice: the command uses a login to the same swarm, or fails.
 
@@ -176,7 +177,8 @@ impl Known {
     /// be meant for that node, so it never goes to a login or a service without a word.
     fn beside_plain_node<'a>(&'a self, current: &'a Swarm) -> (&'a Swarm, Option<String>) {
         let is_plain = |it: &&Swarm| it.name == DEFAULT_SWARM && it.has_lasting_node() && *it != current;
-        let Some(plain) = self.swarms.iter().find(is_plain) else { return (current, None) };
+        let plain = self.swarms.iter().filter(is_plain).min_by_key(|it| !it.is_of_this_session);
+        let Some(plain) = plain else { return (current, None) };
         let (used, other, whose) = match (current.is_reached_by_login(), self.is_fixed()) {
             // The crash of a node here must not send its commands to another swarm.
             (true, false) if current.is_elsewhere() => {
@@ -184,6 +186,9 @@ impl Known {
             }
             _ if plain.live_service().is_some() => return (current, None),
             (true, _) => (current, plain, "your login, not your node in"),
+            (false, false) if current.is_named_service() && plain.is_of_this_session => {
+                (plain, current, "the node that this session has started, not your service in")
+            }
             (false, false) if current.live_service().is_some() => {
                 (current, plain, "your service, not your node in")
             }

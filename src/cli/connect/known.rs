@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use super::logins::Logins;
 use super::saved::Saved;
-use crate::machine::directories;
 use crate::machine::service::Record;
+use crate::machine::{directories, session};
 use crate::output::advice::quoted;
 use crate::output::exit::Failure;
 use roundtable_client::connection::rendezvous::{RegisteredStage, Registration, Rendezvous};
@@ -22,6 +22,7 @@ const ID_MARK: &str = "id:";
 
 /// A swarm, and all ways to it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Swarm {
     pub(crate) name: String,
     /// `None`: its node has not found it yet, or only its name was saved.
@@ -38,6 +39,8 @@ pub(crate) struct Swarm {
     pub(crate) is_joined: bool,
     /// A node here has listened on the network.
     pub(super) is_on_network: bool,
+    /// The Unix session of this process has started one of its nodes. Known only beside a named service.
+    pub(super) is_of_this_session: bool,
     secret: Option<Secret>,
 }
 
@@ -100,6 +103,11 @@ impl Swarm {
         !is_used && !self.is_joined && !self.is_on_network
     }
 
+    /// Whether this is a service's swarm with another name than `default`.
+    pub(super) fn is_named_service(&self) -> bool {
+        self.live_service().is_some() && self.name != DEFAULT_SWARM
+    }
+
     /// Whether a member listens here.
     pub(super) fn is_served(&self) -> bool {
         self.nodes.iter().any(|node| node.is_member() && !node.addresses.is_empty())
@@ -142,7 +150,10 @@ impl Known {
             nodes[..=at].rotate_right(1);
         }
         let mut known = Self::of(nodes, directories::all(), services, &logins, saved);
+        let has_named_service = known.swarms.iter().any(Swarm::is_named_service);
         for swarm in &mut known.swarms {
+            swarm.is_of_this_session = has_named_service
+                && swarm.nodes.iter().any(|node| node.started_in.is_some_and(session::is_own));
             swarm.is_on_network = swarm.directories.iter().any(|it| directories::is_on_network(it));
         }
         Self { damage: logins.damage.or(damage), apart, ..known }

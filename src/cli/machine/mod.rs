@@ -5,6 +5,7 @@ pub(super) mod directories;
 pub(super) mod inherited;
 pub(crate) mod ports;
 pub(super) mod service;
+pub(super) mod session;
 pub(super) mod settings;
 pub(super) mod signals;
 pub(super) mod state;

@@ -121,6 +121,20 @@ pub struct Registration {
     /// node.
     #[serde(default)]
     pub is_transient: bool,
+    /// The session in which `up` was run.
+    #[serde(default)]
+    pub started_in: Option<UnixSession>,
+    /// The ports at which it answers Redis and HTTP clients.
+    #[serde(default)]
+    pub client_ports: Vec<u16>,
+}
+
+/// A session, as `getsid` names it. A later one may have the same id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnixSession {
+    pub id: u32,
+    /// A time at which the session had this id, in clock ticks since the boot.
+    pub seen_at: u64,
 }
 
 /// How far a node is.
@@ -422,6 +436,8 @@ mod tests {
             stage,
             is_invited: false,
             is_transient: false,
+            started_in: None,
+            client_ports: Vec::new(),
         }
     }
 

@@ -78,6 +78,8 @@ pub(super) struct NodeSignals {
     pub(super) entered: watch::Sender<Option<SwarmId>>,
     /// Set once the node has been a member without data: from then on it creates no swarm.
     pub(super) without_data: AtomicBool,
+    /// The ports for Redis and HTTP clients, for the node's registration.
+    pub(super) client_ports: watch::Sender<Vec<u16>>,
     /// Set when the node has left its swarm.
     pub(super) left: CancellationToken,
     /// Set to end the task, and when it has ended by itself.

@@ -58,6 +58,7 @@ fn config_of_a_node() -> CoreConfig {
 fn runtime(inbox: Inbox, rpc: NodeRpc, net_events: mpsc::Receiver<NetEvent>) -> Runtime {
     let core = Core::new(rpc.me, config_of_a_node(), None, 0, Clock.now());
     let signals = Arc::new(NodeSignals {
+        client_ports: watch::Sender::default(),
         entered: watch::channel(None).0,
         without_data: false.into(),
         events: broadcast::channel(8).0,

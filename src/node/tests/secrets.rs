@@ -29,6 +29,8 @@ fn debug_shows_no_secret() {
         secret: Some(Hidden(SECRET.to_text())),
         stage: RegisteredStage::Looking,
         is_transient: false,
+        started_in: None,
+        client_ports: Vec::new(),
         is_invited: false,
     });
 }

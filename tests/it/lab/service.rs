@@ -386,3 +386,21 @@ fn a_node_in_the_background_is_ready_when_its_command_returns() {
         within(LIMIT, "the process ends", || (!node.runs()).then_some(()));
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn beside_a_named_service_a_script_reaches_its_own_node_and_cron_the_service() {
+    let Some(lab) = Lab::machine_without_network() else { return };
+    let Some(systemd) = Systemd::new(&lab, 0) else { return };
+    systemd.done(
+        &lab,
+        0,
+        "roundtable service install --swarm shop --partitions 1; roundtable put whose shop",
+    );
+    let script = "roundtable up --background --in-memory --partitions 1 >&2
+        roundtable put whose test >&2
+        echo $(roundtable get whose) $(setsid --wait roundtable get whose)
+        roundtable leave --discard-data >&2";
+    assert_eq!(systemd.done(&lab, 0, script), "test shop\n");
+    assert_eq!(systemd.done(&lab, 0, "roundtable get whose --swarm shop"), "shop");
+}

@@ -31,6 +31,7 @@ fn ticket(swarm: &str) -> Ticket {
 fn machine(words: &str) -> Known {
     let (mut nodes, mut directories, mut services) = (Vec::new(), Vec::new(), Vec::new());
     let (mut logins, mut saved) = (Logins::default(), None);
+    let mut started = None;
     for (index, (kind, swarm)) in (0..).zip(words.split_whitespace().map(|it| it.split_once('=').unwrap())) {
         let ticket = ticket(swarm);
         let (name, swarm) = (ticket.name.clone(), ticket.swarm);
@@ -44,6 +45,8 @@ fn machine(words: &str) -> Known {
                 stage: RegisteredStage::Member(swarm.unwrap()),
                 is_invited: kind == "joined-node",
                 is_transient: kind == "app",
+                started_in: None,
+                client_ports: Vec::new(),
             }),
             "data" | "joined-data" => {
                 let joined = Vec::from_iter((kind == "joined-data").then(|| Hidden(String::new())));
@@ -58,6 +61,7 @@ fn machine(words: &str) -> Known {
                 logins.choice.is_chosen = kind == "chosen-login";
                 logins.others.extend(logins.current.replace(ticket));
             }
+            "started" => started = swarm,
             "older-login" => logins.others.push(ticket),
             "beside" => drop(logins.choice.beside.insert(name, logins::id(&ticket))),
             "saved" | "fixed" => saved = Some(Saved { name, swarm, is_fixed: kind == "fixed" }),
@@ -65,7 +69,11 @@ fn machine(words: &str) -> Known {
             _ => panic!("{kind}"),
         }
     }
-    Known::of(nodes, directories, services, &logins, saved)
+    let mut known = Known::of(nodes, directories, services, &logins, saved);
+    for swarm in &mut known.swarms {
+        swarm.is_of_this_session = swarm.id == started;
+    }
+    known
 }
 
 /// `--` begins an option, `$` a variable, and `^` what the parent has passed on.
@@ -145,6 +153,13 @@ const SITUATIONS: &[(&str, &str, &str)] = &[
     ("node=default:1 login=shop:2 saved=shop:2", "--swarm=shop", "shop:2 login"),
     ("node=default:1 login=shop:2 fixed=shop:2", "", "shop:2 login"),
     ("data=default:1 login=shop:2 saved=shop:2", "", "shop:2 login"),
+    // Beside a named service, it gets only the commands of the session that has started it.
+    ("node=default:1 service=shop:2 saved=shop:2", "", "shop:2 down"),
+    ("node=default:1 started=default:1 service=shop:2 saved=shop:2", "", "default:1 node"),
+    ("node=default:1 node=default:3 started=default:3 service=shop:2 saved=shop:2", "", "default:3 node"),
+    ("node=default:1 started=default:1 service=shop:2 saved=shop:2", "$swarm=shop", "shop:2 down"),
+    ("node=default:1 started=default:1 service=shop:2 fixed=shop:2", "", "shop:2 down"),
+    ("node=default:1 started=default:1 service=default:2 saved=default:2", "", "default:2 down"),
     // A name or an id.
     (TWO, "--swarm=staging", "staging:2 node"),
     (TWO, "$swarm=staging", "staging:2 node"),

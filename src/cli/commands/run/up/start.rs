@@ -15,15 +15,15 @@ use super::storage::Storage;
 use super::{Up, background, notify};
 use crate::connect::Target;
 use crate::machine::directories::{self, Candidates, DirectoryRequest};
-use crate::machine::host_name;
 use crate::machine::service::Record;
 use crate::machine::settings::SavedSettings;
 use crate::machine::signals::Signals;
+use crate::machine::{host_name, session};
 use crate::output::exit::{Code, Failure};
 use crate::output::outlet::{Stream, draw};
 use crate::output::progress::bar;
 use crate::output::render::{Output, note};
-use roundtable_client::connection::rendezvous::running_here;
+use roundtable_client::connection::rendezvous::{UnixSession, running_here};
 use roundtable_client::net::{Interfaces, Secret};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
@@ -46,6 +46,8 @@ pub(super) struct NodeRun<'a> {
     pub(super) plan: &'a StartPlan,
     /// The service whose node this is.
     pub(super) service: Option<OwnService>,
+    /// The session that has started the node.
+    session: Option<UnixSession>,
     /// The swarm that the node has entered last.
     pub(super) entered: Cell<Option<SwarmId>>,
 }
@@ -56,6 +58,7 @@ pub(super) async fn run_node(
     target: &Target,
     output: Output,
 ) -> Result<(), Failure> {
+    let session = session::own();
     background::leave_terminal()?;
     let service = OwnService::wait(up.data_dir.as_deref()).await?;
     wait_for_addresses(&up.listen).await;
@@ -74,7 +77,7 @@ pub(super) async fn run_node(
         signals.ignore_hangup();
     }
 
-    let run = NodeRun { up, plan, service, entered: Cell::new(None) };
+    let run = NodeRun { up, plan, service, session, entered: Cell::new(None) };
     let builder = backup.into_iter().fold(run.builder(target), NodeBuilder::restoring);
     let (mut started, storage) = match run.start(builder, target, &mut signals).await {
         Ok(started) => started,
@@ -246,6 +249,7 @@ impl NodeRun<'_> {
         let join = self.plan.join.iter().map(|Hidden(text)| text);
         let mut node =
             Node::builder().owning_the_process().swarm(&target.swarm).open(self.plan.open).join(join);
+        node = node.started_in(self.session.filter(|_| self.service.is_none()));
         if let Some(reach) = self.plan.reach.clone() {
             node = node.reach(reach);
         }
