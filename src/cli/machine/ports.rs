@@ -1,10 +1,10 @@
 //! Which ports a node takes if its options name none.
 //!
-//! 1. A node keeps its own port.
+//! 1. A node keeps the port that it has announced.
 //! 2. Without one, it takes the usual port, or the next that is neither in use nor reserved. Only services reserve ports,
 //!    and nodes of swarms with another name: staging must not answer the clients of production.
-//! 3. If it had to pass a port that was in use, it has only *borrowed* the next, and tries the usual one at each start. But
-//!    if another node of its swarm has that one, the port is its own.
+//! 3. The one exception to the first rule: it has *made way* for a node of its own swarm that no longer keeps that port,
+//!    such as one in memory. It then tries that port again.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use super::directories;
 use super::service::Record;
 use super::settings::SavedSettings;
+use roundtable_client::connection::rendezvous::Registration;
 use roundtable_core::id::SwarmId;
 use roundtable_node::KeptNode;
 
@@ -102,9 +103,10 @@ impl KeptPorts {
     pub(crate) fn choice(&self, usual: u16, last: Option<u16>, settings: &SavedSettings) -> PortChoice {
         let mut unreserved = (usual..=u16::MAX).filter(|port| self.keeper(*port).is_none());
         let first = unreserved.next().unwrap_or(usual);
-        let own = last.filter(|port| !settings.borrowed.contains(port) || self.is_of_same_swarm(first));
+        let made_way = |port: &u16| settings.made_way.get(port) == Some(&first);
+        let own = last.filter(|port| !made_way(port) || self.is_of_same_swarm(first));
         let order = own.into_iter().chain([first]).chain(last).chain(unreserved).take(PORTS_TO_TRY).collect();
-        PortChoice { own, first, order }
+        PortChoice { own, had_made_way: last.as_ref().is_some_and(made_way), first, order }
     }
 }
 
@@ -112,6 +114,7 @@ impl KeptPorts {
 #[derive(Debug)]
 pub(crate) struct PortChoice {
     pub(crate) own: Option<u16>,
+    had_made_way: bool,
     /// The usual port, or the first after it that nobody reserves.
     first: u16,
     /// The best first.
@@ -119,8 +122,22 @@ pub(crate) struct PortChoice {
 }
 
 impl PortChoice {
-    /// Whether a node that has got this port has only borrowed it.
-    pub(crate) fn is_borrowed(&self, port: u16) -> bool {
-        port != self.first && Some(port) != self.own
+    /// The entry in [`SavedSettings::made_way`], if any, of a node that has got this port. `in_own_swarm` has the ports of
+    /// the nodes that run here in its swarm.
+    pub(crate) fn made_way(&self, port: u16, in_own_swarm: &BTreeSet<u16>) -> Option<(u16, u16)> {
+        let has_made_way =
+            if Some(port) == self.own { self.had_made_way } else { in_own_swarm.contains(&self.first) };
+        (has_made_way && port != self.first).then_some((port, self.first))
     }
+}
+
+/// The port of a multiaddress.
+pub(crate) fn port_of(address: &str) -> Option<u16> {
+    address.rsplit_once("/tcp/")?.1.parse().ok()
+}
+
+/// All ports of these running nodes.
+pub(crate) fn used_by(nodes: &[Registration]) -> BTreeSet<u16> {
+    let for_nodes = nodes.iter().flat_map(|node| &node.addresses).filter_map(|address| port_of(address));
+    for_nodes.chain(nodes.iter().flat_map(|node| node.client_ports.iter().copied())).collect()
 }

@@ -3,7 +3,7 @@
 //! The file is in the node's data directory, or for a service in memory, in that of the service. A node also works
 //! without it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::{fs, io};
@@ -35,8 +35,8 @@ pub(crate) struct SavedSettings {
     pub(crate) port: Option<u16>,
     /// The ports that the node has chosen by itself, at any start.
     pub(crate) chosen: BTreeMap<Protocol, u16>,
-    /// The ports that it took only because a process had the usual ones.
-    pub(crate) borrowed: BTreeSet<u16>,
+    /// For each port that it took because a node of its own swarm had a better one, that better one.
+    pub(crate) made_way: BTreeMap<u16, u16>,
     /// Where it has answered clients since its last start.
     pub(crate) serves: BTreeMap<Protocol, SocketAddr>,
 }

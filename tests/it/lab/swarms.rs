@@ -275,6 +275,20 @@ fn nodes_keep_their_ports_in_any_order() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_node_takes_the_usual_port_back_only_from_a_passing_node_of_its_swarm() {
+    for (swarm, afterwards) in [("default", "6379"), ("other", "6380")] {
+        let Some(mut lab) = Lab::machine_without_network() else { return };
+        lab.up_ready(0, &["--redis", "--partitions=1", "--swarm", swarm]);
+        lab.up_small(1, &["--redis", "--http"]);
+        assert_eq!(lab.ports(1).0, "6380");
+        lab.kill_all();
+        lab.up_small(1, &["--redis", "--http"]);
+        assert_eq!(lab.ports(1).0, afterwards, "beside `{swarm}`");
+    }
+}
+
+#[test]
 fn members_are_sorted_and_fit_a_terminal() {
     let mut lab = Lab::this_machine();
     for (node, name) in ["oak", "elm", "ash"].into_iter().enumerate() {

@@ -2,6 +2,9 @@
 //!
 //! **Property.** A trial that has ended changes neither the swarm that commands use beside a service or a login, nor the
 //! ports that later nodes of its name get. So each history ends as it would without its trials.
+//!
+//! **Property.** A node returns to the port that it has announced, if that is free. The exception is a lower port that a
+//! node of its own swarm had, and no longer keeps.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -79,8 +82,10 @@ impl Machine {
         let is_free =
             |port: &u16| self.nodes.iter().all(|it| !it.runs || it.saved.settings.port != Some(*port));
         let port = choice.order.iter().copied().find(is_free).unwrap();
-        (settings.port, settings.borrowed) =
-            (Some(port), choice.is_borrowed(port).then_some(port).into_iter().collect());
+        let in_own_swarm = self.nodes.iter().filter(|it| it.runs && it.number == node.number);
+        let in_own_swarm = in_own_swarm.filter_map(|it| it.saved.settings.port).collect();
+        settings.port = Some(port);
+        settings.made_way = choice.made_way(port, &in_own_swarm).into_iter().collect();
         self.nodes.push(Node { runs: true, ..node });
         port
     }
@@ -183,10 +188,10 @@ fn a_trial_that_has_ended_leaves_no_trace() {
 }
 
 #[test]
-fn a_port_is_kept_beside_a_node_of_the_same_swarm_and_given_back_after_a_passing_one() {
+fn a_port_is_given_back_only_after_a_passing_node_of_the_same_swarm() {
     for (first, kept) in [
         (node("default", 1), 1),
-        (node("default", 2), 0),
+        (node("default", 2), 1),
         (Node { in_memory: true, ..node("default", 1) }, 0),
     ] {
         let mut machine = Machine::default();
@@ -194,5 +199,40 @@ fn a_port_is_kept_beside_a_node_of_the_same_swarm_and_given_back_after_a_passing
         machine.stop_trials();
         let second = machine.nodes.pop().unwrap();
         assert_eq!(machine.start(second), USUAL_PORT + kept);
+    }
+}
+
+#[test]
+fn a_node_returns_to_its_announced_port() {
+    for seed in seeds(200) {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let mut machine = Machine::default();
+        // Each port that a swarm has had. A node in memory of another swarm also stands for any other program.
+        let mut had = Vec::new();
+        for _ in 0..30 {
+            let at = rng.random_range(0..=machine.nodes.len());
+            if at == machine.nodes.len() {
+                let (name, number) = *[("default", 1), ("default", 2), ("shop", 3)].choose(rng).unwrap();
+                let mut new = Node { in_memory: rng.random(), ..node(name, number) };
+                new.saved.is_service = !new.in_memory && rng.random_bool(0.2);
+                had.push((number, machine.start(new)));
+                continue;
+            }
+            let node = machine.nodes.remove(at);
+            if node.runs {
+                machine.nodes.extend((!node.in_memory).then_some(Node { runs: false, ..node }));
+                continue;
+            }
+            let number = node.number;
+            let announced = node.saved.settings.port;
+            let is_free = machine.nodes.iter().all(|it| !it.runs || it.saved.settings.port != announced);
+            let in_own_swarm = machine.nodes.iter().filter(|it| it.number == number);
+            let kept: Vec<u16> = in_own_swarm.filter_map(|it| it.saved.settings.port).collect();
+            let port = machine.start(node);
+            let is_exception =
+                Some(port) < announced && had.contains(&(number, port)) && !kept.contains(&port);
+            assert!(!is_free || Some(port) == announced || is_exception, "seed {seed}: {machine:#?}");
+            had.push((number, port));
+        }
     }
 }

@@ -51,6 +51,7 @@ impl NodeRun<'_> {
         started: &Started,
         storage: &Storage,
         SettledPorts { client, redis, http, has_tls }: SettledPorts,
+        target: &Target,
         output: Output,
     ) -> Result<(Option<RedisServer>, Option<HttpServer>), Failure> {
         let node = &started.node;
@@ -72,7 +73,7 @@ impl NodeRun<'_> {
             introduce_http(server, self.up.http.guard.has_new_token(), output)?;
         }
         let serves = [redis.as_ref().map(RedisServer::address), http.as_ref().map(HttpServer::address)];
-        self.save_settings(started, serves);
+        self.save_settings(started, serves, target);
         Ok((redis, http))
     }
 
@@ -88,7 +89,7 @@ impl NodeRun<'_> {
         let mut events = started.node.events();
         // Its directory may have led the node into another swarm than the options name.
         self.aim(&started.node, target);
-        let (mut redis, mut http) = self.open(&started, &storage, ports, output)?;
+        let (mut redis, mut http) = self.open(&started, &storage, ports, target, output)?;
         let Started { node, share, .. } = started;
         let printer = EventPrinter::new(node.swarm_name(), is_on_network(&node));
         let mut screen = Screen::new(node.client().erased(), output);

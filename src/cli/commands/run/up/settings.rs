@@ -8,7 +8,7 @@ use super::as_service::OwnService;
 use super::start::{NodeRun, start_in};
 use crate::connect::{Client, Target};
 use crate::machine::directories;
-use crate::machine::ports::{KeptPorts, PortChoice};
+use crate::machine::ports::{KeptPorts, PortChoice, port_of, used_by};
 use crate::machine::settings::{Protocol, SavedSettings};
 use crate::output::exit::Failure;
 use crate::output::render::note;
@@ -156,7 +156,7 @@ impl NodeRun<'_> {
     }
 
     /// Saves the settings of a node that answers Redis and HTTP clients at these addresses.
-    pub(super) fn save_settings(&self, started: &Started, serves: [Option<SocketAddr>; 2]) {
+    pub(super) fn save_settings(&self, started: &Started, serves: [Option<SocketAddr>; 2], target: &Target) {
         let (Started { node, share, last, others, .. }, home) = (started, started.home.as_deref());
         if last.weight == Some(0) && share.weight != Some(0) {
             note(&format!(
@@ -165,13 +165,26 @@ impl NodeRun<'_> {
                 node.id().short()
             ));
         }
-        let port = node.addresses().iter().find_map(|address| address.rsplit_once("/tcp/")?.1.parse().ok());
+        let port = node.addresses().iter().find_map(|address| port_of(address));
         let port = home.and_then(KeptNode::last_port).or(port.filter(|_| self.up.announce.is_empty()));
         let Share { weight, zone } = share.clone();
         let mut settings =
             SavedSettings { weight, zone, port, chosen: last.chosen.clone(), ..SavedSettings::default() };
+        node.register_client_ports(serves.iter().flatten().map(SocketAddr::port).collect());
+        let own_swarm = target.known().swarms.into_iter().find(|swarm| swarm.node_ids().contains(&node.id()));
+        let in_own_swarm = used_by(&own_swarm.unwrap_or_default().nodes);
         let of_nodes = others.choice(DEFAULT_PORT, last.port, last);
-        settings.borrowed.extend(port.filter(|port| self.up.port.is_none() && of_nodes.is_borrowed(*port)));
+        if let Some(port) = port.filter(|_| self.up.port.is_none()) {
+            settings.made_way.extend(of_nodes.made_way(port, &in_own_swarm));
+            if let Some(own) = of_nodes.own.filter(|own| *own != port && !in_own_swarm.contains(own))
+                && home.and_then(KeptNode::last_reach) == Some(Reach::Lan)
+            {
+                note(&format!(
+                    "WARNING: another program has port {own}, so this node keeps port {port} from now on. To move it \
+                     back, start it once with --port {own}."
+                ));
+            }
+        }
         let kinds = [
             (Protocol::Redis, "--redis", redis::DEFAULT_PORT, self.up.redis.chooses_port()),
             (Protocol::Http, "--http", http::DEFAULT_PORT, self.up.http.chooses_port()),
@@ -196,9 +209,8 @@ impl NodeRun<'_> {
                     }
                 }
             }
-            settings
-                .borrowed
-                .extend(settings.chosen.get(&protocol).filter(|port| choice.is_borrowed(**port)));
+            let chosen = settings.chosen.get(&protocol);
+            settings.made_way.extend(chosen.and_then(|port| choice.made_way(*port, &in_own_swarm)));
         }
         let Some(home) = home else { return };
         if settings != SavedSettings::read(home)
