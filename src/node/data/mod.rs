@@ -60,6 +60,8 @@ const SWARM_FILE: &str = "swarm";
 const HOSTS_FILE: &str = "hosts";
 /// The [`MemberNotes`], with their swarm. A node also works without this file.
 const NOTES_FILE: &str = "notes";
+/// The past members, with their swarm. A node also works without this file.
+const PAST_FILE: &str = "past";
 /// How far the swarm has grown, with its id; none if it hasn't. A node also works without this file.
 const GROWTH_FILE: &str = "growth";
 /// The placement policy, with its swarm; none while it is blank. Without this file, a node learns it from the others.
@@ -244,6 +246,7 @@ impl Data {
         let partitions = PartitionCount::new(file.partitions).map_err(|_| data.odd(SWARM_FILE))?;
         data.hosts = data.load_of(file.swarm, HOSTS_FILE).unwrap_or_default();
         data.notes = data.load_of(file.swarm, NOTES_FILE).unwrap_or_default();
+        data.notes.past = data.load_of(file.swarm, PAST_FILE).unwrap_or_default();
         data.growth = data.load_of(file.swarm, GROWTH_FILE).unwrap_or_default();
         data.policy = data.load_of(file.swarm, POLICY_FILE).unwrap_or_default();
         if data.policy.has_removed(identity.node_id()) && recovered.stored.replicas.is_empty() {
@@ -491,6 +494,7 @@ impl Data {
             self.dir.forget(IDENTITY_FILE)?;
             self.dir.forget(HOSTS_FILE)?;
             self.dir.forget(NOTES_FILE)?;
+            self.dir.forget(PAST_FILE)?;
             self.dir.forget(GROWTH_FILE)?;
             self.dir.forget(POLICY_FILE)?;
         }
@@ -549,6 +553,7 @@ impl Data {
             let (owner, id) = (Arc::clone(&self.owner), file.swarm);
             let (hosts, file) = (encode(&(file.swarm, &self.hosts)), file.encode());
             let notes = encode(&(id, &self.notes));
+            let past = encode(&(id, &self.notes.past));
             // A tuple drops in order: the lock ends before the token does.
             let held = (self.dir.clone(), self.holding.token());
             let growth = (self.growth > Growth::default()).then(|| encode(&(id, self.growth)));
@@ -560,6 +565,8 @@ impl Data {
                 if *owner != Some(id) {
                     return Ok(());
                 }
+                // First, so that a crash leaves a replaced member in one of the two files.
+                dir.save(PAST_FILE, &past)?;
                 dir.save(SWARM_FILE, &file)?;
                 policy.map_or(Ok(()), |policy| dir.save(POLICY_FILE, &policy))?;
                 dir.save(HOSTS_FILE, &hosts)?;

@@ -17,7 +17,12 @@ use roundtable_core::wire::{
 impl Member for Core {
     fn view(&self, now: Timestamp) -> Result<SwarmView, Refusal> {
         match &self.stage {
-            Stage::Serving(swarm) if !swarm.is_undecided() => Ok(swarm.view(now)),
+            Stage::Serving(swarm) if !swarm.is_undecided() => {
+                let mut view = swarm.view(now);
+                view.members.extend(swarm.members().listed_past().map(|(member, _)| member));
+                view.members.truncate(MAX_SHOWN_MEMBERS);
+                Ok(view)
+            }
             _ => Err(Refusal::NotServing),
         }
     }
@@ -196,7 +201,11 @@ impl Member for Core {
 
     fn names(&self) -> Vec<(NodeId, NodeName)> {
         match &self.stage {
-            Stage::Serving(swarm) => swarm.names(),
+            Stage::Serving(swarm) => {
+                let past =
+                    swarm.members().listed_past().filter_map(|(member, name)| Some((member.node, name?)));
+                swarm.names().into_iter().chain(past).take(MAX_SHOWN_MEMBERS).collect()
+            }
             Stage::Searching(_) | Stage::Left => Vec::new(),
         }
     }

@@ -1,7 +1,7 @@
 //! One member dies, boots late or hangs, while the others go on.
 //!
 //! **Properties.** Members with equal lists have equal rings, apart from the moment of an expiry. In a swarm that works, a
-//! dead member is replaced in time and then forgotten, whoever restarts. A leave takes no quorum away.
+//! dead member is replaced in time, whoever restarts, and then only listed and dialled. A leave takes no quorum away.
 
 use std::time::Duration;
 
@@ -74,14 +74,19 @@ impl Simulation {
             self.restart_after(*node, SECOND);
         }
         self.run_for(5 * SECOND)?;
-        let mut listed =
-            others.iter().filter_map(|node| self.world.reports(*node)).flat_map(|(view, _)| view.members);
-        match listed.find(|member| member.node == dead) {
-            Some(member) => {
-                Err(Violation::new("a replaced member is forgotten", format!("{member:?}")).into())
+        for node in others {
+            let mut members = self.world.reports(*node).into_iter().flat_map(|(view, _)| view.members);
+            let listed = members.find(|member| member.node == dead);
+            let is_past = listed.as_ref().is_some_and(|member| member.since_ms.is_some() && !member.on_ring);
+            if !is_past || self.world.machines[node].keeps.get(&dead) != Some(&true) {
+                return Err(Violation::new(
+                    "a replaced member is only listed and dialled",
+                    format!("{listed:?}"),
+                )
+                .into());
             }
-            None => Ok(()),
         }
+        Ok(())
     }
 
     fn boot_late(&mut self, late: NodeId, others: &[NodeId]) -> Result<(), Failure> {

@@ -170,6 +170,7 @@ impl JoinedSwarm {
             self.facts.resume(before);
         }
         self.hosts.resume(hosts, notes.names);
+        self.members.past = notes.past;
         self.start_phase = if notes.is_joining { StartPhase::Joining } else { StartPhase::Returning };
         self.placement.mark_stale();
     }

@@ -109,6 +109,9 @@ impl NeededLinks {
             Some((state, addresses)) if state.is_present() => {
                 Output::Spare { node, addresses: addresses.clone() }
             }
+            None if let Some(addresses) = members.past.addresses(node) => {
+                Output::Keep { node, addresses: addresses.clone() }
+            }
             _ => Output::Forget { node },
         };
         outputs.push_back(output);

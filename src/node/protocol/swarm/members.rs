@@ -2,12 +2,14 @@
 //!
 //! Gossip forgets a dead member after an hour, and all members with a restart. So a member with data stays *missing*
 //! here until it is back or replaced. Meanwhile the node dials it, remembers it on disk, and names it to clients.
+//! Afterwards it is a [past member](super::past).
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
+use super::past::{PastMember, PastMembers};
 use super::peers::Peers;
 use super::{JoinedSwarm, RememberedMember};
-use crate::protocol::{MemberChange, NodeEvent, Output};
+use crate::protocol::{MemberChange, NodeEvent};
 use roundtable_core::gossip::{Change, Member, MemberState, Membership};
 use roundtable_core::id::NodeId;
 use roundtable_core::invariant::{Checked, ensure};
@@ -15,6 +17,7 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::ring::{Hosts, PlacementPolicy};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
+use roundtable_core::wire::{MemberView, NodeName};
 
 /// The most members remembered across a restart.
 const MAX_REMEMBERED: usize = 1024;
@@ -38,6 +41,9 @@ pub(crate) struct KnownMembers {
     missing: VecMap<NodeId, Missing>,
     /// The nodes that are shut out for good.
     expelled: BTreeSet<NodeId>,
+    pub(super) past: PastMembers,
+    /// The last reported date, in milliseconds of Unix time.
+    pub(super) unix_ms: u64,
 }
 
 impl KnownMembers {
@@ -48,6 +54,8 @@ impl KnownMembers {
             policy: PlacementPolicy::default(),
             missing: VecMap::new(),
             expelled: BTreeSet::new(),
+            past: PastMembers::default(),
+            unix_ms: 0,
         }
     }
 
@@ -104,6 +112,7 @@ impl KnownMembers {
 
     pub(super) fn set_policy(&mut self, policy: PlacementPolicy) {
         self.missing.retain(|node, it| matches!(it, Missing::Dead(_)) || !policy.has_removed(*node));
+        self.past.retain(|node| !policy.has_removed(node));
         self.policy = policy;
     }
 
@@ -148,14 +157,13 @@ impl KnownMembers {
             self.missing.insert(member.node, Missing::Dead(member.clone()));
         } else {
             self.missing.remove(&member.node);
+            self.past.retain(|node| node != member.node);
         }
     }
 
-    /// Gossip has forgotten a member.
-    pub(super) fn note_forgotten(&self, node: NodeId, outputs: &mut VecDeque<Output>) {
-        if !self.missing.contains_key(&node) {
-            outputs.push_back(Output::Forget { node });
-        }
+    /// The past members that views list, although gossip doesn't know them.
+    pub(crate) fn listed_past(&self) -> impl Iterator<Item = (MemberView, Option<NodeName>)> {
+        self.past.listed(self.unix_ms).filter(|(member, _)| !self.knows(member.node))
     }
 
     /// Whether an operator has expelled or removed a node, so that no group waits for it.
@@ -275,10 +283,28 @@ impl JoinedSwarm {
             replaced.retain(|node| self.members.forgotten().any(|member| member.node == *node));
         }
         for node in replaced {
-            self.members.missing.remove(&node);
-            self.links.tell(node, &self.members, &mut self.outputs);
+            let dropped = self.move_to_past(node, now);
+            for node in dropped.into_iter().chain([node]) {
+                self.links.tell(node, &self.members, &mut self.outputs);
+            }
             self.placement.mark_stale();
         }
+    }
+
+    /// Ends the wait for a missing member. Returns the past member that has made room for it, if any.
+    fn move_to_past(&mut self, node: NodeId, now: Timestamp) -> Option<NodeId> {
+        let (member, died) = match self.members.missing.remove(&node)? {
+            Missing::Unheard(member) => (member, now),
+            Missing::Dead(Member { weight, addresses, since, .. }) => {
+                (RememberedMember { node, weight, addresses }, since)
+            }
+        };
+        let was_in_memory = self.hosts.others().get(&node).is_some_and(|host| !host.durable);
+        if was_in_memory || self.members.is_given_up(node) {
+            return None;
+        }
+        let died_ms = self.members.unix_ms.saturating_sub(now.since(died).as_secs() * 1000);
+        self.members.past.add(PastMember { member, name: self.hosts.names().get(&node).cloned(), died_ms })
     }
 
     pub(crate) fn members(&self) -> &KnownMembers {
@@ -287,6 +313,11 @@ impl JoinedSwarm {
 
     /// These nodes are shut out for good.
     pub(crate) fn set_expelled(&mut self, expelled: BTreeSet<NodeId>) {
+        let past: Vec<NodeId> = self.members.past.nodes().filter(|node| expelled.contains(node)).collect();
+        self.members.past.retain(|node| !expelled.contains(&node));
         self.members.expelled = expelled;
+        for node in past {
+            self.links.tell(node, &self.members, &mut self.outputs);
+        }
     }
 }

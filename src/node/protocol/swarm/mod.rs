@@ -26,6 +26,7 @@ mod members;
 mod news;
 mod notices;
 mod older;
+mod past;
 mod peers;
 mod placement;
 mod policy;
@@ -246,6 +247,9 @@ impl JoinedSwarm {
         }
         self.brake.note_restart(now);
         self.members.resume(members);
+        for node in self.members.past.nodes() {
+            self.links.tell(node, &self.members, &mut self.outputs);
+        }
         self.driver.restore(self.base(), stored, now);
         self.hear_growth(growth, now);
         let damaged: Vec<_> = self.driver.damaged().map(|id| self.layout.number_of(id)).collect();
@@ -284,6 +288,7 @@ impl JoinedSwarm {
 
     /// Sets the wall clock's time.
     pub(crate) fn note_date(&mut self, unix_ms: u64, now: Timestamp) {
+        self.members.unix_ms = unix_ms;
         self.driver.read_wall_clock(unix_ms, now);
     }
 

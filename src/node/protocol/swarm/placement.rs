@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::layout::PartitionLayout;
+use super::past::PastMembers;
 use super::peers::Peers;
 use super::reconcile::{GroupView, PlacementStep, next_step};
 use super::room::{is_displaced, without_room};
@@ -53,6 +54,9 @@ pub(crate) struct MemberNotes {
     pub(super) names: Vec<(NodeId, NodeName)>,
     /// This node has never been ready in its swarm.
     pub(crate) is_joining: bool,
+    /// These have a file of their own, because released versions read the notes.
+    #[serde(skip)]
+    pub(crate) past: PastMembers,
 }
 
 /// An attempt to hand the leadership of a group to another voter.
@@ -220,7 +224,7 @@ impl JoinedSwarm {
                     changed.push(change.member.node);
                 }
                 gossip::Output::Forgotten { node } => {
-                    self.members.note_forgotten(node, &mut self.outputs);
+                    self.links.tell(node, &self.members, &mut self.outputs);
                     self.placement.is_stale |= self.placement.has(node);
                 }
             }
@@ -244,6 +248,7 @@ impl JoinedSwarm {
                 let notes = MemberNotes {
                     names: members.iter().filter_map(name).collect(),
                     is_joining: self.start_phase == StartPhase::Joining,
+                    past: self.members.past.clone(),
                 };
                 self.outputs.push_back(Output::Remember {
                     members,

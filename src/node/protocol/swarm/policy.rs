@@ -32,7 +32,12 @@ impl JoinedSwarm {
         if policy == *self.members.policy() {
             return;
         }
-        let removed: Vec<NodeId> = self.members.staying().filter(|node| policy.has_removed(*node)).collect();
+        let removed: Vec<NodeId> = self
+            .members
+            .staying()
+            .chain(self.members.past.nodes())
+            .filter(|node| policy.has_removed(*node))
+            .collect();
         self.outputs.push_back(Output::SavePolicy(policy.clone()));
         self.members.set_policy(policy);
         self.placement.mark_stale();
