@@ -105,6 +105,12 @@ impl Placement {
         earlier.chain(&self.draining).chain(self.members()).copied()
     }
 
+    /// The members that are moving their data to others.
+    #[doc(hidden)]
+    pub fn draining(&self) -> &[NodeId] {
+        &self.draining
+    }
+
     /// Whether a member is moving its data to others.
     pub fn is_draining(&self, node: NodeId) -> bool {
         self.draining.contains(&node)

@@ -537,11 +537,6 @@ impl Core {
         }
     }
 
-    /// Whether replicas and blocks stay where they are, because missing members are likely to return.
-    pub(super) fn delays_moves(&self) -> bool {
-        matches!(&self.stage, Stage::Serving(swarm) if swarm.delays_moves())
-    }
-
     /// Sets the number of dataset blocks on this node. A leaving node hands them over first.
     pub(super) fn note_blocks(&mut self, count: usize) {
         if let Stage::Serving(swarm) = &mut self.stage {

@@ -513,7 +513,10 @@ impl Runtime {
     fn carry_out(&mut self) -> Result<(), String> {
         let now = self.clock.now();
         self.core.note_blocks(self.rpc.services.blocks.store().count());
-        self.rpc.services.blocks.set_delays_moves(self.core.delays_moves());
+        self.rpc
+            .services
+            .blocks
+            .set_braked(self.core.serving().and_then(|swarm| swarm.braked_members().cloned()));
         self.core.note_untried(|known| self.net.has_untried() || self.net.linked().len() > known);
         while let Some(output) = self.core.poll_output(now) {
             match output {

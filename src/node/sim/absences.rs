@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use super::invariants::{Violation, rings_agree};
-use super::machine::Machine;
 use super::run::{CONVERGED, Failure, Simulation};
 use crate::protocol::Core;
 use roundtable_core::id::NodeId;
@@ -140,9 +139,7 @@ impl Simulation {
     }
 
     fn restart_after(&mut self, node: NodeId, pause: Duration) {
-        if let Some(Machine { disk: Some(disk), .. }) = self.world.machines.get_mut(&node) {
-            disk.sync_members();
-        }
+        self.world.sync_members(node);
         self.world.crash(node, false);
         self.world.restart_in(node, pause);
     }

@@ -392,6 +392,13 @@ impl World {
         }
     }
 
+    /// Lets the members that a node remembers survive its next crash.
+    pub(crate) fn sync_members(&mut self, node: NodeId) {
+        if let Some(Machine { disk: Some(disk), .. }) = self.machines.get_mut(&node) {
+            disk.sync_members();
+        }
+    }
+
     /// Restarts a machine that is down, with what is on its disk.
     pub(crate) fn restart_in(&mut self, node: NodeId, after: Duration) {
         self.schedule(after, Event::Restart { node });

@@ -8,6 +8,7 @@ use crate::protocol::Core;
 use crate::sim::disk::Remains;
 use crate::sim::world::CallId;
 use roundtable_core::id::{NodeId, PartitionId, SessionId};
+use roundtable_core::seeds::seeds;
 use roundtable_core::state_machine::{Answer, Operation, Origin};
 use roundtable_core::wire::{Consistency, NodeResponse, Recover, Refusal, Request, Response};
 
@@ -158,4 +159,35 @@ fn reads_continue_while_every_disk_is_stalled() {
             assert_eq!(scenario.get(&nodes, &key).as_deref(), Some("new"), "seed {}", scenario.seed);
         }
     });
+}
+
+#[test]
+#[ignore = "slow"]
+fn members_join_and_leave_while_one_is_awaited_after_a_night() {
+    for seed in seeds(4) {
+        let mut scenario = Scenario::new(seed);
+        scenario.world.setting.replace_after = Duration::from_secs(12 * 3600);
+        let count = 3 + scenario.index(4);
+        let nodes = scenario.on_disks(count);
+        scenario.write_keys(&nodes, "value");
+        scenario.run(Duration::from_secs(10));
+        for node in &nodes {
+            scenario.world.sync_members(*node);
+            scenario.world.crash(*node, false);
+        }
+        nodes[1..].iter().for_each(|node| scenario.resume(*node));
+        scenario.run(Duration::from_secs(10));
+
+        if count > 3 {
+            scenario.leave(nodes[2]);
+        }
+        let new = scenario.start_durable();
+        scenario.run(Duration::from_secs(20));
+        let ring = scenario.world.ring();
+        let share = ring.partitions().iter().filter(|it| ring.replicas(*it).contains(&new));
+        let votes = scenario.core(new).replicas().into_iter().filter(|it| it.voters.contains(&new));
+        assert!(share.eq(votes.map(|it| it.partition)), "seed {seed}: {}", scenario.world.groups());
+        scenario.leave(nodes[1]);
+        scenario.read_keys(&[new], "value");
+    }
 }

@@ -98,7 +98,7 @@ impl Command for Leave {
                 } else if before != Some(remaining) {
                     before = Some(remaining);
                     output.answer(
-                        || format!("{} is leaving: {} to move", name(node), counted(remaining, "replica")),
+                        || format!("{} is leaving: {}", name(node), still_to_move(remaining)),
                         || EventJson::Draining { remaining }.json_about(node),
                     )?;
                 }
@@ -140,13 +140,22 @@ impl Leave {
     }
 }
 
+/// What a leaving node with so many replicas waits for.
+fn still_to_move(replicas: usize) -> String {
+    match replicas {
+        0 => "it has no replicas left, and waits until others have any blocks of datasets and shards"
+            .to_owned(),
+        _ => format!("{} to move", counted(replicas, "replica")),
+    }
+}
+
 /// Names each dead member that is still meant to hold replicas, once.
 fn name_missing(view: &SwarmView, named: &mut BTreeSet<NodeId>) {
     let dead = view.members.iter().filter(|it| it.state == MemberState::Dead);
-    for member in dead.filter(|it| it.on_ring || it.since_ms.is_none()) {
+    for member in dead.filter(|it| it.on_ring) {
         if named.insert(member.node) {
             note(&format!(
-                "{} is missing: replicas may wait until it is back, or until --replace-after has passed",
+                "{} is missing: replicas and blocks may wait until it is back or removed, or until --replace-after has passed",
                 missing_text(member.node, &view.members)
             ));
         }

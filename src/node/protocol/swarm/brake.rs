@@ -2,13 +2,16 @@
 //!
 //! The ring follows from gossip alone, so it drops a member `--replace-after` after its death. But when a switch has
 //! rebooted, each member has missed the others, and they return one by one with all their data. So while the ring lacks a
-//! missing member, a node moves no replica and no block:
+//! missing member, a node copies no replica and no block to the members that it knew before:
 //!
 //! - while it [is cut off](roundtable_core::wire::SwarmView::is_cut_off), and for a while afterwards;
 //! - for `--replace-after` from its restart, if gossip has no word of that member, as after a power cut.
 //!
 //! Waiting can't help a group that has too few voters, or one that is leaving, lost or given up. Such a group goes on.
+//! So do the copies for a member that joins.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::JoinedSwarm;
@@ -30,7 +33,8 @@ pub(super) struct MoveBrake {
     outage_wait_ends: Timestamp,
     /// The end of the wait for members that this node knew before its restart.
     restart_wait_ends: Timestamp,
-    is_on: bool,
+    /// While the brake is on: the members from the moment when it went on.
+    earlier: Option<Arc<BTreeSet<NodeId>>>,
 }
 
 impl MoveBrake {
@@ -40,7 +44,7 @@ impl MoveBrake {
             cut_off_since: None,
             outage_wait_ends: Timestamp::ZERO,
             restart_wait_ends: Timestamp::ZERO,
-            is_on: false,
+            earlier: None,
         }
     }
 
@@ -48,6 +52,11 @@ impl MoveBrake {
         if !planted(Mutation::RestartCountsOutage) {
             self.restart_wait_ends = now + self.limit;
         }
+    }
+
+    /// Whether a member has joined since the brake went on.
+    pub(super) fn is_newcomer(&self, node: NodeId) -> bool {
+        self.earlier.as_ref().is_some_and(|earlier| !earlier.contains(&node))
     }
 
     /// An operator has given up the missing members.
@@ -72,9 +81,14 @@ impl MoveBrake {
 }
 
 impl JoinedSwarm {
-    /// Whether replicas and blocks stay where they are for now.
-    pub(crate) fn delays_moves(&self) -> bool {
-        self.brake.is_on
+    /// Whether the replacement of missing members waits.
+    pub(super) fn delays_moves(&self) -> bool {
+        self.brake.earlier.is_some()
+    }
+
+    /// The members that get no copies while the brake is on.
+    pub(crate) fn braked_members(&self) -> Option<&Arc<BTreeSet<NodeId>>> {
+        self.brake.earlier.as_ref()
     }
 
     /// Call it after each change of the ring, and before groups move.
@@ -88,7 +102,11 @@ impl JoinedSwarm {
             !self.members.is_given_up(node) && !self.members.get(node).is_some_and(has_successor)
         };
         let ring_lacks_one = self.members.missing().any(|node| !self.placement.has(node) && may_return(node));
-        self.brake.is_on = in_outage && ring_lacks_one || self.awaited_since_restart(now).next().is_some();
+        if in_outage && ring_lacks_one || self.awaited_since_restart(now).next().is_some() {
+            self.brake.earlier.get_or_insert_with(|| Arc::new(self.members.staying().collect()));
+        } else {
+            self.brake.earlier = None;
+        }
     }
 
     /// The members that this node knew before its restart, has no word of, and still waits for.
@@ -97,20 +115,29 @@ impl JoinedSwarm {
         unheard.filter(move |node| now < self.brake.restart_wait_ends && !self.members.is_given_up(*node))
     }
 
-    /// Whether the brake holds a step back.
-    pub(super) fn is_braked(&self, step: &PlacementStep, group: &GroupStatus, now: Timestamp) -> bool {
-        if !self.brake.is_on {
-            return false;
-        }
+    /// Whether waiting can't help a group.
+    pub(super) fn is_urgent(&self, group: &GroupStatus) -> bool {
         let wanted = self.members.policy().replicas().get().min(self.placement.members().len());
-        let is_urgent = group.voters.len() < wanted
+        group.voters.len() < wanted
             || group.progress.iter().any(|replica| replica.lost)
             || group
                 .voters
                 .iter()
-                .any(|node| self.members.is_leaving(*node) || self.members.is_given_up(*node));
+                .any(|node| self.members.is_leaving(*node) || self.members.is_given_up(*node))
+    }
+
+    /// Whether the brake holds a step back.
+    pub(super) fn is_braked(&self, step: &PlacementStep, group: &GroupStatus, now: Timestamp) -> bool {
+        // A voter that leaves becomes a learner first.
+        let mut replicas = group.voters.iter().chain(&group.learners);
+        if !self.delays_moves() || replicas.any(|node| self.members.is_leaving(*node)) {
+            return false;
+        }
+        let is_urgent = self.is_urgent(group);
         match step {
-            PlacementStep::AddLearners(_) => !is_urgent,
+            PlacementStep::AddLearners(nodes) => {
+                !is_urgent && !nodes.iter().all(|node| self.brake.is_newcomer(*node))
+            }
             PlacementStep::Replace { promote, remove } if promote.is_empty() => {
                 let loses_away = remove.iter().any(|node| self.members.is_away(*node, &self.peers));
                 loses_away && !is_urgent || self.awaited_since_restart(now).any(|node| remove.contains(&node))

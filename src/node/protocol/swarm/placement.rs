@@ -461,8 +461,15 @@ impl JoinedSwarm {
             kept.extend(without_room(group).filter(|node| self.placement.ring().members().contains(node)));
         }
         let mut targets = self.placement.with_room(wanted, group, &self.members);
+        // A newcomer gets its vote without the other new replicas, which the brake holds back.
+        let only_newcomers =
+            targets.iter().any(|node| self.brake.is_newcomer(*node) && !group.voters.contains(node))
+                && !self.is_urgent(group);
+        let is_held_back =
+            |node| only_newcomers && !self.brake.is_newcomer(node) && !group.voters.contains(&node);
         let stays = |node| {
             self.peers.is_linked(node)
+                && !is_held_back(node)
                 && !self.peers.is_stopping(node)
                 // A node with a full disk can store nothing, and must not lead.
                 && progress(node).is_none_or(|replica| !replica.full && !replica.too_large)

@@ -2,7 +2,8 @@
 //!
 //! Each node checks the blocks that it stores itself. The first holder, in the order of a block's replicas, copies it
 //! to all replicas that lack it. A node that is not or no longer a replica copies it only if no replica has it, and
-//! deletes its copy once all replicas confirm theirs.
+//! deletes its copy once all replicas confirm theirs. While missing members are awaited, it copies a block only for a
+//! member that joins or leaves.
 //!
 //! The partition of a dataset's name tells whether the dataset still exists. So no node keeps
 //! a list of all copies, and a node that gets no answer deletes nothing.
@@ -110,8 +111,7 @@ impl Repair {
         for (block, name) in damaged {
             self.heal(&placement, block, name).await;
         }
-        let is_delayed = self.blocks.delays_moves() && !placement.is_draining(self.me);
-        if self.blocks.store().count() == 0 || is_delayed {
+        if self.blocks.store().count() == 0 {
             return;
         }
         let counted = known.datasets.values().filter(|dataset| dataset.sealed).map(|dataset| dataset.count);
@@ -125,8 +125,8 @@ impl Repair {
                 && !placement.is_draining(self.me)
         });
         if !is_settled {
-            self.sweep(known, now).await;
-            if self.replicate(&placement, known).await {
+            let is_swept = self.sweep(known, now).await;
+            if self.replicate(&placement, known).await && is_swept {
                 known.settled = Some((placement.ring().clone(), now));
             }
         }
@@ -152,8 +152,9 @@ impl Repair {
         self.placement(&view).await.is_some_and(|current| current.ring() == placement.ring())
     }
 
-    /// Deletes blocks that no longer belong to a dataset.
-    async fn sweep(&self, known: &mut Known, now: Timestamp) {
+    /// Deletes blocks that no longer belong to a dataset. Returns whether all datasets could be looked up.
+    async fn sweep(&self, known: &mut Known, now: Timestamp) -> bool {
+        let mut is_complete = true;
         let store = self.blocks.store();
         let kept = store.datasets();
         known.datasets.retain(|id, _| kept.iter().any(|(kept, _)| kept == id));
@@ -165,7 +166,10 @@ impl Repair {
             if is_new {
                 (dataset.count, dataset.since) = (numbers.len(), now);
             }
-            let Ok(found) = self.client.dataset(name.clone()).info().await else { continue };
+            let Ok(found) = self.client.dataset(name.clone()).info().await else {
+                is_complete = false;
+                continue;
+            };
             match found.filter(|found| found.summary.id == id) {
                 // Its manifest was already checked, and no block was added since.
                 Some(_) if dataset.sealed && !is_new => {}
@@ -196,6 +200,7 @@ impl Repair {
                 None => {}
             }
         }
+        is_complete
     }
 
     /// Copies blocks to where they belong. Returns whether all that this node is responsible for are there.
@@ -224,7 +229,7 @@ impl Repair {
         settled
     }
 
-    /// Which of the blocks each other replica has. Nodes that do not answer are left out.
+    /// Which of the blocks each other replica has, and each leaving member. Nodes that do not answer are left out.
     async fn held_by_replicas(
         &self,
         placement: &Placement,
@@ -232,7 +237,9 @@ impl Repair {
     ) -> BTreeMap<NodeId, BTreeSet<BlockId>> {
         let mut asked: BTreeMap<NodeId, Vec<BlockId>> = BTreeMap::new();
         for block in blocks {
-            for node in placement.replicas(*block).iter().filter(|node| **node != self.me) {
+            for node in
+                placement.replicas(*block).iter().chain(placement.draining()).filter(|node| **node != self.me)
+            {
                 asked.entry(*node).or_default().push(*block);
             }
         }
@@ -262,17 +269,23 @@ impl Repair {
         let (swarm, replicas) = (placement.swarm(), placement.replicas(block));
         let has = |node: &NodeId| held.get(node).is_some_and(|blocks| blocks.contains(&block));
         let is_replica = replicas.contains(&self.me);
+        let is_handed_over = placement.draining().iter().any(|node| *node == self.me || has(node));
+        let is_held_back = |node: &&NodeId| !has(node) && !is_handed_over && self.blocks.is_braked(**node);
+        // Decided once: if the brake went off meanwhile, this node would delete a copy that it has not sent.
+        let held_back: Vec<_> = replicas.iter().filter(is_held_back).collect();
         let before_me = replicas.iter().take_while(|node| **node != self.me);
         if is_sealed && before_me.clone().any(has) && (is_replica || !replicas.iter().all(has)) {
             // The first holder copies it.
-            return is_replica;
+            return is_replica || !held_back.is_empty();
         }
         let mut complete = true;
-        for node in replicas.iter().filter(|node| **node != self.me && !has(node)) {
+        for node in
+            replicas.iter().filter(|node| **node != self.me && !has(node) && !held_back.contains(node))
+        {
             // Send nothing to a node that did not answer before.
             complete &= held.contains_key(node) && self.send(swarm, *node, block, name).await;
         }
-        if complete && !is_replica && !replicas.is_empty() {
+        if complete && !is_replica && !replicas.is_empty() && held_back.is_empty() {
             self.in_store(move |store| store.remove(block)).await;
         }
         complete

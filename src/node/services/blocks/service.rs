@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 use super::older::Wanted;
 use roundtable_core::dataset::BlockId;
 use roundtable_core::future::{boxed, spawn_blocking};
-use roundtable_core::id::{DatasetId, SwarmId};
+use roundtable_core::id::{DatasetId, NodeId, SwarmId};
 use roundtable_core::level::Level;
 use roundtable_core::storage::{BlockError, BlockStore};
 use roundtable_core::sync::lock;
@@ -43,7 +43,7 @@ pub(crate) struct Blocks {
     /// Notified when the repair task should check the blocks.
     look: Notify,
     leaving: AtomicBool,
-    delays_moves: AtomicBool,
+    braked: Mutex<Option<Arc<BTreeSet<NodeId>>>>,
     /// The queue of the task that fetches blocks which older clients ask for here, though other nodes store them.
     fetcher: OnceLock<mpsc::Sender<Wanted>>,
 }
@@ -59,7 +59,7 @@ impl Blocks {
             given_up: Mutex::default(),
             look: Notify::new(),
             leaving: AtomicBool::new(false),
-            delays_moves: AtomicBool::new(false),
+            braked: Mutex::default(),
             fetcher: OnceLock::new(),
         })
     }
@@ -82,13 +82,16 @@ impl Blocks {
         self.leaving.store(leaving, Ordering::Relaxed);
     }
 
-    /// Sets whether blocks stay where they are, because the ring lacks members that are likely to return.
-    pub(crate) fn set_delays_moves(&self, delays: bool) {
-        self.delays_moves.store(delays, Ordering::Relaxed);
+    /// Sets the members that get no copies for now, because the ring lacks others that are likely to return.
+    pub(crate) fn set_braked(&self, members: Option<Arc<BTreeSet<NodeId>>>) {
+        let is_off = members.is_none();
+        if std::mem::replace(&mut *lock(&self.braked), members).is_some() && is_off {
+            self.look.notify_one();
+        }
     }
 
-    pub(crate) fn delays_moves(&self) -> bool {
-        self.delays_moves.load(Ordering::Relaxed)
+    pub(super) fn is_braked(&self, node: NodeId) -> bool {
+        lock(&self.braked).as_ref().is_some_and(|members| members.contains(&node))
     }
 
     /// Waits until a check of the blocks is requested.

@@ -191,3 +191,25 @@ fn repair_keeps_the_blocks_of_datasets_that_a_split_has_moved() {
         }
     });
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_brake_holds_back_neither_a_sweep_nor_the_copy_for_a_newcomer() {
+    let members = Members::new();
+    let brake = |earlier: &[u8]| {
+        for blocks in members.blocks.values() {
+            blocks.set_braked(Some(Arc::new(earlier.iter().copied().map(node).collect())));
+        }
+    };
+    members.set_away(3, true);
+    let client = members.client();
+    let block = BlockId { dataset: write(&client, "text", "one\n").await, number: 0 };
+    members.set_away(3, false);
+    brake(&[1, 2, 3]);
+    let _repairing = members.repair();
+    sleep(LIMIT).await;
+    assert_eq!(members.holders(block), [node(1), node(2)]);
+    brake(&[1, 2]);
+    members.wait_until(|members| members.holders(block).len() == 3).await;
+    client.dataset("text").remove().await.unwrap();
+    members.wait_until(|members| members.holders(block).is_empty()).await;
+}

@@ -318,3 +318,19 @@ fn the_copy_of_a_directory_joins_as_an_empty_one() {
     lab.replicas_are_equal();
     lab.assert_keys(5, "key");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_node_leaves_with_its_blocks_while_another_is_awaited_after_a_night() {
+    let Some(mut lab) = Lab::five_of(5) else { return };
+    let (file, text) = lab.lines(8);
+    lab.output_of(0, &["dataset", "put", "archive", &file]);
+    lab.kill_all();
+    lab.up_all_durable_with(0..4, &FLAGS);
+    lab.agreed(LIMIT);
+    lab.assert_keys(0, "key");
+    let leaving = (1..4).max_by_key(|node| lab.blocks(*node).len()).unwrap();
+    let _leave = lab.start_script(leaving, "leave", r#""$0" leave"#);
+    lab.gone(leaving);
+    assert!(lab.output_of(0, &["dataset", "get", "archive"]) == text);
+}
