@@ -118,7 +118,7 @@ async fn failed_records_can_be_the_next_input() {
     desk.save("d", "mended\n");
     let (code, out, _) = desk.typed(&format!("job run show -i {failed} --keep-going --failed {failed}"));
     assert_eq!((code, &*out, &*desk.file(failed)), (0, "mended\n", ""));
-    assert_eq!(desk.file(&format!("{failed}.roundtable.previous")), "b\nd\n");
+    assert_eq!(desk.file(&format!(".{}.roundtable.previous", failed.trim_start_matches("./"))), "b\nd\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]

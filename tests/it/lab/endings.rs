@@ -479,7 +479,7 @@ fn a_job_with_failed_records_keeps_its_input() {
     });
     Cell::new(&lab, "failed records as the next input").holds(
         "seq 3 >in; $RT job run odd --keep-going -i in -o out --failed in 2>why || [ $? = 10 ]
-        [ $(cat in) = 2 ]; seq 3 | cmp - in.roundtable.previous; grep in.roundtable.previous why",
+        [ $(cat in) = 2 ]; seq 3 | cmp - .in.roundtable.previous; grep .in.roundtable.previous why",
     );
     Cell::new(&lab, "the longest name").holds(
         "in=a.$(printf %0249d 0).end; seq 3 >$in; $RT job run odd --keep-going -i $in -o $in || [ $? = 10 ]

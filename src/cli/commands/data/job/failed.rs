@@ -60,7 +60,9 @@ fn new_name(kind: &str, separator: char, rest: &OsStr) -> String {
 
 /// Copies an input that is about to be replaced. A loop of retries leaves one copy: that of its last round.
 async fn copy_input(file: &Path) -> Result<(), Failure> {
-    let path = with_suffix(file, INPUT_COPY);
+    // Hidden, or a loop over the directory would take it for input.
+    let hidden = format!(".{}", file.file_name().unwrap_or_default().display());
+    let path = with_suffix(&file.with_file_name(hidden), INPUT_COPY);
     // The input may be private.
     let (mut input, mut copy) =
         (tokio::fs::File::open(file).await?, UserFile::create(&path, Readers::Owner).await?);
