@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::{Client, ClientState, Error};
+use crate::locks::TrackedRelease;
 use crate::routing::call::{Action, Call};
 use roundtable_core::state_machine::Operation;
 use roundtable_core::sync::lock;
@@ -143,7 +144,12 @@ impl Client {
         }
         self.clean_up(|client| {
             lock(&client.shared.ending.releases).extend(number.map(|number| (number, release.clone())));
-            PendingRelease { client, number }.send(release)
+            let tracked = if let Operation::Release { name, .. } = &release {
+                Some(shared.releases.track(name))
+            } else {
+                None
+            };
+            PendingRelease { client, number, _tracked: tracked }.send(release)
         });
     }
 }
@@ -152,6 +158,7 @@ impl Client {
 struct PendingRelease {
     client: Client,
     number: Option<u64>,
+    _tracked: Option<TrackedRelease>,
 }
 
 impl PendingRelease {

@@ -20,6 +20,7 @@ mod held_tests;
 mod keeper;
 mod older;
 mod registration;
+mod releases;
 mod semaphore;
 #[cfg(test)]
 mod tests;
@@ -45,6 +46,7 @@ use crate::routing::any_rpc::AnyRpc;
 use crate::routing::call::{Action, Call, CallOutcome, unexpected};
 pub(super) use keeper::Keeper;
 use keeper::LeaseView;
+pub(super) use releases::{Releases, TrackedRelease};
 use roundtable_core::future::boxed;
 use roundtable_core::id::{FencingToken, SwarmId, Version};
 use roundtable_core::log::warn;
@@ -146,7 +148,7 @@ impl<R: Rpc> Lock<R> {
         self.take(true).await
     }
 
-    /// Takes the lock if it is free.
+    /// Takes the lock if it is free. A guard that was dropped on this node or connection doesn't count as a holder.
     ///
     /// # Errors
     /// [`LockError::NotAcquired`] if the lock is taken; otherwise as [`Lock::acquire`].
@@ -199,6 +201,30 @@ async fn take_another<R: Rpc>(
 
 /// Takes a lock on these terms. `begin` creates a session for each attempt.
 async fn take(
+    client: &Client,
+    terms: &LockTerms,
+    wait: bool,
+    begin: &(dyn Fn() -> Result<Begun, LockError> + Sync),
+) -> Result<Arc<LockSession>, LockError> {
+    let Some(latest) = client.shared.releases.latest(&terms.name) else {
+        return request(client, terms, wait, begin).await;
+    };
+    let end = terms.wait.filter(|_| wait).and_then(|wait| client.end_of(wait));
+    let deadline = client.now() + client.ending_at(end).deadline();
+    let left = || deadline.since(client.now());
+    let answer = request(client, terms, wait, begin).await;
+    // The request may have overtaken the release of a dropped guard.
+    if matches!(answer, Err(LockError::NotAcquired { .. }))
+        && tokio::time::timeout(left(), client.shared.releases.ended(&terms.name, latest)).await.is_ok()
+        && !left().is_zero()
+    {
+        return request(&client.with_deadline(left()), terms, false, begin).await;
+    }
+    answer
+}
+
+/// Asks for a lock until it is granted, or the wait is over.
+async fn request(
     client: &Client,
     terms: &LockTerms,
     wait: bool,

@@ -407,3 +407,32 @@ async fn a_waiter_keeps_its_position_although_answers_to_its_request_are_lost() 
     assert!(timeout(3 * LEASE, &mut waiting).await.is_err());
     assert_eq!(one.lock_state("a").await.unwrap().unwrap().waiters[0].claim.number, 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_dropped_guard_of_any_kind_does_not_refuse_its_own_client() {
+    let net = Net::new().upgraded();
+    let one = net.client_drawing(1);
+    net.hesitate(2);
+    for _ in 0..20 {
+        drop(one.lock("a").try_acquire().await.unwrap());
+        drop(one.semaphore("a", 1).try_acquire().await.unwrap());
+        drop(one.rw_lock("a").wait(Duration::ZERO).read().await.unwrap());
+        drop(one.rw_lock("a").wait(Duration::ZERO).write().await.unwrap());
+        drop(one.election("a").wait(Duration::ZERO).campaign("me").await.unwrap());
+        drop(one.register("b", "old").await.unwrap());
+        let registration = one.register("b", "new").await.unwrap();
+        one.finish_clean_ups().await;
+        assert_eq!(one.get(registration.key()).await.unwrap().unwrap().value, b"new");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_is_final_unless_a_release_is_under_way() {
+    let (net, one, _) = two();
+    drop(take(&one, "a").await);
+    let _never_polled = take(&one, "a").await.release();
+    one.finish_clean_ups().await;
+    let before = net.asked();
+    assert_eq!(one.lock("a").try_acquire().await.unwrap_err(), LockError::NotAcquired { ahead: 1 });
+    assert_eq!(net.asked(), before + 1);
+}
