@@ -60,12 +60,12 @@ async fn receive(client: &Client, number: u64) -> Result<String, Error> {
     let key = message_key(number);
     loop {
         // This returns as soon as the key exists, or with `None` at the client's deadline.
-        if let Some(entry) = client.wait_for_change(&*key, None).await? {
+        if let Some(entry) = client.wait_for_change(&key, None).await? {
             return Ok(String::from_utf8_lossy(&entry.value).into_owned());
         }
         // A message that was sent, but isn't there, has expired while this machine slept.
         let was_sent = last_number(client).await? >= number;
-        if was_sent && client.get(&*key).await?.is_none() {
+        if was_sent && client.get(&key).await?.is_none() {
             return Ok("* a message is missing".to_owned());
         }
     }

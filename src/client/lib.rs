@@ -68,6 +68,7 @@ pub mod client {
         BackupError, BackupProgress, BackupSummary, FileError, RESTORE_LEAP, RestoreError, RestoreProgress,
         RestoreSummary,
     };
+    pub use crate::handle::into_bytes::{Borrowed, IntoBytes, Owned};
     #[cfg(any(test, feature = "testing"))]
     #[doc(hidden)]
     pub use crate::handle::testing;
@@ -120,9 +121,9 @@ pub mod api {
         AccessChanged, AnyRpc, Attempt, BackupError, BackupProgress, BackupSummary, CacheStats, Change,
         Changes, Claim, ClaimView, Client, Committed, Condition, Contents, DEFAULT_DEADLINE, DEFAULT_LEASE,
         DEFAULT_TIMEOUT, Database, Election, Entries, Entry, Error, FileError, GrowError, Hash, Held,
-        KeyChange, KeyError, KeyErrorKind, Kind, Leader, Leadership, LimitError, List, Lock, LockError,
-        LockGuard, LockMode, LockView, MAX_DEADLINE, Mirror, MirrorBuilder, MirrorChange, NodeProgram,
-        Outcome, RESTORE_LEAP, Registration, RegistrationBuilder, RestoreError, RestoreProgress,
+        IntoBytes, KeyChange, KeyError, KeyErrorKind, Kind, Leader, Leadership, LimitError, List, Lock,
+        LockError, LockGuard, LockMode, LockView, MAX_DEADLINE, Mirror, MirrorBuilder, MirrorChange,
+        NodeProgram, Outcome, RESTORE_LEAP, Registration, RegistrationBuilder, RestoreError, RestoreProgress,
         RestoreSummary, RestoredTickets, RwLock, Semaphore, Set, SortedSet, Take, Transaction,
         TransactionError, Update, UpgradeError, UpgradeStatus, Values,
     };

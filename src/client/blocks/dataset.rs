@@ -9,6 +9,7 @@ use futures::Stream;
 use super::{DatasetReader, DatasetWriter};
 use crate::client::{AnyRpc, Client, Error, Outcome, failure, unexpected};
 use crate::handle::Via;
+use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use roundtable_core::dataset::{CutError, Format, Manifest};
 use roundtable_core::id::DatasetId;
 use roundtable_core::state_machine::{
@@ -28,8 +29,8 @@ pub struct Dataset<R = AnyRpc> {
 
 impl<R: Rpc> Client<R> {
     /// The dataset of this name. Datasets and keys have separate namespaces: both may use the same name.
-    pub fn dataset(&self, name: impl Into<Vec<u8>>) -> Dataset<R> {
-        Dataset { client: self.erased(), rpc: PhantomData, name: name.into() }
+    pub fn dataset<N>(&self, name: impl IntoBytes<N>) -> Dataset<R> {
+        Dataset { client: self.erased(), rpc: PhantomData, name: bytes_of(name) }
     }
 
     /// Streams all datasets, partition by partition, in byte order of their names within each. This is not a snapshot.

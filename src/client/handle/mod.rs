@@ -10,6 +10,7 @@
 pub(super) mod background;
 mod ending;
 pub(super) mod error;
+pub(crate) mod into_bytes;
 pub(super) mod key_error;
 pub(crate) mod outage;
 #[cfg(any(test, feature = "testing"))]

@@ -26,6 +26,7 @@ use super::slices::records_per_task;
 use crate::blocks::{BlockTransfer, DatasetError, give_up, seal};
 use crate::client::{AnyRpc, Client, Error, Outcome};
 use crate::handle::Via;
+use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use roundtable_core::compute::{
     Limits, MAX_ARGUMENT_BYTES, MAX_ARGUMENTS, MAX_MEMORY_BYTES, MAX_TIME_MS, ProgramError, ProgramName,
     ProgramNameError, Shape, ready,
@@ -359,27 +360,27 @@ struct JobSpec {
 
 impl<R: Rpc> Job<R> {
     /// Adds an argument for the program: at most [`MAX_ARGUMENTS`], with [`MAX_ARGUMENT_BYTES`] in total.
-    pub fn argument(mut self, argument: impl Into<Vec<u8>>) -> Self {
-        self.spec.arguments.push(ByteBuf::from(argument));
+    pub fn argument<A>(mut self, argument: impl IntoBytes<A>) -> Self {
+        self.spec.arguments.push(ByteBuf::from(bytes_of(argument)));
         self
     }
 
     /// Sets a dataset as the input.
-    pub fn input(mut self, dataset: impl Into<Vec<u8>>) -> Self {
-        self.spec.input = Some(Input::Dataset(dataset.into()));
+    pub fn input<D>(mut self, dataset: impl IntoBytes<D>) -> Self {
+        self.spec.input = Some(Input::Dataset(bytes_of(dataset)));
         self
     }
 
     /// Sets all keys that begin with a prefix (empty: all) as the input. A record is the key, a tab, and the value. As
     /// with [`Client::scan`], this is not a snapshot: a retried task reads the current keys.
-    pub fn keys(mut self, prefix: impl Into<Vec<u8>>) -> Self {
-        self.spec.input = Some(Input::Keys(prefix.into()));
+    pub fn keys<P>(mut self, prefix: impl IntoBytes<P>) -> Self {
+        self.spec.input = Some(Input::Keys(bytes_of(prefix)));
         self
     }
 
     /// Sets the dataset to create with [`run`](Self::run).
-    pub fn output(mut self, dataset: impl Into<Vec<u8>>) -> Self {
-        self.spec.output = Some(dataset.into());
+    pub fn output<D>(mut self, dataset: impl IntoBytes<D>) -> Self {
+        self.spec.output = Some(bytes_of(dataset));
         self
     }
 

@@ -27,6 +27,7 @@ use super::stream::MadeRuns;
 use crate::blocks::{BlockTransfer, DatasetError, Placement, give_up, seal};
 use crate::client::{AnyRpc, Client, Error, Outcome};
 use crate::handle::Via;
+use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use roundtable_core::dataset::{Block, BlockId, BlockInfo, DatasetSummary, Manifest};
 use roundtable_core::future::{Boxed, boxed, try_join_all};
 use roundtable_core::id::{DatasetId, JobId, NodeId};
@@ -161,11 +162,11 @@ impl From<Error> for SortError {
 
 impl<R: Rpc> Client<R> {
     /// A sort of the dataset `input` into a new one named `output`; start it with [`Sort::run`].
-    pub fn sort(&self, input: impl Into<Vec<u8>>, output: impl Into<Vec<u8>>, order: Order) -> Sort<R> {
+    pub fn sort<I, O>(&self, input: impl IntoBytes<I>, output: impl IntoBytes<O>, order: Order) -> Sort<R> {
         let spec = SortSpec {
             client: self.erased(),
-            input: input.into(),
-            output: output.into(),
+            input: bytes_of(input),
+            output: bytes_of(output),
             order,
             rows: None,
             job: JobId(rand::random()),

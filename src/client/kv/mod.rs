@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use futures::stream::BoxStream;
 
+use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, failure, ttl_ms, version};
 use crate::routing::call::{Action, Call};
 use listing::ListOptions;
@@ -31,10 +32,10 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// If no answer came before the deadline. [`Error::Refused`] if it holds a list, a set, a sorted set, a stream, or a
     /// hash of more than 1 MiB. Scans and watches pass over such keys; [`Client::values`] shows them.
-    pub async fn get(&self, key: impl Into<Vec<u8>>) -> Result<Option<Entry>, Error> {
-        let key: Vec<u8> = key.into();
+    pub async fn get<K>(&self, key: impl IntoBytes<K>) -> Result<Option<Entry>, Error> {
+        let key: Vec<u8> = bytes_of(key);
         if let Some(cache) = self.cache_for(&key) {
-            return self.get_through(cache, &key.into(), |key| Query::Get { key: key.name }).await;
+            return self.get_through(cache, &bytes_of(key), |key| Query::Get { key: key.name }).await;
         }
         let query = Query::Get { key };
         query.check()?;
@@ -45,7 +46,7 @@ impl<R: Rpc> Client<R> {
     ///
     /// # Errors
     /// If no replica answered before the deadline.
-    pub async fn get_stale(&self, key: impl Into<Vec<u8>>) -> Result<Option<Entry>, Error> {
+    pub async fn get_stale<K>(&self, key: impl IntoBytes<K>) -> Result<Option<Entry>, Error> {
         self.stale().get(key).await
     }
 
@@ -53,21 +54,25 @@ impl<R: Rpc> Client<R> {
     ///
     /// # Errors
     /// [`Error::outcome`] says whether the write may have been applied.
-    pub async fn put(&self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> Result<Version, Error> {
-        self.put_for(key.into(), value.into(), None).await
+    pub async fn put<K, V>(
+        &self,
+        key: impl IntoBytes<K>,
+        value: impl IntoBytes<V>,
+    ) -> Result<Version, Error> {
+        self.put_for(bytes_of(key), bytes_of(value), None).await
     }
 
     /// Sets a key that expires after `ttl` (rounded up to a millisecond). Returns the key's new version.
     ///
     /// # Errors
     /// [`Error::outcome`] says whether the write may have been applied.
-    pub async fn put_with_ttl(
+    pub async fn put_with_ttl<K, V>(
         &self,
-        key: impl Into<Vec<u8>>,
-        value: impl Into<Vec<u8>>,
+        key: impl IntoBytes<K>,
+        value: impl IntoBytes<V>,
         ttl: Duration,
     ) -> Result<Version, Error> {
-        self.put_for(key.into(), value.into(), Some(ttl)).await
+        self.put_for(bytes_of(key), bytes_of(value), Some(ttl)).await
     }
 
     async fn put_for(&self, key: Vec<u8>, value: Vec<u8>, ttl: Option<Duration>) -> Result<Version, Error> {
@@ -79,8 +84,8 @@ impl<R: Rpc> Client<R> {
     ///
     /// # Errors
     /// [`Error::outcome`] says whether the delete may have been applied.
-    pub async fn delete(&self, key: impl Into<Vec<u8>>) -> Result<bool, Error> {
-        let key = key.into();
+    pub async fn delete<K>(&self, key: impl IntoBytes<K>) -> Result<bool, Error> {
+        let key = bytes_of(key);
         match self.write(Operation::Delete { key }).await? {
             Reply::Deleted { existed } => Ok(existed),
             other => Err(failure(&other)),
@@ -91,27 +96,27 @@ impl<R: Rpc> Client<R> {
     ///
     /// # Errors
     /// [`Error::Conflict`] if the key is at another version; otherwise as [`Client::put`].
-    pub async fn compare_and_swap(
+    pub async fn compare_and_swap<K, V>(
         &self,
-        key: impl Into<Vec<u8>>,
+        key: impl IntoBytes<K>,
         expected: Option<Version>,
-        value: impl Into<Vec<u8>>,
+        value: impl IntoBytes<V>,
     ) -> Result<Version, Error> {
-        self.swap(key.into(), expected, value.into(), None).await
+        self.swap(bytes_of(key), expected, bytes_of(value), None).await
     }
 
     /// [`Client::compare_and_swap`] to a value that expires after `ttl`.
     ///
     /// # Errors
     /// As [`Client::compare_and_swap`].
-    pub async fn compare_and_swap_with_ttl(
+    pub async fn compare_and_swap_with_ttl<K, V>(
         &self,
-        key: impl Into<Vec<u8>>,
+        key: impl IntoBytes<K>,
         expected: Option<Version>,
-        value: impl Into<Vec<u8>>,
+        value: impl IntoBytes<V>,
         ttl: Duration,
     ) -> Result<Version, Error> {
-        self.swap(key.into(), expected, value.into(), Some(ttl)).await
+        self.swap(bytes_of(key), expected, bytes_of(value), Some(ttl)).await
     }
 
     async fn swap(
@@ -130,13 +135,13 @@ impl<R: Rpc> Client<R> {
     ///
     /// # Errors
     /// [`Error::Conflict`] if the key is at another version or absent; otherwise as [`Client::put`].
-    pub async fn compare_and_replace(
+    pub async fn compare_and_replace<K, V>(
         &self,
-        key: impl Into<Vec<u8>>,
+        key: impl IntoBytes<K>,
         expected: Version,
-        value: impl Into<Vec<u8>>,
+        value: impl IntoBytes<V>,
     ) -> Result<Version, Error> {
-        let operation = Operation::CompareAndReplace { key: key.into(), expected, value: value.into() };
+        let operation = Operation::CompareAndReplace { key: bytes_of(key), expected, value: bytes_of(value) };
         self.write(operation).await.and_then(version)
     }
 
@@ -144,8 +149,12 @@ impl<R: Rpc> Client<R> {
     ///
     /// # Errors
     /// [`Error::Conflict`] if the key is at another version or absent; otherwise as [`Client::delete`].
-    pub async fn compare_and_delete(&self, key: impl Into<Vec<u8>>, expected: Version) -> Result<(), Error> {
-        let key = key.into();
+    pub async fn compare_and_delete<K>(
+        &self,
+        key: impl IntoBytes<K>,
+        expected: Version,
+    ) -> Result<(), Error> {
+        let key = bytes_of(key);
         match self.write(Operation::CompareAndDelete { key, expected }).await? {
             Reply::Deleted { .. } => Ok(()),
             other => Err(failure(&other)),
@@ -156,8 +165,8 @@ impl<R: Rpc> Client<R> {
     ///
     /// # Errors
     /// [`Error::NotAnInteger`] if the key holds something else; otherwise as [`Client::put`].
-    pub async fn increment(&self, key: impl Into<Vec<u8>>, by: i64) -> Result<i64, Error> {
-        let key = key.into();
+    pub async fn increment<K>(&self, key: impl IntoBytes<K>, by: i64) -> Result<i64, Error> {
+        let key = bytes_of(key);
         match self.write(Operation::Increment { key, by }).await? {
             Reply::Incremented { value, .. } => Ok(value),
             other => Err(failure(&other)),
@@ -168,8 +177,8 @@ impl<R: Rpc> Client<R> {
     ///
     /// # Errors
     /// [`Error::NotFound`] if the key is absent; otherwise as [`Client::put`].
-    pub async fn expire(&self, key: impl Into<Vec<u8>>, ttl: Option<Duration>) -> Result<Version, Error> {
-        let key = key.into();
+    pub async fn expire<K>(&self, key: impl IntoBytes<K>, ttl: Option<Duration>) -> Result<Version, Error> {
+        let key = bytes_of(key);
         let ttl_ms = ttl.map(ttl_ms);
         self.write(Operation::Expire { key, ttl_ms }).await.and_then(version)
     }
@@ -179,16 +188,16 @@ impl<R: Rpc> Client<R> {
     /// A scan is not a snapshot: each page of each partition is linearizable by itself. A key that exists during the
     /// whole scan is returned exactly once. The deadline applies to each page. The stream ends after its first error.
     /// It fetches little at first, and more the longer you read.
-    pub fn scan(&self, prefix: impl Into<Vec<u8>>) -> Entries {
+    pub fn scan<P>(&self, prefix: impl IntoBytes<P>) -> Entries {
         self.scan_after(prefix, Vec::new())
     }
 
     /// [`Client::scan`], but only the keys after `after`: continues a scan that has ended there.
-    pub fn scan_after(&self, prefix: impl Into<Vec<u8>>, after: impl Into<Vec<u8>>) -> Entries {
+    pub fn scan_after<P, A>(&self, prefix: impl IntoBytes<P>, after: impl IntoBytes<A>) -> Entries {
         listing::sorted(
             self.erased(),
-            prefix.into(),
-            ListOptions { after: after.into(), ..ListOptions::default() },
+            bytes_of(prefix),
+            ListOptions { after: bytes_of(after), ..ListOptions::default() },
         )
     }
 
@@ -197,12 +206,12 @@ impl<R: Rpc> Client<R> {
     ///
     /// # Errors
     /// If no node could be asked.
-    pub async fn wait_for_change(
+    pub async fn wait_for_change<K>(
         &self,
-        key: impl Into<Vec<u8>>,
+        key: impl IntoBytes<K>,
         seen: Option<Version>,
     ) -> Result<Option<Entry>, Error> {
-        let key = key.into();
+        let key = bytes_of(key);
         let begun = self.now();
         let first = self.wait_once(key.clone(), seen).await?;
         let left = self.options.deadline.saturating_sub(self.now().since(begun));

@@ -22,6 +22,7 @@ use tokio::task::JoinSet;
 use super::any_kind::AnyChange;
 use super::change_feed::{ChangeFeeds, FeedReader, SharedWatch};
 use super::listing::{ListBudget, Lister, Page, Rest, Room};
+use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error};
 use crate::routing::call::{Action, Call, CallOutcome, unexpected};
 use crate::routing::map::PartitionRef;
@@ -67,13 +68,13 @@ impl<R: Rpc> Client<R> {
     ///
     /// The watch survives a failover. After an outage longer than the client's deadline, it ends with an error: begin
     /// again and compare, or use a [mirror](Client::mirror). Cancelling a wait for the next change loses none.
-    pub fn watch(&self, prefix: impl Into<Vec<u8>>) -> Changes {
-        Watcher::new(self.erased(), prefix.into(), false).into_changes()
+    pub fn watch<P>(&self, prefix: impl IntoBytes<P>) -> Changes {
+        Watcher::new(self.erased(), bytes_of(prefix), false).into_changes()
     }
 
     /// [`Client::watch`] for one key.
-    pub fn watch_key(&self, key: impl Into<Vec<u8>>) -> Changes {
-        Watcher::new(self.erased(), key.into(), true).into_changes()
+    pub fn watch_key<K>(&self, key: impl IntoBytes<K>) -> Changes {
+        Watcher::new(self.erased(), bytes_of(key), true).into_changes()
     }
 }
 

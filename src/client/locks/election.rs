@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::{Stream, TryStreamExt as _, stream};
 
 use super::{AnyRpc, Client, Error, Held, LockError, LockGuard, LockTerms, take_another, unexpected};
+use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use roundtable_core::id::{FencingToken, Version};
 use roundtable_core::state_machine::{Answer, LockMode, LockView, Operation, Query, Reply, Watch};
 use roundtable_core::wire::Rpc;
@@ -47,8 +48,8 @@ impl<R: Rpc> Election<R> {
     ///
     /// # Errors
     /// [`LockError::NotAcquired`] when the wait is over, or [`LockError::Store`] if it ends during an outage.
-    pub async fn campaign(&self, proclaims: impl Into<Vec<u8>>) -> Result<Leadership<R>, LockError> {
-        let terms = LockTerms { note: proclaims.into(), ..self.terms.clone() };
+    pub async fn campaign<P>(&self, proclaims: impl IntoBytes<P>) -> Result<Leadership<R>, LockError> {
+        let terms = LockTerms { note: bytes_of(proclaims), ..self.terms.clone() };
         let guard = take_another(&self.client, &terms, true).await?;
         Ok(Leadership { guard })
     }
@@ -143,8 +144,8 @@ impl<R: Rpc> Leadership<R> {
     ///
     /// # Errors
     /// [`LockError::Lost`] if this leadership is over.
-    pub async fn proclaim(&self, proclaims: impl Into<Vec<u8>>) -> Result<(), LockError> {
-        self.guard.set_note(proclaims.into()).await
+    pub async fn proclaim<P>(&self, proclaims: impl IntoBytes<P>) -> Result<(), LockError> {
+        self.guard.set_note(bytes_of(proclaims)).await
     }
 
     /// As [`LockGuard::lost`].
@@ -191,7 +192,7 @@ impl<R: Rpc> Client<R> {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn election(&self, name: impl Into<Vec<u8>>) -> Election<R> {
-        Election { client: self.clone(), terms: LockTerms::new(name.into(), LockMode::Exclusive) }
+    pub fn election<N>(&self, name: impl IntoBytes<N>) -> Election<R> {
+        Election { client: self.clone(), terms: LockTerms::new(bytes_of(name), LockMode::Exclusive) }
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Client, Error, LockGuard, ttl_ms, unexpected};
+use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::transactions::{Attempt, LockGrant, Transaction, TransactionError};
 use roundtable_core::id::FencingToken;
 use roundtable_core::mutation::{Mutation, planted};
@@ -40,9 +41,9 @@ pub struct Held {
 impl<R: Rpc> Client<R> {
     /// Writes for the holder of the lock `name` that has this token. That may be another process, such as the
     /// `roundtable lock` that has started this one.
-    pub fn holding(&self, name: impl Into<Vec<u8>>, token: FencingToken) -> Held {
+    pub fn holding<N>(&self, name: impl IntoBytes<N>, token: FencingToken) -> Held {
         let client = self.erased().with(|options| options.consistency = Consistency::Linearizable);
-        Held { client, grant: Arc::new(LockGrant { name: name.into(), token }) }
+        Held { client, grant: Arc::new(LockGrant { name: bytes_of(name), token }) }
     }
 }
 
@@ -59,7 +60,7 @@ impl Held {
     ///
     /// # Errors
     /// As [`Client::get`].
-    pub async fn get(&self, key: impl Into<Vec<u8>>) -> Result<Option<Entry>, Error> {
+    pub async fn get<K>(&self, key: impl IntoBytes<K>) -> Result<Option<Entry>, Error> {
         self.client.with(|options| options.granted_by = None).get(key).await
     }
 
@@ -67,8 +68,8 @@ impl Held {
     ///
     /// # Errors
     /// [`Error::NotHeld`], or as [`Client::put`].
-    pub async fn put(&self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> Result<(), Error> {
-        self.change(key.into(), Change::Put { value: value.into(), ttl_ms: None, token: None })
+    pub async fn put<K, V>(&self, key: impl IntoBytes<K>, value: impl IntoBytes<V>) -> Result<(), Error> {
+        self.change(bytes_of(key), Change::Put { value: bytes_of(value), ttl_ms: None, token: None })
             .await
             .map(drop)
     }
@@ -77,30 +78,30 @@ impl Held {
     ///
     /// # Errors
     /// As [`Held::put`].
-    pub async fn put_with_ttl(
+    pub async fn put_with_ttl<K, V>(
         &self,
-        key: impl Into<Vec<u8>>,
-        value: impl Into<Vec<u8>>,
+        key: impl IntoBytes<K>,
+        value: impl IntoBytes<V>,
         ttl: Duration,
     ) -> Result<(), Error> {
-        let put = Change::Put { value: value.into(), ttl_ms: Some(ttl_ms(ttl)), token: None };
-        self.change(key.into(), put).await.map(drop)
+        let put = Change::Put { value: bytes_of(value), ttl_ms: Some(ttl_ms(ttl)), token: None };
+        self.change(bytes_of(key), put).await.map(drop)
     }
 
     /// Deletes a key. Returns whether it existed.
     ///
     /// # Errors
     /// As [`Held::put`].
-    pub async fn delete(&self, key: impl Into<Vec<u8>>) -> Result<bool, Error> {
-        Ok(self.change(key.into(), Change::Delete { token: None }).await? == Some(1))
+    pub async fn delete<K>(&self, key: impl IntoBytes<K>) -> Result<bool, Error> {
+        Ok(self.change(bytes_of(key), Change::Delete { token: None }).await? == Some(1))
     }
 
     /// Adds to a counter, and returns the sum.
     ///
     /// # Errors
     /// [`Error::NotHeld`], or as [`Client::increment`].
-    pub async fn increment(&self, key: impl Into<Vec<u8>>, by: i64) -> Result<i64, Error> {
-        self.change(key.into(), Change::Increment { by }).await?.ok_or_else(unexpected)
+    pub async fn increment<K>(&self, key: impl IntoBytes<K>, by: i64) -> Result<i64, Error> {
+        self.change(bytes_of(key), Change::Increment { by }).await?.ok_or_else(unexpected)
     }
 
     /// [`Client::transaction`] under the lock. One that only reads checks the lock too.

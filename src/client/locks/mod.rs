@@ -40,6 +40,7 @@ pub use held::Held;
 pub use registration::{Registration, RegistrationBuilder};
 pub use semaphore::{RwLock, Semaphore};
 
+use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::outage::OutageNotice;
 use crate::handle::{Client, Error, Outcome, Via, ttl_ms, version};
 use crate::routing::any_rpc::AnyRpc;
@@ -122,8 +123,8 @@ impl<R: Rpc> Lock<R> {
 
     /// Sets a note of at most 1 KiB that others see while this client holds the lock or waits for it.
     #[must_use]
-    pub fn note(mut self, note: impl Into<Vec<u8>>) -> Self {
-        self.terms.note = note.into();
+    pub fn note<N>(mut self, note: impl IntoBytes<N>) -> Self {
+        self.terms.note = bytes_of(note);
         self
     }
 
@@ -653,8 +654,8 @@ impl<R: Rpc> Client<R> {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn lock(&self, name: impl Into<Vec<u8>>) -> Lock<R> {
-        let terms = LockTerms::new(name.into(), LockMode::Exclusive);
+    pub fn lock<N>(&self, name: impl IntoBytes<N>) -> Lock<R> {
+        let terms = LockTerms::new(bytes_of(name), LockMode::Exclusive);
         Lock { client: self.clone(), terms, reentrant: false, current: Mutex::new(Weak::new()) }
     }
 
@@ -667,27 +668,27 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// [`Error::Fenced`] if the key was written with a higher token. [`Error::TokenTooOld`] if the key does not exist
     /// and may have been. [`Error::UnknownToken`] if no lock has issued the token. Otherwise as [`Client::put`].
-    pub async fn put_fenced(
+    pub async fn put_fenced<K, V>(
         &self,
-        key: impl Into<Vec<u8>>,
-        value: impl Into<Vec<u8>>,
+        key: impl IntoBytes<K>,
+        value: impl IntoBytes<V>,
         token: FencingToken,
     ) -> Result<Version, Error> {
-        self.set_fenced(key.into(), value.into(), None, token).await
+        self.set_fenced(bytes_of(key), bytes_of(value), None, token).await
     }
 
     /// [`Client::put_fenced`] of a value that expires after `ttl`. The token is remembered after the key is gone.
     ///
     /// # Errors
     /// As [`Client::put_fenced`].
-    pub async fn put_fenced_with_ttl(
+    pub async fn put_fenced_with_ttl<K, V>(
         &self,
-        key: impl Into<Vec<u8>>,
-        value: impl Into<Vec<u8>>,
+        key: impl IntoBytes<K>,
+        value: impl IntoBytes<V>,
         ttl: Duration,
         token: FencingToken,
     ) -> Result<Version, Error> {
-        self.set_fenced(key.into(), value.into(), Some(ttl), token).await
+        self.set_fenced(bytes_of(key), bytes_of(value), Some(ttl), token).await
     }
 
     async fn set_fenced(
@@ -705,8 +706,8 @@ impl<R: Rpc> Client<R> {
     ///
     /// # Errors
     /// As [`Client::put_fenced`].
-    pub async fn delete_fenced(&self, key: impl Into<Vec<u8>>, token: FencingToken) -> Result<bool, Error> {
-        match self.write(Operation::DeleteFenced { key: key.into(), token }).await? {
+    pub async fn delete_fenced<K>(&self, key: impl IntoBytes<K>, token: FencingToken) -> Result<bool, Error> {
+        match self.write(Operation::DeleteFenced { key: bytes_of(key), token }).await? {
             Reply::Deleted { existed } => Ok(existed),
             other => Err(crate::handle::failure(&other)),
         }
@@ -716,8 +717,8 @@ impl<R: Rpc> Client<R> {
     ///
     /// # Errors
     /// If no answer came before the deadline.
-    pub async fn lock_state(&self, name: impl Into<Vec<u8>>) -> Result<Option<LockView>, Error> {
-        let query = Query::Lock { name: name.into() };
+    pub async fn lock_state<N>(&self, name: impl IntoBytes<N>) -> Result<Option<LockView>, Error> {
+        let query = Query::Lock { name: bytes_of(name) };
         match self.read(query).await? {
             Answer::Lock(view) => Ok(view),
             _ => Err(unexpected()),

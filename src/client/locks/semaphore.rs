@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::{AnyRpc, Client, LockError, LockGuard, LockTerms, take_another};
+use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use roundtable_core::state_machine::LockMode;
 use roundtable_core::wire::Rpc;
 
@@ -30,8 +31,8 @@ impl<R: Rpc> Semaphore<R> {
 
     /// As [`Lock::note`](super::Lock::note).
     #[must_use]
-    pub fn note(mut self, note: impl Into<Vec<u8>>) -> Self {
-        self.terms.note = note.into();
+    pub fn note<N>(mut self, note: impl IntoBytes<N>) -> Self {
+        self.terms.note = bytes_of(note);
         self
     }
 
@@ -86,8 +87,8 @@ impl<R: Rpc> RwLock<R> {
 
     /// As [`Lock::note`](super::Lock::note).
     #[must_use]
-    pub fn note(mut self, note: impl Into<Vec<u8>>) -> Self {
-        self.terms.note = note.into();
+    pub fn note<N>(mut self, note: impl IntoBytes<N>) -> Self {
+        self.terms.note = bytes_of(note);
         self
     }
 
@@ -136,10 +137,10 @@ impl<R: Rpc> Client<R> {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn semaphore(&self, name: impl Into<Vec<u8>>, permits: u32) -> Semaphore<R> {
+    pub fn semaphore<N>(&self, name: impl IntoBytes<N>, permits: u32) -> Semaphore<R> {
         Semaphore {
             client: self.clone(),
-            terms: LockTerms::new(name.into(), LockMode::Permit { of: permits }),
+            terms: LockTerms::new(bytes_of(name), LockMode::Permit { of: permits }),
         }
     }
 
@@ -157,7 +158,7 @@ impl<R: Rpc> Client<R> {
     /// # Ok(())
     /// # }
     /// ```
-    pub fn rw_lock(&self, name: impl Into<Vec<u8>>) -> RwLock<R> {
-        RwLock { client: self.clone(), terms: LockTerms::new(name.into(), LockMode::Exclusive) }
+    pub fn rw_lock<N>(&self, name: impl IntoBytes<N>) -> RwLock<R> {
+        RwLock { client: self.clone(), terms: LockTerms::new(bytes_of(name), LockMode::Exclusive) }
     }
 }

@@ -16,6 +16,7 @@ use super::owner::RUNNING;
 use super::pool::{Owner, Pool, shard_of};
 use super::{MAX_SHARD_BODY_BYTES, ShardError, Shards, millis};
 use crate::handle::Error;
+use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::kv::values::exact_json;
 use crate::routing::burst::unconstrained_after_yield;
 use crate::routing::call::{Action, Call, CallOutcome};
@@ -96,12 +97,12 @@ impl Shards {
     ///
     /// # Errors
     /// [`ShardError::outcome`] says whether the request may have been handled.
-    pub async fn request(
+    pub async fn request<B>(
         &self,
         key: impl AsRef<[u8]>,
-        body: impl Into<Vec<u8>>,
+        body: impl IntoBytes<B>,
     ) -> Result<Vec<u8>, ShardError> {
-        boxed(self.pool.ask(key.as_ref(), body.into())).await.map(Vec::from)
+        boxed(self.pool.ask(key.as_ref(), bytes_of(body))).await.map(Vec::from)
     }
 
     /// [`Shards::request`] with values of your types, as JSON. The owner uses [`Shard::next_json`](super::Shard::next_json).

@@ -12,6 +12,7 @@ use super::error::FAILED;
 use super::inbox::{Delivery, Inbox};
 use super::{MAX_SHARD_BODY_BYTES, shortened};
 use crate::handle::Clock;
+use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::kv::values::exact_json;
 use crate::locks::{Held, LockGuard};
 use roundtable_core::id::FencingToken;
@@ -125,8 +126,8 @@ impl ShardRequest {
 
     /// Answers with at most 1 MiB. The answer is withheld if the shard's lock is lost, since it could be outdated. The caller
     /// then learns that the request may have been handled, as it does if the answer is too long.
-    pub fn reply(self, answer: impl Into<Vec<u8>>) {
-        let answer = answer.into();
+    pub fn reply<A>(self, answer: impl IntoBytes<A>) {
+        let answer = bytes_of(answer);
         self.end(if answer.len() > MAX_SHARD_BODY_BYTES {
             let size = answer.len();
             CallResult::Unanswered(format!(

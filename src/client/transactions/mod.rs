@@ -24,6 +24,7 @@ pub use engine::{Basis, Draft, Engine};
 pub use grant::LockGrant;
 pub use optimistic::Attempt;
 
+use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, KeyError, KeyErrorKind, Outcome, ttl_ms};
 use crate::routing::any_rpc::AnyRpc;
 use commit::check_size;
@@ -166,45 +167,50 @@ impl<R: Rpc> Client<R> {
 
 impl<R: Rpc> Transaction<R> {
     /// Commits only if this holds.
-    pub fn require(mut self, key: impl Into<Vec<u8>>, condition: Condition) -> Self {
-        self.conditions.push((Key::from(key), condition));
+    pub fn require<K>(mut self, key: impl IntoBytes<K>, condition: Condition) -> Self {
+        self.conditions.push((Key::from(bytes_of(key)), condition));
         self
     }
 
     /// Reads a key.
-    pub fn get(mut self, key: impl Into<Vec<u8>>) -> Self {
-        self.reads.push(key.into());
+    pub fn get<K>(mut self, key: impl IntoBytes<K>) -> Self {
+        self.reads.push(bytes_of(key));
         self
     }
 
     /// Sets a key; it stays until it is deleted.
-    pub fn put(self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) -> Self {
-        self.change(key, Change::Put { value: value.into(), ttl_ms: None, token: None })
+    pub fn put<K, V>(self, key: impl IntoBytes<K>, value: impl IntoBytes<V>) -> Self {
+        self.change(key, Change::Put { value: bytes_of(value), ttl_ms: None, token: None })
     }
 
     /// Sets a key that expires after `ttl`.
-    pub fn put_with_ttl(self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>, ttl: Duration) -> Self {
-        self.change(key, Change::Put { value: value.into(), ttl_ms: Some(ttl_ms(ttl)), token: None })
+    pub fn put_with_ttl<K, V>(self, key: impl IntoBytes<K>, value: impl IntoBytes<V>, ttl: Duration) -> Self {
+        self.change(key, Change::Put { value: bytes_of(value), ttl_ms: Some(ttl_ms(ttl)), token: None })
     }
 
     /// Sets a key, unless it was written with a higher token: the write is protected by a lock.
-    pub fn put_fenced(self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>, token: FencingToken) -> Self {
-        self.change(key, Change::Put { value: value.into(), ttl_ms: None, token: Some(token) })
+    pub fn put_fenced<K, V>(
+        self,
+        key: impl IntoBytes<K>,
+        value: impl IntoBytes<V>,
+        token: FencingToken,
+    ) -> Self {
+        self.change(key, Change::Put { value: bytes_of(value), ttl_ms: None, token: Some(token) })
     }
 
     /// Deletes a key.
-    pub fn delete(self, key: impl Into<Vec<u8>>) -> Self {
+    pub fn delete<K>(self, key: impl IntoBytes<K>) -> Self {
         self.change(key, Change::Delete { token: None })
     }
 
     /// Adds to a key that holds a decimal integer; an absent key counts as 0.
-    pub fn increment(self, key: impl Into<Vec<u8>>, by: i64) -> Self {
+    pub fn increment<K>(self, key: impl IntoBytes<K>, by: i64) -> Self {
         self.change(key, Change::Increment { by })
     }
 
     /// Changes a key.
-    pub fn change(self, key: impl Into<Vec<u8>>, change: Change) -> Self {
-        self.change_any(key.into(), change.into())
+    pub fn change<K>(self, key: impl IntoBytes<K>, change: Change) -> Self {
+        self.change_any(bytes_of(key), change.into())
     }
 
     /// As [`Transaction::change`], for every change that the log knows.

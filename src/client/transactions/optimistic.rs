@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::edits::EditedCollection;
 use super::{Basis, Change, Draft, Engine, LockGrant, TransactionError, check_size, draft_of, ttl_ms};
+use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, Via};
 use crate::routing::any_rpc::AnyRpc;
 use roundtable_core::state_machine::collection::AnyEntry;
@@ -153,8 +154,8 @@ impl<R: Rpc> Attempt<R> {
     ///
     /// # Errors
     /// If no answer came before the deadline, or the key holds a collection.
-    pub async fn get(&self, key: impl Into<Vec<u8>>) -> Result<Option<Vec<u8>>, TransactionError> {
-        let key = key.into();
+    pub async fn get<K>(&self, key: impl IntoBytes<K>) -> Result<Option<Vec<u8>>, TransactionError> {
+        let key = bytes_of(key);
         {
             let keys = lock(&self.keys);
             match keys.changes.get(&key) {
@@ -177,18 +178,21 @@ impl<R: Rpc> Attempt<R> {
     }
 
     /// Sets a key when the function has returned.
-    pub fn put(&self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) {
-        self.change(key.into(), Change::Put { value: value.into(), ttl_ms: None, token: None });
+    pub fn put<K, V>(&self, key: impl IntoBytes<K>, value: impl IntoBytes<V>) {
+        self.change(bytes_of(key), Change::Put { value: bytes_of(value), ttl_ms: None, token: None });
     }
 
     /// Sets a key that expires after `ttl`.
-    pub fn put_with_ttl(&self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>, ttl: Duration) {
-        self.change(key.into(), Change::Put { value: value.into(), ttl_ms: Some(ttl_ms(ttl)), token: None });
+    pub fn put_with_ttl<K, V>(&self, key: impl IntoBytes<K>, value: impl IntoBytes<V>, ttl: Duration) {
+        self.change(
+            bytes_of(key),
+            Change::Put { value: bytes_of(value), ttl_ms: Some(ttl_ms(ttl)), token: None },
+        );
     }
 
     /// Deletes a key when the function has returned.
-    pub fn delete(&self, key: impl Into<Vec<u8>>) {
-        self.change(key.into(), Change::Delete { token: None });
+    pub fn delete<K>(&self, key: impl IntoBytes<K>) {
+        self.change(bytes_of(key), Change::Delete { token: None });
     }
 
     /// A client for the time that is left.

@@ -2,6 +2,7 @@
 
 mod collections;
 mod collections_in_transactions;
+mod first_lines;
 mod growth;
 mod limits;
 mod load;

@@ -10,11 +10,11 @@ async fn keep_carts(client: Client, mut shard: Shard) -> ShardResult {
         let key = [b"carts/saved/", request.key()].concat();
         let mut cart = match carts.remove(&key) {
             Some(cart) => cart,
-            None => client.get(key.clone()).await?.map(|saved| saved.value).unwrap_or_default(),
+            None => client.get(&key).await?.map(|saved| saved.value).unwrap_or_default(),
         };
         cart.extend([request.body(), b"\n"].concat());
-        shard.held().put(key.clone(), cart.clone()).await?;
-        request.reply(cart.clone());
+        shard.held().put(&key, &cart).await?;
+        request.reply(&cart);
         carts.insert(key, cart);
     }
     Ok(())
@@ -31,7 +31,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             server.count(12).name(host).until(roundtable::shutdown_signal()).await?;
         }
         [verb, customer, item, ..] if verb == "add" => {
-            let cart = pool.request(customer, item.as_str()).await?;
+            let cart = pool.request(customer, item).await?;
             print!("{}", String::from_utf8(cart)?);
         }
         _ => return Err("usage: carts serve HOST, or carts add CUSTOMER ITEM".into()),
