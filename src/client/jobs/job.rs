@@ -344,6 +344,7 @@ pub struct Job<R = AnyRpc> {
 }
 
 /// What to run, on what, and where to.
+#[derive(Clone)]
 struct JobSpec {
     client: Client,
     program: Result<ProgramRef, ProgramNameError>,
@@ -415,8 +416,12 @@ impl<R: Rpc> Job<R> {
     /// # Errors
     /// There is no output then, unless the error is [`DatasetError::Store`] with [`Error::Unknown`]: then the verified,
     /// complete output may exist.
-    pub async fn run(&self, mut progress: impl FnMut(JobProgress) + Send) -> Result<JobSummary, JobError> {
-        self.spec.run(&mut progress).await
+    pub fn run<P: FnMut(JobProgress) + Send>(
+        &self,
+        mut progress: P,
+    ) -> impl Future<Output = Result<JobSummary, JobError>> + Send + use<R, P> {
+        let spec = self.spec.clone();
+        async move { spec.run(&mut progress).await }
     }
 
     /// Runs the job and returns the records of the result, in the order of the input, or of ranges and keys. Each range
@@ -425,13 +430,16 @@ impl<R: Rpc> Job<R> {
     ///
     /// # Errors
     /// Nothing of the result remains then.
-    pub async fn collect(
+    pub fn collect<P: FnMut(JobProgress) + Send>(
         &self,
-        mut progress: impl FnMut(JobProgress) + Send,
-    ) -> Result<(Vec<Vec<u8>>, JobSummary), JobError> {
-        let result = self.spec.collect(&mut progress).await;
-        coordinator::end(&self.spec.client, self.spec.id).await;
-        result
+        mut progress: P,
+    ) -> impl Future<Output = Result<(Vec<Vec<u8>>, JobSummary), JobError>> + Send + use<R, P> {
+        let spec = self.spec.clone();
+        async move {
+            let result = spec.collect(&mut progress).await;
+            coordinator::end(&spec.client, spec.id).await;
+            result
+        }
     }
 
     /// The job for a caller that keeps the journal itself; `None`: the program is no command.

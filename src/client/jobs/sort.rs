@@ -186,6 +186,7 @@ pub struct Sort<R = AnyRpc> {
 }
 
 /// What to sort, how, and where to.
+#[derive(Clone)]
 struct SortSpec {
     client: Client,
     input: Vec<u8>,
@@ -232,8 +233,12 @@ impl<R: Rpc> Sort<R> {
     /// # Errors
     /// There is no output then, unless the error is [`DatasetError::Store`] with [`Error::Unknown`]: then the verified,
     /// complete output may exist.
-    pub async fn run(&self, mut progress: impl FnMut(SortProgress) + Send) -> Result<SortSummary, SortError> {
-        self.spec.run(&mut progress).await
+    pub fn run<P: FnMut(SortProgress) + Send>(
+        &self,
+        mut progress: P,
+    ) -> impl Future<Output = Result<SortSummary, SortError>> + Send + use<R, P> {
+        let spec = self.spec.clone();
+        async move { spec.run(&mut progress).await }
     }
 
     /// Tells the nodes to stop the sort and delete what they keep for it.

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::{Stream, TryStreamExt as _, stream};
 
 use super::{AnyRpc, Client, Error, Held, LockError, LockGuard, LockTerms, take_another, unexpected};
@@ -48,18 +49,23 @@ impl<R: Rpc> Election<R> {
     ///
     /// # Errors
     /// [`LockError::NotAcquired`] when the wait is over, or [`LockError::Store`] if it ends during an outage.
-    pub async fn campaign<P>(&self, proclaims: impl IntoBytes<P>) -> Result<Leadership<R>, LockError> {
+    pub fn campaign<P>(
+        &self,
+        proclaims: impl IntoBytes<P>,
+    ) -> BoxFuture<'static, Result<Leadership<R>, LockError>> {
         let terms = LockTerms { note: bytes_of(proclaims), ..self.terms.clone() };
-        let guard = take_another(&self.client, &terms, true).await?;
-        Ok(Leadership { guard })
+        let guard = take_another(self.client.erased(), terms, true);
+        Box::pin(async { Ok(Leadership { guard: guard.await? }) })
     }
 
     /// The current leader.
     ///
     /// # Errors
     /// If no answer came before the deadline.
-    pub async fn leader(&self) -> Result<Option<Leader>, Error> {
-        Ok(leader(self.client.lock_state(self.terms.name.clone()).await?))
+    pub fn leader(&self) -> impl Future<Output = Result<Option<Leader>, Error>> + Send + use<R> {
+        let client = self.client.erased();
+        let name = self.terms.name.clone();
+        async move { client.lock_state(name).await.map(leader) }
     }
 
     /// Streams the leader, now and after each change. Changes in quick succession may be seen as one. The stream

@@ -99,7 +99,7 @@ pub struct Lock<R: Rpc = AnyRpc> {
     terms: LockTerms,
     reentrant: bool,
     /// The session that holds the lock or waits for it.
-    current: Mutex<Weak<LockSession>>,
+    current: Arc<Mutex<Weak<LockSession>>>,
 }
 
 impl<R: Rpc> Lock<R> {
@@ -137,7 +137,8 @@ impl<R: Rpc> Lock<R> {
         self
     }
 
-    /// Takes the lock after all earlier waiters have had it.
+    /// Takes the lock after all earlier waiters have had it. The future doesn't borrow this `Lock`, so it can go into
+    /// `select!` or `spawn`. It does nothing until it is polled.
     ///
     /// # Cancel safety
     /// Cancelling gives up the position in the queue, and releases a lock that was granted meanwhile.
@@ -145,34 +146,39 @@ impl<R: Rpc> Lock<R> {
     /// # Errors
     /// [`LockError::NotAcquired`] when the wait is over, or [`LockError::Store`] if it ends during an outage.
     /// [`LockError::Reentrant`] if this `Lock` is already held.
-    pub async fn acquire(&self) -> Result<LockGuard<R>, LockError> {
-        self.take(true).await
+    pub fn acquire(&self) -> impl Future<Output = Result<LockGuard<R>, LockError>> + Send + use<R> {
+        self.take(true)
     }
 
     /// Takes the lock if it is free. A guard that was dropped on this node or connection doesn't count as a holder.
     ///
     /// # Errors
     /// [`LockError::NotAcquired`] if the lock is taken; otherwise as [`Lock::acquire`].
-    pub async fn try_acquire(&self) -> Result<LockGuard<R>, LockError> {
-        self.take(false).await
+    pub fn try_acquire(&self) -> impl Future<Output = Result<LockGuard<R>, LockError>> + Send + use<R> {
+        self.take(false)
     }
 
-    async fn take(&self, wait: bool) -> Result<LockGuard<R>, LockError> {
+    fn take(&self, wait: bool) -> impl Future<Output = Result<LockGuard<R>, LockError>> + Send + use<R> {
         let client = self.client.erased();
-        let begin = || {
-            // Check and begin under one lock: two concurrent calls must not both find no session.
-            let mut current = lock(&self.current);
-            match current.upgrade().filter(|session| session.is_alive()) {
-                Some(session) if self.reentrant && session.token().is_some() => Ok(Begun::Held(session)),
-                Some(_) => Err(LockError::Reentrant),
-                None => {
-                    let session = Arc::new(LockSession::begin(client.clone(), &self.terms));
-                    *current = Arc::downgrade(&session);
-                    Ok(Begun::New(session))
+        let terms = self.terms.clone();
+        let reentrant = self.reentrant;
+        let current = Arc::clone(&self.current);
+        async move {
+            let begin = || {
+                // Check and begin under one lock: two concurrent calls must not both find no session.
+                let mut current = lock(&current);
+                match current.upgrade().filter(|session| session.is_alive()) {
+                    Some(session) if reentrant && session.token().is_some() => Ok(Begun::Held(session)),
+                    Some(_) => Err(LockError::Reentrant),
+                    None => {
+                        let session = Arc::new(LockSession::begin(client.clone(), &terms));
+                        *current = Arc::downgrade(&session);
+                        Ok(Begun::New(session))
+                    }
                 }
-            }
-        };
-        take(&client, &self.terms, wait, &begin).await.map(LockGuard::new)
+            };
+            take(&client, &terms, wait, &begin).await.map(LockGuard::new)
+        }
     }
 }
 
@@ -191,13 +197,12 @@ enum Begun {
 
 /// Takes a lock on these terms; each call is a separate holder.
 async fn take_another<R: Rpc>(
-    client: &Client<R>,
-    terms: &LockTerms,
+    client: Client,
+    terms: LockTerms,
     wait: bool,
 ) -> Result<LockGuard<R>, LockError> {
-    let client = client.erased();
-    let begin = || Ok(Begun::New(Arc::new(LockSession::begin(client.clone(), terms))));
-    take(&client, terms, wait, &begin).await.map(LockGuard::new)
+    let begin = || Ok(Begun::New(Arc::new(LockSession::begin(client.clone(), &terms))));
+    take(&client, &terms, wait, &begin).await.map(LockGuard::new)
 }
 
 /// Takes a lock on these terms. `begin` creates a session for each attempt.
@@ -656,7 +661,7 @@ impl<R: Rpc> Client<R> {
     /// ```
     pub fn lock<N>(&self, name: impl IntoBytes<N>) -> Lock<R> {
         let terms = LockTerms::new(bytes_of(name), LockMode::Exclusive);
-        Lock { client: self.clone(), terms, reentrant: false, current: Mutex::new(Weak::new()) }
+        Lock { client: self.clone(), terms, reentrant: false, current: Arc::default() }
     }
 
     /// [`Client::put`], refused if the key was ever written with a higher token, that is, by a later holder of the

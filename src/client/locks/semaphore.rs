@@ -43,16 +43,16 @@ impl<R: Rpc> Semaphore<R> {
     ///
     /// # Errors
     /// [`LockError::NotAcquired`] when the wait is over, or [`LockError::Store`] if it ends during an outage.
-    pub async fn acquire(&self) -> Result<LockGuard<R>, LockError> {
-        take_another(&self.client, &self.terms, true).await
+    pub fn acquire(&self) -> impl Future<Output = Result<LockGuard<R>, LockError>> + Send + use<R> {
+        take_another(self.client.erased(), self.terms.clone(), true)
     }
 
     /// Takes a permit if one is free.
     ///
     /// # Errors
     /// [`LockError::NotAcquired`] if no permit is free.
-    pub async fn try_acquire(&self) -> Result<LockGuard<R>, LockError> {
-        take_another(&self.client, &self.terms, false).await
+    pub fn try_acquire(&self) -> impl Future<Output = Result<LockGuard<R>, LockError>> + Send + use<R> {
+        take_another(self.client.erased(), self.terms.clone(), false)
     }
 }
 
@@ -99,9 +99,9 @@ impl<R: Rpc> RwLock<R> {
     ///
     /// # Errors
     /// [`LockError::NotAcquired`] when the wait is over, or [`LockError::Store`] if it ends during an outage.
-    pub async fn read(&self) -> Result<LockGuard<R>, LockError> {
+    pub fn read(&self) -> impl Future<Output = Result<LockGuard<R>, LockError>> + Send + use<R> {
         let terms = LockTerms { mode: LockMode::Shared, ..self.terms.clone() };
-        take_another(&self.client, &terms, true).await
+        take_another(self.client.erased(), terms, true)
     }
 
     /// Takes the lock exclusively.
@@ -111,8 +111,8 @@ impl<R: Rpc> RwLock<R> {
     ///
     /// # Errors
     /// [`LockError::NotAcquired`] when the wait is over, or [`LockError::Store`] if it ends during an outage.
-    pub async fn write(&self) -> Result<LockGuard<R>, LockError> {
-        take_another(&self.client, &self.terms, true).await
+    pub fn write(&self) -> impl Future<Output = Result<LockGuard<R>, LockError>> + Send + use<R> {
+        take_another(self.client.erased(), self.terms.clone(), true)
     }
 }
 
