@@ -233,10 +233,10 @@ by_task! {
     /// Lists, sets, hashes and sorted sets, which Redis clients share: [`Client::list`] and its like.
     collections: Database Hash List Set SortedSet Take;
     /// Several keys at one moment: [`Client::transact`] and [`Client::transaction`].
-    transactions: Attempt Change Committed Condition Transaction TransactionError;
+    transactions: Attempt AttemptValues Change Committed Condition Transaction TransactionError;
     /// Locks, semaphores and elections: [`Client::lock`] and its like.
-    locks: Claim ClaimView DEFAULT_LEASE Election FencingToken Held Leader Leadership Lock LockError LockGuard LockMode
-        LockView RwLock Semaphore SessionId;
+    locks: Claim ClaimView DEFAULT_LEASE Election FencingToken Held HeldValues Leader Leadership Lock LockError
+        LockGuard LockMode LockView RwLock Semaphore SessionId;
     /// Keys that live as long as their process, and local copies of keys: [`Client::register`] and [`Client::mirror`].
     registry: Mirror MirrorBuilder MirrorChange Registration RegistrationBuilder;
     /// Publish and subscribe: [`Client::publish`] and [`Client::subscribe`].

@@ -82,7 +82,7 @@ pub mod client {
     pub use crate::kv::collections::{Database, Hash, List, Set, SortedSet, Take};
     pub use crate::kv::listing::{ListBudget, ListOptions};
     pub use crate::kv::mirror::{Mirror, MirrorBuilder, MirrorChange};
-    pub use crate::kv::values::{Contents, Update, Values};
+    pub use crate::kv::values::{AttemptValues, Contents, HeldValues, Update, Values};
     pub use crate::kv::watch::Watcher;
     pub use crate::kv::watch::{Changes, KeyChange};
     #[doc(hidden)]
@@ -118,14 +118,15 @@ pub mod api {
     pub use crate::blocks::{Dataset, DatasetError, DatasetReader, DatasetWriter};
     pub use crate::channels::{Message, Subscription, SubscriptionBuilder};
     pub use crate::client::{
-        AccessChanged, AnyRpc, Attempt, BackupError, BackupProgress, BackupSummary, CacheStats, Change,
-        Changes, Claim, ClaimView, Client, Committed, Condition, Contents, DEFAULT_DEADLINE, DEFAULT_LEASE,
-        DEFAULT_TIMEOUT, Database, Election, Entries, Entry, Error, FileError, GrowError, Hash, Held,
-        IntoBytes, KeyChange, KeyError, KeyErrorKind, Kind, Leader, Leadership, LimitError, List, Lock,
-        LockError, LockGuard, LockMode, LockView, MAX_DEADLINE, Mirror, MirrorBuilder, MirrorChange,
-        NodeProgram, Outcome, RESTORE_LEAP, Registration, RegistrationBuilder, RestoreError, RestoreProgress,
-        RestoreSummary, RestoredTickets, RwLock, Semaphore, Set, SortedSet, Take, Transaction,
-        TransactionError, Update, UpgradeError, UpgradeStatus, Values,
+        AccessChanged, AnyRpc, Attempt, AttemptValues, BackupError, BackupProgress, BackupSummary,
+        CacheStats, Change, Changes, Claim, ClaimView, Client, Committed, Condition, Contents,
+        DEFAULT_DEADLINE, DEFAULT_LEASE, DEFAULT_TIMEOUT, Database, Election, Entries, Entry, Error,
+        FileError, GrowError, Hash, Held, HeldValues, IntoBytes, KeyChange, KeyError, KeyErrorKind, Kind,
+        Leader, Leadership, LimitError, List, Lock, LockError, LockGuard, LockMode, LockView, MAX_DEADLINE,
+        Mirror, MirrorBuilder, MirrorChange, NodeProgram, Outcome, RESTORE_LEAP, Registration,
+        RegistrationBuilder, RestoreError, RestoreProgress, RestoreSummary, RestoredTickets, RwLock,
+        Semaphore, Set, SortedSet, Take, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus,
+        Values,
     };
     pub use crate::client::{
         Erasable, Owner, PoolMember, Serve, Shard, ShardError, ShardRequest, ShardResult, Shards,

@@ -61,7 +61,12 @@ impl Held {
     /// # Errors
     /// As [`Client::get`].
     pub async fn get<K>(&self, key: impl IntoBytes<K>) -> Result<Option<Entry>, Error> {
-        self.client.with(|options| options.granted_by = None).get(key).await
+        self.reader().get(key).await
+    }
+
+    /// The client for reads, which don't depend on the grant.
+    pub(crate) fn reader(&self) -> Client {
+        self.client.with(|options| options.granted_by = None)
     }
 
     /// Sets a key.

@@ -1,6 +1,7 @@
 //! Keys whose values have a Rust type: any type as JSON, or [`Contents`] for keys of every kind.
 
 mod lossless;
+mod scoped;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,6 +11,8 @@ use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+pub use scoped::{AttemptValues, HeldValues};
 
 use super::any_kind::AnyChange;
 use super::listing::ListOptions;
@@ -25,7 +28,8 @@ impl<R: Rpc> Client<R> {
     /// The keys as values of your type. They are stored as JSON, which the shell and other languages can read and write.
     ///
     /// A value that JSON would change is refused: an infinite float, NaN, or a `Some` that would be `null`. So is one that
-    /// your type can't read back.
+    /// your type can't read back. Under a lock, use [`Held::json`](crate::Held::json), and in a transaction
+    /// [`Attempt::json`](crate::Attempt::json).
     ///
     /// ```no_run
     /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
@@ -197,15 +201,12 @@ impl<T: Serialize> Values<T> {
     /// The JSON of a value, if this type can read it back.
     fn encode(&self, key: &[u8], value: &T) -> Result<Vec<u8>, KeyError> {
         let json = to_json(key, value)?;
-        let entry = AnyEntry {
-            kind: Kind::String,
-            value: json.clone(),
-            length: None,
-            version: Version(0),
-            ttl_ms: None,
-        };
-        (self.decode)(entry).map(|_| json).map_err(|kind| KeyError::new(key, kind))
+        (self.decode)(string_entry(json.clone())).map(|_| json).map_err(|kind| KeyError::new(key, kind))
     }
+}
+
+fn string_entry(value: Vec<u8>) -> AnyEntry {
+    AnyEntry { kind: Kind::String, value, length: None, version: Version(0), ttl_ms: None }
 }
 
 impl Registration {
