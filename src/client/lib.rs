@@ -16,44 +16,49 @@
 
 #![forbid(unsafe_code)]
 
-// The crate `roundtable` exports these. `cfg_attr` keeps `missing_docs` at work in them.
-#[cfg_attr(doc, doc(hidden))]
-pub mod blocks;
-#[cfg_attr(doc, doc(hidden))]
-pub mod invite;
+// The page of `Client` lists its methods in the order of their modules, and blank lines keep rustfmt from sorting those.
+// The crate `roundtable` exports the modules with `cfg_attr`, which keeps `missing_docs` at work in them. Only the
+// crates of the workspace use the other public ones.
+mod kv;
+mod locks;
+mod transactions;
+
+#[doc(hidden)]
+pub mod channels;
+mod shards;
+
+#[doc(hidden)]
+pub mod connection;
+mod handle;
+mod members;
+#[doc(hidden)]
+pub mod report;
+mod routing;
+
 #[cfg_attr(doc, doc(hidden))]
 pub mod jobs;
 #[cfg(feature = "wasm")]
 #[cfg_attr(doc, doc(hidden))]
 pub mod wasm;
-#[doc(hidden)]
-pub use roundtable_net as net;
 
-// Only the crates of the workspace use these.
+#[cfg_attr(doc, doc(hidden))]
+pub mod blocks;
+
+mod admin;
 #[doc(hidden)]
 pub mod backup;
-#[doc(hidden)]
-pub mod channels;
-#[doc(hidden)]
-pub mod connection;
+#[cfg_attr(doc, doc(hidden))]
+pub mod invite;
+mod legacy;
 #[doc(hidden)]
 pub mod recovery;
 #[doc(hidden)]
-pub mod report;
+pub mod signal;
+
+#[doc(hidden)]
+pub use roundtable_net as net;
 #[doc(hidden)]
 pub use shards::rules as shard_rules;
-
-mod admin;
-mod handle;
-mod kv;
-mod legacy;
-mod locks;
-mod members;
-mod routing;
-mod shards;
-#[doc(hidden)]
-pub mod signal;
-mod transactions;
 
 /// The names of [`Client`] and its features, at their released paths.
 #[cfg_attr(doc, doc(hidden))]

@@ -19,6 +19,7 @@ use roundtable_core::wire::Rpc;
 
 const CHANGED: FileError = FileError::Damaged("a dataset is not what was written");
 
+/// # For operators
 impl<R: Rpc> Client<R> {
     /// Writes all keys of the swarm to a file or another writer, with their remaining time to live and their fencing
     /// tokens, then its datasets and scripts. It has what verifies the tickets of clients, but no secret, and no locks.

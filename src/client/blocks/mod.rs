@@ -12,7 +12,6 @@
 //! and each node then deletes its blocks. An unfinished dataset goes 15 minutes after its last block, and one
 //! that is `temporary` goes with its owner.
 
-mod backup;
 mod copies;
 mod dataset;
 mod placement;
@@ -20,6 +19,9 @@ mod reader;
 mod temporary;
 mod transfer;
 mod writer;
+
+// This comes after datasets on the page of `Client`.
+mod backup;
 
 pub use copies::incomplete_on;
 pub(crate) use dataset::give_up;

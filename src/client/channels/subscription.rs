@@ -12,6 +12,7 @@ use super::subscribers::Subscriber;
 use crate::client::{Client, Error, KeyError};
 use roundtable_core::wire::{ChannelMessage, ChannelRequest, Request, Rpc, Topic, TopicKind};
 
+/// # Channels and shards
 impl<R: Rpc> Client<R> {
     /// Receives what is [published](Client::publish) on a channel from now on. It needs the right to read all keys.
     ///

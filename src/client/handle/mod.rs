@@ -64,13 +64,60 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
 /// A client of a swarm. Cheap to clone. All clients of one node or connection share a session and a view of the swarm.
 ///
-/// `R` says how it reaches the swarm. A plain `Client` may be of either kind, so keep that in your structs:
+/// Most programs need [`get`](Self::get), [`put`](Self::put), [`watch`](Self::watch) and [`lock`](Self::lock):
 ///
 /// ```no_run
-/// # use roundtable_client::{Client, ConnectError};
-/// # async fn example() -> Result<(), ConnectError> {
-/// // The same works for `node.client()`.
-/// let client: Client = Client::connect("192.168.1.7:7400").await?.into();
+/// # async fn example(client: roundtable_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// use futures::TryStreamExt as _;
+///
+/// let yesterday = client.get("menu/today").await?.map(|entry| entry.value);
+/// client.put("menu/today", "soup").await?;
+///
+/// let mut changes = client.watch("menu/");
+/// println!("{:?}", changes.try_next().await?);
+///
+/// let guard = client.lock("kitchen").acquire().await?;
+/// guard.held().put("menu/tomorrow", "salad").await?;
+/// guard.release().await?;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// [`json`](Self::json) stores your own types, and [`transact`](Self::transact) changes several keys at one moment. The
+/// methods below are grouped by task, with the operators' last.
+///
+/// # In a struct
+///
+/// `R` says how a client reaches the swarm. A plain `Client` may be of either kind, so keep that. A program doesn't use the
+/// machine's login: give it a ticket from `roundtable ticket --rights write`.
+///
+/// ```no_run
+/// # use roundtable_client::Client;
+/// #[derive(Clone)]
+/// struct Shop {
+///     client: Client,
+/// }
+///
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// // `node.client().into()` works too, for as long as you keep the node.
+/// let shop = Shop { client: Client::connect(std::env::var("TICKET")?).await?.into() };
+/// # Ok(())
+/// # }
+/// ```
+///
+/// # Without async
+///
+/// Keep a runtime with a worker thread, which renews your locks between the calls. A current-thread runtime runs only during
+/// `block_on`, so it loses them.
+///
+/// ```no_run
+/// # use roundtable_client::Client;
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+/// let client = runtime.block_on(Client::connect(std::env::var("TICKET")?))?;
+/// let guard = runtime.block_on(client.lock("report").acquire())?;
+/// std::thread::sleep(std::time::Duration::from_secs(60));
+/// runtime.block_on(guard.release())?;
 /// # Ok(())
 /// # }
 /// ```
@@ -222,6 +269,7 @@ impl CallOptions {
     }
 }
 
+/// # Options and members
 impl<R: Rpc> Client<R> {
     /// Creates a client over a network. `rng` draws the session id, which must be unique in the life of a swarm: seed
     /// it from the system, except in tests.

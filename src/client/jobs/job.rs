@@ -279,6 +279,7 @@ impl From<Error> for JobError {
     }
 }
 
+/// # Jobs, sorting and datasets
 impl<R: Rpc> Client<R> {
     /// A job that runs a program, by its name (`word-count`) or name and version (`word-count@1`), on the members that
     /// have it. `roundtable::docs::usage` lists the built-in programs.

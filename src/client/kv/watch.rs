@@ -60,6 +60,7 @@ pub enum KeyChange {
 /// The changes of a [`Client::watch`].
 pub type Changes = BoxStream<'static, Result<KeyChange, Error>>;
 
+/// # Watches
 impl<R: Rpc> Client<R> {
     /// Streams all keys that begin with `prefix` (empty: all), then [`KeyChange::Listed`], then each change.
     ///

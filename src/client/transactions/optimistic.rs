@@ -41,6 +41,7 @@ pub(super) struct Keys {
     pub(super) is_over: bool,
 }
 
+/// # Transactions
 impl<R: Rpc> Client<R> {
     /// Runs a function that reads and writes keys, as if no other client did meanwhile.
     ///

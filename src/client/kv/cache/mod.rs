@@ -153,6 +153,7 @@ impl<'a> OwnPut<'a> {
     }
 }
 
+/// # Caches, collections, mirrors and typed values
 impl<R: Rpc> Client<R> {
     /// A clone with a cache of at most `bytes`, which its own clones share; 0: without one. [`Client::get`] answers from it
     /// without a round trip, and is still linearizable.
