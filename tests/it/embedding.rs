@@ -172,3 +172,17 @@ async fn a_client_from_a_runtime_that_has_ended_renews_its_locks() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_program_is_advised_a_ticket_and_a_command_a_login() {
+    let (here, there) = (machine(), machine());
+    let node = start(on(&there).partitions(1)).await;
+    let alone = roundtable::Connection::builder().runtime_directory(here.path().join("run"));
+    for builder in [alone.clone(), alone.join(node.addresses())] {
+        let error = builder.connect().await.unwrap_err().to_string();
+        assert!(error.contains("`roundtable ticket") && !error.contains("--secret-file"), "{error}");
+    }
+    assert!(!here.says("get key", 6, "no node").1.contains("Client::"));
+    here.says(&format!("get key --timeout 5s --server {}", node.addresses()[0]), 6, "`roundtable login CODE");
+}

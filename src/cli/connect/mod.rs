@@ -32,6 +32,7 @@ use choice::{Choice, Source};
 use known::{Known, Swarm};
 pub(super) use roundtable_client::client::Client;
 use roundtable_client::client::{Error, LockError};
+use roundtable_client::connection::GIVE_A_TICKET;
 use roundtable_client::net::{Secret, SecretError, Ticket};
 use roundtable_client::report::units::first_few;
 use roundtable_core::access::Rights;
@@ -139,7 +140,7 @@ pub(super) async fn connect(target: &Target) -> Result<Session, Failure> {
     }
     let connection = builder(target, &choice).connect().await.map_err(|error| match error {
         ConnectError::NoNode { .. } => {
-            Failure::new(Code::Unreachable, followed_by(&error.to_string(), &how_to_reach(&choice, &known)))
+            Failure::new(Code::Unreachable, followed_by(&described(&error), &how_to_reach(&choice, &known)))
         }
         error => error.into(),
     })?;
@@ -257,11 +258,26 @@ fn secret_in(ticket: &str) -> Option<Secret> {
         .secret
 }
 
+/// An error of the library, with advice for the command line in place of that for programs.
+pub(crate) fn described(error: &ConnectError) -> String {
+    match error {
+        ConnectError::NoNode { .. } => error.to_string().replace(&format!(". {GIVE_A_TICKET}."), ""),
+        _ => advising_login(&error.to_string()),
+    }
+}
+
+pub(crate) fn advising_login(reason: &str) -> String {
+    reason.replace(
+        GIVE_A_TICKET,
+        "Run `roundtable invite` there and `roundtable login CODE` here, or give --secret-file",
+    )
+}
+
 impl From<ConnectError> for Failure {
     fn from(error: ConnectError) -> Self {
         match error {
             ConnectError::Start(error) => error.into(),
-            error => Self::new(Code::Unreachable, format!("{error}. No request was sent.")),
+            error => Self::new(Code::Unreachable, format!("{}. No request was sent.", described(&error))),
         }
     }
 }

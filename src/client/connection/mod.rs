@@ -41,8 +41,10 @@ const DIAL_MORE_AFTER: Duration = Duration::from_millis(500);
 /// The most reasons for failed addresses that an error lists.
 const MAX_REASONS: usize = 4;
 /// Why a node refuses a client that has no secret.
-const NEEDS_SECRET: &str = "it needs the swarm's secret, or has another swarm name. Run `roundtable invite` there \
-    and `roundtable login CODE` here, or give --secret-file";
+const NEEDS_SECRET: &str = "it needs the swarm's secret, or has another swarm name.";
+/// The advice for a program that lacks a node or the secret. The command line replaces it with its own.
+pub const GIVE_A_TICKET: &str = "A program doesn't use this machine's login. Give `Client::connect` a ticket, which \
+    `roundtable ticket --rights write` prints";
 
 /// The configuration of a connection; see [`Connection::builder`].
 #[derive(Debug, Clone)]
@@ -202,7 +204,7 @@ impl ConnectionBuilder {
         } else {
             net.shutdown().await;
             for reason in reasons.iter_mut().filter(|_| !has_secret) {
-                *reason = reason.replace(STRANGER, NEEDS_SECRET);
+                *reason = reason.replace(STRANGER, &format!("{NEEDS_SECRET} {GIVE_A_TICKET}"));
             }
             *cause = net.dial_failure();
             reasons.dedup();
@@ -391,7 +393,7 @@ fn listed(reasons: &[String]) -> String {
 #[non_exhaustive]
 pub enum ConnectError {
     /// No address to connect to.
-    #[error("no node of the swarm `{swarm}` runs on this machine for this user")]
+    #[error("no node of the swarm `{swarm}` runs on this machine for this user. {GIVE_A_TICKET}.")]
     NoNode {
         /// The swarm.
         swarm: String,

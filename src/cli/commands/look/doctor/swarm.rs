@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::Finding;
 use crate::commands::locks::lock_delay;
-use crate::connect::{Target, connection, secret};
+use crate::connect::{Target, advising_login, connection, described, secret};
 use roundtable_client::client::{Client, Error};
 use roundtable_client::net::{Cause, Interfaces, Ticket, is_loopback};
 use roundtable_client::report::health::Health;
@@ -69,13 +69,13 @@ pub(super) async fn check(target: &Target) -> Vec<Finding> {
         Ok(connection) => connection,
         Err(error @ ConnectError::NoNode { .. }) => {
             if let Some(service) = target.service() {
-                return vec![Finding::problem("swarm", error.to_string(), service.advice())];
+                return vec![Finding::problem("swarm", described(&error), service.advice())];
             }
             let fix =
                 "`roundtable up` starts one; to check the way to a node elsewhere, give --server ADDRESS";
-            return vec![Finding::note("swarm", error.to_string(), fix)];
+            return vec![Finding::note("swarm", described(&error), fix)];
         }
-        Err(error) => return vec![Finding::problem("swarm", error.to_string(), fix_for(cause.as_ref()))],
+        Err(error) => return vec![Finding::problem("swarm", described(&error), fix_for(cause.as_ref()))],
     };
     let client = connection.client().erased().with_deadline(target.timeout);
     let reading = read(&connection, &client, &target).await;
@@ -199,7 +199,9 @@ async fn dial(member: &MemberView, ticket: Ticket, target: &Target) -> Result<()
     let mut cause = None;
     let connection = builder.connect_noting(&mut cause).await.map_err(|error| {
         let reason = match error {
-            ConnectError::Unreachable { reasons, .. } if !reasons.is_empty() => reasons.join("; "),
+            ConnectError::Unreachable { reasons, .. } if !reasons.is_empty() => {
+                advising_login(&reasons.join("; "))
+            }
             error => error.to_string(),
         };
         NotReached { reason, fix: fix_for(cause.as_ref()) }
