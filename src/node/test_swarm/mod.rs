@@ -39,6 +39,9 @@ use thread::NodeThread;
 /// # }
 /// ```
 ///
+/// The nodes keep real time. While a test has paused Tokio's time, the timeouts of its own calls end at once, so those may
+/// fail: call `tokio::time::resume` first.
+///
 /// # Panics
 /// Its methods panic if there is no node with the given number, or if the system starts no thread.
 #[derive(Debug)]
@@ -84,11 +87,11 @@ impl TestSwarm {
             let number = swarm.start_member().await?;
             swarm.node(number).in_swarm().await;
         }
-        for node in swarm.nodes() {
-            node.share().await;
+        for (member, node) in swarm.members.iter().zip(swarm.nodes()) {
+            member.thread.timing(node.share()).await;
         }
         if nodes >= REPLICAS {
-            swarm.node(0).healthy().await;
+            swarm.members[0].thread.timing(swarm.node(0).healthy()).await;
         }
         Ok(swarm)
     }
@@ -101,7 +104,7 @@ impl TestSwarm {
     pub async fn add_node(&mut self) -> Result<usize, StartError> {
         let number = self.start_member().await?;
         self.apply_network_partitions().await;
-        self.node(number).ready().await;
+        self.members[number].thread.timing(self.node(number).ready()).await;
         Ok(number)
     }
 
@@ -124,7 +127,7 @@ impl TestSwarm {
     pub async fn stop(&mut self, number: usize) {
         self.resume(number);
         if let Some(node) = self.members[number].node.take() {
-            node.stop().await;
+            self.members[number].thread.timing(node.stop()).await;
         }
     }
 
@@ -225,4 +228,14 @@ impl Drop for TestSwarm {
         let removed = self.directory.with_extension("removed");
         drop(fs::rename(&self.directory, &removed).and_then(|()| fs::remove_dir_all(&removed)));
     }
+}
+
+#[cfg(test)]
+#[tokio::test(start_paused = true)]
+async fn a_swarm_starts_under_paused_time_without_advancing_it() {
+    let began = tokio::time::Instant::now();
+    let mut swarm = TestSwarm::start_with(3, Node::builder().partitions(1)).await.unwrap();
+    swarm.add_node().await.unwrap();
+    swarm.restart(1).await.unwrap();
+    assert_eq!(began.elapsed(), Duration::ZERO);
 }

@@ -40,6 +40,16 @@ impl NodeThread {
         task.join_all().await.swap_remove(0)
     }
 
+    /// Polls a future here, but with the timers of the thread: the test may have paused its own time.
+    pub(super) async fn timing<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut work = Box::pin(work);
+        std::future::poll_fn(|context| {
+            let _entered = self.runtime.enter();
+            work.as_mut().poll(context)
+        })
+        .await
+    }
+
     /// Returns when no task of the thread runs any more.
     pub(super) async fn pause(&mut self) {
         if self.pause.is_some() {
