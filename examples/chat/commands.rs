@@ -6,15 +6,13 @@
 
 use std::collections::HashMap;
 
-use roundtable::{Client, LockGuard};
+use roundtable::{Client, LockGuard, Mirror};
 use tokio::task::JoinSet;
 
-use crate::Result;
-use crate::compatibility::{Presence, shared_key};
 use crate::terminal::show;
+use crate::{Result, users};
 
-pub(crate) const HELP: &str =
-    "type a message, or /put KEY VALUE, /get KEY, /del KEY, /where KEY, /lock NAME, /unlock NAME, /who";
+pub(crate) const HELP: &str = "type a message, or /put KEY VALUE, /get KEY, /del KEY, /where KEY, /lock NAME, /unlock NAME, /who, /quit";
 
 pub(crate) enum Command<'a> {
     Put { key: &'a str, value: &'a str },
@@ -48,6 +46,7 @@ impl<'a> Command<'a> {
 /// Runs the commands of one user.
 pub(crate) struct Commands<'a> {
     client: &'a Client,
+    users: &'a Mirror<String>,
     locks: HashMap<String, HeldLock>,
 }
 
@@ -59,8 +58,8 @@ struct HeldLock {
 }
 
 impl<'a> Commands<'a> {
-    pub(crate) fn new(client: &'a Client) -> Self {
-        Self { client, locks: HashMap::new() }
+    pub(crate) fn new(client: &'a Client, users: &'a Mirror<String>) -> Self {
+        Self { client, users, locks: HashMap::new() }
     }
 
     /// Returns the answer for the user.
@@ -82,7 +81,7 @@ impl<'a> Commands<'a> {
             Command::Where { key } => self.locate(key).await,
             Command::Lock { name } => self.lock(name).await,
             Command::Unlock { name } => self.unlock(name).await,
-            Command::Who => who(self.client).await,
+            Command::Who => Ok(users::who(self.users)),
             Command::Help => Ok(HELP.to_owned()),
         }
     }
@@ -124,7 +123,7 @@ impl<'a> Commands<'a> {
     }
 }
 
-pub(crate) async fn who(client: &Client) -> Result<String> {
-    let nicks = Presence::nicks(client).await?;
-    Ok(format!("here: {}", nicks.join(", ")))
+/// A key or lock that a user has named. The prefix keeps it apart from those of the chat.
+fn shared_key(name: &str) -> String {
+    format!("shared/{name}")
 }

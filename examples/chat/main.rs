@@ -20,7 +20,6 @@
 //! ```
 
 mod commands;
-mod compatibility;
 mod messages;
 mod options;
 mod quorum;
@@ -30,12 +29,11 @@ mod users;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use roundtable::{Client, Node, Outcome, Reach};
+use roundtable::{Client, Mirror, Node, Outcome, Reach};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use commands::{Command, Commands, HELP};
-use compatibility::Presence;
 use options::Options;
 use terminal::show;
 
@@ -71,44 +69,67 @@ async fn run() -> Result {
     ended
 }
 
-/// Runs the chat until the input ends.
-async fn chat(node: &Node, client: &Client, nick: &str) -> Result {
-    find_the_others(node).await?;
-    let presence = Presence::enter(client, nick).await?;
+/// Runs the chat until `/quit`, or the end of the input.
+async fn chat(node: &Node, client: &Client, nick: &String) -> Result {
+    find_the_others(node, client).await?;
+    let _listed = users::enter(client, node.id(), nick).await;
+    let users = users::mirror(client).await?;
     // The number of the last message on the screen. A newcomer sees no earlier ones.
     let shown = watch::Sender::new(messages::last_number(client).await?);
-    show(commands::who(client).await?);
+    show(users::who(&users));
     show(format!("you are {nick} on node ..{}; {HELP}", node.id().short()));
 
     tokio::select! {
-        ended = talk(client, nick, shown.subscribe()) => ended,
+        ended = talk(client, nick, &users, shown.subscribe()) => ended,
         failed = messages::follow(client, &shown) => failed,
-        failed = users::announce(client, node.id(), nick) => failed,
-        failed = presence.keep() => failed,
+        failed = users::announce(users.clone(), node.id()) => failed,
         never = quorum::report(client) => match never {},
     }
 }
 
 /// Waits until the node is in a swarm. Without a ticket, a node that finds nobody creates one.
-async fn find_the_others(node: &Node) -> Result {
+async fn find_the_others(node: &Node, client: &Client) -> Result {
     show("looking for the other users");
     let Ok(Some(swarm)) = timeout(PATIENCE, node.ready()).await else {
         let advice = "ask for a new ticket, add an address, or open TCP port 7400 there";
         return Err(format!("no user of this chat answers: {advice}").into());
     };
+    let members = client.view().await?.members;
+    // A node joins the others on its machine, and those may be on the network.
+    let mut addresses = members.iter().flat_map(|member| &member.addresses);
+    let is_local = addresses.all(|address| address.starts_with("/ip4/127."));
     match node.reach() {
         Reach::Lan => show(format!("in the swarm {swarm}; others join with this ticket: {}", node.ticket())),
-        _ => show(format!("in the swarm {swarm}, on this machine only; --lan lets other machines join")),
+        _ if is_local => {
+            show(format!("in the swarm {swarm}, on this machine only; --lan lets other machines join"));
+        }
+        _ => {
+            show(format!(
+                "in the swarm {swarm}, which is open to other machines; --lan lets those reach you"
+            ));
+        }
+    }
+    if members.len() == 1 {
+        show(
+            "this is a new chat. To be in one that has begun elsewhere, start again with the ticket of one of its users.",
+        );
     }
     Ok(())
 }
 
 /// Sends the typed messages, and runs the typed commands.
-async fn talk(client: &Client, nick: &str, mut shown: watch::Receiver<u64>) -> Result {
+async fn talk(
+    client: &Client,
+    nick: &str,
+    users: &Mirror<String>,
+    mut shown: watch::Receiver<u64>,
+) -> Result {
     let mut lines = terminal::typed_lines();
-    let mut commands = Commands::new(client);
+    let mut commands = Commands::new(client, users);
     let mut last_sent = 0;
-    while let Some(line) = lines.recv().await {
+    while let Some(line) = lines.recv().await
+        && line != "/quit"
+    {
         if let Some(command) = Command::parse(&line) {
             match commands.run(command).await {
                 Ok(answer) => show(answer),

@@ -5,12 +5,18 @@ use std::time::Duration;
 use roundtable::{Client, Error, TransactionError};
 use tokio::sync::watch;
 
-use crate::compatibility::{COUNTER, message_key};
 use crate::terminal::show;
 use crate::{Result, quorum};
 
 /// How long the swarm keeps a message.
 const LIFETIME: Duration = Duration::from_hours(24);
+/// The key with the number of the last message.
+pub(crate) const COUNTER: &str = "chat/head";
+
+/// The zeros make the keys sort as their numbers do.
+fn message_key(number: u64) -> String {
+    format!("chat/{number:020}")
+}
 
 /// Writes a message under the next number, and returns that.
 pub(crate) async fn send(client: &Client, text: &str) -> Result<u64, TransactionError> {

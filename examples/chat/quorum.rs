@@ -6,7 +6,7 @@ use std::time::Duration;
 use roundtable::{Client, Error};
 use tokio::time::sleep;
 
-use crate::compatibility::COUNTER;
+use crate::messages::COUNTER;
 use crate::terminal::show;
 
 /// The others replace a crashed node within this time. A request that has waited so long fails with `NoQuorum`.

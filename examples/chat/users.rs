@@ -1,25 +1,38 @@
-//! Shows who comes and goes.
+//! Who is here. Each user registers a key with the nick, which lasts as long as that user's process.
 
-use std::time::Duration;
+use roundtable::{Client, Mirror, NodeId, Registration};
 
-use roundtable::{Client, NodeId};
-
-use crate::Result;
-use crate::compatibility::USERS;
 use crate::terminal::show;
+use crate::{PATIENCE, Result};
 
-pub(crate) async fn announce(client: &Client, node: NodeId, nick: &str) -> Result {
-    let nicks = client.json::<String>();
-    let own_key = format!("{USERS}{node}");
+const PREFIX: &str = "chat/users/";
 
-    // A registered key lasts as long as this guard, or this process. If the swarm refuses it, the chat works without.
-    let _registration = nicks.register(&own_key, &nick.to_owned()).wait(Duration::MAX).await;
+fn key_of(node: NodeId) -> String {
+    format!("{PREFIX}{node}")
+}
 
-    // A mirror is a copy of all keys with a prefix, which stays current through outages.
-    let mut users = nicks.mirror(USERS).await?;
+/// Lists this user until the result is dropped. After an outage, the key comes back by itself. `None`: the swarm has
+/// refused the key, and the chat works without.
+pub(crate) async fn enter(client: &Client, node: NodeId, nick: &String) -> Option<Registration> {
+    client.json().register(key_of(node), nick).wait(PATIENCE).await.ok()
+}
+
+/// A mirror is a local copy of all keys with a prefix, which stays current through outages.
+pub(crate) async fn mirror(client: &Client) -> Result<Mirror<String>> {
+    Ok(client.json().mirror(PREFIX).await?)
+}
+
+pub(crate) fn who(users: &Mirror<String>) -> String {
+    let mut nicks: Vec<String> = users.values().iter().map(ToString::to_string).collect();
+    nicks.sort();
+    format!("here: {}", nicks.join(", "))
+}
+
+/// Shows which other users come and go.
+pub(crate) async fn announce(mut users: Mirror<String>, own: NodeId) -> Result {
     loop {
         for change in users.changes().await? {
-            if change.key == own_key.as_bytes() {
+            if change.key == key_of(own).as_bytes() {
                 continue;
             }
             match (change.before?, change.after?) {

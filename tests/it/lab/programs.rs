@@ -145,6 +145,9 @@ fn the_chat_example_leaves_in_order_although_its_output_is_dead() {
 #[test]
 fn the_chat_example_goes_on_after_the_other_user_presses_ctrl_c() {
     let Some((lab, [mut ada, mut bob])) = two_users() else { return };
+    assert!(ada.output().contains("a new chat") && ada.output().contains("here: ada\n"), "{}", ada.output());
+    assert!(!bob.output().contains("a new chat") && bob.output().contains("on this machine only"));
+    ada.says("* bob is here", LIMIT);
     bob.types("/put menu pea soup\n/lock door\nhello\x1b[2J\n");
     ada.says("bob: hello\\u{1b}[2J", LIMIT);
     ada.types("/who\n/lock door\n");
@@ -174,12 +177,10 @@ fn the_chat_example_goes_on_after_the_other_user_presses_ctrl_c() {
     guest.signal(Signal::TERM);
     assert!(guest.ended(LIMIT).success() && !start("lost", "127.0.0.1:7400").ended(LIMIT).success());
 
-    ada.says("* bob is here", LIMIT);
     bob.signal(Signal::INT);
     assert!(bob.ended(LIMIT).success(), "{}", bob.output());
     ada.says("* bob has left", LIMIT);
-    ada.types("/get menu\n/lock door\n/who\nanyone?\n");
-    ada.close_input();
+    ada.types("/get menu\n/lock door\n/who\nanyone?\n/quit\n");
     assert!(ada.ended(LIMIT).success());
     let said = ada.output();
     let last: Vec<&str> = said.lines().skip_while(|line| *line != "pea soup").collect();
