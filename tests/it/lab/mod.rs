@@ -44,6 +44,7 @@ mod movement;
 mod names;
 mod network;
 mod offers;
+mod on_call;
 mod output;
 mod overload;
 mod page;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::connect::{Client, Target, connect};
+use crate::machine::host_name;
 use crate::machine::signals::Signals;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
@@ -32,7 +33,7 @@ pub(crate) struct Hold {
     /// Time between SIGTERM and SIGKILL when the lock is lost; by default a twentieth of the lease
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     grace: Option<Duration>,
-    /// Text that `locks` shows beside the holder; by default the command and its process id
+    /// Text that `locks` shows beside the holder; by default the command, its process id and its host
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
     /// The command and its arguments
@@ -77,7 +78,10 @@ impl Hold {
         client: &Client,
     ) -> Result<LockGuard, Failure> {
         let program = self.program().to_string_lossy();
-        let text = self.note.clone().unwrap_or_else(|| format!("{program} ({})", std::process::id()));
+        let text = self.note.clone().unwrap_or_else(|| {
+            let host = host_name().map(|host| format!(" on {host}")).unwrap_or_default();
+            format!("{program} ({}){host}", std::process::id())
+        });
         let at_once = self.wait == Some(Duration::ZERO);
         let guard = if let Some(permits) = permits {
             let semaphore = client.semaphore(name, permits.get()).lease(self.lease).note(text);
