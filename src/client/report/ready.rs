@@ -5,10 +5,13 @@
 //!
 //! **Rule.** After its start, a node is first ready when the leaders count its vote wherever it should have one. A new
 //! node may replace one that is gone, so it also waits until every partition survives the loss of another voter. From
-//! then on it is ready while its replicas have a quorum: one failure must not take all nodes out of service.
+//! then on it is ready while its replicas have a quorum: one failure must not take all nodes out of service. A node
+//! without replicas is ready while it reaches any partition that has one.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
+
+use futures::{StreamExt as _, stream};
 
 use super::layout::Layout;
 use super::may_stop::statuses;
@@ -20,11 +23,17 @@ use crate::client::{Client, Error};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::ring::DEFAULT_REPLICAS;
-use roundtable_core::wire::{GetStartPhase, NodeStatus, NoteReady, StartPhase, SwarmState, SwarmView};
+use roundtable_core::wire::{
+    GetStartPhase, MemberView, NodeStatus, NoteReady, StartPhase, SwarmState, SwarmView,
+};
 
 /// How long a probe waits for an election, and the pause between its looks.
 const ELECTION_LIMIT: Duration = Duration::from_secs(1);
 const ELECTION_PAUSE: Duration = Duration::from_millis(100);
+/// How long a failover may take after a member was declared dead, in milliseconds.
+const FAILOVER_MS: u64 = 2000;
+/// How many members with data are asked at once whether they serve. One of them may hang.
+const ASKED_AT_ONCE: usize = 2;
 
 /// Why a node is not ready.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -33,6 +42,8 @@ pub enum Unready {
     NoSwarm,
     #[error("{} no quorum", some_of(*.count, *.of, "replica", ["has", "have"]))]
     NoQuorum { count: usize, of: usize },
+    #[error("the node has no replicas, and reaches no partition with a quorum")]
+    NoLeader,
     #[error("the node has no vote yet in {}", units::partitions(*.0))]
     NoVote(usize),
     #[error("the node is new, and waits for the replicas of {}", units::partitions(*.0))]
@@ -69,6 +80,40 @@ pub async fn status_after_elections(client: &Client, node: NodeId) -> Result<Nod
 /// Whether the node that has given this status is ready.
 pub async fn readiness(client: &Client, status: &NodeStatus) -> Result<(), Unready> {
     serves(status)?;
+    has_started(client, status).await?;
+    if status.replicas.is_empty() && !reaches_quorum(client, status).await? {
+        return Err(Unready::NoLeader);
+    }
+    Ok(())
+}
+
+/// Whether a node reaches a replica with a quorum, or may only be in a failover. Its list of leaders won't do: it keeps a
+/// linked one that has lost its quorum.
+async fn reaches_quorum(client: &Client, own: &NodeStatus) -> Result<bool, Error> {
+    let view = client.view_of(own.node).await?;
+    let has_just_failed = |member: &MemberView| match member.state {
+        MemberState::Suspect => true,
+        MemberState::Dead => member.since_ms.is_some_and(|since| since < FAILOVER_MS),
+        MemberState::Alive | MemberState::Left => false,
+    };
+    if view.members.iter().any(|member| member.holds_data() && has_just_failed(member)) {
+        return Ok(true);
+    }
+    let mut holders: Vec<NodeId> = view.holders().map(|member| member.node).collect();
+    holders.sort_by_cached_key(|node| !own.links.contains(node));
+    let client = &client.with_deadline(ELECTION_LIMIT);
+    let may_serve = |node| async move {
+        match status_after_elections(client, node).await {
+            Ok(status) => status.replicas.iter().any(|replica| replica.has_quorum),
+            // If it is more than slow, its link will break.
+            Err(_) => own.links.contains(&node),
+        }
+    };
+    Ok(stream::iter(holders).map(may_serve).buffer_unordered(ASKED_AT_ONCE).any(std::future::ready).await)
+}
+
+/// The part of readiness that counts only until the node is first ready.
+async fn has_started(client: &Client, status: &NodeStatus) -> Result<(), Unready> {
     let node = status.node;
     let phase = match client.ask(node, GetStartPhase).await {
         Ok(StartPhase::Started) => return Ok(()),

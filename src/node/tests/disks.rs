@@ -191,3 +191,40 @@ fn members_join_and_leave_while_one_is_awaited_after_a_night() {
         scenario.read_keys(&[new], "value");
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_member_without_data_is_ready_while_it_can_serve_any_key() {
+    use roundtable_client::Client;
+    use roundtable_client::report::ready::{Unready, readiness};
+
+    const LONG: Duration = Duration::from_secs(20);
+    for seed in seeds(4) {
+        let mut scenario = Scenario::new(seed);
+        let count = 3 + scenario.index(3);
+        let nodes = scenario.on_disks(count);
+        let member = scenario.world.start_visitor();
+        let ready_after = |scenario: &mut Scenario, pause| {
+            scenario.run(pause);
+            let look =
+                move |client: Client| async move { readiness(&client, &client.status(member).await?).await };
+            scenario.run_client(LONG, look)
+        };
+        assert_eq!(ready_after(&mut scenario, LONG), Ok(()), "seed {seed}");
+        scenario.cut(&[member], &nodes);
+        assert_eq!(ready_after(&mut scenario, LONG), Err(Unready::NoLeader), "seed {seed}");
+        scenario.world.heal();
+        assert_eq!(ready_after(&mut scenario, LONG), Ok(()), "seed {seed}");
+
+        // Two voters of one partition remain.
+        let voters = scenario.core(nodes[0]).replicas().remove(0).voters;
+        for node in nodes.iter().filter(|node| !voters[..2].contains(node)) {
+            scenario.world.crash(*node, seed % 2 == 0);
+        }
+        for _ in 0..40 {
+            assert_eq!(ready_after(&mut scenario, LONG / 40), Ok(()), "seed {seed}");
+        }
+        scenario.kill(voters[0]);
+        assert_eq!(ready_after(&mut scenario, LONG), Err(Unready::NoLeader), "seed {seed}");
+    }
+}
