@@ -8,6 +8,8 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::advice::aimed;
+use super::journal::{Priority, marked};
+use super::outlet::Stream;
 use super::render::{Format, visible, write_error_line};
 
 /// The documented exit codes.
@@ -131,7 +133,13 @@ impl Failure {
     pub(crate) fn report(&self, format: Format) -> ExitCode {
         if !self.message.is_empty() {
             match format {
-                Format::Text => write_error_line(&format!("roundtable: {}", self.text())),
+                Format::Text => {
+                    write_error_line(&marked(
+                        Stream::Err,
+                        Priority::Error,
+                        format!("roundtable: {}", self.text()),
+                    ));
+                }
                 Format::Json => write_error_line(&self.json().to_string()),
             }
         }

@@ -5,13 +5,17 @@ use std::sync::OnceLock;
 
 use tracing_subscriber::Layer as _;
 use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
+use super::journal::{Priority, is_journal, prefixed};
+use super::outlet::Stream;
 use super::progress::ErrorLines;
 use super::render::Format;
+use roundtable_core::log::tracing::{Level, Metadata};
 
 /// The variables with the log filter; the first that is set applies.
 const VARIABLES: [&str; 2] = ["ROUNDTABLE_LOG", "RUST_LOG"];
@@ -46,12 +50,46 @@ pub(crate) fn start(otherwise: Targets, format: Format) {
     }
     let layer = tracing_subscriber::fmt::layer().with_writer(|| ErrorLines);
     let layer = match format {
+        Format::Text if is_journal(Stream::Err) => {
+            layer.with_writer(JournalLines(Priority::Info)).with_ansi(false).without_time().boxed()
+        }
         Format::Text => layer.with_ansi(colours()).boxed(),
         Format::Json => {
             layer.json().flatten_event(true).with_current_span(false).with_span_list(false).boxed()
         }
     };
     tracing_subscriber::registry().with(layer).with(filter).init();
+}
+
+/// Writes each message with its priority.
+struct JournalLines(Priority);
+
+impl MakeWriter<'_> for JournalLines {
+    type Writer = Self;
+
+    fn make_writer(&self) -> Self {
+        Self(self.0)
+    }
+
+    fn make_writer_for(&self, message: &Metadata<'_>) -> Self {
+        Self(match *message.level() {
+            Level::ERROR => Priority::Error,
+            Level::WARN => Priority::Warning,
+            Level::INFO => Priority::Info,
+            _ => Priority::Debug,
+        })
+    }
+}
+
+impl io::Write for JournalLines {
+    fn write(&mut self, message: &[u8]) -> io::Result<usize> {
+        let lines = prefixed(self.0, &String::from_utf8_lossy(message)) + "\n";
+        ErrorLines.write_all(lines.as_bytes()).map(|()| message.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 pub(crate) fn format() -> Format {
@@ -73,8 +111,6 @@ fn colours() -> bool {
 #[cfg(test)]
 #[test]
 fn only_a_server_logs_the_lines_of_libraries() {
-    use roundtable_core::log::tracing::Level;
-
     for is_server in [true, false] {
         assert_eq!(usual(is_server).would_enable("libp2p_mdns::behaviour::iface", &Level::ERROR), is_server);
         assert!(usual(is_server).would_enable("roundtable::net::link", &Level::WARN));

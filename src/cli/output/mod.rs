@@ -4,6 +4,7 @@ pub(super) mod advice;
 pub(super) mod entry;
 pub(super) mod event;
 pub(super) mod exit;
+pub(crate) mod journal;
 pub(crate) mod legacy;
 pub(super) mod log;
 pub(super) mod outlet;

@@ -14,6 +14,7 @@ use rustix::fs::FileType;
 use serde_json::Value;
 
 use super::event::EventJson;
+use super::journal::{Priority, is_journal, prefixed};
 use super::progress::above;
 use super::render::Format;
 use roundtable_core::sync::lock;
@@ -58,8 +59,12 @@ pub(crate) fn detach(formats: [Format; 2]) -> io::Result<()> {
     Ok(())
 }
 
-/// Puts the time before each line of an event, if the output is detached and a file.
-pub(crate) fn timed_text(stream: Stream, text: String) -> String {
+/// Puts the time before each line of an event, if the output is detached and a file. The journal gets the priority
+/// instead.
+pub(crate) fn stamped(stream: Stream, priority: Priority, text: String) -> String {
+    if is_journal(stream) {
+        return prefixed(priority, &text);
+    }
     if !IS_FILE.get().is_some_and(|is_file| is_file[stream as usize]) {
         return text;
     }

@@ -11,6 +11,7 @@ use clap::ValueEnum;
 use serde_json::Value;
 
 use super::advice::{aim_within, aimed};
+use super::journal::{Priority, marked};
 use super::outlet::{self, Stream};
 
 /// The width of a terminal that doesn't tell its own.
@@ -40,6 +41,7 @@ pub(crate) struct Output {
     is_taken: bool,
     /// Answers have no data of the user, and may advise commands.
     advises: bool,
+    priority: Priority,
 }
 
 impl Output {
@@ -47,13 +49,27 @@ impl Output {
     pub(crate) fn stdout(format: Format, advises: bool) -> Self {
         let terminal = io::stdout().is_terminal();
         let no_colour = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
-        Self { format, terminal, colour: terminal && !no_colour, is_taken: false, advises }
+        Self {
+            format,
+            terminal,
+            colour: terminal && !no_colour,
+            is_taken: false,
+            advises,
+            priority: Priority::Info,
+        }
     }
 
     /// An output that is no terminal.
     #[cfg(test)]
     pub(crate) fn plain(format: Format) -> Self {
-        Self { format, terminal: false, colour: false, is_taken: false, advises: false }
+        Self {
+            format,
+            terminal: false,
+            colour: false,
+            is_taken: false,
+            advises: false,
+            priority: Priority::Info,
+        }
     }
 
     /// From now on, this process neither waits for its output nor ends because of it: see [`outlet`].
@@ -64,6 +80,11 @@ impl Output {
     /// Sends answers to standard error if `is_taken`: standard output has the command's data, and nothing else.
     pub(crate) fn beside_data(self, is_taken: bool) -> Self {
         Self { is_taken, ..self }
+    }
+
+    /// Gives answers this priority in the journal.
+    pub(crate) fn with_priority(self, priority: Priority) -> Self {
+        Self { priority, ..self }
     }
 
     /// Whether answers are JSON.
@@ -96,11 +117,15 @@ impl Output {
             json
         };
         if self.is_taken {
-            quote(&if self.json() { json().to_string() } else { text() });
+            if self.json() {
+                write_error_line(&harmless(&json().to_string()));
+            } else {
+                quote(&text());
+            }
             return Ok(());
         }
         match self.format {
-            Format::Text => write_line(&outlet::timed_text(Stream::Out, harmless(&text()))),
+            Format::Text => write_line(&outlet::stamped(Stream::Out, self.priority, harmless(&text()))),
             Format::Json => write_line(&outlet::timed_json(json()).to_string()),
         }
     }
@@ -111,7 +136,11 @@ impl Output {
         text: impl FnOnce() -> String,
         json: impl FnOnce() -> Value,
     ) -> io::Result<()> {
-        if self.json() { self.answer(text, json) } else { write_line(&harmless(&text())) }
+        if self.json() {
+            self.answer(text, json)
+        } else {
+            write_line(&marked(Stream::Out, self.priority, harmless(&text())))
+        }
     }
 
     /// The width of the terminal; `None`: the output is none.
@@ -146,14 +175,15 @@ pub(crate) fn write_line(text: &str) -> io::Result<()> {
     stdout.flush()
 }
 
-/// Tells people something on standard error.
+/// Tells people something on standard error. The text begins with our own words, and those say whether it is a warning.
 pub(crate) fn note(text: &str) {
-    quote(&aimed(text));
+    let priority = if text.starts_with("WARNING: ") { Priority::Warning } else { Priority::Info };
+    write_error_line(&outlet::stamped(Stream::Err, priority, harmless(&aimed(text))));
 }
 
-/// [`note`] for a text whose advice must stay as it is.
+/// [`note`] for a text whose advice must stay as it is, or that begins with a name from the user.
 pub(crate) fn quote(text: &str) {
-    write_error_line(&outlet::timed_text(Stream::Err, harmless(text)));
+    write_error_line(&outlet::stamped(Stream::Err, Priority::Info, harmless(text)));
 }
 
 /// Writes one line to standard error; ignores a closed stream.
@@ -290,8 +320,14 @@ impl Table {
 mod tests {
     use super::*;
 
-    const PLAIN: Output =
-        Output { format: Format::Text, terminal: false, colour: false, is_taken: false, advises: false };
+    const PLAIN: Output = Output {
+        format: Format::Text,
+        terminal: false,
+        colour: false,
+        is_taken: false,
+        advises: false,
+        priority: Priority::Info,
+    };
 
     #[test]
     fn bytes_that_could_move_a_cursor_are_escaped() {

@@ -16,7 +16,7 @@ use crate::connect::Client;
 use crate::machine::signals::{self, interruptible};
 use crate::output::exit::Failure;
 use crate::output::progress::copying;
-use crate::output::render::note;
+use crate::output::render::quote;
 use roundtable_client::blocks::DatasetError;
 use roundtable_client::jobs::Rows;
 use roundtable_core::dataset::Format;
@@ -133,7 +133,7 @@ fn reading<T>(
     };
     let result = read(converter, source);
     for text in converter.notes() {
-        note(&format!("{name}: {text}"));
+        quote(&format!("{name}: {text}"));
     }
     result.map_err(|why| failed.get().cloned().map_or_else(|| failure(why), Failure::from))
 }

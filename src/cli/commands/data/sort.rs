@@ -19,7 +19,7 @@ use crate::machine::user_file::UserFile;
 use crate::output::advice::followed_by;
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::bar;
-use crate::output::render::{Output, note};
+use crate::output::render::{Output, note, quote};
 use roundtable_client::blocks::Temporary;
 use roundtable_client::jobs::{self, SortError, SortProgress, SortStage, SortStream, SortSummary};
 use roundtable_client::report::plural::counted;
@@ -209,7 +209,7 @@ impl Sort {
                 sorted => sorted?,
             };
             for text in converter.notes_of(summary.tally) {
-                note(&format!("{}: {text}", from.shown()));
+                quote(&format!("{}: {text}", from.shown()));
             }
             staged.fetch(to).await?;
             if !matches!(to, Location::Dataset(_)) {

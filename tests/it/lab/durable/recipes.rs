@@ -21,7 +21,7 @@ impl Lab {
     }
 
     /// Runs a command that must succeed, and returns its output.
-    pub(super) fn output_of(&self, host: usize, words: &[&str]) -> String {
+    pub(in crate::lab) fn output_of(&self, host: usize, words: &[&str]) -> String {
         let said = self.cli(host, words);
         assert_eq!(said.code, Some(0), "{words:?}: {said:?}");
         said.out

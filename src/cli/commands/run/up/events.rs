@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::notify;
 use crate::output::event::EventJson;
 use crate::output::exit::unlisted;
+use crate::output::journal::Priority;
 use crate::output::render::Output;
 use roundtable_client::report::inbound::CURE;
 use roundtable_client::report::json::ids;
@@ -56,9 +57,37 @@ impl EventPrinter {
             NodeEvent::Draining { .. } => notify::still_leaving(),
             _ => {}
         }
-        let printed = output.answer(|| self.text(event), || self.json(event));
+        let printed =
+            output.with_priority(self.priority(event)).answer(|| self.text(event), || self.json(event));
         self.stopped.set(None);
         printed
+    }
+
+    fn priority(&self, event: &NodeEvent) -> Priority {
+        match event {
+            NodeEvent::StorageFailed { .. }
+            | NodeEvent::Damaged { .. }
+            | NodeEvent::Lost { .. }
+            | NodeEvent::Expelled => Priority::Error,
+            NodeEvent::Member { node, change: MemberChange::Died, .. }
+                if self.stopped.get() != Some(*node) =>
+            {
+                Priority::Warning
+            }
+            NodeEvent::StorageFinding { .. }
+            | NodeEvent::StorageFull
+            | NodeEvent::StorageHangs
+            | NodeEvent::MemoryFull
+            | NodeEvent::TooLarge { .. }
+            | NodeEvent::Apart { .. }
+            | NodeEvent::Rival { .. }
+            | NodeEvent::NotLeft { .. }
+            | NodeEvent::Unannounced { .. }
+            | NodeEvent::DependsOnMemory { .. }
+            | NodeEvent::OnOneDisk { .. }
+            | NodeEvent::Removed => Priority::Warning,
+            _ => Priority::Info,
+        }
     }
 
     #[deny(clippy::wildcard_enum_match_arm)]

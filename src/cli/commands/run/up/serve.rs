@@ -23,6 +23,7 @@ use crate::options::http::introduce as introduce_http;
 use crate::options::redis::introduce as introduce_redis;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
+use crate::output::journal::Priority;
 use crate::output::render::{Output, note};
 use roundtable_client::net::is_loopback;
 use roundtable_client::report::json::merged;
@@ -193,7 +194,9 @@ async fn print_verdict(
     };
     let text = || storage.advice(&cure).unwrap_or_else(|| verdict.text());
     notify::status(&text());
-    output.answer(text, || {
+    let is_trouble = matches!(verdict, MayStop::Needed(Obstacle::NoQuorum(_) | Obstacle::Differing(_)));
+    let priority = if is_trouble { Priority::Warning } else { Priority::Info };
+    output.with_priority(priority).answer(text, || {
         merged(verdict.json(), EventJson::AnyOneNode { nodes_to_start: cure.to_start }.json())
     })?;
     Ok(())
