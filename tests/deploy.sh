@@ -105,6 +105,7 @@ for kind in compose kubernetes; do
     on 0 secret rotate --timeout 30s >/dev/null
     for i in 2 1 0; do
         sleep "$(yaml kubernetes.yaml "it['spec']['minReadySeconds']")"
+        if grep -v '#TOKEN' "$work/$kind$i.log" | grep '/#'; then echo "a token is in the log" >&2 && exit 1; fi
         stop "$i"
         has_all_keys $(((i + 1) % 3))
         start "$i"
