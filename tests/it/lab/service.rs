@@ -404,3 +404,12 @@ fn beside_a_named_service_a_script_reaches_its_own_node_and_cron_the_service() {
     assert_eq!(systemd.done(&lab, 0, script), "test shop\n");
     assert_eq!(systemd.done(&lab, 0, "roundtable get whose --swarm shop"), "shop");
 }
+
+#[test]
+fn beside_the_package_root_is_advised_sudo_and_not_a_second_swarm() {
+    let Some(lab) = Lab::machine_without_network() else { return };
+    let Some(systemd) = Systemd::new(&lab, 0) else { return };
+    let enable = "install -D /dev/null system/multi-user.target.wants/roundtable.service";
+    let said = systemd.root_types(&lab, 0, &format!("{enable}; roundtable members")).err;
+    assert!(said.contains("`sudo -u roundtable`") && !said.contains("roundtable up"), "{said}");
+}

@@ -245,3 +245,12 @@ impl Record {
 fn is_ours(directory: &Path) -> bool {
     directory.metadata().is_ok_and(|it| it.uid() == rustix::process::geteuid().as_raw())
 }
+
+/// The advice for another user than the package's, if its node runs or starts at boot. `up` would create a second swarm.
+pub(crate) fn advice_beside_package() -> Option<&'static str> {
+    let runs = [OF_PACKAGE, "/run/roundtable"].iter().all(|it| Path::new(it).exists());
+    let is_enabled = Path::new("/etc/systemd/system/multi-user.target.wants").join(unit::OF_PACKAGE).exists();
+    ((runs || is_enabled) && !is_ours(Path::new(OF_PACKAGE))).then_some(
+        "The package's node belongs to the user roundtable: put `sudo -u roundtable` before the command.",
+    )
+}

@@ -73,6 +73,7 @@ pub(super) async fn check(target: &Target) -> Vec<Finding> {
             }
             let fix =
                 "`roundtable up` starts one; to check the way to a node elsewhere, give --server ADDRESS";
+            let fix = crate::machine::service::advice_beside_package().unwrap_or(fix);
             return vec![Finding::note("swarm", described(&error), fix)];
         }
         Err(error) => return vec![Finding::problem("swarm", described(&error), fix_for(cause.as_ref()))],
