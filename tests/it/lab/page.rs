@@ -107,3 +107,32 @@ fn a_page_of_another_origin_reads_nothing() {
         assert_eq!(browser.value(&stolen), "nothing");
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_long_note_fits_a_phone_and_a_ticket_for_a_prefix_finds_its_keys() {
+    let mut lab = Lab::this_machine();
+    let Some(mut browser) = Browser::start(&lab.file("browser")) else { return };
+    lab.up_ready(0, &["--http", "127.0.0.1:0", "--partitions=1"]);
+    let said = lab.says(0, "see the swarm at");
+    let link = said.split(' ').next_back().expect("a link");
+    let _holder =
+        lab.start_script(0, "holder", &format!(r#"exec "$0" lock a --note {} -- cat"#, "x".repeat(300)));
+    browser.look(400, "light");
+    browser.open(link);
+    browser.says("document.getElementById('locks').textContent", "the note", |text| text.contains("xxx"));
+    let width = browser.value("document.documentElement.scrollWidth");
+    assert!(width.as_u64() <= Some(400), "the page is {width} wide");
+
+    lab.put(0, "shop/menu", "soup");
+    let ticket = lab.script(0, r#""$0" ticket --rights read --prefix shop/"#);
+    browser.open("about:blank");
+    browser.open(&format!("{}#{}", link.split_once('#').expect("a token").0, ticket.trim()));
+    browser.says(SENTENCE, "the page knows the ticket", |text| text.contains("only its keys"));
+    browser.value("document.getElementById('key').value = 'shop/'; document.getElementById('list').click()");
+    let found = "document.getElementById('found').textContent";
+    browser.says(found, "the key is listed", |text| text == "shop/menu");
+    browser.value("document.querySelector('#found button').click()");
+    let shown = browser.says(found, "the key is looked up", |text| text != "shop/menu");
+    assert!(shown.contains("soup"), "{shown}");
+}
