@@ -24,7 +24,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use args::Invocation;
-use output::exit::{Code, Failure};
+use output::exit::{Code, Failure, without_tickets};
 pub use output::log::log;
 use output::render::Output;
 
@@ -55,8 +55,12 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     } = match args::parse(args) {
         Ok(invocation) => invocation,
         Err(rejected) => {
-            // Ignore a closed output.
-            let _ = rejected.print();
+            let text = rejected.to_string();
+            match without_tickets(&text) {
+                shown if shown != text => output::render::write_error_line(shown.trim_end()),
+                // Ignore a closed output.
+                _ => drop(rejected.print()),
+            }
             return if rejected.use_stderr() { Code::Usage.into() } else { ExitCode::SUCCESS };
         }
     };

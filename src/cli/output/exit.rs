@@ -11,6 +11,10 @@ use super::advice::aimed;
 use super::journal::{Priority, marked};
 use super::outlet::Stream;
 use super::render::{Format, visible, write_error_line};
+use roundtable_client::net::Ticket;
+
+/// A shorter word is no ticket, even if it begins like one.
+const MIN_TICKET_CHARS: usize = 40;
 
 /// The documented exit codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,6 +75,13 @@ impl From<Code> for ExitCode {
     fn from(code: Code) -> Self {
         Self::from(code.number())
     }
+}
+
+/// Hides the tickets in an error. One may have been given in place of a file's name, and errors end up in logs.
+pub(crate) fn without_tickets(message: &str) -> String {
+    let words = message.split(|c: char| !c.is_ascii_alphanumeric());
+    let tickets = words.filter(|word| word.len() >= MIN_TICKET_CHARS && Ticket::looks_like(word));
+    tickets.fold(message.to_owned(), |message, ticket| message.replace(ticket, "(a ticket, not shown)"))
 }
 
 /// Why a command failed.
@@ -148,12 +159,17 @@ impl Failure {
 
     /// The message for a terminal. It may quote a node, a job's program or a file.
     pub(crate) fn text(&self) -> String {
-        let lines: Vec<String> = aimed(&self.message).lines().map(|line| visible(line.as_bytes())).collect();
+        let lines: Vec<String> =
+            without_tickets(&aimed(&self.message)).lines().map(|line| visible(line.as_bytes())).collect();
         lines.join("\n")
     }
 
     pub(crate) fn json(&self) -> serde_json::Value {
-        json!(FailureJson { error: &aimed(&self.message), code: self.code.number(), applied: self.applied })
+        json!(FailureJson {
+            error: &without_tickets(&aimed(&self.message)),
+            code: self.code.number(),
+            applied: self.applied
+        })
     }
 }
 

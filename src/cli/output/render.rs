@@ -1,7 +1,7 @@
 //! Writes answers to standard output: text for people and pipes, JSON for programs.
 //!
 //! Text is coloured only on a terminal, and never under `NO_COLOR`. Unprintable bytes are escaped, so that a value
-//! cannot control the terminal; only `get` writes raw bytes. If the reader closes the pipe (`| head`), the command
+//! cannot control the terminal; only `get` writes raw bytes, to a pipe or a file. If the reader closes the pipe (`| head`), the command
 //! ends quietly.
 
 use std::fmt::Write as _;
@@ -11,7 +11,7 @@ use clap::ValueEnum;
 use serde_json::Value;
 
 use super::advice::{aim_within, aimed};
-use super::journal::{Priority, marked};
+use super::journal::{Priority, is_journal, marked};
 use super::outlet::{self, Stream};
 
 /// The width of a terminal that doesn't tell its own.
@@ -92,13 +92,13 @@ impl Output {
         self.format == Format::Json
     }
 
-    /// Writes raw bytes, followed by a line end only on a terminal.
-    pub(crate) fn raw(self, bytes: &[u8]) -> io::Result<()> {
+    /// Writes a value: as text to a terminal or the journal, and otherwise as it is.
+    pub(crate) fn value(self, bytes: &[u8]) -> io::Result<()> {
+        if self.terminal || is_journal(Stream::Out) {
+            return write_line(&marked(Stream::Out, self.priority, as_lines(bytes)));
+        }
         let mut stdout = io::stdout().lock();
         stdout.write_all(bytes)?;
-        if self.terminal {
-            stdout.write_all(b"\n")?;
-        }
         stdout.flush()
     }
 
@@ -126,8 +126,14 @@ impl Output {
         }
         match self.format {
             Format::Text => write_line(&outlet::stamped(Stream::Out, self.priority, harmless(&text()))),
-            Format::Json => write_line(&outlet::timed_json(json()).to_string()),
+            Format::Json => self.json_line(&outlet::timed_json(json())),
         }
+    }
+
+    /// Writes JSON as one line.
+    pub(crate) fn json_line(self, json: &Value) -> io::Result<()> {
+        let line = json.to_string();
+        write_line(&if self.terminal { harmless_json(&line) } else { line })
     }
 
     /// [`Output::answer`] for where a server listens. Scripts read that text, so it gets no time.
@@ -205,6 +211,26 @@ pub(crate) fn printable(bytes: &[u8]) -> String {
 /// [`printable`] for text that only people read: a backslash stays one.
 pub(crate) fn visible(bytes: &[u8]) -> String {
     escaped(bytes, char::is_control)
+}
+
+/// [`visible`], but with line ends and tabs. A carriage return alone could hide the text before it.
+fn as_lines(bytes: &[u8]) -> String {
+    let text = escaped(bytes, |c| c.is_control() && !matches!(c, '\n' | '\r' | '\t'));
+    text.replace("\r\n", "\n").replace('\r', "\\r")
+}
+
+/// The same JSON for a terminal. JSON itself allows DEL and the C1 controls in a string.
+pub(crate) fn harmless_json(json: &str) -> String {
+    let mut shown = String::with_capacity(json.len());
+    for c in json.chars() {
+        if c.is_control() {
+            // Writing to a `String` cannot fail.
+            let _ = write!(shown, "\\u{:04x}", u32::from(c));
+        } else {
+            shown.push(c);
+        }
+    }
+    shown
 }
 
 /// Escapes all control characters but line ends, tabs and the styles of [`Output`]. Names in a text may come from a

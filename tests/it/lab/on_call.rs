@@ -36,3 +36,34 @@ fn only_the_journal_gets_priorities() {
     let journal = lab.node(0).output();
     assert!(journal.lines().all(|line| line.starts_with("<4>") || line.starts_with("<6>")), "{journal}");
 }
+
+#[test]
+fn a_value_is_text_on_a_terminal_and_bytes_in_a_pipe() {
+    let lab = one_node();
+    let value = "\x1b[2J\u{9b}\\\t\r!\r\nend";
+    lab.put(0, "key", value);
+    assert_eq!(lab.get(0, "key"), value);
+    assert!(lab.output_of(0, &["export"]).contains('\u{9b}'));
+    let on_terminal = |words| lab.script(0, &format!(r#"script -qec "'$0' {words}" /dev/null"#));
+    assert_eq!(on_terminal("get key"), "\\u{1b}[2J\\u{9b}\\\t\\r!\r\nend\r\n");
+    for words in ["export", "get key --format json", "scan --format json"] {
+        assert!(on_terminal(words).contains(r"\u001b[2J\u009b"), "{words}");
+    }
+}
+
+#[test]
+fn no_error_repeats_a_ticket_that_stands_for_a_file() {
+    let lab = one_node();
+    let ticket = lab.output_of(0, &["ticket"]);
+    for line in [
+        "get key --secret-file T",
+        "get key --server @T --format json",
+        "login @T",
+        "up --http --http-token-file T",
+        "restore T",
+        "get key T",
+    ] {
+        let said = lab.try_script(0, &format!(r#""$0" {}"#, line.replace('T', ticket.trim())));
+        assert!(said.code != Some(0) && !said.err.contains(&ticket[..30]), "{line}: {said:?}");
+    }
+}

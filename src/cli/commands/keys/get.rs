@@ -8,13 +8,13 @@ use crate::options::input::Key;
 use crate::output::advice::followed_by;
 use crate::output::entry::{entry_json, not_found, readable};
 use crate::output::exit::{Code, Failure};
-use crate::output::render::{Output, note, printable, write_line};
+use crate::output::render::{Output, note, printable};
 use roundtable_core::state_machine::logged::Kind;
 
 /// Print a key's value
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Writes the value's bytes as they are; a line end follows only on a terminal. \
+Writes the value's bytes as they are. A terminal gets control characters escaped, and a line end. \
 With --format json, it prints the value, its encoding (utf8 or base64), its version and its time to live. A Redis \
 collection, such as a list, is printed as JSON, up to 1 MiB of it. Exit code 3: no such key.")]
 pub(crate) struct Get {
@@ -39,12 +39,12 @@ impl Command for Get {
         })?;
         let entry = entry.ok_or_else(|| not_found(&key))?;
         if output.json() {
-            write_line(&entry_json(&key, &entry).to_string())?;
+            output.json_line(&entry_json(&key, &entry))?;
         } else {
             if entry.kind != Kind::String {
                 note(&format!("`{}` is a {} of a Redis client", printable(&key), entry.kind.name()));
             }
-            output.raw(&readable(&entry))?;
+            output.value(&readable(&entry))?;
         }
         Ok(())
     }

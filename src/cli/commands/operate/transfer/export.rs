@@ -15,7 +15,7 @@ use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
 use crate::output::exit::Failure;
 use crate::output::progress::counting;
-use crate::output::render::Output;
+use crate::output::render::{Output, harmless_json};
 use roundtable_client::client::{Error, ListOptions, unexpected};
 use roundtable_client::report::plural::counted;
 use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
@@ -61,12 +61,14 @@ fn databases(text: &str) -> Result<Box<[Database]>, &'static str> {
 pub(super) struct Lines {
     out: io::BufWriter<io::StdoutLock<'static>>,
     bar: ProgressBar,
+    is_terminal: bool,
 }
 
 impl Lines {
     pub(super) fn print(&mut self, key: &Key, shown: Shown<'_>) -> io::Result<()> {
         self.bar.inc((!shown.continues).into());
-        writeln!(self.out, "{}", line::line(key, shown)?)
+        let line = line::line(key, shown)?;
+        writeln!(self.out, "{}", if self.is_terminal { harmless_json(&line) } else { line })
     }
 }
 
@@ -77,7 +79,8 @@ impl Command for Export {
             return saved::summarize(file, prefix, output).await;
         }
         let bar = if output.terminal { ProgressBar::hidden() } else { counting("exported", None) };
-        let mut lines = Lines { out: io::BufWriter::new(io::stdout().lock()), bar };
+        let mut lines =
+            Lines { out: io::BufWriter::new(io::stdout().lock()), bar, is_terminal: output.terminal };
         let printed = match &self.from {
             Some(file) => saved::print(file, prefix, &self.database, &mut lines).await,
             None => print(&connect(target).await?.client, prefix, &self.database, &mut lines).await,
