@@ -26,6 +26,7 @@ use std::process::{Command, ExitCode, ExitStatus};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use nix::sys::signal::{SigSet, SigmaskHow};
 use rustix::fs::{Access, access};
 use rustix::process::{Pid, Signal};
 use tokio::process::Child;
@@ -232,6 +233,15 @@ fn helper(role: &str) -> io::Result<Command> {
 /// Does the work of a helper, if these are the arguments of one.
 pub(crate) fn run_helper(args: &[OsString]) -> Option<ExitCode> {
     watchdog::run(args).or_else(|| attended::run_gate(args))
+}
+
+/// Does something while this thread blocks these signals. A child inherits that.
+fn with_blocked<T>(signals: &[nix::sys::signal::Signal], work: impl FnOnce() -> T) -> T {
+    let before = signals.iter().copied().collect::<SigSet>().thread_swap_mask(SigmaskHow::SIG_BLOCK);
+    let result = work();
+    // Both calls fail only for invalid arguments.
+    let _ = before.and_then(|before| before.thread_set_mask());
+    result
 }
 
 fn parse_pid(text: &str) -> Option<Pid> {

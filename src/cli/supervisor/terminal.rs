@@ -1,11 +1,16 @@
 //! Lends the terminal to a command, and takes it back.
+//!
+//! Only one process group can have the terminal, so the caller's other programs lack it meanwhile. Leaving the command in
+//! its caller's group, as `flock` does, would cure that. But it would break prompts under `timeout`, let `kill 0` reach
+//! the caller, and need a second way to find the command's processes on macOS.
 
 use std::fs::File;
 
-use nix::sys::signal::{SIGTTOU, SigSet, SigmaskHow};
+use nix::sys::signal::{SIGTSTP, SIGTTOU};
 use rustix::process::{Pid, test_kill_process_group};
 use rustix::termios::{tcgetpgrp, tcsetpgrp};
 
+use super::with_blocked;
 use super::witness::Witness;
 
 /// The terminal of this process, whatever its standard streams are.
@@ -20,7 +25,8 @@ pub(super) fn own_group() -> Option<Pid> {
 pub(super) fn lend(command: Pid, witness: &mut Option<Witness>) -> bool {
     let Some(terminal) = if_ours() else { return false };
     witness.get_or_insert_with(|| Witness::new(command));
-    tcsetpgrp(&terminal, command).is_ok()
+    // While the witness started, the shell or another `lock` may have taken the terminal.
+    hand_over(&terminal, |group| Some(group) == own_group(), command)
 }
 
 /// Whether a shell can let this process continue after a stop. It gives each job a group other than the session's.
@@ -37,12 +43,14 @@ pub(super) fn if_ours() -> Option<File> {
 /// Makes the caller the foreground, if the command is, or a group that has ended.
 pub(super) fn give_back(command: Pid, caller: Option<Pid>) {
     let (Ok(terminal), Some(caller)) = (File::open(TERMINAL), caller) else { return };
-    if !tcgetpgrp(&terminal).is_ok_and(|group| group == command || test_kill_process_group(group).is_err()) {
-        return;
-    }
-    // The kernel stops a process that changes the foreground from the background, unless it blocks this signal.
-    let Ok(before) = SigSet::from(SIGTTOU).thread_swap_mask(SigmaskHow::SIG_BLOCK) else { return };
-    // An error means that the caller or the terminal is gone.
-    let _ = tcsetpgrp(&terminal, caller);
-    let _ = before.thread_set_mask();
+    hand_over(&terminal, |group| group == command || test_kill_process_group(group).is_err(), caller);
+}
+
+/// Changes the foreground if the present one `may_lose` it. Returns whether it did.
+fn hand_over(terminal: &File, may_lose: impl Fn(Pid) -> bool, to: Pid) -> bool {
+    // SIGTTOU would stop the whole job if another `lock` came between the two calls. After Ctrl-Z between them, this
+    // process would continue with an old answer, and take the terminal from the shell.
+    with_blocked(&[SIGTTOU, SIGTSTP], || {
+        tcgetpgrp(terminal).is_ok_and(may_lose) && tcsetpgrp(terminal, to).is_ok()
+    })
 }

@@ -236,6 +236,45 @@ fn ctrl_c_ends_a_script_as_it_does_with_flock() {
     }
 }
 
+/// Runs a script as the job of a shell on a terminal.
+fn start_job(cell: &Cell<'_>, script: &str) -> Process {
+    fs::write(cell.directory.join("job"), script).unwrap();
+    cell.start("bash -mc 'bash job; echo code $?'", End::CtrlC)
+}
+
+#[test]
+#[ignore = "slow"]
+fn locks_side_by_side_never_stop_their_job_and_return_the_terminal() {
+    let lab = lab();
+    let cell = Cell::new(&lab, "xargs");
+    let mut job = start_job(&cell, "xargs -a <(seq 160) -P 8 -I@ $RT lock $NAME@ -- true && read -r");
+    job.types("\n");
+    assert_eq!(job.says("code ", LIMIT), "code 0");
+}
+
+#[test]
+#[ignore = "slow"]
+fn without_its_input_lock_leaves_the_terminal_to_its_caller() {
+    let lab = lab();
+    let cell = Cell::new(&lab, "make");
+    let rule = "a b:\n\t$$RT lock $$NAME$@ -- sh -c 'echo $$$$ >$@.id; exec sleep 1h' </dev/null\n";
+    fs::write(cell.directory.join("Makefile"), rule).unwrap();
+    let mut job = start_job(&cell, "make -j a b");
+    let steps = [cell.process("a.id"), cell.process("b.id")];
+    job.types("\x03");
+    for step in &steps {
+        cell.outlives(step);
+    }
+
+    let cell = Cell::new(&lab, "prompt");
+    let dump = "$RT lock $NAME -- sh -c 'echo; until [ -e typed ]; do sleep 0.1; done' </dev/null";
+    let mut job =
+        start_job(&cell, &format!("{dump} | (read -r; read -rs word </dev/tty; echo $word >typed)"));
+    job.types("secret\n");
+    assert_eq!(job.says("code ", LIMIT), "code 0");
+    cell.holds("[ $(<typed) = secret ]");
+}
+
 #[test]
 #[ignore = "slow"]
 fn the_lock_outlasts_the_children_that_timeout_has_signalled() {
