@@ -14,6 +14,9 @@ use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 
 use roundtable_core::sync::lock;
 
+/// Precedes a typed SIGINT that is passed on, so that an outer `lock` passes it on too. Other programs ignore this signal.
+pub(crate) const PASSED_ON: nix::sys::signal::Signal = nix::sys::signal::SIGURG;
+
 static SENDERS: Mutex<Option<SignalsInfo<WithRawSiginfo>>> = Mutex::new(None);
 static WAS_TYPED: AtomicBool = AtomicBool::new(false);
 static WAS_DIVERTED: AtomicBool = AtomicBool::new(false);
@@ -46,17 +49,18 @@ pub(crate) fn pass_on() {
     }
     // If these fail, the exit code remains.
     if was_diverted {
+        let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(0), PASSED_ON);
         let _ = kill_current_process_group(Signal::INT);
     }
     drop(signal_hook::low_level::emulate_default_handler(SIGINT));
 }
 
 #[cfg(target_os = "linux")]
-fn is_from_kernel(signal: &siginfo_t) -> bool {
+pub(crate) fn is_from_kernel(signal: &siginfo_t) -> bool {
     signal.si_code == nix::libc::SI_KERNEL
 }
 
 #[cfg(not(target_os = "linux"))]
-fn is_from_kernel(signal: &siginfo_t) -> bool {
+pub(crate) fn is_from_kernel(signal: &siginfo_t) -> bool {
     signal.si_pid == 0
 }

@@ -47,8 +47,6 @@ use witness::Witness;
 const END_CHECK: Duration = Duration::from_millis(10);
 /// The user is told of processes that outlive SIGKILL for this long.
 const SILENT_WAIT: Duration = Duration::from_secs(5);
-/// The exit code of `timeout`, which signals its whole group.
-const TIMED_OUT: i32 = 124;
 
 /// A command and its children. Dropping this leaves their end to the watchdog.
 #[derive(Debug)]
@@ -145,9 +143,8 @@ impl Supervised {
     /// Waits until the command has exited. Unless it did so by itself, also ends its children. Cancel-safe.
     pub(crate) async fn wait(&mut self) -> io::Result<ExitStatus> {
         let status = self.child.wait().await?;
-        if let Some(signal) = self.witness.take().and_then(|witness| witness.end(status)) {
-            // The witness also dies of a signal from this process, or from `timeout`.
-            self.typed = (!self.is_signalled && status.code() != Some(TIMED_OUT)).then_some(signal);
+        if let Some(seen) = self.witness.take().and_then(|witness| witness.end(status)) {
+            self.typed = seen.is_typed.then_some(seen.signal);
             self.is_signalled = true;
         }
         // A shell reports SIGHUP, SIGINT and SIGTERM as these codes.
@@ -232,7 +229,7 @@ fn helper(role: &str) -> io::Result<Command> {
 
 /// Does the work of a helper, if these are the arguments of one.
 pub(crate) fn run_helper(args: &[OsString]) -> Option<ExitCode> {
-    watchdog::run(args).or_else(|| attended::run_gate(args))
+    watchdog::run(args).or_else(|| attended::run_gate(args)).or_else(|| witness::run(args))
 }
 
 /// Does something while this thread blocks these signals. A child inherits that.

@@ -213,6 +213,8 @@ fn ctrl_c_ends_a_script_as_it_does_with_flock() {
         ("", "$LOCK sh step", [false, false]),
         ("", "$LOCK sh step </dev/null", [false, false]),
         ("", "$LOCK sh step | cat", [false, false]),
+        ("", "$LOCK $RT lock inner$NAME -- sh step", [false, false]),
+        ("trap 'exit 124' INT", "$LOCK sh step", [false, false]),
         ("trap 'exit 1' INT", "$LOCK sh step", [false, false]),
         // An intended difference: this is how a shell or an editor ends after Ctrl-C.
         ("trap 'exit 0' INT", "$LOCK sh step", [false, true]),
@@ -254,10 +256,21 @@ fn locks_side_by_side_never_stop_their_job_and_return_the_terminal() {
 
 #[test]
 #[ignore = "slow"]
+fn an_interrupt_that_nobody_has_typed_does_not_reach_the_script() {
+    let lab = lab();
+    for command in ["timeout -s INT --preserve-status 0.2 sleep 1h", "sh -c 'kill -INT 0'"] {
+        let cell = Cell::new(&lab, command);
+        start_job(&cell, &format!("$RT lock $NAME -- {command}; echo $? >went-on")).ended(LIMIT);
+        cell.holds("[ $(<went-on) = 130 ]");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn without_its_input_lock_leaves_the_terminal_to_its_caller() {
     let lab = lab();
     let cell = Cell::new(&lab, "make");
-    let rule = "a b:\n\t$$RT lock $$NAME$@ -- sh -c 'echo $$$$ >$@.id; exec sleep 1h' </dev/null\n";
+    let rule = "a b:\n\t$$RT lock $${NAME}$@ -- sh -c 'echo $$$$ >$@.id; exec sleep 1h' </dev/null\n";
     fs::write(cell.directory.join("Makefile"), rule).unwrap();
     let mut job = start_job(&cell, "make -j a b");
     let steps = [cell.process("a.id"), cell.process("b.id")];
