@@ -147,8 +147,10 @@ fn pipeline(rng: &mut StdRng) -> Vec<Vec<&'static str>> {
     let all = if rng.random() { COMMANDS.to_vec() } else { COLLECTIONS.split(',').collect() };
     let few: Vec<_> = (0..3).map(|_| *all.choose(rng).unwrap()).collect();
     let usual = if rng.random_ratio(1, 3) { &few[..] } else { &all[..] };
+    // A connection that a whole process shares has many scripts and `MULTI`s between its plain commands.
+    let kinds = if rng.random_ratio(1, 4) { 1..6 } else { 0..30 };
     for _ in 0..rng.random_range(1..16) {
-        match rng.random_range(0..30) {
+        match rng.random_range(kinds.clone()) {
             0 => commands.push(draw(rng, OUTSIDE)),
             1 => commands.push(draw(rng, SCRIPTS)),
             2 | 3 => {

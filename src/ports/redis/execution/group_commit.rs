@@ -132,7 +132,8 @@ impl PipelineStore<'_> {
         self.client.deadline() / 4
     }
 
-    /// Ends a joint commit. All share its success, or a failure of the swarm.
+    /// Ends a joint commit. All share its success, or a failure of the swarm. A partition without a quorum may concern only
+    /// some.
     async fn conclude(
         &self,
         own: &Arc<RedisTransaction>,
@@ -141,7 +142,10 @@ impl PipelineStore<'_> {
         deadline: Deadline,
     ) -> Executed {
         match result {
-            Err(failure) if !failure.is_of_the_swarm() && !others.is_empty() => {
+            Err(failure)
+                if (!failure.is_of_the_swarm() || failure.error() == Some(&Error::NoQuorum))
+                    && !others.is_empty() =>
+            {
                 self.disband(own, others, failure, deadline).await
             }
             result => share(result, others),

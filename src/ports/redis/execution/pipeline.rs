@@ -3,9 +3,10 @@
 //! **Problem.** One command after the other would cost a round trip each. All at once would let `GET counter` overtake
 //! `SET lock NX`, since their keys are in different partitions.
 //!
-//! **Method.** Neighbouring commands on keys, or scripts, run as one transaction: they travel together.
+//! **Method.** Neighbouring commands on keys, scripts and `MULTI`s without `WATCH` run as one transaction.
 //! That is only a faster way. If it meets other clients, or one of the commands is refused, nothing has happened, and the
-//! commands run in smaller groups, at last one by one.
+//! commands run in smaller groups, at last one by one. Scripts and `MULTI`s also run apart after a partition has failed
+//! their group. But all share an unknown outcome, which is never repeated.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use crate::redis::failure::ExecFailure;
 use crate::redis::plan::{Plan, RedisTransaction};
 use crate::redis::reply::Reply;
 use crate::redis::scripts::Interrupted;
+use roundtable_client::client::Outcome;
 
 /// Fewer commands than this are faster one by one. A group that has failed is cut into this many.
 const MIN_GROUP: usize = 4;
@@ -24,22 +26,59 @@ const MIN_GROUP: usize = 4;
 /// Neighbouring commands.
 type Group = Vec<Arc<Plan>>;
 
+/// The commands of a `MULTI`, or else the plan itself.
+fn steps(plan: &Arc<Plan>) -> &[Arc<Plan>] {
+    if let Plan::Transaction { transaction, .. } = &**plan {
+        &transaction.steps
+    } else {
+        std::slice::from_ref(plan)
+    }
+}
+
+/// Whether it is a script or a `MULTI`. Alone, each of those is a transaction anyway.
+fn is_transaction(plan: &Plan) -> bool {
+    matches!(plan, Plan::Script(..) | Plan::Transaction { .. })
+}
+
+/// Whether it has the same effect in a larger transaction. `INFO` in a `MULTI`, for one, runs after the commit.
+fn may_join(plan: &Plan) -> bool {
+    match plan {
+        Plan::Script(..) => true,
+        Plan::Transaction { transaction, .. } => {
+            transaction.watched.is_empty()
+                && transaction.steps.iter().all(|step| step.publishes() || may_join(step))
+        }
+        _ => plan.updates().is_some(),
+    }
+}
+
 /// Cuts a pipeline into groups that can each be a transaction. Reads before the first write are a group of their own:
 /// they need no log, and their answers need not wait.
 fn groups(plans: Vec<Plan>) -> VecDeque<Group> {
     let mut groups = VecDeque::<Group>::new();
+    // Whether the last group only reads; `None`: nothing may join it.
+    let mut open = None;
     for plan in plans.into_iter().map(Arc::new) {
-        let joins = |first: &Plan| match (first, &*plan) {
-            (Plan::Script(..), Plan::Script(..)) => true,
-            _ if first.only_reads() => plan.only_reads(),
-            _ => first.updates().is_some() && plan.updates().is_some(),
-        };
-        match groups.back_mut() {
-            Some(group) if joins(&group[0]) => group.push(plan),
-            _ => groups.push_back(vec![plan]),
+        let only_reads = may_join(&plan).then(|| steps(&plan).iter().all(|step| step.only_reads()));
+        if let (Some(group), (Some(false), Some(_)) | (Some(true), Some(true))) =
+            (groups.back_mut(), (open, only_reads))
+        {
+            group.push(plan);
+        } else {
+            groups.push_back(vec![plan]);
+            open = only_reads;
         }
     }
     groups
+}
+
+/// Takes the answer of a plan from the replies to all steps of its group.
+fn answer_of(plan: &Plan, replies: &mut impl Iterator<Item = Reply>) -> Reply {
+    let Plan::Transaction { transaction, has_run } = plan else {
+        return replies.next().unwrap_or(Reply::Nil);
+    };
+    has_run.get_or_init(|| true);
+    Reply::Array(replies.take(transaction.steps.len()).collect())
 }
 
 impl PipelineStore<'_> {
@@ -49,35 +88,52 @@ impl PipelineStore<'_> {
         let answer = |reply| drop(answers.try_send(reply));
         let mut groups = groups(plans);
         while let Some(group) = groups.pop_front() {
-            // Each script is a transaction anyway.
-            let are_scripts = matches!(*group[0], Plan::Script(..));
+            let has_transactions = group.iter().any(|plan| is_transaction(plan));
             let requests = group.iter().filter(|plan| !matches!(***plan, Plan::Answer(_))).count();
-            if requests < if are_scripts { 2 } else { MIN_GROUP } {
+            if requests < if has_transactions { 2 } else { MIN_GROUP } {
                 for plan in group {
                     answer(self.run(plan).await);
                 }
                 continue;
             }
-            if let Some(replies) = Box::pin(self.run_gets(&group)).await {
+            if !has_transactions && let Some(replies) = Box::pin(self.run_gets(&group)).await {
                 replies.into_iter().for_each(answer);
                 continue;
             }
-            match Box::pin(self.transact(&Arc::new(RedisTransaction::merged(group.clone())))).await {
-                Ok(replies) => replies.into_iter().flatten().for_each(answer),
-                Err(failure) if failure.is_of_the_swarm() => {
+            let all = RedisTransaction::merged(group.iter().flat_map(steps).cloned().collect());
+            match Box::pin(self.transact(&Arc::new(all))).await {
+                Ok(replies) => {
+                    let mut replies = replies.into_iter().flatten();
+                    for plan in group {
+                        answer(answer_of(&plan, &mut replies));
+                    }
+                }
+                Err(failure)
+                    if has_transactions
+                        && failure.error().is_none_or(|it| it.outcome() == Outcome::NotApplied) =>
+                {
+                    // The failed group has used up the deadline of its first command.
+                    self.extend();
+                    if failure.is_of_the_swarm() {
+                        self.stop_waiting_for_quorums();
+                    }
+                    for part in
+                        group.chunk_by(|one, next| !is_transaction(one) && !is_transaction(next)).rev()
+                    {
+                        groups.push_front(part.to_vec());
+                    }
+                }
+                Err(failure) if has_transactions || failure.is_of_the_swarm() => {
                     let refusal = failure.into_reply();
                     for plan in group {
                         answer(if let Plan::Answer(reply) = &*plan { reply } else { &refusal }.clone());
                     }
                 }
                 Err(failure) => {
-                    if matches!(failure, ExecFailure::Interrupted(Interrupted::TooLong))
-                        || (are_scripts && failure.is_of_size())
-                    {
-                        // The failed group has used up the deadline of its first command.
+                    if matches!(failure, ExecFailure::Interrupted(Interrupted::TooLong)) {
                         self.extend();
                     }
-                    for part in group.chunks(if are_scripts { 1 } else { group.len() / MIN_GROUP }).rev() {
+                    for part in group.chunks(group.len() / MIN_GROUP).rev() {
                         groups.push_front(part.to_vec());
                     }
                 }
@@ -90,7 +146,51 @@ impl PipelineStore<'_> {
 mod tests {
     use super::*;
     use crate::redis::commands::plan;
-    use crate::redis::tests::session;
+    use crate::redis::tests::{answers, session};
+    use roundtable_client::client::testing::{Net, NodeBehaviour};
+    use roundtable_core::wire::Refusal;
+
+    fn counting(keys: &[String]) -> Vec<u8> {
+        keys.iter()
+            .flat_map(|key| format!("multi\nincr {key}\nexpire {key} 99\nexec\n").into_bytes())
+            .collect()
+    }
+
+    #[test]
+    fn a_multi_joins_its_neighbours_unless_it_watches_or_asks_the_server() {
+        for (lines, count) in [
+            ("set a 1,multi,incr a,publish c m,exec,get a,multi,exec", 1),
+            ("set a 1,multi,info,exec,get a", 3),
+            ("watch a,set b 1,multi,incr a,exec,get a", 4),
+        ] {
+            let session = &mut session(None);
+            let plan = |line: &str| plan(session, line.split(' ').map(Into::into).collect(), 0).unwrap();
+            assert_eq!(groups(lines.split(',').map(plan).collect()).len(), count, "{lines}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_dead_partition_fails_no_healthy_multi_of_its_connection() {
+        let net = Net::new().upgraded();
+        let client = net.client();
+        let view = client.map().await.unwrap();
+        let partition = |key: &str| view.partition_of(key.as_bytes()).span.id();
+        let mut keys = vec!["dead".to_owned(); 10];
+        keys.extend(
+            (0..).map(|key| format!("k{key}")).filter(|key| partition(key) != partition("dead")).take(10),
+        );
+        net.lead(partition("dead").0, 2);
+        net.behaviour(2, NodeBehaviour::Refusing(Refusal::NoQuorum));
+        let said = answers(&client, None, &counting(&keys)).await;
+        assert_eq!((said.matches("*2\n:1\n:1\n").count(), said.matches("\n-").count()), (10, 10), "{said}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn multis_of_one_connection_share_their_requests() {
+        let net = Net::new().upgraded();
+        let said = answers(&net.client(), None, &counting(&vec!["a".to_owned(); 50])).await;
+        assert!(said.ends_with("+QUEUED\n*2\n:50\n:1\n") && net.asked() < 10, "{}: {said}", net.asked());
+    }
 
     #[test]
     fn reads_join_earlier_writes_and_other_commands_run_alone() {

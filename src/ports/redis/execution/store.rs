@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -39,6 +39,7 @@ pub(in crate::redis) struct PipelineStore<'a> {
     pub(super) client: Client,
     /// When the last answer is due, in microseconds by the client's clock. Each success gives the rest more time.
     until: AtomicU64,
+    waits_for_quorums: AtomicBool,
     pub(super) shared: &'a Arc<ServerState>,
     /// What was read, and the answers.
     pub(in crate::redis) memory: Share,
@@ -51,7 +52,7 @@ impl<'a> PipelineStore<'a> {
     pub(in crate::redis) fn new(client: &Client, shared: &'a Arc<ServerState>) -> Self {
         let until = AtomicU64::new((client.now() + client.deadline()).as_micros());
         let (client, memory) = (client.of_all_kinds().telling_unfinished(), shared.budget.share());
-        Self { client, until, shared, memory, reads: Reads::of_pipeline() }
+        Self { client, until, waits_for_quorums: true.into(), shared, memory, reads: Reads::of_pipeline() }
     }
 
     /// When the last answer is due.
@@ -67,8 +68,14 @@ impl<'a> PipelineStore<'a> {
     pub(super) fn client(&self) -> Result<Client, Error> {
         match self.due().since(self.client.now()) {
             Duration::ZERO => Err(Error::Overloaded),
-            left => Ok(self.client.with_deadline(left)),
+            left if self.waits_for_quorums.load(Ordering::Relaxed) => Ok(self.client.with_deadline(left)),
+            left => Ok(self.client.with_deadline(left).with_quorum_wait(Duration::ZERO)),
         }
+    }
+
+    /// The pipeline has waited for a partition in vain. Further waits would cost its other commands their time.
+    pub(super) fn stop_waiting_for_quorums(&self) {
+        self.waits_for_quorums.store(false, Ordering::Relaxed);
     }
 
     /// Each success gives the commands behind it more time.

@@ -125,6 +125,8 @@ pub(super) struct KeysView<'a> {
     answers: usize,
     /// A command was left out, or a script was stopped, as the transaction became too large.
     is_cut_short: bool,
+    /// A script has asked about all keys, in a way that doesn't see the writes of this transaction.
+    has_asked_past_writes: bool,
     /// Bytes that the commands may still go through; `None`: any number, as they have a thread.
     work_left: Option<usize>,
     /// The grants that the commands have named. A second one makes the transaction fail.
@@ -186,7 +188,10 @@ impl KeysView<'_> {
         if self.is_missing {
             return Err(Unfinished::Missing(missing(take(&mut self.slots))));
         }
-        if all.is_merged && (!self.grants.is_empty() || self.slots.values().any(|slot| slot.token.is_some()))
+        if all.is_merged
+            && (self.has_asked_past_writes
+                || !self.grants.is_empty()
+                || self.slots.values().any(|slot| slot.token.is_some()))
         {
             return Err(Unfinished::TooMuch);
         }
@@ -394,6 +399,10 @@ impl KeysView<'_> {
 
     /// As [`KeysView::call`], for a command that is not about the keys that it names.
     fn call_server(&mut self, command: ServerCommand) -> Option<Reply> {
+        self.has_asked_past_writes |= matches!(
+            command,
+            ServerCommand::Size(_) | ServerCommand::RandomKey(_) | ServerCommand::Info { keyspace: true, .. }
+        );
         let ask = |command| self.ask(Duration::MAX, |answer| Question::Server(command, answer));
         match command.clone() {
             ServerCommand::Keys { database, pattern } => {
