@@ -1,7 +1,8 @@
 //! How many bytes a caller should move at a time, if they must arrive within a deadline.
 //!
 //! Listings and Redis pipelines are fastest in large batches, which would time out on a slow link. So their window starts
-//! small, and follows the delivery rate: the bytes that arrived during a batch, divided by its time.
+//! small, and follows the delivery rate: the bytes that arrived during a batch, divided by its time. A longer batch that
+//! ends meanwhile has sent most of its bytes before, so the rate is at most the sum of the batches' own rates.
 
 use std::time::Duration;
 
@@ -20,6 +21,8 @@ pub struct BatchWindow {
     bytes: usize,
     /// The bytes of all batches so far. It wraps around.
     delivered: usize,
+    /// The sum of their rates, in bytes per second. It wraps around too.
+    rates: u128,
     shortest: Duration,
 }
 
@@ -28,11 +31,12 @@ pub struct BatchWindow {
 pub struct BatchStart {
     at: Timestamp,
     delivered: usize,
+    rates: u128,
 }
 
 impl Default for BatchWindow {
     fn default() -> Self {
-        Self { bytes: MIN_BYTES, delivered: 0, shortest: Duration::MAX }
+        Self { bytes: MIN_BYTES, delivered: 0, rates: 0, shortest: Duration::MAX }
     }
 }
 
@@ -43,17 +47,20 @@ impl BatchWindow {
     }
 
     pub fn begin(&self, now: Timestamp) -> BatchStart {
-        BatchStart { at: now, delivered: self.delivered }
+        BatchStart { at: now, delivered: self.delivered, rates: self.rates }
     }
 
-    /// A batch of this size has arrived.
+    /// A batch has ended, and so many of its bytes have arrived.
     pub fn finish(&mut self, start: BatchStart, bytes: usize, now: Timestamp) {
         let took = now.since(start.at);
         self.delivered = self.delivered.wrapping_add(bytes);
+        let rate_of = |bytes: usize| bytes as u128 * 1_000_000 / took.as_micros().max(1);
+        self.rates = self.rates.wrapping_add(rate_of(bytes));
         self.shortest = self.shortest.min(took);
         let (delivered, target) =
             (self.delivered.wrapping_sub(start.delivered), TARGET + self.shortest.min(TARGET));
-        let fits = usize::try_from(delivered as u128 * target.as_micros() / took.as_micros().max(1));
+        let rate = rate_of(delivered).min(self.rates.wrapping_sub(start.rates));
+        let fits = usize::try_from(rate * target.as_millis() / 1000);
         let fits = fits.unwrap_or(usize::MAX).min(delivered.saturating_mul(MAX_GROWTH));
         // A batch that was in time may just have been small.
         self.bytes = fits.max(if took <= target { self.bytes } else { MIN_BYTES });
@@ -74,4 +81,17 @@ fn batches_follow_the_rate_of_their_path() {
         }
         assert!((400..1000).contains(&took.as_millis()), "{bytes_per_ms}: {took:?}");
     }
+}
+
+#[cfg(test)]
+#[test]
+fn a_short_batch_is_not_credited_with_the_bytes_of_a_long_one() {
+    let at = |ms| Timestamp::ZERO + Duration::from_millis(ms);
+    let mut window = BatchWindow::default();
+    // The path carries 1,000 bytes in a millisecond.
+    let long = window.begin(at(0));
+    let short = window.begin(at(490));
+    window.finish(long, 500_000, at(500));
+    window.finish(short, 10_000, at(510));
+    assert!(window.bytes() <= 1_000_000, "{window:?}");
 }

@@ -97,7 +97,7 @@ pub(super) async fn serve(
         let has_run = !batch.plans.is_empty();
         if has_run {
             // The store holds its share of the memory until the answers are written.
-            socket.answer(&PipelineStore::new(&client, &session.shared), &mut batch).await?;
+            socket.answer(&PipelineStore::new(&client, &session.shared), &mut batch, &mut room).await?;
             lacks_memory_since = None;
             parser.release();
             session.running.clear();
@@ -266,11 +266,18 @@ struct BufferedSocket<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> BufferedSocket<S> {
     /// Runs the commands of a batch, and writes their answers: at once, unless some take long.
-    async fn answer(&mut self, store: &PipelineStore<'_>, batch: &mut Batch) -> io::Result<()> {
+    async fn answer(
+        &mut self,
+        store: &PipelineStore<'_>,
+        batch: &mut Batch,
+        room: &mut BatchRoom<'_>,
+    ) -> io::Result<()> {
         store.memory.resize(take(&mut batch.known_bytes));
         // Most clients send one command at a time, which needs no groups.
         if batch.plans.len() == 1 {
-            store.run(batch.plans.remove(0)).await.encode(batch.protocols.remove(0), &mut self.output);
+            let reply = store.run(batch.plans.remove(0)).await;
+            room.note_answer(&reply);
+            reply.encode(batch.protocols.remove(0), &mut self.output);
             return self.flush().await;
         }
         let ((answers, mut ready), mut protocols) =
@@ -279,6 +286,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> BufferedSocket<S> {
             while protocols.len() > 0 {
                 let collect = async {
                     while let Some(reply) = ready.recv().await {
+                        room.note_answer(&reply);
                         reply.encode(protocols.next().unwrap_or_default(), &mut self.output);
                     }
                     assert_eq!(protocols.len(), 0, "each command has an answer");

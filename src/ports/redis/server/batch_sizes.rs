@@ -6,6 +6,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use crate::redis::reply::Reply;
 use roundtable_core::overload::{BatchStart, BatchWindow};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
@@ -34,11 +35,13 @@ pub(in crate::redis) struct BatchRoom<'a> {
     sizes: &'a BatchSizes,
     bytes: usize,
     start: Option<BatchStart>,
+    answers: usize,
+    errors: usize,
 }
 
 impl BatchSizes {
     pub(in crate::redis) fn room(&self) -> BatchRoom<'_> {
-        BatchRoom { sizes: self, bytes: 0, start: None }
+        BatchRoom { sizes: self, bytes: 0, start: None, answers: 0, errors: 0 }
     }
 }
 
@@ -59,10 +62,16 @@ impl BatchRoom<'_> {
         self.bytes += bytes;
     }
 
-    /// The batch is answered.
+    pub(in crate::redis) fn note_answer(&mut self, reply: &Reply) {
+        self.answers += 1;
+        self.errors += usize::from(matches!(reply, Reply::Error(_)));
+    }
+
+    /// The batch is answered. Commands that have failed don't count as delivered.
     pub(in crate::redis) fn finish(self, now: impl FnOnce() -> Timestamp) {
         if let Some(start) = self.start {
-            lock(&self.sizes.0).window.finish(start, self.bytes, now());
+            let failed = self.bytes * self.errors / self.answers.max(1);
+            lock(&self.sizes.0).window.finish(start, self.bytes - failed, now());
         }
     }
 }
@@ -90,4 +99,17 @@ fn batches_grow_while_they_are_fast_and_start_small_after_a_rest() {
         kib
     };
     assert_eq!([0, 10, 20, 30, 5000].map(kib_at), [64, 512, 1024, 1024, 64]);
+}
+
+#[cfg(test)]
+#[test]
+fn a_failed_batch_does_not_widen_the_window() {
+    for (reply, widens) in [(Reply::OK, true), (Reply::error("no quorum"), false)] {
+        let sizes = BatchSizes::default();
+        let mut room = sizes.room();
+        room.grow(64 * 1024, Timestamp::ZERO);
+        room.note_answer(&reply);
+        room.finish(|| Timestamp::ZERO + Duration::from_millis(1));
+        assert_eq!(lock(&sizes.0).window.bytes() > BatchWindow::default().bytes(), widens);
+    }
 }
