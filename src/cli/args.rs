@@ -157,6 +157,9 @@ const BUSY: &[&str] = &[
     "export",
     "import",
     "bench",
+    // While a slow reader blocks their output, another thread must keep the subscription.
+    "subscribe",
+    "chat",
 ];
 
 const ABOUT: &str = "A peer-to-peer key-value store and lock service";
@@ -398,7 +401,7 @@ mod tests {
     fn a_command_that_only_waits_has_one_thread_by_default() {
         let threads = |line| parse_words(line).expect(line).threads;
         assert_eq!(["get k", "lock a -- true", "watch k", "status"].map(threads), [Some(1); 4]);
-        assert_eq!(["up", "serve --redis", "export", "bench"].map(threads), [None; 4]);
+        assert_eq!(["up", "serve --redis", "export", "bench", "subscribe c"].map(threads), [None; 5]);
         assert_eq!(["get k --threads 3", "up --threads 3"].map(threads), [Some(3); 2]);
         assert!(BUSY.iter().all(|name| entry(name).is_some()));
     }
