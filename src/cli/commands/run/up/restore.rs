@@ -111,8 +111,12 @@ impl FromBackup {
         if verified.is_err() {
             // So the directory can take another file. A node that holds a part of the backup keeps it.
             let ended = async {
-                if is_new && node.swarm().is_some() && client.leave_and_discard(node.id()).await.is_ok() {
-                    node.left().await;
+                if is_new {
+                    // On another thread, the node may be creating its swarm right now.
+                    node.in_swarm().await;
+                    if client.leave_and_discard(node.id()).await.is_ok() {
+                        node.left().await;
+                    }
                 }
                 node.end().await;
             };
