@@ -475,7 +475,7 @@ mod tests {
         assert_eq!(help, rejected("put --help"));
     }
 
-    /// The examples that print something are run by `tests/it/lab/documents.rs`.
+    /// The examples that print something are run by `tests/it/documents/lab/console_blocks.rs`.
     #[test]
     fn the_commands_in_the_documents_are_valid() {
         let root = std::path::Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));

@@ -10,7 +10,7 @@
 pub mod http;
 pub mod redis;
 #[cfg(test)]
-#[path = "../../tests/it/skip.rs"]
+#[path = "../../tests/it/fixtures/skip.rs"]
 mod skip;
 pub mod tls;
 

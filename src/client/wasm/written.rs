@@ -1,10 +1,10 @@
 //! Components for tests, written as text.
 
 /// Code that returns an empty batch.
-pub(super) const NO_BATCH: &str = "(call $batch (i32.const 0) (i32.const 0))";
+pub(crate) const NO_BATCH: &str = "(call $batch (i32.const 0) (i32.const 0))";
 
 /// The component in `written.wat`, with these values for some of its placeholders.
-pub(super) fn component(replaced: &[(&str, &str)]) -> Vec<u8> {
+pub(crate) fn component(replaced: &[(&str, &str)]) -> Vec<u8> {
     let defaults = [
         ("imports", ""),
         ("module", ""),

@@ -1,4 +1,4 @@
-//! What `tests/it/redis_differential.rs` cannot compare with Redis: waiting, large collections, and an older swarm.
+//! What `tests/it/redis/differential.rs` cannot compare with Redis: waiting, large collections, and an older swarm.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,0 +1,11 @@
+//! Secrets, tickets, invitations and TLS, and peers that misbehave.
+
+mod rights;
+
+mod lab {
+    mod hostile;
+    mod invite;
+    mod new_secret;
+    #[cfg(feature = "tls")]
+    mod tls;
+}

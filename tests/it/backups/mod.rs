@@ -1,0 +1,8 @@
+//! Backups, restores and restored copies.
+
+mod under_load;
+
+mod lab {
+    mod copies;
+    mod interrupted;
+}

@@ -1,0 +1,16 @@
+//! Batch computing: datasets, sort, jobs and tables.
+
+mod datasets;
+mod jobs;
+mod offered_commands;
+mod skewed_keys;
+mod small_inputs;
+mod sorting;
+mod tables;
+mod temporary_sort_data;
+#[cfg(feature = "wasm")]
+mod uploaded_programs;
+
+mod lab {
+    mod released_offers;
+}

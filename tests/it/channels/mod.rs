@@ -1,0 +1,8 @@
+//! Channels and registrations.
+
+mod delivery;
+
+mod lab {
+    mod commands;
+    mod released_peers;
+}

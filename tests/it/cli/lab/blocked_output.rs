@@ -1,0 +1,52 @@
+//! A node whose output takes nothing serves on, and ends when it is told to. A watch waits for its reader.
+
+use std::fs::File;
+use std::io::Write as _;
+use std::os::fd::OwnedFd;
+
+use rustix::fs::{OFlags, fcntl_setfl};
+use rustix::process::Signal;
+
+use crate::fixtures::lab::process::Process;
+use crate::fixtures::lab::{LIMIT, Lab, within};
+
+/// Runs a node with this output, and lets another one join, which the first one wants to report.
+fn serves_with(output: File) {
+    let mut lab = Lab::this_machine();
+    let mut command = lab.node_command(0);
+    command.args(["up", "--in-memory", "--partitions", "1"]);
+    lab.nodes.insert(0, Process::spawn_into(command, output, &lab.file("nothing")));
+    within(LIMIT, "the node serves", || (lab.cli(0, &["put", "key", "value"]).code == Some(0)).then_some(()));
+    lab.up_ready(1, &[]);
+    lab.put(0, "key", "other");
+    lab.node(0).signal(Signal::TERM);
+    lab.gone(0);
+    assert_eq!(lab.get(1, "key"), "other");
+}
+
+#[test]
+fn a_full_pipe_stops_no_node() {
+    let (_reader, mut writer) = std::io::pipe().expect("a pipe");
+    fcntl_setfl(&writer, OFlags::NONBLOCK).expect("flags");
+    while writer.write(&[0]).is_ok() {}
+    fcntl_setfl(&writer, OFlags::empty()).expect("flags");
+    serves_with(OwnedFd::from(writer).into());
+}
+
+#[test]
+fn a_closed_pipe_ends_no_node() {
+    let (_, writer) = std::io::pipe().expect("a pipe");
+    serves_with(OwnedFd::from(writer).into());
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_watch_lists_all_keys_for_a_reader_that_pauses_longer_than_its_timeout() {
+    let mut lab = Lab::this_machine();
+    lab.up_with(0, &["--partitions", "32"]);
+    lab.ready(0);
+    let fill = r#"for n in $(seq 48); do head -c 500000 /dev/zero | tr '\0' v | "$0" put "big/$n" - --timeout 60s >/dev/null; done"#;
+    lab.script(0, fill);
+    let lines = lab.script(0, r#""$0" watch --prefix big/ --count 48 | { sleep 11; wc -l; }"#);
+    assert_eq!(lines.trim(), "48");
+}

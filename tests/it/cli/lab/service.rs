@@ -1,0 +1,295 @@
+//! Nodes that outlast their terminal: `service install` under a stand-in for systemd, and `up --background`.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::net::UnixDatagram;
+
+use rustix::process::Signal;
+
+use crate::fixtures::lab::network::address;
+use crate::fixtures::lab::process::{Detached, Process};
+use crate::fixtures::lab::systemd::Systemd;
+use crate::fixtures::lab::{LIMIT, Lab, within};
+use crate::fixtures::program::has;
+
+/// The unit of a user, in the home directory.
+const UNIT: &str = ".config/systemd/user/roundtable-node.service";
+
+#[test]
+#[ignore = "slow"]
+fn a_service_joins_by_a_code_once_and_is_back_after_a_reboot() {
+    let Some(mut lab) = Lab::bridge(2) else { return };
+    let Some(systemd) = Systemd::new(&lab, 1) else { return };
+    lab.up_with(0, &["--lan", "--partitions", "4"]);
+    lab.ready(0);
+    lab.put(0, "greeting", "hello");
+    let (mut inviter, from) = (lab.invite(0, "invite"), address(0));
+    let code = inviter.code().to_string();
+    let install =
+        format!("ROUNDTABLE_ZONE=rack/1 roundtable service install --new --join {code} --join {from}");
+
+    fs::write(systemd.home.join("systemd/absent"), "").unwrap();
+    let said = systemd.types(&lab, 1, &install);
+    assert!(said.code == Some(1) && said.err.contains("@reboot"), "{said:?}");
+    fs::remove_file(systemd.home.join("systemd/absent")).unwrap();
+    let said = systemd.types(&lab, 1, &format!("{install} --program size=./missing"));
+    assert!(said.code == Some(2) && said.err.contains("no executable file"), "{said:?}");
+    // The user's manager doesn't answer at first.
+    fs::write(systemd.home.join("systemd/starting"), "").unwrap();
+
+    let said = systemd.types(&lab, 1, &install);
+    let unit = systemd.read(UNIT);
+    assert!(
+        said.code == Some(0) && said.out.contains(&unit) && said.out.contains("journalctl --user -u"),
+        "{said:?}"
+    );
+    assert!(
+        unit.contains(" --zone=rack/1\n")
+            && ![&code, " rt1", "=rt1", "--new"].iter().any(|it| unit.contains(it)),
+        "{unit}"
+    );
+    assert!(systemd.read("systemd/calls").contains("loginctl enable-linger 1000\n"));
+    let ticket = systemd.home.join(".local/state/roundtable/roundtable-node.service/ticket-1");
+    assert_eq!(ticket.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    systemd.verify(UNIT);
+    let pid = systemd.node.pid();
+    systemd.done(&lab, 1, "roundtable service install");
+    assert_eq!((systemd.read(UNIT), systemd.node.pid()), (unit, pid), "the same options need no restart");
+
+    within(LIMIT, "the node has data", || {
+        (lab.json(0, &["where", "greeting"])?["replicas"].as_array()?.len() == 2).then_some(())
+    });
+    systemd.cut_power();
+    systemd.boot(&lab, 1, "back in the swarm");
+    within(LIMIT, "it serves", || {
+        (systemd.types(&lab, 1, "roundtable get greeting").out == "hello").then_some(())
+    });
+    assert_eq!(systemd.types(&lab, 1, "roundtable service remove").code, Some(0));
+    assert!(!systemd.home.join(UNIT).exists() && !ticket.exists() && !systemd.node.runs());
+    assert!(systemd.home.join(".local/state/roundtable/1/swarm").exists());
+}
+
+#[test]
+fn the_service_of_root_leaves_other_units_alone_and_shows_no_secret() {
+    const UNIT: &str = "system/roundtable-node.service";
+    let Some(lab) = Lab::machine_without_network() else { return };
+    if !has("systemctl") {
+        return;
+    }
+    let Some(systemd) = Systemd::new(&lab, 0) else { return };
+    let secret = "5a".repeat(32);
+    std::os::unix::fs::symlink("/bin/cat", systemd.home.join("cat")).unwrap();
+    let install = format!(
+        "ROUNDTABLE_SECRET={secret} roundtable service install --partitions 1 --data-dir 'my data' --program copy=./cat"
+    );
+    for (file, why) in [("systemd/package", "/etc/default/roundtable"), (UNIT, "has not written it")] {
+        fs::write(systemd.home.join(file), "theirs").unwrap();
+        let said = systemd.root_types(&lab, 0, &install);
+        assert!(said.code == Some(1) && said.err.contains(why), "{said:?}");
+        assert_eq!(systemd.root_types(&lab, 0, "roundtable service remove").code, Some(1));
+        assert_eq!(systemd.read(file), "theirs");
+        fs::remove_file(systemd.home.join(file)).unwrap();
+    }
+    let said = systemd.root_types(&lab, 0, &install);
+    let unit = systemd.read(UNIT);
+    assert!(
+        said.code == Some(0) && unit.contains("multi-user.target") && !unit.contains(&secret),
+        "{said:?}"
+    );
+    systemd.verify(UNIT);
+    let put = format!("ROUNDTABLE_SECRET={secret} roundtable put key value --server 127.0.0.1:7400");
+    assert_eq!(systemd.root_types(&lab, 0, &put).code, Some(0));
+    assert!(
+        systemd.home.join("my data/swarm").exists() && !systemd.read("systemd/calls").contains("loginctl")
+    );
+    let said = systemd.root_types(&lab, 0, "roundtable stop");
+    assert!(said.code == Some(0) && said.err.contains("`roundtable service restart`"), "{said:?}");
+}
+
+/// A machine without a network, whose user has typed these commands and written a key.
+fn machine_after(typed: &str) -> Option<(Lab, Systemd)> {
+    let lab = Lab::machine_without_network()?;
+    let systemd = Systemd::new(&lab, 0)?;
+    systemd.done(&lab, 0, &format!("{typed}\nroundtable put greeting hello --timeout 60s"));
+    Some((lab, systemd))
+}
+
+const GET: &str = "roundtable get greeting --timeout 60s";
+
+#[test]
+#[ignore = "slow"]
+fn a_boot_waits_for_the_disk_and_a_node_that_has_left_stays_down() {
+    let Some((lab, systemd)) =
+        machine_after("roundtable service install --partitions 1 --data-dir disk/data")
+    else {
+        return;
+    };
+    systemd.cut_power();
+    fs::rename(systemd.home.join("disk"), systemd.home.join("unmounted")).unwrap();
+    systemd.boot(&lab, 0, "waits for its data");
+    for command in ["get greeting", "service status", "service install --redis", "up"] {
+        systemd.refused(&lab, &format!("roundtable {command} --timeout 100ms"), "Mount its disk");
+    }
+    assert!(!systemd.home.join("disk").exists());
+    assert_eq!(systemd.done(&lab, 0, &format!("mv unmounted disk; {GET}")), "hello");
+
+    systemd.done(&lab, 0, "roundtable leave --discard-data");
+    within(LIMIT, "the node has ended", || (!systemd.node.runs()).then_some(()));
+    systemd.boot(&lab, 0, "has left its swarm, and stays down");
+    systemd.refused(&lab, GET, "service install --new");
+    systemd.done(&lab, 0, "roundtable service install --new");
+    assert_eq!(systemd.types(&lab, 0, GET).code, Some(3));
+
+    // The same if the node leaves while `up` continues with the service's data.
+    systemd.done(&lab, 0, "roundtable put greeting hello");
+    systemd.cut_power();
+    let up = "roundtable up --timeout 100ms >up.log 2>&1 & trap 'kill $! || true' EXIT";
+    systemd.done(&lab, 0, &format!("{up}; {GET}; roundtable leave --discard-data; wait"));
+    systemd.boot(&lab, 0, "has left its swarm, and stays down");
+}
+
+#[test]
+fn a_service_keeps_its_options_and_its_secret_until_they_are_named() {
+    let secret = "5a".repeat(32);
+    let install = format!(
+        "ln -s /bin/cat cat; echo {secret} | XDG_CONFIG_HOME=$HOME/dotfiles roundtable service install --partitions 1 \
+         --name kitchen --zone a --program copy=./cat --secret-file /dev/stdin"
+    );
+    let Some((lab, systemd)) = machine_after(&install) else { return };
+    let said = systemd.done(&lab, 0, "cd systemd; roundtable service install --redis --unset zone");
+    assert!(said.ends_with("listens on 127.0.0.1:7400\nRedis clients connect to 127.0.0.1:6379\n"), "{said}");
+    let unit = systemd.read(UNIT);
+    let options = " --name=kitchen --partitions=1 --program=copy=./cat --redis=127.0.0.1 --secret-file=";
+    assert!(unit.contains(options) && !unit.contains("--zone"), "{unit}");
+    for (options, why) in [
+        ("--new", "the service runs in its swarm"),
+        ("--join 4-violin-harbor", "already"),
+        ("--lan --open", "already"),
+        ("--data-dir empty", "without its data"),
+        ("--in-memory", "without its data"),
+        ("--unset reddis", "the name of an option"),
+        ("--redis-password-file missing", "with its old options again"),
+    ] {
+        systemd.refused(&lab, &format!("roundtable service install {options}"), why);
+        assert_eq!(systemd.read(UNIT), unit);
+    }
+    systemd.done(&lab, 0, "roundtable service restart");
+    assert_eq!(
+        systemd.done(&lab, 0, &format!("ROUNDTABLE_SECRET={secret} {GET} --server 127.0.0.1:7400")),
+        "hello"
+    );
+    assert!(systemd.done(&lab, 0, "roundtable service status").contains(options));
+}
+
+#[test]
+fn a_released_unit_starts_and_can_be_amended() {
+    let released = format!(
+        "mkdir -p .config/systemd/user; cat >{UNIT} <<END\n\
+         # Written by \\`roundtable service install\\`. \\`roundtable service remove\\` removes it.\n\
+         [Service]\nExecStart=$(command -v roundtable) up --partitions=1 --data-dir=$HOME/data\nEND\n\
+         systemctl --user start roundtable-node.service"
+    );
+    let Some((lab, systemd)) = machine_after(&released) else { return };
+    systemd.done(&lab, 0, "roundtable service install --name kitchen");
+    let unit = systemd.read(UNIT);
+    assert!(unit.contains("/data --name=kitchen --partitions=1") && unit.contains("Type=notify"), "{unit}");
+    assert_eq!(systemd.done(&lab, 0, GET), "hello");
+}
+
+/// The package's unit only sets variables.
+#[test]
+#[ignore = "slow"]
+fn a_service_in_memory_tells_systemd_how_it_is_and_creates_only_one_swarm() {
+    let Some(lab) = Lab::machine_without_network() else { return };
+    fs::create_dir(lab.file("service")).unwrap();
+    let start = |name: &str| {
+        let path = lab.file(&format!("{name}.socket"));
+        let (systemd, mut up) = (UnixDatagram::bind(&path).unwrap(), lab.roundtable(0));
+        up.env("NOTIFY_SOCKET", path).env("ROUNDTABLE_SERVICE_DIR", lab.file("service"));
+        up.args(["up", "--in-memory", "--lan", "--no-mdns", "--partitions", "1"]);
+        let (node, mut heard, mut message) = (Process::spawn(up, &lab.file(name)), String::new(), [0; 4096]);
+        // A read with a timeout would fail at the signal of any other test's child.
+        systemd.set_nonblocking(true).unwrap();
+        within(LIMIT, "the node tells systemd that it is ready, and its status", || {
+            match systemd.recv(&mut message) {
+                Ok(length) => heard += &String::from_utf8_lossy(&message[..length]),
+                Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock),
+            }
+            (heard.contains("READY=1") && heard.contains("STATUS=")).then_some(())
+        });
+        node
+    };
+    let mut first = start("first");
+    first.says("created the swarm", LIMIT);
+    first.signal(Signal::HUP);
+    lab.put(0, "greeting", "hello");
+    assert!(!first.output().contains("leaving"), "{}", first.output());
+    first.kill();
+
+    // The boot goes on, although the other members are off.
+    let mut second = start("second");
+    second.says("waiting for a member of the swarm", LIMIT);
+    assert!(!second.output().contains("created"), "{}", second.output());
+}
+
+#[test]
+fn root_leaves_the_data_of_another_user_alone() {
+    let Some(lab) = Lab::machine_without_network() else { return };
+    let data = lab.file("theirs");
+    fs::create_dir(&data).unwrap();
+    fs::write(data.join("swarm"), "").unwrap();
+    std::os::unix::fs::chown(data.join("swarm"), Some(1234), None).unwrap();
+    let said = lab.cli(0, &["up", "--data-dir", data.to_str().unwrap()]);
+    assert!(said.code == Some(1) && said.err.contains("the user 1234"), "{said:?}");
+    assert_eq!(fs::read_dir(data).unwrap().count(), 1);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_node_in_the_background_is_ready_when_its_command_returns() {
+    let lab = Lab::this_machine();
+    for first in [true, false] {
+        let started = lab.json(0, &["up", "--background", "--partitions", "1"]).expect("an answer");
+        fs::write(lab.file("pid"), started["pid"].to_string()).unwrap();
+        let node = Detached(lab.file("pid"));
+        let log = fs::read_to_string(started["log"].as_str().unwrap()).unwrap();
+        assert!(log.contains(" listens on ") && !log.contains("warning"), "{log}");
+        assert_eq!(rustix::process::getsid(node.pid()).ok(), node.pid(), "no terminal ends it");
+        assert_eq!(
+            lab.cli(0, &["put", "greeting", "hello", "--if-absent"]).code,
+            Some(if first { 0 } else { 4 })
+        );
+
+        let said = lab.cli(0, &["up", "--background", "--new"]);
+        assert!(said.code == Some(1) && said.err.contains("stop it first"), "{said:?}");
+        assert_eq!(lab.cli(0, &["stop"]).code, Some(0));
+        within(LIMIT, "the process ends", || (!node.runs()).then_some(()));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn beside_a_named_service_a_script_reaches_its_own_node_and_cron_the_service() {
+    let Some(lab) = Lab::machine_without_network() else { return };
+    let Some(systemd) = Systemd::new(&lab, 0) else { return };
+    systemd.done(
+        &lab,
+        0,
+        "roundtable service install --swarm shop --partitions 1; roundtable put whose shop",
+    );
+    let script = "roundtable up --background --in-memory --partitions 1 >&2
+        roundtable put whose test >&2
+        echo $(roundtable get whose) $(setsid --wait roundtable get whose)
+        roundtable leave --discard-data >&2";
+    assert_eq!(systemd.done(&lab, 0, script), "test shop\n");
+    assert_eq!(systemd.done(&lab, 0, "roundtable get whose --swarm shop"), "shop");
+}
+
+#[test]
+fn beside_the_package_root_is_advised_sudo_and_not_a_second_swarm() {
+    let Some(lab) = Lab::machine_without_network() else { return };
+    let Some(systemd) = Systemd::new(&lab, 0) else { return };
+    let enable = "install -D /dev/null system/multi-user.target.wants/roundtable.service";
+    let said = systemd.root_types(&lab, 0, &format!("{enable}; roundtable members")).err;
+    assert!(said.contains("`sudo -u roundtable`") && !said.contains("roundtable up"), "{said}");
+}

@@ -1,0 +1,12 @@
+//! The command line on its machine: installation, services, settings and output.
+
+mod installation;
+
+mod lab {
+    mod blocked_output;
+    mod environments;
+    mod many_keys;
+    mod service;
+    mod several_swarms;
+    mod variables;
+}

@@ -1,0 +1,7 @@
+//! The HTTP port.
+
+mod routes;
+
+mod lab {
+    mod live_page;
+}

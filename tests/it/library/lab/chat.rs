@@ -1,0 +1,179 @@
+//! The chat, from a pipe and in a real terminal.
+
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::path::Path;
+
+use crate::fixtures::lab::process::Process;
+use crate::fixtures::lab::{LIMIT, Lab, Said, binary, within};
+use crate::fixtures::program::has;
+use crate::fixtures::skip::skip;
+
+fn one_node() -> Lab {
+    let mut lab = Lab::this_machine();
+    lab.up_ready(0, &["--partitions", "4"]);
+    lab
+}
+
+impl Lab {
+    /// A chat that reads these bytes.
+    fn chat(&self, nick: &str, input: &[u8]) -> Said {
+        fs::write(self.file("typed"), input).unwrap();
+        let mut command = self.roundtable(0);
+        command.args(["chat", nick]).stdin(File::open(self.file("typed")).unwrap());
+        Self::said(command)
+    }
+
+    /// A chat on a pseudo-terminal, at its first prompt.
+    fn chat_in_terminal(&self, nick: &str) -> Option<Process> {
+        if !cfg!(target_os = "linux") {
+            skip("`script` has these options only on Linux");
+            return None;
+        }
+        if !has("script") {
+            return None;
+        }
+        let mut command = self.command(0, Path::new("script"));
+        command.args(["-qefc", "stty cols 200 rows 50; exec \"$PROGRAM\" chat \"$NICK\"", "/dev/null"]);
+        command.env("PROGRAM", binary()).env("NICK", nick).env("TERM", "xterm").env("SHELL", "/bin/sh");
+        let mut chat = Process::spawn(command, &self.file(nick));
+        chat.says("> ", LIMIT);
+        Some(chat)
+    }
+
+    fn waiters(&self, lock: &str) -> Option<usize> {
+        Some(self.json(0, &["locks", lock])?["waiters"].as_array()?.len())
+    }
+}
+
+#[test]
+fn what_is_typed_arrives_as_typed_or_fails_the_script() {
+    let lab = one_node();
+    let typed = "\u{feff}/put user {\"name\":\"ann\"}\r\n/put motto hello  world --ttl 1h\nC:\\Users\n\
+                 /incr n 5\n/cas old absent 1\n/put path C:\\new\n/get path\n/exit\n/put late 1\n";
+    let said = lab.chat("हिन्दी", typed.as_bytes());
+    assert_eq!(said.code, Some(0), "{said:?}");
+    assert!(said.out.contains("हिन्दी: C:\\Users\n") && said.out.contains("\nC:\\new   ("), "{said:?}");
+    for (key, value) in [("user", r#"{"name":"ann"}"#), ("motto", "hello  world"), ("n", "5"), ("old", "1")] {
+        assert_eq!(lab.get(0, key), value);
+    }
+    assert!(lab.json(0, &["ttl", "motto"]).unwrap()["ttl_ms"].is_u64());
+    assert_eq!(lab.cli(0, &["get", "late"]).code, Some(3));
+
+    let said = lab.chat("bot", b"hello\n/put n 6 --if-absent\n/put onlykey\n/put after 1\n");
+    assert!(said.code == Some(4) && said.err.contains("2 lines failed, first line 2"), "{said:?}");
+    assert_eq!(lab.get(0, "after"), "1");
+    assert_eq!(lab.chat("bot", b"/get missing\n").code, Some(3));
+    assert_ne!(lab.chat("bot", b"/put gbk \xb1\xb1\xbe\xa9\n").code, Some(0));
+    assert_eq!(lab.cli(0, &["get", "gbk"]).code, Some(3));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_scan_leaves_out_the_chat_and_others_cannot_control_the_terminal() {
+    let lab = one_node();
+    lab.put(0, "before", "1");
+    lab.put(0, "name", "ann\x1b[2J");
+    lab.put(0, "chat/lobby/who/1", "eve\x1b[2J");
+    let said = lab.chat("bot", format!("{}a\x1b[2J\n/scan\n/who\n", "hello\n".repeat(100)).as_bytes());
+    let keys: Vec<&str> = said.out.lines().filter_map(|line| Some(line.split_once('\t')?.0)).collect();
+    assert_eq!(keys, ["before", "name"]);
+    assert!(said.out.contains("bot, eve\\u{1b}[2J") && !said.out.contains('\x1b'), "{said:?}");
+    assert!(lab.chat("bot", b"/scan chat/\n").out.contains("chat/lobby/0"));
+}
+
+#[test]
+fn every_pasted_command_runs() {
+    let lab = one_node();
+    let Some(mut chat) = lab.chat_in_terminal("ann") else { return };
+    // More than the editor reads at once.
+    let commands = |key: &str| {
+        (0..100).fold(String::new(), |mut text, _| {
+            write!(text, "/incr {key}\r").unwrap();
+            text
+        })
+    };
+    let counted = |key| within(LIMIT, key, || (lab.cli(0, &["get", key]).out == "100").then_some(()));
+    chat.types(&commands("plain"));
+    counted("plain");
+    chat.types(&format!("\x1b[200~{}\x1b[201~\r", commands("bracketed")));
+    counted("bracketed");
+    chat.types("/exit\r");
+    assert!(chat.ended(LIMIT).success());
+    assert_eq!(chat.output().lines().filter(|line| line.trim() == "100").count(), 2, "{}", chat.output());
+}
+
+#[test]
+fn the_room_goes_on_while_a_person_waits_for_a_lock() {
+    let lab = one_node();
+    let Some(mut ann) = lab.chat_in_terminal("ann") else { return };
+    let Some(mut bob) = lab.chat_in_terminal("bob") else { return };
+    ann.says("* bob is here", LIMIT);
+    bob.types("/lock door\r");
+    bob.says("you hold `door`", LIMIT);
+
+    ann.types("/lock door\rstill here\r");
+    bob.says("ann: still here", LIMIT);
+    within(LIMIT, "ann waits", || (lab.waiters("door")? == 1).then_some(()));
+    ann.types("/unlock door\r");
+    within(LIMIT, "ann gives up", || (lab.waiters("door")? == 0).then_some(()));
+    ann.types("/lock door\r");
+    within(LIMIT, "ann waits again", || (lab.waiters("door")? == 1).then_some(()));
+
+    bob.types("/nick rob\r");
+    ann.says("* bob is now rob", LIMIT);
+    bob.types("/quit\r");
+    ann.says("* rob has left", LIMIT);
+    ann.says("you hold `door`", LIMIT);
+    ann.types("/quit\r");
+    assert!(ann.ended(LIMIT).success() && bob.ended(LIMIT).success());
+    assert_eq!(lab.cli(0, &["locks", "door"]).code, Some(3));
+}
+
+#[test]
+fn a_person_watches_keys_changes_rooms_and_sends_no_command_by_mistake() {
+    let lab = one_node();
+    let Some(mut ann) = lab.chat_in_terminal("ann") else { return };
+    ann.types("put password x\r");
+    ann.says("not sent: it looks like a command", LIMIT);
+    ann.types("/watch conf/\r");
+    ann.says("you watch the keys", LIMIT);
+    ann.types("/lock door\r/room dev\r/say help\r");
+    ann.says("in the room dev", LIMIT);
+    lab.put(0, "conf/db", "one");
+    ann.says("~ conf/db = one", LIMIT);
+    within(LIMIT, "the message is sent", || {
+        lab.cli(0, &["scan", "chat/dev/0"]).out.contains("help").then_some(())
+    });
+    assert_eq!(lab.cli(0, &["scan", "chat/lobby/"]).out, "", "no message, and nobody is there");
+    assert_eq!(lab.cli(0, &["locks", "door"]).code, Some(0));
+
+    assert!(lab.chat("bot", b"/room dev\nexit\n").out.contains("ann: help\nbot: exit\n"));
+    let line = ann.says("bot: exit", LIMIT);
+    let time = line.strip_suffix(" bot: exit").and_then(|before| before.get(before.len() - 5..)).unwrap();
+    assert!(time.split(':').map(|part| part.parse::<u8>().is_ok()).eq([true; 2]), "{line:?}");
+    ann.types("/exit\r");
+    assert!(ann.ended(LIMIT).success());
+    assert!(lab.cli(0, &["scan", "conf/*"]).err.contains("`roundtable scan 'conf/'`"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn without_a_quorum_the_chat_and_other_commands_say_what_did_not_happen() {
+    let mut lab = Lab::this_machine();
+    lab.up_all(0..2, &["--partitions", "1"]);
+    lab.settled();
+    let mut chat = lab.begin("chat", &["chat", "ann"]);
+    chat.says("you are ann", LIMIT);
+    lab.kill(1);
+    chat.says("the room waits for a quorum", LIMIT);
+    chat.types("anyone?\n");
+    chat.close_input();
+
+    let (lock, get) = (lab.cli(0, &["lock", "it", "--wait", "1s", "--", "true"]), lab.cli(0, &["get", "k"]));
+    assert!(lock.code == Some(5) && !lock.err.contains("--stale"), "{lock:?}");
+    assert!(get.code == Some(5) && get.err.contains("`get --stale`"), "{get:?}");
+    chat.says("not sent: no quorum", LIMIT);
+    chat.says("your name and your locks go when their leases end", LIMIT);
+    assert_eq!(chat.ended(LIMIT).code(), Some(5));
+}

@@ -1,0 +1,12 @@
+//! Locks through the library, the shell and both ports.
+
+mod client_endings;
+mod exclusion;
+mod planted_short_leases;
+
+mod lab {
+    mod command_endings;
+    mod contention;
+    mod holders;
+    mod lock_command;
+}

@@ -1,0 +1,15 @@
+//! Nodes find each other, join and leave.
+
+mod joining;
+mod sparse_links;
+
+mod lab {
+    mod addresses;
+    mod discovery;
+    mod first_start;
+    mod joins_under_load;
+    mod labels_and_events;
+    mod names;
+    mod second_swarms;
+    mod unequal_peers;
+}

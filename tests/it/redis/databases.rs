@@ -1,0 +1,156 @@
+//! The databases of Redis clients on real nodes: rights, backups, restarts, events, and `KEYS` while keys are renamed.
+
+use std::io::Cursor;
+
+use futures::TryStreamExt as _;
+use roundtable::client::{KeyChange, MAX_DEADLINE};
+use roundtable::wire::{Refusal, Request, Response, Rpc};
+use roundtable::{Connection, PartitionId, Rights};
+
+use crate::fixtures::peer::knock;
+use crate::fixtures::redis::{Redis, check, converse, serve, strings};
+use crate::fixtures::swarm::{client_of, durable, machine, on, start, within};
+
+const FILL: &[(&str, &str)] = &[
+    ("set k zero", "+OK"),
+    ("select 1", "+OK"),
+    ("mset k one other one", "+OK"),
+    ("rt.set fenced v token 2", "+OK"),
+    ("del fenced", ":1"),
+    ("select 15", "+OK"),
+    ("hset k f fifteen", ":1"),
+    ("expire k 100000", ":1"),
+    ("select 2", "+OK"),
+    ("set k flushed", "+OK"),
+    ("flushdb", "+OK"),
+];
+const FILLED: &[(&str, &str)] = &[
+    ("get k", "zero"),
+    ("dbsize", ":1"),
+    ("select 1", "+OK"),
+    ("get k", "one"),
+    ("dbsize", ":2"),
+    ("rt.set fenced v token 1", "-FENCED"),
+    ("select 15", "+OK"),
+    ("hget k f", "fifteen"),
+    ("persist k", ":1"),
+    ("select 2", "+OK"),
+    ("dbsize", ":0"),
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn all_databases_survive_a_crash() {
+    let machine = machine();
+    let node = start(durable(&machine, "data")).await;
+    converse(&node, FILL).await;
+    drop(node);
+    converse(&start(durable(&machine, "data")).await, FILLED).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_has_all_databases_and_an_older_program_is_told_that_it_cannot_make_one() {
+    let (old_machine, new_machine) = (machine(), machine());
+    let old = start(on(&old_machine).partitions(1)).await;
+    converse(&old, FILL).await;
+    let connection = Connection::builder().runtime_directory(old_machine.path().join("run"));
+    let connection = within("the connection is linked", connection.connect()).await.unwrap();
+    let mut file = Vec::new();
+    assert_eq!(client_of(&connection).backup(&mut file, |_| {}).await.unwrap().keys, 4);
+    let export = Request::Export { swarm: old.swarm().unwrap(), partition: PartitionId(0), forwarded: false };
+    let net = knock(&old, &old.ticket().parse().unwrap(), roundtable::net::Role::Client).await.unwrap();
+    let response = Rpc::call(&net, old.id(), export, MAX_DEADLINE).await.unwrap();
+    assert!(matches!(response, Response::Refused(Refusal::BadRequest(why)) if why.contains("newer version")));
+    let new = start(on(&new_machine).partitions(5)).await;
+    assert_eq!(client_of(&new).restore(&mut Cursor::new(&file), |_| {}).await.unwrap().keys, 4);
+    converse(&new, FILLED).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_prefix_of_a_ticket_applies_in_every_database() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(4)).await;
+    converse(&node, FILL).await;
+    let auth =
+        async |rights| format!("auth {}", client_of(&node).issue_ticket(rights, "").await.unwrap().ticket);
+    let (writer, reader) =
+        (auth(Rights::Write("mine/".into())).await, auth(Rights::Read("mine/".into())).await);
+    let mut lines = vec![
+        (&writer[..], "+OK"),
+        ("select 1", "+OK"),
+        ("incr mine/1", ":1"),
+        ("copy mine/1 mine/2 db 2", ":1"),
+    ];
+    let forbidden = [
+        "get k",
+        "set k v",
+        "del k",
+        "move k 3",
+        "copy mine/1 k db 3",
+        "keys *",
+        "scan 0",
+        "flushdb",
+        "flushall",
+    ];
+    lines.extend(forbidden.map(|command| (command, "-NOPERM")));
+    lines.extend([
+        (&reader[..], "+OK"),
+        ("get mine/1", "1"),
+        ("move mine/1 3", "-NOPERM"),
+        ("keys mine/*", "*1"),
+    ]);
+    converse(&node, &lines).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_name_their_database_and_other_clients_see_only_the_first() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1)).await;
+    let (client, server) = (client_of(&node), serve(&node).await);
+    let mut changes = client.watch("");
+    assert_eq!(changes.try_next().await.unwrap(), Some(KeyChange::Listed));
+    let mut listener = Redis::connect(&server.address().to_string()).await;
+    listener.send("psubscribe __keyevent@*\r\n").await;
+    strings(&mut listener, 2).await;
+    converse(&node, &[("select 9", "+OK"), ("set hidden v", "+OK"), ("set brief v px 1", "+OK")]).await;
+    for (event, key) in [("set", "hidden"), ("set", "brief"), ("expired", "brief")] {
+        assert_eq!(strings(&mut listener, 4).await[2..], [&format!("__keyevent@9__:{event}"), key]);
+    }
+    assert_eq!(client.get("hidden").await.unwrap(), None);
+    assert_eq!(client.scan("").try_next().await.unwrap(), None);
+    client.put("plain", "v").await.unwrap();
+    assert_eq!(strings(&mut listener, 4).await[2..], ["__keyevent@0__:set", "plain"]);
+    let change = within("a change", changes.try_next()).await.unwrap();
+    assert!(matches!(&change, Some(KeyChange::Put { key, .. }) if key == b"plain"), "{change:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn keys_has_a_key_once_that_is_renamed_between_its_first_page_and_its_last() {
+    // Three pages.
+    const OTHERS: usize = 600;
+    let machine = machine();
+    let node = start(on(&machine).partitions(1)).await;
+    let server = serve(&node).await;
+    let address = server.address().to_string();
+    let (mut renamer, mut reader) = (Redis::connect(&address).await, Redis::connect(&address).await);
+    let others = (0..OTHERS).map(|number| format!("m{number:04000}"));
+    let all = others.fold(client_of(&node).transaction().put("a", ""), |all, key| all.put(key, ""));
+    all.commit().await.unwrap();
+    let rename = async {
+        loop {
+            check(&mut renamer, &[("rename a z", "+OK"), ("rename z a", "+OK")]).await;
+        }
+    };
+    let read = async {
+        let mut seen = [0; 2];
+        while seen.iter().any(|times| *times < 10) {
+            assert_eq!(reader.ask(&["keys", "[az]"]).await.unwrap(), "*1");
+            seen[usize::from(strings(&mut reader, 1).await == ["z"])] += 1;
+        }
+        check(&mut reader, &[("keys *", &format!("*{}", OTHERS + 1))]).await;
+    };
+    tokio::select! {
+        _ = rename => {}
+        () = within("both names are seen", read) => {}
+    }
+}

@@ -1,0 +1,15 @@
+//! The Redis port.
+
+mod clients;
+mod databases;
+mod differential;
+mod linearizability;
+mod queues;
+#[cfg(feature = "lua")]
+mod scripts;
+mod transactions;
+
+mod lab {
+    mod cache;
+    mod sentinel;
+}

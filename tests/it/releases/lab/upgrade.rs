@@ -1,0 +1,361 @@
+//! Upgrades from the released binaries themselves. `ROUNDTABLE_RELEASED` names the directory in which `.ci/released`
+//! has built them; without it, these tests are skipped.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use roundtable::Level;
+use serde_json::json;
+
+use crate::fixtures::lab::durable::FLAGS;
+use crate::fixtures::lab::judge::History;
+use crate::fixtures::lab::load::{Load, Work};
+use crate::fixtures::lab::{LIMIT, Lab, Said, measured, now, say, within};
+use crate::fixtures::releases::{Release, released};
+
+const NODES: usize = 3;
+/// Operations between one step and the next.
+const SOME: usize = 200;
+/// The longest that an operation may take while nodes are replaced.
+const PAUSE_LIMIT: Duration = Duration::from_millis(500);
+
+/// The level of the version under test.
+const NEW: u64 = Level::LATEST.get() as u64;
+
+/// Every file of a directory, with its contents.
+fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut found = BTreeMap::new();
+    for path in std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            found.extend(files(&path));
+        } else {
+            found.insert(path.clone(), std::fs::read(path).unwrap());
+        }
+    }
+    found
+}
+
+/// A swarm that the old version has created, under load.
+struct Upgrade {
+    load: Load,
+    lab: Lab,
+    old: PathBuf,
+}
+
+impl Upgrade {
+    fn begin(version: &str) -> Option<Self> {
+        let old = released(version)?;
+        say(&format!("an upgrade from {version}"));
+        let mut lab = Lab::bridge(NODES + 1)?;
+        for node in 0..NODES {
+            lab.programs.insert(node, old.clone());
+            lab.up_durable_with(node, &[&FLAGS[..], &["--partitions", "8"]].concat());
+        }
+        lab.settled();
+        let mut load = lab.load(lab.client_hosts()[0], &lab.addresses(), 8, Work::Mixed);
+        load.goes_on(SOME);
+        Some(Self { load, lab, old })
+    }
+
+    /// Starts a node that doesn't run, and waits until it is in its place.
+    fn start(&mut self, node: usize, is_old: bool) {
+        self.lab.programs.remove(&node);
+        self.lab.programs.extend(is_old.then(|| (node, self.old.clone())));
+        self.lab.up_durable(node);
+        self.lab.settled();
+        self.load.goes_on(SOME);
+    }
+
+    fn replace(&mut self, node: usize, is_old: bool) {
+        self.lab.stop(node);
+        self.start(node, is_old);
+    }
+
+    /// Runs the old command on the host of node 0.
+    fn old_cli(&self, words: &[&str]) -> Said {
+        let mut command = self.lab.command(0, &self.old);
+        command.args(words);
+        Lab::said(command)
+    }
+
+    /// Checks the level of the swarm, and those of its nodes, once all have answered.
+    fn assert_levels(&self, swarm: u64, programs: &[u64]) {
+        let levels = within(LIMIT, "all members answer", || {
+            let members = self.lab.json(0, &["members"])?;
+            let alive = members["members"].as_array()?.iter().filter(|member| member["state"] == "alive");
+            let mut programs: Vec<_> =
+                alive.map(|member| member["program"]["level"].as_u64()).collect::<Option<_>>()?;
+            programs.sort_unstable();
+            Some((members["level"].as_u64()?, programs))
+        });
+        assert_eq!(levels, (swarm, programs.to_vec()));
+    }
+
+    fn finish(&mut self) {
+        let said = self.lab.cli(0, &["upgrade", "finish"]);
+        assert!(
+            said.code == Some(0) && said.out.ends_with(&format!("the swarm is at level {NEW}\n")),
+            "{said:?}"
+        );
+        self.load.goes_on(SOME);
+    }
+
+    /// Stops the load, and checks what it saw.
+    fn judge(self) -> (Lab, History) {
+        let Self { lab, load, .. } = self;
+        let mut history = History::default();
+        history.add(load.stop());
+        let at_the_end = lab.each_key(lab.client_hosts()[0], &lab.addresses(), Work::ReadEachOnce);
+        history.assert_nothing_lost(&at_the_end);
+        history.assert_linearizable(&at_the_end);
+        assert_eq!(
+            lab.heard("are rebuilt")
+                + lab.heard("cannot read")
+                + lab.heard("message refused")
+                + lab.heard("messages refused"),
+            0
+        );
+        (lab, history)
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn from_the_oldest_release_nodes_are_replaced_put_back_and_finished_without_a_failed_operation() {
+    replace_put_back_replace_and_finish(Release::oldest());
+}
+
+#[test]
+#[ignore = "slow"]
+fn from_the_newest_release_nodes_are_replaced_put_back_and_finished_without_a_failed_operation() {
+    replace_put_back_replace_and_finish(Release::newest());
+}
+
+#[test]
+#[ignore = "long"]
+fn from_each_other_release_nodes_are_replaced_put_back_and_finished_without_a_failed_operation() {
+    Release::between().for_each(replace_put_back_replace_and_finish);
+}
+
+fn replace_put_back_replace_and_finish(release: Release) {
+    let Some(mut upgrade) = Upgrade::begin(release.version) else { return };
+    let level = u64::from(release.level);
+    let begin = now();
+    upgrade.replace(0, false);
+    upgrade.assert_levels(level, &[level, level, NEW]);
+    if level < NEW {
+        let early = upgrade.lab.cli(0, &["upgrade", "finish"]);
+        let names_both =
+            early.err.contains("nothing was changed: restart ") && early.err.matches("..").count() == 2;
+        assert!(early.code == Some(1) && names_both, "{early:?}");
+    }
+    for (node, is_old) in
+        [(1, false), (2, false), (0, true), (1, true), (2, true), (0, false), (1, false), (2, false)]
+    {
+        upgrade.replace(node, is_old);
+    }
+    upgrade.assert_levels(level, &[NEW; 3]);
+    upgrade.finish();
+    upgrade.assert_levels(NEW, &[NEW; 3]);
+
+    let backup = upgrade.lab.file("old.backup");
+    let commands: [&[&str]; 5] = [
+        &["put", "k", "v"],
+        &["incr", "n"],
+        &["lock", "l", "--", "true"],
+        &["members"],
+        &["backup", backup.to_str().unwrap()],
+    ];
+    for words in commands {
+        let said = upgrade.old_cli(words);
+        assert_eq!(said.code, Some(0), "{words:?}: {said:?}");
+    }
+    let second = upgrade.lab.file("second.backup");
+    let old_backup = [upgrade.old.to_str().unwrap(), "backup", second.to_str().unwrap()];
+    let said = upgrade.lab.cli(0, &[&["register", "web", "v", "--"][..], &old_backup].concat());
+    // Registered keys came with level 3.
+    if level < 3 {
+        assert!(said.code != Some(0) && said.err.contains("back it up with a newer version"), "{said:?}");
+        assert!(!second.exists());
+    } else {
+        assert!(said.code == Some(0) && second.exists(), "{said:?}");
+    }
+    let old = upgrade.old.clone();
+    let (lab, history) = upgrade.judge();
+    history.assert_no_error();
+    measured("the longest operation in a rolling upgrade", history.slowest_since(begin).0, PAUSE_LIMIT);
+    if level < NEW {
+        assert_is_kept_out(lab, old, level);
+    }
+}
+
+/// Checks that the old version neither joins the finished swarm, nor uses one of its directories.
+fn assert_is_kept_out(mut lab: Lab, old: PathBuf, level: u64) {
+    let refusal = match level {
+        1 => "it speaks protocol version 16, this program speaks version 15".to_owned(),
+        _ => format!("one has level {level}, and the other's swarm is at level {NEW}"),
+    };
+    lab.programs.insert(NODES, old.clone());
+    let first = lab.addresses().remove(0);
+    lab.up(NODES, &["--lan", "--open", "--join", &first]);
+    lab.says(NODES, &refusal);
+    lab.says(0, "the versions of the two programs differ");
+
+    lab.stop(2);
+    let before = files(&lab.data_dir(2));
+    lab.programs.insert(2, old);
+    lab.up_durable(2);
+    lab.says(2, &format!("has format {NEW}, this version of Roundtable knows {level}"));
+    assert!(!lab.node(2).ended(LIMIT).success());
+    assert!(files(&lab.data_dir(2)) == before, "the old version changed the directory");
+}
+
+#[test]
+#[ignore = "slow"]
+fn from_the_oldest_release_an_upgrade_survives_kills_snapshots_both_ways_and_a_crash_in_the_finish() {
+    upgrade_with_faults(Release::oldest());
+}
+
+#[test]
+#[ignore = "slow"]
+fn from_the_newest_release_an_upgrade_survives_kills_snapshots_both_ways_and_a_crash_in_the_finish() {
+    upgrade_with_faults(Release::newest());
+}
+
+#[test]
+#[ignore = "long"]
+fn from_each_other_release_an_upgrade_survives_kills_snapshots_both_ways_and_a_crash_in_the_finish() {
+    Release::between().for_each(upgrade_with_faults);
+}
+
+fn upgrade_with_faults(release: Release) {
+    let Some(mut upgrade) = Upgrade::begin(release.version) else { return };
+    let level = u64::from(release.level);
+    // A new node gets its replicas as snapshots: from old leaders, then from new ones, to an old version.
+    upgrade.start(NODES, false);
+    for node in 0..NODES {
+        upgrade.lab.kill(node);
+        upgrade.start(node, false);
+    }
+    assert_eq!(upgrade.lab.cli(NODES, &["leave"]).code, Some(0));
+    upgrade.lab.gone(NODES);
+    upgrade.start(NODES, true);
+    upgrade.assert_levels(level, &[level, NEW, NEW, NEW]);
+    upgrade.lab.kill(0);
+    upgrade.start(0, true);
+    for node in [0, NODES] {
+        upgrade.lab.kill(node);
+        upgrade.start(node, false);
+    }
+
+    // The state after a crash of all nodes, when the first has saved the level and told nobody.
+    upgrade.lab.kill_all();
+    std::fs::write(
+        upgrade.lab.data_dir(1).join("format"),
+        format!("roundtable data directory, format {NEW}\n"),
+    )
+    .unwrap();
+    for node in 0..=NODES {
+        upgrade.lab.up_durable(node);
+    }
+    upgrade.lab.ready(1);
+    upgrade.lab.kill(2);
+    upgrade.start(2, false);
+    within(LIMIT, "the members complete the finish", || {
+        (upgrade.lab.json(0, &["upgrade"])?["finished"] == json!(true)).then_some(())
+    });
+    upgrade.finish();
+    upgrade.judge();
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_empty_swarm_of_the_new_program_dissolves_into_an_old_one() {
+    let Some(old) = released("0.1.0") else { return };
+    let Some(mut lab) = Lab::bridge(2) else { return };
+    lab.cut(&[0], &[1]);
+    lab.programs.insert(0, old.clone());
+    lab.up_durable(0);
+    lab.up_durable(1);
+    lab.ready(0);
+    lab.ready(1);
+    lab.put(0, "key", "kept");
+    lab.heal();
+    let first = lab.addresses().remove(0);
+    lab.stop(1);
+    lab.up_durable_with(1, &["--lan", "--open", "--join", &first]);
+    lab.says(1, "joined the swarm");
+    lab.settled();
+    // Its directory is one of level 1 again.
+    lab.stop(1);
+    lab.programs.insert(1, old);
+    lab.up_durable(1);
+    lab.settled();
+    assert_eq!(lab.get(1, "key"), "kept");
+}
+
+#[test]
+#[ignore = "slow"]
+fn blocks_move_apart_after_the_finish_and_old_clients_find_them() {
+    let Some(old) = released("0.1.0") else { return };
+    let Some(mut lab) = Lab::bridge(6) else { return };
+    let start = |lab: &mut Lab, node: usize| {
+        lab.up_durable_with(node, &[&FLAGS[..], &["--zone", ["a", "b", "c"][node / 2]]].concat());
+    };
+    lab.programs.insert(0, old.clone());
+    lab.up_durable_with(0, &[&FLAGS[..], &["--partitions", "8"]].concat());
+    lab.ready(0);
+    (1..6).for_each(|node| start(&mut lab, node));
+    lab.settled();
+    let (file, text) = lab.lines(12);
+    let old_cli = |lab: &Lab, words: &[&str]| {
+        let mut command = lab.command(0, &old);
+        command.args(words);
+        let said = Lab::said(command);
+        assert_eq!(said.code, Some(0), "{words:?}: {}", said.err);
+        said.out
+    };
+    assert_eq!(lab.cli(1, &["dataset", "put", "before", &file]).code, Some(0));
+    lab.stop(0);
+    lab.programs.clear();
+    start(&mut lab, 0);
+    lab.settled();
+    assert_eq!(lab.cli(0, &["upgrade", "finish"]).code, Some(0));
+    old_cli(&lab, &["dataset", "put", "after", &file]);
+    lab.each_has_all_blocks(&[&[0, 1], &[2, 3], &[4, 5]], 2 * 12);
+    for name in ["before", "after"] {
+        assert!(old_cli(&lab, &["dataset", "get", name]) == text);
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_released_program_restores_and_is_told_why_its_backup_must_wait_for_the_lock_delay() {
+    let Some(old) = released("0.1.4") else { return };
+    let mut lab = Lab::this_machine();
+    let file = lab.file("old.rtb").display().to_string();
+    let old_cli = |lab: &Lab, words: &[&str]| {
+        let mut command = lab.command(0, &old);
+        command.args(words);
+        Lab::said(command)
+    };
+    lab.up_ready(0, &["--partitions", "1"]);
+    lab.put(0, "key", "value");
+    // The lock delay lasts as long as this lease.
+    let backup = ["lock", "nightly", "--lease", "1h", "--", old.to_str().unwrap(), "backup", &file];
+    lab.output_of(0, &backup);
+    lab.kill(0);
+
+    lab.up_ready(0, &["--partitions", "1"]);
+    assert_eq!(old_cli(&lab, &["restore", &file]).code, Some(0));
+    assert_eq!(lab.get(0, "key"), "value");
+    lab.kill(0);
+
+    lab.up_ready(0, &["--partitions", "1"]);
+    lab.output_of(0, &["restore", &file]);
+    let early = old_cli(&lab, &["backup", &file]);
+    assert!(early.code == Some(1) && early.err.contains("locks still wait"), "{early:?}");
+    lab.output_of(0, &["recover", "--skip-lock-delay"]);
+    within(LIMIT, "it backs up", || (old_cli(&lab, &["backup", &file]).code == Some(0)).then_some(()));
+}

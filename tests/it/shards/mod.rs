@@ -1,0 +1,7 @@
+//! Pools of workers that own shards.
+
+mod pools;
+
+mod lab {
+    mod processes;
+}

@@ -1,0 +1,14 @@
+//! Data directories: restarts, and disks that fail.
+
+mod large_partition;
+mod restarts;
+
+mod lab {
+    mod crashes;
+    mod damaged_directories;
+    mod default_directory;
+    mod disk_faults;
+    mod full_disks;
+    mod many_keys;
+    mod planned_restarts;
+}
