@@ -22,7 +22,7 @@ impl Coverage {
 
     /// Counts all pairs with these features as if they had occurred.
     #[cfg(test)]
-    pub(super) fn excuse(&mut self, features: &[Feature]) {
+    pub(crate) fn excuse(&mut self, features: &[Feature]) {
         for pair in pairs().filter(|(a, b)| features.contains(a) || features.contains(b)) {
             self.runs.entry(pair).or_default();
         }

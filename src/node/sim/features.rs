@@ -59,7 +59,7 @@ pub enum Feature {
 }
 
 /// The upgrade from each older level, the lowest first. A new level doesn't compile without one more.
-pub(super) const UPGRADES: [Feature; Level::LATEST.get() as usize - 1] = [
+pub(crate) const UPGRADES: [Feature; Level::LATEST.get() as usize - 1] = [
     Feature::UpgradeFromOne,
     Feature::UpgradeFromTwo,
     Feature::UpgradeFromThree,
@@ -126,7 +126,7 @@ impl Feature {
     }
 
     /// The name of the count that shows that the feature has occurred.
-    pub(super) const fn evidence(self) -> &'static str {
+    pub(crate) const fn evidence(self) -> &'static str {
         self.definition().evidence
     }
 
@@ -147,7 +147,7 @@ impl Feature {
     }
 
     /// The level that the swarm begins at, if this is an upgrade.
-    pub(super) fn upgrades_from(self) -> Option<Level> {
+    pub(crate) fn upgrades_from(self) -> Option<Level> {
         (1..).zip(UPGRADES).find(|(_, upgrade)| *upgrade == self).map(|(level, _)| Level(level))
     }
 
@@ -182,7 +182,7 @@ impl FromStr for Feature {
 /// It displays as the arguments of `sim` that select it: `--seed 7 --with growth`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Scenario {
-    pub(super) seed: u64,
+    pub(crate) seed: u64,
     // Invariant: no two of them conflict.
     features: BTreeSet<Feature>,
 }
@@ -246,7 +246,7 @@ impl Scenario {
     }
 
     /// The level of the old binary, if the swarm begins with one.
-    pub(super) fn upgrades_from(&self) -> Option<Level> {
+    pub(crate) fn upgrades_from(&self) -> Option<Level> {
         self.features().find_map(Feature::upgrades_from)
     }
 
@@ -292,7 +292,7 @@ pub fn seeds_for(mutation: Mutation, count: u64) -> impl Iterator<Item = u64> {
 
 /// The bits by which seeds of released versions chose features. They select nothing, and keep old applications
 /// compiling.
-pub(super) mod seed_bits {
+pub(crate) mod seed_bits {
     /// See [`Feature::LargeSwarm`](super::Feature::LargeSwarm).
     #[deprecated = "selects nothing: use `Scenario::with`"]
     pub const LARGE_SWARM: u64 = 1 << 6 | 1 << 1;

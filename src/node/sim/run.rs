@@ -7,26 +7,27 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::calls::{Ask, Calls, Done};
-use super::checker::locks::{fairness, violations};
-use super::checker::{Verdict, set, transactions};
-use super::claimants;
-use super::clients::{Clients, ELEMENT};
-use super::contenders::{Contenders, LOCKS};
-use super::features::{Feature, Scenario};
-use super::growth::DEPTH;
-use super::invariants::available::{self, Available};
-use super::invariants::{
+use super::checks::checker::locks::{fairness, violations};
+use super::checks::checker::{Verdict, set, transactions};
+use super::checks::invariants::available::{self, Available};
+use super::checks::invariants::{
     Violation, leaders_known, no_removed_voter, nobody_suspected, replicas_agree, rings_agree,
     transactions_end, without_data,
 };
-use super::library::Library;
-use super::storm::{Durability, Storm};
-use super::transactors::Transactors;
-use super::upgrade::FINISHED;
-use super::workers::Workers;
+use super::faults::growth::DEPTH;
+use super::faults::idle;
+use super::faults::storm::{Durability, Storm};
+use super::faults::upgrade::FINISHED;
+use super::features::{Feature, Scenario};
+use super::workloads::calls::{Ask, Calls, Done};
+use super::workloads::claimants;
+use super::workloads::clients::{Clients, ELEMENT};
+use super::workloads::contenders::{Contenders, LOCKS};
+use super::workloads::transactors::Transactors;
+use super::workloads::workers::Workers;
+use super::workloads::{caches, engine, pool, registry};
+use super::world::library::Library;
 use super::world::{Alarm, MAX_GAIN_PPM, Setting, StepOutcome, World};
-use super::{caches, engine, idle, pool, registry};
 use roundtable_client::net::UNUSED_AFTER;
 use roundtable_core::id::PartitionId;
 use roundtable_core::mutation::{Mutation, is_searching, planted};
@@ -38,7 +39,7 @@ use roundtable_core::time::Timestamp;
 /// The most time until the swarm is created and every replica is where it belongs.
 const CREATED: Duration = Duration::from_secs(30);
 /// The most time from the heal until everything is where it belongs again.
-pub(super) const CONVERGED: Duration = Duration::from_secs(90);
+pub(crate) const CONVERGED: Duration = Duration::from_secs(90);
 /// How often to check that.
 const LOOK: Duration = Duration::from_millis(250);
 /// The chance that a backup begins then, during the storm.
@@ -152,19 +153,19 @@ struct Prober {
     scanned: usize,
 }
 
-pub(super) struct Simulation {
-    pub(super) scenario: Scenario,
+pub(crate) struct Simulation {
+    pub(crate) scenario: Scenario,
     options: Options,
-    pub(super) world: World,
-    pub(super) calls: Calls,
+    pub(crate) world: World,
+    pub(crate) calls: Calls,
     /// Calls that the run itself waits for, and their results.
-    pub(super) asked: BTreeMap<u64, Option<Done>>,
-    pub(super) clients: Clients,
+    pub(crate) asked: BTreeMap<u64, Option<Done>>,
+    pub(crate) clients: Clients,
     contenders: Contenders,
-    pub(super) transactors: Option<Transactors>,
+    pub(crate) transactors: Option<Transactors>,
     workers: Option<Workers>,
-    pub(super) library: Library,
-    pub(super) restored: Vec<transactions::Restored>,
+    pub(crate) library: Library,
+    pub(crate) restored: Vec<transactions::Restored>,
     storm: Option<Storm>,
     /// Until then, clients are paused wherever they are, and no fault strikes.
     rests_until: Timestamp,
@@ -174,7 +175,7 @@ pub(super) struct Simulation {
 }
 
 impl Simulation {
-    pub(super) fn new(scenario: Scenario, options: &Options) -> Self {
+    pub(crate) fn new(scenario: Scenario, options: &Options) -> Self {
         let setting = Setting {
             has_short_slices: scenario.has(Feature::Stages),
             partitions: 8,
@@ -325,7 +326,7 @@ impl Simulation {
     }
 
     /// Starts the clients that every run has, and those of the scenario's features.
-    pub(super) fn start_workloads(&mut self) {
+    pub(crate) fn start_workloads(&mut self) {
         let nodes = self.world.up();
         let (clients, anchors) = (self.clients.clone(), nodes.clone());
         self.start_application("operations on keys", |rpc, rng, closing| {
@@ -357,7 +358,7 @@ impl Simulation {
     }
 
     /// Creates a swarm of three durable nodes and two partitions, for a part that makes its own faults.
-    pub(super) fn create_small(&mut self) -> Result<(), Failure> {
+    pub(crate) fn create_small(&mut self) -> Result<(), Failure> {
         self.world.setting.partitions = 2;
         for _ in 0..3 {
             self.world.start(true, false);
@@ -435,7 +436,7 @@ impl Simulation {
     }
 
     /// Runs until every partition has accepted a write and answered a read.
-    pub(super) fn await_service(&mut self, healed: Timestamp) -> Result<(), Failure> {
+    pub(crate) fn await_service(&mut self, healed: Timestamp) -> Result<(), Failure> {
         let known = self.world.known_ids();
         self.prober = Some(Prober {
             available: Available::new(&known, healed),
@@ -463,16 +464,16 @@ impl Simulation {
     }
 
     /// Asks a node to finish the upgrade.
-    pub(super) fn finish_upgrade(&mut self) -> Result<(), Failure> {
+    pub(crate) fn finish_upgrade(&mut self) -> Result<(), Failure> {
         if let Some(node) = self.world.up().pop() {
             // A node refuses to finish while it has a link to an older binary, also to one that has ended unnoticed.
-            self.run_for(Duration::from_millis(super::network::SILENCE_MS.1))?;
+            self.run_for(Duration::from_millis(super::world::network::SILENCE_MS.1))?;
             self.world.finish(node);
         }
         Ok(())
     }
 
-    pub(super) fn end_workloads(&mut self) -> Result<(), Failure> {
+    pub(crate) fn end_workloads(&mut self) -> Result<(), Failure> {
         if let Some(transactors) = &mut self.transactors {
             transactors.close();
         }
@@ -483,7 +484,7 @@ impl Simulation {
     }
 
     /// Checks the swarm after its clients have ended, and reads what they left for [`Self::judge`].
-    pub(super) fn check_at_rest(&mut self) -> Result<(), Failure> {
+    pub(crate) fn check_at_rest(&mut self) -> Result<(), Failure> {
         // Longer than any call and any lease.
         self.run_for(Duration::from_secs(15))?;
         replicas_agree::check(&mut self.world)?;
@@ -504,7 +505,7 @@ impl Simulation {
     }
 
     /// Runs until membership, rings and groups are where they belong.
-    pub(super) fn settle(&mut self, limit: Duration) -> Result<(), Failure> {
+    pub(crate) fn settle(&mut self, limit: Duration) -> Result<(), Failure> {
         let until = self.world.now + limit;
         loop {
             let rings = rings_agree::check(&mut self.world);
@@ -535,7 +536,7 @@ impl Simulation {
         Ok(())
     }
 
-    pub(super) fn judge(&mut self) -> Result<(), Failure> {
+    pub(crate) fn judge(&mut self) -> Result<(), Failure> {
         if let Some(prober) = &self.prober {
             let wrong = set::violations(&lock(&self.clients.results).elements, &prober.found);
             if !wrong.is_empty() {
@@ -583,7 +584,7 @@ impl Simulation {
         Ok(())
     }
 
-    pub(super) fn run_for(&mut self, duration: Duration) -> Result<(), Failure> {
+    pub(crate) fn run_for(&mut self, duration: Duration) -> Result<(), Failure> {
         let until = self.world.now + duration;
         self.exchange_calls();
         while let Some(outcome) = self.world.step(until) {

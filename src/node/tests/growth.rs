@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{PARTITIONS, Scenario, for_seeds, keys, partition_of, read};
-use crate::sim::invariants::one_holder;
+use crate::sim::checks::invariants::one_holder;
 use roundtable_core::id::{NodeId, PartitionId, SessionId};
 use roundtable_core::mutation::{Mutation, finds_in_seeds};
 use roundtable_core::ring::{Growth, RingPosition};

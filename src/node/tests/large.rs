@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use rand::seq::SliceRandom;
 
-use super::super::sim::invariants::{leaders_known, nobody_suspected, rings_agree};
-use super::super::sim::machine::Spot;
 use super::{Scenario, keys};
 use crate::protocol::{MemberChange, NodeEvent};
+use crate::sim::checks::invariants::{leaders_known, nobody_suspected, rings_agree};
+use crate::sim::world::machine::Spot;
 use roundtable_client::net::UNUSED_AFTER;
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, finds_in_seeds};

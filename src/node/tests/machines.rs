@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Scenario;
-use crate::sim::machine::Spot;
+use crate::sim::world::machine::Spot;
 use roundtable_client::report::health::Health;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;

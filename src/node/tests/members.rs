@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::super::sim::machine::Spot;
 use super::{Scenario, for_seeds};
+use crate::sim::world::machine::Spot;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{Member as _, MemberInfo, Presence};
 

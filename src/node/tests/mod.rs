@@ -27,10 +27,10 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use rand::RngExt;
 
-use super::sim::invariants::no_removed_voter;
-use super::sim::library::Library;
 use super::sim::world::{Alarm, CallId, Setting, StepOutcome, World};
 use crate::protocol::{Core, NodeEvent};
+use crate::sim::checks::invariants::no_removed_voter;
+use crate::sim::world::library::Library;
 use roundtable_client::client::Client;
 use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, PartitionId, SessionId, SwarmId};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::super::sim::network::SlowLink;
 use super::{Scenario, for_seeds, keys, partition_of};
 use crate::protocol::{MemberChange, NodeEvent};
+use crate::sim::world::network::SlowLink;
 use roundtable_core::id::NodeId;
 
 /// 4 Mbit/s.

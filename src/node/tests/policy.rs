@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Scenario;
 use crate::NodeEvent;
-use crate::sim::machine::Spot;
+use crate::sim::world::machine::Spot;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, finds_in_seeds};

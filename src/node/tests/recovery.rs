@@ -1,8 +1,8 @@
 //! The real `recover`, after accidents at the worst moments.
 
 use super::*;
-use crate::sim::network::SlowLink;
-use crate::sim::operator;
+use crate::sim::faults::operator;
+use crate::sim::world::network::SlowLink;
 use roundtable_client::recovery::{Findings, Outage};
 use roundtable_core::mutation::{Mutation, finds, finds_in_seeds};
 use roundtable_core::ring::{Division, Growth, RingPosition};

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::protocol::TakesData;
-use crate::sim::operator::{await_ready, probe};
+use crate::sim::faults::operator::{await_ready, probe};
 use roundtable_client::report::ready::Unready;
 
 const SECOND: Duration = Duration::from_secs(1);

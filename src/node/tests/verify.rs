@@ -1,7 +1,7 @@
 //! Comparisons of replicas.
 
 use super::*;
-use crate::sim::operator;
+use crate::sim::faults::operator;
 use roundtable_client::report::differences::Differences;
 use roundtable_client::report::health::Health;
 use roundtable_core::state_machine::{Command, StateMachine};

@@ -1,4 +1,4 @@
-//! What a leader does for a cache. `sim::caches` has the real client beside it.
+//! What a leader does for a cache. `node/sim/workloads/caches` has the real client beside it.
 
 use super::sim::{Sim, ms};
 use super::{P, cluster};

@@ -1,0 +1,96 @@
+//! A rolling upgrade in the middle of a storm, by an operator who waits for nothing: machines get the new binary and
+//! the old one again, and the node that is asked to finish may crash right then.
+
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+
+use crate::protocol::Core;
+use crate::sim::checks::invariants::Violation;
+use crate::sim::features::UPGRADES;
+use crate::sim::world::{Alarm, World};
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_core::wire::Member;
+
+impl World {
+    /// The operator's next step.
+    pub(crate) fn upgrade(&mut self) {
+        let next = self.ms(200, 1_500);
+        self.alarm(next, Alarm::Upgrade);
+        let mut nodes = self.up();
+        nodes.retain(|node| !self.machines[node].is_paused && !self.machines[node].is_leaving);
+        let Some(node) = nodes.choose(&mut self.rng).copied() else { return };
+        self.raise_replicas(node);
+        let all_are_new = self.older().is_empty();
+        if all_are_new && self.machines[&node].core.as_ref().is_some_and(|core| core.level() < Level::LATEST)
+        {
+            self.count("finishes");
+            self.binary = Level::LATEST;
+            self.finish(node);
+            if self.rng.random() {
+                self.replace(node, Level::LATEST);
+            }
+        }
+        let may_go_back = self.machines[&node].disk.as_ref().is_some_and(|disk| disk.level <= self.released);
+        if may_go_back && self.machines[&node].binary == Level::LATEST && self.rng.random_bool(0.15) {
+            self.count("programs put back");
+            self.replace(node, self.released);
+        } else if let Some(older) = self.older().into_iter().find(|node| nodes.contains(node)) {
+            if let Some(upgrade) = UPGRADES.into_iter().find(|it| it.upgrades_from() == Some(self.released)) {
+                self.count(upgrade.evidence());
+            }
+            self.replace(older, Level::LATEST);
+        }
+    }
+
+    /// The machines with the old binary.
+    pub(crate) fn older(&self) -> Vec<NodeId> {
+        let older =
+            self.machines.iter().filter(|(_, machine)| !machine.is_gone && machine.binary < Level::LATEST);
+        older.map(|(node, _)| *node).collect()
+    }
+
+    /// Restarts all machines that have the old binary with the new one.
+    pub(crate) fn replace_older(&mut self) {
+        self.binary = Level::LATEST;
+        for node in self.older() {
+            self.replace(node, Level::LATEST);
+        }
+    }
+
+    /// Restarts a machine with another binary.
+    pub(crate) fn replace(&mut self, node: NodeId, binary: Level) {
+        self.crash(node, false);
+        if let Some(machine) = self.machines.get_mut(&node) {
+            machine.binary = binary;
+        }
+        let after = self.ms(20, 300);
+        self.restart_in(node, after);
+    }
+
+    /// Asks a node to finish; it may refuse.
+    pub(crate) fn finish(&mut self, node: NodeId) {
+        let swarm = self.swarm_of(node);
+        self.with(node, |core, _| drop(core.finish(swarm, Level::LATEST)));
+    }
+
+    /// Checks that every node and every replica has the latest level.
+    pub(crate) fn check_finished(&mut self) -> Result<(), Violation> {
+        let partitions = self.ids();
+        for (node, machine) in &mut self.machines {
+            let Some(swarm) = machine.core.as_mut().and_then(Core::serving) else { continue };
+            let own = swarm.level();
+            let states =
+                partitions.iter().filter_map(|partition| Some(swarm.driver().state(*partition)?.level()));
+            if states.chain([own]).any(|level| level < Level::LATEST) {
+                return Err(Violation::new("an upgrade finishes", format!("not on {node:?}")));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The most time from a finish in a healthy swarm until all replicas have the level.
+pub(crate) const FINISHED: Duration = Duration::from_secs(10);

@@ -1,0 +1,28 @@
+//! Stories that each have a swarm and a property of their own. Those with a fixed course are in `node/tests`.
+//!
+//! - `absences`: one member dies, boots late or hangs;
+//! - `accidents`: nodes are destroyed in the middle of a change;
+//! - `early_clients`: applications start before the swarm grows, stay quiet, and cancel their calls;
+//! - `generations`: holders of locks outlive recoveries, restores and restarts in memory;
+//! - `half_there`: members lose packets, stutter or are far, and the others must serve as fast as without them;
+//! - `outages`: whole machines and zones stop, whenever the health report allows it;
+//! - `overlay`: a switch reboots, a disk is rolled back, a laptop wakes, and all lists must come to equal the truth;
+//! - `overload`: a greedy client writes more than network or disk can take, and the others must not suffer;
+//! - `readers`: clients read beside large writes, while each node crashes once;
+//! - `recoveries`: nodes return after a forced recovery;
+//! - `unequal`: small machines run beside large ones;
+//! - `within_capacity`: clients ask for half of the capacity while conditions change, and nothing may be refused.
+
+mod absences;
+mod accidents;
+mod early_clients;
+mod generations;
+mod half_there;
+mod outages;
+mod overlay;
+mod overload;
+#[cfg(test)]
+mod readers;
+mod recoveries;
+mod unequal;
+mod within_capacity;

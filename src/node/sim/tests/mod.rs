@@ -1,0 +1,4 @@
+//! Runs of the simulator.
+
+mod scenarios;
+mod whole_runs;
