@@ -16,8 +16,6 @@ mod claim;
 mod delay;
 mod election;
 mod held;
-#[cfg(test)]
-mod held_tests;
 mod keeper;
 mod older;
 mod registration;

@@ -22,32 +22,22 @@ mod calendar;
 #[doc(hidden)]
 pub mod collection;
 mod command;
-#[cfg(test)]
-mod database_tests;
 mod datasets;
 mod effect;
 mod excerpt;
 mod fence;
-#[cfg(test)]
-mod fence_tests;
 mod flush;
 #[cfg(test)]
 mod fuzz;
 mod garbage;
 mod generation;
 mod import;
-#[cfg(test)]
-mod import_tests;
 mod key;
 mod key_lease;
 mod kind;
-#[cfg(test)]
-mod kind_tests;
 mod kv;
 mod listing;
 mod lock;
-#[cfg(test)]
-mod lock_tests;
 mod log_page;
 #[cfg(test)]
 mod longest_entries;
@@ -59,8 +49,6 @@ mod released;
 mod session;
 mod snapshot;
 mod split;
-#[cfg(test)]
-mod split_tests;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]

@@ -34,20 +34,10 @@
 //! ```
 
 mod budget;
-#[cfg(test)]
-mod channel_tests;
 mod commands;
-#[cfg(test)]
-mod commit_tests;
 mod connection;
-#[cfg(test)]
-mod database_tests;
 mod execution;
 mod failure;
-#[cfg(test)]
-mod lock_tests;
-#[cfg(test)]
-mod order_tests;
 mod plan;
 mod reply;
 mod request;
@@ -56,8 +46,6 @@ mod server;
 mod session;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod transaction_tests;
 
 use std::io;
 use std::net::SocketAddr;

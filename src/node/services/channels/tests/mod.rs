@@ -1,4 +1,4 @@
-//! Mailboxes alone; `redis::channel_tests` has whole conversations.
+//! Mailboxes alone; `redis::tests::channels` has whole conversations.
 
 mod runtimes;
 mod subscriptions;

@@ -1,4 +1,11 @@
 use proptest::collection::vec;
+mod databases;
+mod fences;
+mod imports;
+mod kinds;
+mod locks;
+mod splits;
+
 use proptest::option;
 use proptest::prelude::*;
 

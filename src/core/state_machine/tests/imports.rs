@@ -3,9 +3,9 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::*;
 use crate::id::{FencingToken, SessionId};
 use crate::state_machine::testing::Partition;
+use crate::state_machine::*;
 
 impl Partition {
     fn put_text(&mut self, key: &str, value: &str) -> Version {

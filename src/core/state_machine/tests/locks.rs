@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::*;
 use crate::id::{FencingToken, SessionId};
 use crate::state_machine::testing::Partition;
+use crate::state_machine::*;
 
 const LEASE: u64 = 1000;
 const MODES: [LockMode; 4] =

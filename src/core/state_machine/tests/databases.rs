@@ -1,9 +1,9 @@
 //! Databases keep their keys apart, and a listing shows one moment.
 
-use super::logged::Change;
-use super::testing::Partition;
-use super::*;
 use crate::id::PartitionId;
+use crate::state_machine::logged::Change;
+use crate::state_machine::testing::Partition;
+use crate::state_machine::*;
 
 fn database(number: u8) -> Database {
     number.try_into().unwrap()

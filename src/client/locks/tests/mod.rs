@@ -1,5 +1,7 @@
 //! Lock holders and waiters on real state machines, with a paused clock.
 
+mod held;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use futures::future::join_all;
 use tokio::time::sleep;
 
-use super::server::ServerState;
-use super::session::Session;
-use super::tests::{answers_in, session};
-use super::transaction_tests::said;
+use super::transactions::said;
+use super::{answers_in, session};
+use crate::redis::server::ServerState;
+use crate::redis::session::Session;
 use roundtable_client::client::Client;
 use roundtable_client::client::testing::{MS, Net, NodeBehaviour};
 use roundtable_core::wire::Refusal;

@@ -4,8 +4,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::connection;
-use super::tests::{converse, session};
+use super::{converse, session};
+use crate::redis::connection;
 use roundtable_client::client::Client;
 use roundtable_client::client::testing::{MS, Net};
 

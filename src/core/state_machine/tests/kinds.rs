@@ -1,8 +1,8 @@
 //! The kind of a value stays with it, whatever happens to its key.
 
-use super::testing::Partition;
-use super::transaction::{Abort, Change, Condition, Part, Transacted};
-use super::*;
+use crate::state_machine::testing::Partition;
+use crate::state_machine::transaction::{Abort, Change, Condition, Part, Transacted};
+use crate::state_machine::*;
 
 const HASH: &[u8] = b"\x05field\x05value";
 

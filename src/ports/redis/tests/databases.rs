@@ -1,6 +1,6 @@
 //! `SELECT`, and what each database has. `|` stands for a line end.
 
-use super::transaction_tests::said;
+use super::transactions::said;
 use roundtable_client::client::testing::Net;
 use roundtable_core::level::UNFINISHED;
 

@@ -3,12 +3,12 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::testing::Partition;
-use super::tests::{lock_operations, operations};
-use super::*;
+use super::{lock_operations, operations};
 use crate::id::{KeyRule, PartitionId, SessionId};
 use crate::mutation::{Mutation, finds};
 use crate::ring::{Division, Span};
+use crate::state_machine::testing::Partition;
+use crate::state_machine::*;
 
 /// All names of [`history`].
 const NAMES: [&str; 6] = ["a", "b", "aa", "ab", "ba", "bb"];

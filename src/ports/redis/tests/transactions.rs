@@ -4,13 +4,13 @@ use std::fmt::Write as _;
 
 use futures::future::join_all;
 
-use super::tests::answers;
+use super::answers;
 use roundtable_client::client::Client;
 use roundtable_client::client::testing::{MS, Net, NodeBehaviour};
 use roundtable_core::wire::Refusal;
 
 /// Sends lines over one connection, and returns all answers with `|` for each line end.
-pub(super) async fn said(client: &Client, lines: &[&str]) -> String {
+pub(in crate::redis) async fn said(client: &Client, lines: &[&str]) -> String {
     answers(client, None, format!("{}\n", lines.join("\n")).as_bytes()).await.replace('\n', "|")
 }
 

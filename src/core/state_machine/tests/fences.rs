@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::testing::Partition;
-use super::*;
+use crate::state_machine::testing::Partition;
+use crate::state_machine::*;
 
 impl Partition {
     fn put(&mut self, key: &[u8], token: u64) -> Reply {

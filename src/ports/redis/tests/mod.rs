@@ -1,5 +1,12 @@
 //! Conversations over a network in memory: replies to the byte, order, faults.
 
+mod channels;
+mod commits;
+mod databases;
+mod locks;
+mod order;
+pub(super) mod transactions;
+
 use std::sync::Arc;
 use std::time::Duration;
 

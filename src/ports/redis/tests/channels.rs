@@ -8,10 +8,10 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::connection;
-use super::lock_tests::answer;
-use super::server::ServerState;
-use super::session::Session;
+use super::locks::answer;
+use crate::redis::connection;
+use crate::redis::server::ServerState;
+use crate::redis::session::Session;
 use roundtable_client::client::Client;
 use roundtable_core::time::Timestamp;
 use roundtable_node::testing::net_with_mailboxes;

@@ -6,8 +6,8 @@ use std::fmt::Write as _;
 use futures::future::try_join_all;
 use tokio::time::sleep;
 
-use super::tests::{answers, converse};
-use super::transaction_tests::said;
+use super::transactions::said;
+use super::{answers, converse};
 use roundtable_client::client::testing::{MS, Net, NodeBehaviour};
 use roundtable_client::client::{Condition, Draft, Engine, MAX_DEADLINE, TransactionError};
 use roundtable_core::id::SwarmId;
@@ -114,8 +114,8 @@ mod scripts {
     use tokio::io::AsyncWriteExt as _;
 
     use super::*;
-    use crate::redis::channel_tests::Server;
-    use crate::redis::lock_tests::answer;
+    use crate::redis::tests::channels::Server;
+    use crate::redis::tests::locks::answer;
     use roundtable_node::testing::Members;
 
     #[tokio::test]
