@@ -21,10 +21,6 @@ pub mod access;
 #[cfg_attr(doc, doc(hidden))]
 pub mod codec;
 #[cfg_attr(doc, doc(hidden))]
-pub mod compute;
-#[cfg_attr(doc, doc(hidden))]
-pub mod dataset;
-#[cfg_attr(doc, doc(hidden))]
 pub mod gossip;
 #[cfg_attr(doc, doc(hidden))]
 pub mod hidden;
@@ -34,8 +30,6 @@ pub mod id;
 pub mod replication;
 #[cfg_attr(doc, doc(hidden))]
 pub mod ring;
-#[cfg_attr(doc, doc(hidden))]
-pub mod sort;
 #[cfg_attr(doc, doc(hidden))]
 pub mod state_machine;
 #[cfg_attr(doc, doc(hidden))]
@@ -47,7 +41,11 @@ pub mod time;
 #[cfg_attr(doc, doc(hidden))]
 pub mod wire;
 
-// Its released name.
+mod batch;
+
+// Their released paths.
+#[doc(hidden)]
+pub use batch::{compute, dataset, sort, table};
 #[doc(hidden)]
 pub use gossip as membership;
 
@@ -75,8 +73,6 @@ pub mod request_map;
 pub mod seeds;
 #[doc(hidden)]
 pub mod sync;
-#[doc(hidden)]
-pub mod table;
 #[doc(hidden)]
 pub mod text;
 #[doc(hidden)]

@@ -70,7 +70,7 @@ fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 #[test]
 fn modules_use_only_the_layers_below_them() {
     let mut faults = Vec::new();
-    for folder in CRATES.into_iter().chain(["cli/commands"]) {
+    for folder in CRATES.into_iter().chain(["cli/commands", "core/batch"]) {
         let rows = table(include_str!("architecture.md"), &format!("| modules of `{folder}` |"));
         let layers: Vec<Vec<&str>> =
             rows.iter().map(|row| row[0].split('`').skip(1).step_by(2).collect()).collect();

@@ -80,8 +80,8 @@ mod tests {
     use std::fs;
     use std::path::{Path, PathBuf};
 
-    /// The crates that define limits.
-    const WITH_LIMITS: [&str; 5] = ["core", "client", "ports", "net", "node"];
+    /// The folders whose modules define limits.
+    const WITH_LIMITS: [&str; 6] = ["core", "core/batch", "client", "ports", "net", "node"];
 
     /// rustdoc checks the links of `links.md`; these are the web page's.
     #[test]
@@ -209,7 +209,7 @@ mod tests {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
     }
 
-    /// The folder or file of a module of one of the [`WITH_LIMITS`] crates.
+    /// The folder or file of a module in one of the [`WITH_LIMITS`] folders.
     fn module(path: &str) -> PathBuf {
         let folders = WITH_LIMITS.map(|member| src().join(member).join(path.replace("::", "/")));
         let mut places = folders.into_iter().flat_map(|folder| [folder.with_extension("rs"), folder]);

@@ -12,8 +12,8 @@ use super::lock::{
 };
 use super::transaction::{Decision, MAX_PARTICIPANTS, MAX_TRANSACTION_KEYS, Part, Transacted, TransactionId};
 use super::{Cut, Database, Edited, Edits, Key, MAX_VERSION_FLOOR, RegisterIf};
+use crate::batch::dataset::{MAX_BLOCK_BYTES, MAX_BLOCKS, Manifest};
 use crate::codec::at_most as at_most_elements;
-use crate::dataset::{MAX_BLOCK_BYTES, MAX_BLOCKS, Manifest};
 use crate::id::{DatasetId, FencingToken, PartitionId, SessionId, SwarmId, Version};
 use crate::level::Level;
 

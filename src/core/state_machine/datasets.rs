@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::Cut;
 use super::command::Reply;
 use super::query::{Answer, KeyBytes};
-use crate::dataset::{BlockInfo, DatasetSummary, Manifest};
+use crate::batch::dataset::{BlockInfo, DatasetSummary, Manifest};
 use crate::id::{DatasetId, Version};
 use crate::invariant::{Checked, ensure};
 
@@ -133,7 +133,7 @@ impl Datasets {
 mod tests {
     use super::super::{Command, Operation, PartitionTime, Query, StateMachine};
     use super::*;
-    use crate::dataset::{Format, MAX_BLOCKS};
+    use crate::batch::dataset::{Format, MAX_BLOCKS};
 
     struct Partition(StateMachine, u64);
 

@@ -17,7 +17,7 @@ use super::command::{LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES, Reply, at_most,
 use super::kind::Kind;
 use super::kv::KeySlot;
 use super::{Key, MAX_PART_BYTES, MAX_VERSION_FLOOR, StateMachine};
-use crate::dataset::SCRIPT_PREFIX;
+use crate::batch::dataset::SCRIPT_PREFIX;
 use crate::id::{FencingToken, SwarmId, Version};
 use crate::level::Level;
 

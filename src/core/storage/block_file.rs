@@ -6,7 +6,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-use crate::dataset::MAX_BLOCK_BYTES;
+use crate::batch::dataset::MAX_BLOCK_BYTES;
 
 /// A block file begins with these bytes, the checksum and the length: 32 bits each, little endian.
 pub(super) const MAGIC: [u8; 4] = *b"RTB1";

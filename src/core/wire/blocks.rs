@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::batch::dataset::BlockId;
 use crate::codec::at_most;
-use crate::dataset::BlockId;
 use crate::id::DatasetId;
 
 /// Maximum number of blocks in a [`BlockRequest::Held`].
@@ -22,7 +22,7 @@ pub enum BlockRequest {
         name: Vec<u8>,
         /// CRC-32C of the bytes.
         checksum: u32,
-        /// At most [`MAX_BLOCK_BYTES`](crate::dataset::MAX_BLOCK_BYTES).
+        /// At most [`MAX_BLOCK_BYTES`](crate::batch::dataset::MAX_BLOCK_BYTES).
         #[serde(with = "crate::codec::bytes")]
         bytes: Bytes,
     },

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{Callers, WorkError};
-use crate::compute::Limits;
+use crate::batch::compute::Limits;
+use crate::batch::table::Cells;
 use crate::id::JobId;
-use crate::table::Cells;
 
 /// A record for a command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

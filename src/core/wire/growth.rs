@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::*;
-use crate::dataset::{BlockInfo, Format, Manifest};
+use crate::batch::dataset::{BlockInfo, Format, Manifest};
 use crate::gossip::{MAX_ADDRESSES, MemberState};
 use crate::id::{DatasetId, PartitionId, ReplicaId, SessionId, SwarmId, Version};
 use crate::replication::{
@@ -60,7 +60,7 @@ fn the_operations_of_clients_stay_small() {
     let renew = |numbers| Operation::Renew { name: Vec::new(), session: SessionId(0), numbers };
     check(MAX_RENEWED, 0_u64, |numbers| write(renew(numbers)));
     let block = BlockInfo { number: 0, length: 0, records: 0, checksum: 0 };
-    check(crate::dataset::MAX_BLOCKS, block, |blocks| {
+    check(crate::batch::dataset::MAX_BLOCKS, block, |blocks| {
         let manifest = Manifest { id: DatasetId(0), format: Format::Lines, blocks };
         write(Operation::SealDataset { name: Vec::new(), manifest })
     });

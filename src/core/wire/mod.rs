@@ -26,8 +26,8 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+pub use crate::batch::table::{Keying, Tally};
 pub use crate::codec::{DecodeError, MAX_MESSAGE_BYTES, decode, encode};
-pub use crate::table::{Keying, Tally};
 pub use access::{AccessChange, AccessRequest, AccessResponse};
 pub use blocks::{BlockRefusal, BlockRequest, BlockResponse, MAX_ASKED_BLOCKS};
 pub use channels::{

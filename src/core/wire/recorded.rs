@@ -129,10 +129,10 @@ fn client_requests_keep_their_encoding() {
 
 #[test]
 fn job_requests_keep_their_encoding() {
-    use crate::compute::{Limits, ProgramError, Shape};
-    use crate::dataset::{BlockId, BlockInfo, Format};
+    use crate::batch::compute::{Limits, ProgramError, Shape};
+    use crate::batch::dataset::{BlockId, BlockInfo, Format};
+    use crate::batch::sort::{Fingerprint, RunPart};
     use crate::id::{DatasetId, JobId};
-    use crate::sort::{Fingerprint, RunPart};
 
     let request = |request| encoded(&Request::Work { swarm: SWARM, request });
     let response = |response| encoded(&Response::Work(response));

@@ -5,13 +5,13 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{CommandCall, CommandEnd, OfferedCommand};
+use crate::batch::compute::{Limits, MAX_ARGUMENTS, ProgramError, Shape};
+use crate::batch::dataset::{BlockId, BlockInfo, Format};
+use crate::batch::sort::{Fingerprint, Order, RunPart, Sample, Splitter};
+use crate::batch::table::{Keying, Tally};
 use crate::codec::at_most;
-use crate::compute::{Limits, MAX_ARGUMENTS, ProgramError, Shape};
-use crate::dataset::{BlockId, BlockInfo, Format};
 use crate::id::{DatasetId, JobId, NodeId, PartitionId};
 use crate::level::Level;
-use crate::sort::{Fingerprint, Order, RunPart, Sample, Splitter};
-use crate::table::{Keying, Tally};
 
 /// Maximum number of blocks that one task sorts or maps, or one request samples.
 pub const MAX_TASK_BLOCKS: usize = 64;

@@ -11,8 +11,8 @@ use super::{
     FORMAT_OF_LEVEL_TWO, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS, FORMAT_WITH_TRANSACTIONS, FORMAT_WITH_XXH3,
     LEASE_IN_NOTE, LENGTH_BYTES, Record, malformed,
 };
+use crate::batch::dataset::Manifest;
 use crate::codec::{DecodeError, decode};
-use crate::dataset::Manifest;
 use crate::id::{FencingToken, SessionId, Version};
 use crate::level::Level;
 use crate::state_machine::collection::Collection;

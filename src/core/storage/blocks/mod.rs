@@ -24,7 +24,7 @@ use bytes::Bytes;
 use super::block_file::{HEADER_BYTES, MAGIC, open, read, read_header, read_name};
 use super::dir::TEMP_SUFFIX;
 use super::disk::is_full;
-use crate::dataset::{BlockId, MAX_BLOCK_BYTES};
+use crate::batch::dataset::{BlockId, MAX_BLOCK_BYTES};
 use crate::id::{DatasetId, SwarmId};
 use crate::private;
 use crate::sync::lock;

@@ -10,8 +10,8 @@ use super::layout::{self, SAMPLED_ROWS};
 use super::restore::{Form, Restorer};
 use super::rows::{Cut, LineEnd, READ_BYTES, Row, Rows, Syntax};
 use super::{Cells, InputKind, Keying, Purpose, Reading, Tally, shown};
-use crate::dataset::{Format, MAX_RECORD_BYTES};
-use crate::sort::Key;
+use crate::batch::dataset::{Format, MAX_RECORD_BYTES};
+use crate::batch::sort::Key;
 use crate::text::{self, Encoding, Reader, TextDecoder};
 
 type Source<'a> = Rows<Box<dyn Read + 'a>>;

@@ -17,7 +17,7 @@ use super::program::{Instance, Limits, ProgramError, Shape};
 use super::run::{PairRun, RunWriter};
 use super::table::{AHEAD, COMBINE_BYTES, Table};
 use super::{BATCH_BYTES, Budget, TaskError, check_pair};
-use crate::sort::MergeError;
+use crate::batch::sort::MergeError;
 
 /// Bytes of pairs that a task holds in memory, beside one batch.
 pub const TABLE_BYTES: usize = 32 * 1024 * 1024;

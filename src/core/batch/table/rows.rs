@@ -8,8 +8,8 @@ use std::io::{self, Read};
 use memchr::{memchr, memchr_iter, memchr3, memrchr, memrchr2};
 use serde::{Deserialize, Serialize};
 
-use crate::dataset::MAX_RECORD_BYTES;
-use crate::sort::first_cell;
+use crate::batch::dataset::MAX_RECORD_BYTES;
+use crate::batch::sort::first_cell;
 
 /// Bytes read at once. The first of them are the sample from which the form of an input is found.
 pub(super) const READ_BYTES: usize = 256 * 1024;

@@ -21,8 +21,8 @@ use super::batch::{Groups, Pairs, Records};
 use super::long::LongGroup;
 use super::native::{PairSink, Program, RecordSink};
 use super::program::{Executable, Instance, Limits, ProgramError, Shape};
-use crate::dataset::Format;
-use crate::sort::Order;
+use crate::batch::dataset::Format;
+use crate::batch::sort::Order;
 
 /// Version of all these programs.
 const VERSION: u32 = 1;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
-use crate::sort::Fingerprint;
+use crate::batch::sort::Fingerprint;
 
 /// Keeps spilled runs in memory.
 #[derive(Default)]

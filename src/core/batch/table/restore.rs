@@ -3,7 +3,7 @@
 use super::key::Part;
 use super::rows::{LineEnd, Syntax};
 use super::{Purpose, key};
-use crate::dataset::Format;
+use crate::batch::dataset::Format;
 use crate::text::Encoding;
 
 /// Bytes of the number of a row, which keeps equal keys in the order of the input.

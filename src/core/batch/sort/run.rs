@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use super::key::Order;
 use super::splitter::Splitter;
 use super::{Fingerprint, Position};
-use crate::dataset::{Format, Records};
+use crate::batch::dataset::{Format, Records};
 
 /// Bytes of a record's position in a run, if the order needs it.
 pub(super) const POSITION_BYTES: usize = 8;

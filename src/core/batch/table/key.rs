@@ -11,9 +11,9 @@ use super::date::{self, DateNotation};
 use super::number::{self, ADVICE, Notation, Number};
 use super::rows::Row;
 use super::{layout, shown};
+use crate::batch::sort::{Key, KeyError};
 use crate::codec::at_most;
 use crate::level::Level;
-use crate::sort::{Key, KeyError};
 
 /// Most parts of a key that nodes make.
 pub(super) const MAX_PARTS: usize = 8;

@@ -12,7 +12,7 @@ use memchr::memchr;
 use serde::{Deserialize, Serialize};
 
 use super::Position;
-use crate::dataset::Format;
+use crate::batch::dataset::Format;
 
 /// The part of a record that is its key. Positions count from 1, as in the command `sort`; missing parts are empty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]

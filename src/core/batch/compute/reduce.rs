@@ -12,7 +12,7 @@ use super::long::{LongGroup, PIECE_BYTES};
 use super::merge::PairMerge;
 use super::program::{Instance, Limits, ProgramError, Shape};
 use super::{BATCH_BYTES, Budget, TaskError, check_pair};
-use crate::sort::{Fingerprint, MergeError};
+use crate::batch::sort::{Fingerprint, MergeError};
 
 /// Merges the parts of one range, and passes the resulting records to `record`, in order. Returns the fingerprint of
 /// the consumed pairs. Calls `go_on` between batches; an error ends the task. Call this for an empty range only if all

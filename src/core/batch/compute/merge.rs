@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::run::{CursorError, PartCursor};
-use crate::sort::{MergeError, sift_down};
+use crate::batch::sort::{MergeError, sift_down};
 
 /// A key and a value.
 type Pair<'a> = (&'a [u8], &'a [u8]);

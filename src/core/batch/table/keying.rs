@@ -12,10 +12,10 @@ use super::key::{MAX_PARTS, Part};
 use super::restore::{Form, Restorer};
 use super::rows::{Cut, LineEnd};
 use super::{Converter, Purpose, Reading};
+use crate::batch::dataset::Format;
+use crate::batch::sort::{Order, Position, Sample};
 use crate::codec::at_most;
-use crate::dataset::Format;
 use crate::level::Level;
-use crate::sort::{Order, Position, Sample};
 
 /// How a node makes the sort keys of rows, and removes them again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Position;
 use super::key::Order;
-use crate::dataset::Format;
+use crate::batch::dataset::Format;
 
 /// Longest key or record in a splitter, in bytes. Longer ones are cut: a splitter need not be a record, but only fall
 /// between two.

@@ -3,9 +3,9 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::rows::{Cut, LineEnd, READ_BYTES, Rows, Syntax};
 use super::*;
+use crate::batch::sort::{InputBlock, Key, Merge, Order, sort_into_run, splitters};
 use crate::level::Level;
 use crate::seeds::seeds;
-use crate::sort::{InputBlock, Key, Merge, Order, sort_into_run, splitters};
 use crate::text::Encoder;
 use crate::text::testing::saved;
 use crate::text::tests::Trickle;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::*;
-use crate::dataset::Format;
+use crate::batch::dataset::Format;
 
 /// The behaviour of GNU `sort` in the C locale, implemented as simply as possible.
 fn reference(order: Order, format: Format, records: &[Vec<u8>]) -> Vec<Vec<u8>> {

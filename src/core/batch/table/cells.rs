@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 
 use super::rows::{Row, Syntax};
-use crate::dataset::Format;
+use crate::batch::dataset::Format;
 
 /// How the rows of an input divide into cells. The cells of a line are its fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -33,7 +33,7 @@ pub use key::{By, Compare};
 pub use keying::{Keying, Tally};
 pub use restore::Restorer;
 
-use crate::dataset::Format;
+use crate::batch::dataset::Format;
 use crate::text::Encoding;
 
 /// Most characters of a cell in a message.

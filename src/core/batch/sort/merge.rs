@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::key::Order;
 use super::run::{LENGTH_BYTES, POSITION_BYTES};
 use super::{Fingerprint, Position};
-use crate::dataset::{Format, MAX_RECORD_BYTES};
+use crate::batch::dataset::{Format, MAX_RECORD_BYTES};
 
 /// Merges parts of runs, each of which arrives in pieces that may be cut anywhere.
 #[derive(Debug)]
