@@ -32,7 +32,7 @@ use super::transport::cause::{
     Cause, NotConnected, STRANGER, cause_of, into_io, most_informative, other_node,
 };
 use super::transport::guest::{Reception, WithGuests};
-use super::transport::{names, protocol_6};
+use super::transport::{names, older};
 use super::{Interfaces, NetConfig, NetError, NetEvent, NetState, PortPolicy, Role};
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
@@ -657,7 +657,7 @@ impl SwarmTask {
         };
         let Some((address, prologue)) = check else { return report(&reason) };
         self.shared.tasks.spawn(boxed(self.shared.stop.clone().run_until_cancelled_owned(async move {
-            report(if protocol_6::answers(address, prologue).await { protocol_6::REASON } else { STRANGER });
+            report(if older::answers(address, prologue).await { older::REASON } else { STRANGER });
         })));
     }
 

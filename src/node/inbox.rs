@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::dissolve::AttemptResult;
-use super::older_work::OlderWork;
+use super::older::OlderWork;
 use super::relay::RelayedRequest;
 use super::rpc::NodeRpc;
 use super::services::{Requester, Services};

@@ -22,7 +22,7 @@ mod inbox;
 mod legacy;
 mod local_nodes;
 mod machine;
-mod older_work;
+mod older;
 mod own_client;
 mod protocol;
 mod relay;

@@ -25,6 +25,7 @@ mod command;
 mod datasets;
 mod effect;
 mod excerpt;
+mod exhaustive;
 mod fence;
 mod flush;
 #[cfg(test)]
@@ -42,10 +43,9 @@ mod log_page;
 #[cfg(test)]
 mod longest_entries;
 mod memory;
-mod protocol_6;
+mod older;
 mod query;
 mod registrations;
-mod released;
 mod session;
 mod snapshot;
 mod split;
@@ -67,6 +67,7 @@ pub use command::{
 pub use datasets::{MAX_DATASETS, MAX_LISTED_DATASETS, MAX_MANIFEST_BYTES, SealedDataset};
 pub use effect::{Effect, KeyWrite, Sender, Step, Target};
 pub use excerpt::Excerpt;
+pub use exhaustive::{Change, Condition, Kind};
 pub use fence::MAX_DELETED_BYTES;
 pub use generation::MIN_LOCK_DELAY_MS;
 pub use import::{ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES};
@@ -84,14 +85,13 @@ pub use lock::{
 pub use log_page::LogPage;
 pub use log_page::each_command;
 pub use memory::MemoryParts;
-pub use protocol_6::Translator;
+pub use older::Translator;
 pub use query::BYTES_PER_KEY;
 pub use query::{
     Answer, DatabaseSize, Entry, KeyBytes, MAX_EVENTS, MAX_NAMES, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES,
     MAX_TRIED, PageSize, Position, Query, Stamp, Want, Watch,
 };
 pub use registrations::RegisterIf;
-pub use released::{Change, Condition, Kind};
 pub use session::{
     MAX_DEADLINE, MAX_REMEMBERED, MAX_REMEMBERED_IN_ALL, MAX_SESSIONS, SESSION_GUARD, SESSION_TTL,
 };

@@ -6,4 +6,4 @@ pub(crate) mod cause;
 pub(crate) mod guest;
 pub(crate) mod names;
 #[doc(hidden)]
-pub mod protocol_6;
+pub mod older;

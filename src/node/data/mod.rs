@@ -13,7 +13,7 @@
 //! so.
 
 mod kept;
-mod protocol_6;
+mod older;
 mod superseded;
 
 use std::collections::{BTreeSet, VecDeque};

@@ -8,7 +8,7 @@
 
 use crate::id::Version;
 use crate::state_machine::kind::Kind;
-use crate::state_machine::{Answer, Entry, released};
+use crate::state_machine::{Answer, Entry, exhaustive};
 
 /// The prefix that marks an envelope. No real hash has it: it would announce a field of 4 GiB.
 const ENVELOPE: [u8; 5] = [u8::MAX; 5];
@@ -29,7 +29,7 @@ pub struct AnyEntry {
 
 /// The kind, the length and the value in an envelope.
 fn open(entry: &Entry) -> Option<(Kind, Option<u64>, &[u8])> {
-    let rest = entry.value.strip_prefix(&ENVELOPE).filter(|_| entry.kind == released::Kind::Hash)?;
+    let rest = entry.value.strip_prefix(&ENVELOPE).filter(|_| entry.kind == exhaustive::Kind::Hash)?;
     let (kind, rest) = rest.split_first()?;
     let (length, value) = rest.split_first_chunk()?;
     Some((*KINDS.get(usize::from(*kind))?, u64::from_le_bytes(*length).checked_sub(1), value))
@@ -48,14 +48,14 @@ impl From<Entry> for AnyEntry {
 impl From<AnyEntry> for Entry {
     fn from(AnyEntry { kind, value, length, version, ttl_ms }: AnyEntry) -> Self {
         let Some(number) = (0..).zip(KINDS).find_map(|(number, it)| (it == kind).then_some(number)) else {
-            return Self { value, kind: released::Kind::String, version, ttl_ms };
+            return Self { value, kind: exhaustive::Kind::String, version, ttl_ms };
         };
         let value = if kind == Kind::Hash && length.is_none() {
             value
         } else {
             [&ENVELOPE[..], &[number], &length.map_or(0, |length| length + 1).to_le_bytes(), &value].concat()
         };
-        Self { value, kind: released::Kind::Hash, version, ttl_ms }
+        Self { value, kind: exhaustive::Kind::Hash, version, ttl_ms }
     }
 }
 
