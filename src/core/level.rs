@@ -12,6 +12,9 @@
 //!   older binaries refuse the directory, and are no members;
 //! - a *partition* has a level in its log. Its leader raises it once all replicas are on members of that level, and
 //!   refuses operations above it.
+//!
+//! Each request, message and log entry states its own level. All other code asks for a capability by its name, and
+//! `capabilities!` below lists what each level adds.
 
 use std::fmt;
 
@@ -40,6 +43,106 @@ impl Level {
     /// The level as a number.
     pub const fn get(self) -> u8 {
         self.0
+    }
+}
+
+/// Gives [`Level`] a method for each capability, which is true from the level that has brought it.
+macro_rules! capabilities {
+    ($($level:ident { $($(#[$doc:meta])+ $name:ident,)+ })+) => {
+        impl Level {$($(
+            $(#[$doc])+
+            #[doc(hidden)]
+            pub const fn $name(self) -> bool {
+                self.0 >= Self::$level.0
+            }
+        )+)+}
+    };
+}
+
+capabilities! {
+    TWO {
+        /// Partitions split, and clients know of it.
+        has_splits,
+        /// Replicas and blocks are placed on different machines and zones.
+        spreads_replicas,
+        /// Lists, sets, sorted sets, streams and large hashes, with their edits and events.
+        has_collections,
+        /// Redis databases beside the first.
+        has_databases,
+        /// Keys expire at dates, and age while the swarm is off.
+        has_calendar,
+        /// A backup reads the logs, to show one moment.
+        has_log_readers,
+        /// A restore may begin although scripts are stored.
+        restores_beside_scripts,
+        /// A transaction can be aborted before its commit is due.
+        records_early_aborts,
+        /// Members of a large swarm keep links only to a few neighbours.
+        has_sparse_links,
+        /// Links send large frames in pieces, and tell a caller that its answer is coming.
+        has_paced_links,
+        /// The handshake of a link names levels.
+        negotiates_levels,
+    }
+    THREE {
+        /// A member may have the weight 0.
+        has_members_without_data,
+        /// One of two voters gives up its vote when it stops, so that the other serves alone.
+        has_sole_voters,
+        /// A split does not wait for a learner that is away or has no room.
+        splits_without_learners,
+        /// Operators remove nodes, and choose the number of replicas.
+        has_policy,
+        /// Keys that live as long as their client.
+        has_registrations,
+        /// A transaction's part may take several log entries.
+        has_large_transactions,
+        /// A member passes requests on to nodes that a client can't reach.
+        has_relays,
+        /// Two swarms of one name tell each other their sizes.
+        reports_other_swarms,
+        /// What needs a higher level gets `Refusal::Unfinished`, instead of the text [`UNFINISHED`].
+        has_unfinished_refusal,
+    }
+    FOUR {
+        /// Members queue the calls of shards.
+        has_shard_queues,
+        /// Temporary datasets with one copy.
+        has_scratch_datasets,
+        /// A message between members may be sent as a patch of an earlier one.
+        has_patches,
+    }
+    FIVE {
+        /// Members tell their labels, and count their stops.
+        has_profiles,
+        /// Leaders compare their replicas.
+        verifies_replicas,
+        /// The lead stays away from unsteady and far members, even from the owner.
+        chooses_steady_leaders,
+        /// Idle links that nobody watches have few heartbeats.
+        has_unwatched_links,
+        /// The store notes where its log ends, so it finds a lost tail.
+        marks_log_end,
+    }
+    SIX {
+        /// After a recovery or restore, a generation begins whose locks wait for the earlier leases.
+        has_lock_delay,
+        /// A leader that is short of memory forgets the fencing tokens of deleted keys.
+        forgets_tokens,
+        /// A backup has the swarm's tickets.
+        backs_up_tickets,
+        /// A node that restores a backup says so when it refuses a link.
+        has_restoring_verdict,
+        /// A listing asks for pages of a given size, or only for names.
+        has_sized_listings,
+        /// A member that can't dial another asks witnesses before it accuses it.
+        has_witnesses,
+        /// The lighter of two zones has a minority of each partition, so it may fail.
+        spares_lighter_zone,
+        /// The lead stays away from a member with a slow disk.
+        avoids_slow_disks,
+        /// Snapshots have a faster checksum.
+        has_xxh3_snapshots,
     }
 }
 

@@ -318,7 +318,7 @@ impl Inlet {
             return respond.send(Response::Refused(Refusal::Denied(rights.clone())));
         }
         let level = if let Respond::There(peer) = &respond { peer.level() } else { Level::LATEST };
-        if level < Level::TWO
+        if !level.has_splits()
             && let Some(response) = self.older_work.admit(&request, arrived)
         {
             return respond.send(response);

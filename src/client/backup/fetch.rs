@@ -193,12 +193,12 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
         Level::TWO if !is_split => FORMAT_WITHOUT_CONTENTS,
         _ => FORMAT,
     };
-    let tickets = if level >= Level::SIX { client.saved_tickets().await? } else { None };
+    let tickets = if level.backs_up_tickets() { client.saved_tickets().await? } else { None };
     let ticket_count = tickets.as_ref().map_or(0, |saved| saved.grants().len() as u64);
     let mut fetch = BackupFetch {
         writer: Writer::begin_with(file, &header, format, tickets).await?,
         logs,
-        has_logs: level > Level::ONE,
+        has_logs: level.has_log_readers(),
         partitions: surveyed.into_iter().map(|partition| (partition, Partition::default())).collect(),
         logs_due: client.now() + LOG_PAUSE,
         log_batch: MIN_LOG_BATCH,

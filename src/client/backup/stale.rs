@@ -15,7 +15,6 @@ use crate::routing::map::Map;
 use roundtable_core::future::join_all;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::level::Level;
 use roundtable_core::replication::ReplicaCopy;
 use roundtable_core::ring::{Division, Span};
 use roundtable_core::state_machine::Frozen;
@@ -36,8 +35,9 @@ pub(crate) async fn fetch_copies<'a, W: AsyncWrite + Unpin + Send>(
     let view = client.map().await?;
     let chosen = choose(view.division(), &survey(client, &view).await?);
     let header = Header::of(&view);
-    let is_latest = client.ask(view.node, Describe).await.is_ok_and(|node| node.facts.level >= Level::SIX);
-    let tickets = if is_latest { client.saved_tickets().await? } else { None };
+    let has_tickets =
+        client.ask(view.node, Describe).await.is_ok_and(|node| node.facts.level.backs_up_tickets());
+    let tickets = if has_tickets { client.saved_tickets().await? } else { None };
     let ticket_count = tickets.as_ref().map_or(0, |saved| saved.grants().len() as u64);
     let mut writer = Writer::begin_with(file, &header, FORMAT, tickets).await?;
     let (mut contents, mut snapshots, mut datasets) =

@@ -492,7 +492,7 @@ impl World {
             }
             Request::Read { partition, query: Query::Log { after, .. }, .. } => {
                 let state = &self.partitions[partition.0 as usize];
-                if state.level() < Level::TWO {
+                if !state.level().has_log_readers() {
                     return Response::Refused(Refusal::Unfinished);
                 }
                 if after.is_none() {
@@ -504,7 +504,7 @@ impl World {
                 });
                 Response::Answer { answer: Answer::Log(page), stale: false }
             }
-            Request::Read { .. } if self.is_released && request.level() > Level::FIVE => {
+            Request::Read { .. } if self.is_released && request.level().has_sized_listings() => {
                 Response::Refused(Refusal::Unfinished)
             }
             Request::Read { partition, consistency, query, .. } => {

@@ -11,7 +11,6 @@ use super::coordinator::{LOOK_INTERVAL, link_all, linked_workers};
 use crate::blocks::{BlockTransfer, Placement};
 use crate::client::Client;
 use roundtable_core::id::NodeId;
-use roundtable_core::level::Level;
 use roundtable_core::wire::{Describe, Rpc};
 
 /// A member counts as lost after this time without a link.
@@ -25,7 +24,10 @@ impl<R: Rpc> Client<R> {
         let asked = async {
             let level = client.ask(client.view().await.ok()?.node, Describe).await.ok()?.facts.level;
             let placement = BlockTransfer::new(client.clone()).await.ok()?.placement(false).await.ok()?;
-            Some(level >= Level::FOUR && missing(&placement, &link_all(&client, &placement).await).is_none())
+            Some(
+                level.has_scratch_datasets()
+                    && missing(&placement, &link_all(&client, &placement).await).is_none(),
+            )
         };
         asked.await.unwrap_or(false)
     }

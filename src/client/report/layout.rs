@@ -44,7 +44,7 @@ impl Layout {
 
     /// Whether the hosts count for placement.
     pub fn spreads(&self) -> bool {
-        self.level >= Level::TWO
+        self.level.spreads_replicas()
     }
 
     /// Whether a node that is away can come back after a crash, as far as known.

@@ -66,7 +66,7 @@ impl Spread {
             })
         };
         let zones = lighter_and_heavier(members, hosts)
-            .filter(|_| level >= Level::SIX && minority > 0 && !planted(Mutation::LighterZoneNeeded));
+            .filter(|_| level.spares_lighter_zone() && minority > 0 && !planted(Mutation::LighterZoneNeeded));
         let Some(zones) = zones else { return one_kind(1..width) };
         let machines = groups(members, hosts, Domain::Machine)?;
         let two_zones = |counts: Range<usize>| {

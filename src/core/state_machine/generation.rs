@@ -27,7 +27,7 @@ impl StateMachine {
             let until =
                 PartitionTime(self.time.0.saturating_add(delay.clamp(MIN_LOCK_DELAY_MS, MAX_LEASE_MS)));
             let (level, version) = (self.level, self.latest());
-            if level >= Level::SIX {
+            if level.has_lock_delay() {
                 self.locks_mut().void(until);
             } else {
                 self.locks_mut().void_without_delay(until, version);

@@ -211,7 +211,8 @@ pub(super) fn check_items(items: &[Imported]) -> Result<(), LimitError> {
 impl StateMachine {
     /// Whether a restore may begin. From level 2 on, scripts don't count: applications load them as soon as they connect.
     pub(super) fn accepts_backup(&self) -> bool {
-        let is_ignored = |name: &[u8]| self.level >= Level::TWO && name.starts_with(SCRIPT_PREFIX.as_bytes());
+        let is_ignored =
+            |name: &[u8]| self.level.restores_beside_scripts() && name.starts_with(SCRIPT_PREFIX.as_bytes());
         self.is_empty_but_for_datasets() && self.datasets.iter().all(|(name, ..)| is_ignored(name))
     }
 
@@ -300,7 +301,7 @@ impl StateMachine {
         let keys = lasting.flat_map(move |(database, name, slot)| {
             let ttl_ms = slot.expiry.map(|expiry| expiry.0.saturating_sub(now.0).max(1));
             let (key, kind) = (database.key(name), slot.kind);
-            let large = slot.large.filter(|_| slot.level() > Level::ONE);
+            let large = slot.large.filter(|_| slot.level().has_collections());
             let value = || slot.flat().map_or_else(|| slot.value.to_vec(), Cow::into_owned);
             let last = match kind {
                 _ if large.is_some() => Imported::Large { key, ttl_ms },

@@ -14,7 +14,6 @@ use super::kv::KeySlot;
 use super::{Answer, Claim, Cut, Entry, Key, MAX_CLAIMS, PartitionTime, Reply, StateMachine};
 use crate::id::{FencingToken, SessionId};
 use crate::invariant::{Checked, ensure};
-use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 
 /// When a claim may register a key.
@@ -129,7 +128,7 @@ impl StateMachine {
 
     /// Restores a registration from a snapshot. `false`: it contradicts the rest.
     pub(super) fn restore_registration(&mut self, key: Key, lease: RegistrationLease) -> bool {
-        self.level >= Level::THREE && self.registrations.insert(key, lease)
+        self.level.has_registrations() && self.registrations.insert(key, lease)
     }
 
     pub(super) fn register(
@@ -215,6 +214,7 @@ impl StateMachine {
 mod tests {
     use super::*;
     use crate::id::{PartitionId, Version};
+    use crate::level::Level;
     use crate::state_machine::logged::Condition;
     use crate::state_machine::testing::Partition;
     use crate::state_machine::{Operation, Part, Query, TransactionId};

@@ -93,7 +93,7 @@ impl StateMachine {
 
     /// Whether a split would have an effect, once no transaction holds a key.
     pub(crate) fn may_split(&self) -> bool {
-        self.level >= Level::TWO && self.half.is_none() && self.sealed.is_none()
+        self.level.has_splits() && self.half.is_none() && self.sealed.is_none()
     }
 
     /// Whether a restore has begun since the last split. Only its client knows when it ends.

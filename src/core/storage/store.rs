@@ -203,7 +203,7 @@ impl Store {
     ) -> Result<(Self, Recovered), StoreError> {
         let path = dir.swarm_path(swarm);
         // Below that level, an older binary may have written the log.
-        let needs_end = dir.level().is_ok_and(|level| level >= Level::FIVE);
+        let needs_end = dir.level().is_ok_and(Level::marks_log_end);
         let OpenedLog { writer, stored, findings, full } =
             LogWriter::open(dir.disk(), &path, config.clone(), rand::random(), needs_end, &mut progress)?;
         let shared = Arc::new(SharedStore {

@@ -421,21 +421,21 @@ impl Response {
     #[must_use]
     pub fn at(mut self, level: Level) -> Self {
         if let Self::Node(NodeResponse::View(view) | NodeResponse::Routes((view, _))) = &mut self
-            && level < Level::THREE
+            && !level.has_members_without_data()
         {
             // An older caller would read the weight 0 as 1, and wait for members without data.
             view.members.retain(MemberView::holds_data);
         }
         match &self {
-            Self::Answer { answer, .. } if level < Level::TWO => {
+            Self::Answer { answer, .. } if !level.has_collections() => {
                 answer.unreadable().map_or(self, |why| Self::Refused(Refusal::BadRequest(why)))
             }
             // `OtherSwarm` makes an older caller request a new view, which has the new partitions.
-            Self::Refused(Refusal::Split) if level < Level::TWO => Self::Refused(Refusal::OtherSwarm),
-            Self::Refused(Refusal::Unfinished) if level < Level::THREE => {
+            Self::Refused(Refusal::Split) if !level.has_splits() => Self::Refused(Refusal::OtherSwarm),
+            Self::Refused(Refusal::Unfinished) if !level.has_unfinished_refusal() => {
                 Self::Refused(Refusal::BadRequest(UNFINISHED.to_owned()))
             }
-            Self::Renewals(each) if level < Level::THREE => {
+            Self::Renewals(each) if !level.has_unfinished_refusal() => {
                 Self::Renewals(each.iter().map(|one| Self::from(one.clone()).at(level).into()).collect())
             }
             _ => self,
@@ -447,7 +447,9 @@ impl Response {
     #[must_use]
     pub fn received_at(self, level: Level) -> Self {
         match &self {
-            Self::Refused(Refusal::BadRequest(why)) if level < Level::THREE && why == UNFINISHED => {
+            Self::Refused(Refusal::BadRequest(why))
+                if !level.has_unfinished_refusal() && why == UNFINISHED =>
+            {
                 Self::Refused(Refusal::Unfinished)
             }
             _ => self,

@@ -179,7 +179,7 @@ where
         ours.extend([us.lowest.0, Level::LATEST.0]);
     }
     // A member of protocol 15 can report a refusal only as another version, but its clients are welcome.
-    let hears_first = !us.has_levels() && us.lowest > Level::ONE;
+    let hears_first = !us.has_levels() && us.lowest.negotiates_levels();
     if !hears_first {
         say_hello(stream, us.version, &ours).await?;
     }

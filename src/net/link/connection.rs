@@ -21,7 +21,6 @@ use crate::transport::cause::Cause;
 use crate::{BLOCKED, NetEvent, NetState, Role};
 use roundtable_core::access::{AccessList, Rights};
 use roundtable_core::id::NodeId;
-use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{Rival, RivalKind};
 
@@ -147,7 +146,7 @@ async fn authenticate(
         let peer = introduced?;
         // Before the rights: the backup may bring the peer's ticket.
         if shared.inbound.is_restoring() {
-            return Err(if peer.level >= Level::SIX { Verdict::Restoring } else { Verdict::Full });
+            return Err(if peer.level.has_restoring_verdict() { Verdict::Restoring } else { Verdict::Full });
         }
         let rights = shared.rights_of(&peer, &list)?;
         Ok((peer, rights, shared.registry.claim(node, peer, connection.id, &connection.address).await?))

@@ -170,9 +170,9 @@ impl Link {
     ) -> Arc<Self> {
         let (node, role) = (peer.credentials.node, peer.role);
         let outbox =
-            || Outbox::new((role == Role::Client).then(|| Arc::clone(budget)), peer.level >= Level::TWO);
+            || Outbox::new((role == Role::Client).then(|| Arc::clone(budget)), peer.level.has_paced_links());
         Arc::new(Self {
-            sent: (role == Role::Member && peer.level >= Level::FOUR).then(Mutex::default),
+            sent: (role == Role::Member && peer.level.has_patches()).then(Mutex::default),
             node,
             role,
             peer,
@@ -282,7 +282,7 @@ impl Link {
             caller.is_coming = true;
             caller.forwards.take()
         });
-        if let Some((link, id)) = forwards.filter(|(link, _)| link.peer.level >= Level::TWO) {
+        if let Some((link, id)) = forwards.filter(|(link, _)| link.peer.level.has_paced_links()) {
             link.push_control(FrameKind::Coming, id);
         }
     }

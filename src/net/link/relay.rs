@@ -12,7 +12,6 @@ use tokio::time::Instant;
 use super::Link;
 use crate::{Net, exchange};
 use roundtable_core::id::NodeId;
-use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Names, Refusal, Request, Response, RpcError, encode};
@@ -55,7 +54,7 @@ impl Net {
             return known;
         }
         let links = self.shared.registry.links().into_iter();
-        let link = links.filter(|link| link.peer.level >= Level::THREE).choose(&mut rand::rng())?;
+        let link = links.filter(|link| link.peer.level.has_relays()).choose(&mut rand::rng())?;
         relayed(&link, to, encode(&Request::from(Names)), (limit, limit)).await.ok()?;
         lock(&self.shared.relays).insert(to, (link.node, Instant::now()));
         Some(link.node)

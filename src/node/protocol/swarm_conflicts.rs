@@ -18,7 +18,6 @@ use roundtable_client::net::ip_in;
 use roundtable_client::report::rivals::warning;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, SwarmId};
-use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Hello, MAX_RIVALS, Member as _, Message, Rival, RivalKind};
 
@@ -128,7 +127,7 @@ impl Core {
         for (to, theirs) in others.collect::<Vec<_>>() {
             let size = if self.may_be_copy(theirs) && self.is_cut_off(now) { 0 } else { self.size(now) };
             let host = self.config.addresses.iter().find_map(|it| ip_in(it));
-            if self.link_level(to) >= Level::THREE {
+            if self.link_level(to).reports_other_swarms() {
                 self.outputs
                     .push_back(Output::Send { to, message: Message::OtherSwarm { swarm, size, host } });
             } else {

@@ -502,7 +502,7 @@ impl Runtime {
         {
             swarm.note_older_client(seen_at);
         }
-        if level < Level::TWO {
+        if !level.has_splits() {
             self.core.request_of_older(request_id, request, now);
         } else {
             self.core.request(request_id, request, now);

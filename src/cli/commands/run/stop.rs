@@ -21,7 +21,6 @@ use roundtable_client::report::units::{self, parse_duration};
 use roundtable_client::report::view::name;
 use roundtable_client::report::votes::SwarmVotes;
 use roundtable_core::id::NodeId;
-use roundtable_core::level::Level;
 use roundtable_core::wire::{Describe, SwarmState};
 
 /// Interval between checks of the node.
@@ -115,7 +114,7 @@ impl Command for Stop {
 
 /// Whether the swarm lets one of two voters give up its vote when it stops.
 async fn hands_over(client: &Client, node: NodeId) -> bool {
-    client.ask(node, Describe).await.is_ok_and(|it| it.facts.level >= Level::THREE)
+    client.ask(node, Describe).await.is_ok_and(|it| it.facts.level.has_sole_voters())
 }
 
 /// How many partitions lose their quorum with the node; `None`: not known.

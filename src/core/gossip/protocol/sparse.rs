@@ -128,7 +128,7 @@ impl Membership {
 
     /// Chooses the neighbours anew. Call it when members have changed.
     pub(super) fn choose_neighbours(&mut self, now: Timestamp) {
-        if self.level < Level::TWO || self.others_present().count() < SMALL_SWARM {
+        if !self.level.has_sparse_links() || self.others_present().count() < SMALL_SWARM {
             if self.sparse.is_some() {
                 self.tell_news(now);
                 self.sparse = None;

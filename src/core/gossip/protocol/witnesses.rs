@@ -19,7 +19,6 @@ use super::sparse::LINK_LIMIT;
 use crate::gossip::MemberState;
 use crate::gossip::identity::{Gossip, Identity};
 use crate::id::NodeId;
-use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::time::Timestamp;
 use crate::vec_map::VecMap;
@@ -54,7 +53,7 @@ impl Membership {
     }
 
     fn has_witnesses(&self) -> bool {
-        self.level >= Level::SIX && !self.is_listening() && !planted(Mutation::UnreachedAccused)
+        self.level.has_witnesses() && !self.is_listening() && !planted(Mutation::UnreachedAccused)
     }
 
     /// Whether this timer would continue the probe of a member without a link. Without it, foca drops that probe.

@@ -19,7 +19,6 @@ use super::replicas::Replicas;
 use super::{CommittedEntries, Group, GroupContext};
 use crate::codec;
 use crate::id::{NodeId, PartitionId, ReplicaId, Version};
-use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::replication::message::{RaftKind, RaftMessage};
 use crate::state_machine::{Command, Operation, PartitionTime, StateMachine};
@@ -116,7 +115,7 @@ impl EpochTracker {
 impl Group {
     /// This replica has just become the leader: its first commands count the time off.
     pub(super) fn count_time_off(&mut self, cx: &mut GroupContext) {
-        if self.machine.level() < Level::TWO {
+        if !self.machine.level().has_calendar() {
             return;
         }
         let Some(mut time) = self.stamp(cx) else { return };
@@ -171,7 +170,7 @@ impl Group {
 
     /// Notes the epoch again if it has moved. Keys don't age by that.
     pub(super) fn note_epoch(&mut self, cx: &mut GroupContext) {
-        let may_propose = self.machine.level() >= Level::TWO
+        let may_propose = self.machine.level().has_calendar()
             && self.raw.store().applied().1 == self.raw.raft.term
             && self.raw.raft.lead_transferee.is_none()
             && self.proposals_paused(cx).is_none();

@@ -22,7 +22,6 @@ use super::watchers::KeyWatchers;
 use super::{Group, GroupContext, RawRaft};
 use crate::id::{NodeId, ReplicaId};
 use crate::invariant::Checked;
-use crate::level::Level;
 use crate::replication::convert;
 use crate::replication::message::Body;
 use crate::state_machine::{Operation, PartitionTime, StateMachine};
@@ -191,7 +190,7 @@ impl Group {
     fn forget_tokens(&mut self, cx: &mut GroupContext) {
         let is_short = cx.memory.is_nearly_full() || self.followers().lacks_memory(&self.replicas, cx);
         if is_short
-            && self.machine.level() >= Level::SIX
+            && self.machine.level().forgets_tokens()
             && let Some(operation) = self.machine.forgetting_tokens(cx.memory.share_of_tokens())
         {
             self.propose_alone(operation, cx);

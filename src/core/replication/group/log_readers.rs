@@ -8,7 +8,6 @@ use std::time::Duration;
 use raft::eraftpb::EntryType;
 
 use super::{GroupContext, RawRaft};
-use crate::level::Level;
 use crate::replication::Refusal;
 use crate::state_machine::{Answer, StateMachine};
 use crate::time::Timestamp;
@@ -37,7 +36,7 @@ impl LogReaders {
     ) {
         let applied = raw.store().applied().0;
         let after = after.unwrap_or(applied);
-        if machine.level() < Level::TWO {
+        if !machine.level().has_log_readers() {
             return cx.refuse(request, Refusal::Unfinished);
         }
         self.0.retain(|other, (_, until)| *other != reader && cx.now < *until);

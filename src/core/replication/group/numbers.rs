@@ -21,7 +21,6 @@
 use super::recovery::{MAX_FLOOR, version_beyond};
 use super::{Group, GroupContext, Refusal};
 use crate::id::{FencingToken, Version};
-use crate::level::Level;
 use crate::state_machine::{Imported, Operation};
 
 /// How far a token may be above all known numbers: a partition with 100,000 writes per second issues as many in 40 s.
@@ -68,7 +67,7 @@ impl Group {
             | Operation::Stage { part, .. }
             | Operation::Prepare { part, .. }
             | Operation::Commit { part, .. } => part.limit_fence(FencingToken(known)),
-            Operation::Import { number: 0, items, .. } if self.machine.level() >= Level::SIX => {
+            Operation::Import { number: 0, items, .. } if self.machine.level().has_lock_delay() => {
                 // A released client knows no generations.
                 if !items.iter().any(|item| matches!(item, Imported::Generation { .. })) {
                     items.push(Imported::Generation { above: Version(0), longest_lease_ms: 0 });

@@ -16,7 +16,6 @@ use std::time::Duration;
 use super::leader::LeaderState;
 use super::{GroupContext, RawRaft};
 use crate::invariant::{Checked, ensure};
-use crate::level::Level;
 use crate::replication::Refusal;
 use crate::state_machine::{
     Answer, Command, Entry, Key, KeyBytes, KeyEvent, MAX_EVENTS, MAX_SCAN_BYTES, Position, Query, Reply,
@@ -70,7 +69,7 @@ impl RecentEvents {
     fn after(&self, after: u64, wanted: &EventInterest) -> Vec<(Key, KeyEvent)> {
         let first = self.log.partition_point(|(index, ..)| *index <= after);
         let knows =
-            |event: KeyEvent| matches!(wanted, EventInterest::AllEvents) || event.level() == Level::ONE;
+            |event: KeyEvent| matches!(wanted, EventInterest::AllEvents) || !event.level().has_collections();
         let later = self.log.range(first..).filter(|(_, key, event)| wanted.concerns(key) && knows(*event));
         later.map(|(_, key, event)| (key.clone(), *event)).collect()
     }

@@ -15,7 +15,6 @@ use super::log_readers::LogReaders;
 use super::{Group, GroupContext, RawRaft};
 use crate::codec;
 use crate::id::ReplicaId;
-use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::replication::durable::HardState;
 use crate::replication::log::ReplicaLog;
@@ -160,7 +159,8 @@ impl Group {
         let is_waiting = |id: ReplicaId| {
             is_overdue || !self.replicas.is_linked(id, cx) || self.followers().is_too_large_for(id)
         };
-        let is_filled = |id: &u64| self.machine.level() < Level::THREE || !is_waiting(ReplicaId(*id));
+        let is_filled =
+            |id: &u64| !self.machine.level().splits_without_learners() || !is_waiting(ReplicaId(*id));
         let is_idle = !self.is_changing()
             && !self.replicas.voting().learners.iter().any(is_filled)
             && !self.is_splitting();

@@ -48,7 +48,7 @@ impl Collection {
 
     /// The large collection that takes the place of a flat value in a partition of this level, if that is too long.
     pub(in crate::state_machine) fn enlarged(kind: Kind, flat: &[u8], level: Level) -> Option<Self> {
-        if kind == Kind::String || flat.len() <= MAX_FLAT_BYTES || level < Level::TWO {
+        if kind == Kind::String || flat.len() <= MAX_FLAT_BYTES || !level.has_collections() {
             return None;
         }
         let mut collection = Self::from_flat(kind, flat);

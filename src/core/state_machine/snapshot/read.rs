@@ -258,7 +258,7 @@ impl Restoring {
             Record::Fence { key, token } => self.add_fence(&key.into(), token),
             Record::LockDelay { until } => {
                 state.locks_mut().set_delay(until);
-                state.level >= Level::SIX
+                state.level.has_lock_delay()
             }
             Record::Lock { name, changed } => {
                 state.locks_mut().restore_lock(name.to_vec(), changed);
@@ -292,7 +292,7 @@ impl Restoring {
                 state.restore_part(id, lock, decode(part)?, &results)
             }
             Record::Decided { id, commits } => {
-                state.level >= Level::THREE && state.key_locks.decide(&id, commits)
+                state.level.has_large_transactions() && state.key_locks.decide(&id, commits)
             }
             Record::PreparedPiece { id, part, .. } => state.restore_piece(id, decode(part)?),
             Record::Decision { id, record } => {

@@ -79,16 +79,16 @@ impl Frozen {
     /// The contents of a state, without its depth and its half.
     pub(in crate::state_machine) fn new(state: &StateMachine, level: Level) -> Self {
         let mut buffer = Vec::new();
-        buffer.push(match state.datasets.is_empty() {
-            _ if level >= Level::SIX => FORMAT_WITH_XXH3,
-            _ if level >= Level::FIVE => FORMAT_OF_LEVEL_FIVE,
-            _ if level >= Level::FOUR => FORMAT_OF_LEVEL_FOUR,
-            _ if level >= Level::THREE => FORMAT_OF_LEVEL_THREE,
-            _ if level >= Level::TWO => FORMAT_OF_LEVEL_TWO,
+        buffer.push(match level {
+            _ if level.has_xxh3_snapshots() => FORMAT_WITH_XXH3,
+            Level::FIVE => FORMAT_OF_LEVEL_FIVE,
+            Level::FOUR => FORMAT_OF_LEVEL_FOUR,
+            Level::THREE => FORMAT_OF_LEVEL_THREE,
+            Level::TWO => FORMAT_OF_LEVEL_TWO,
             _ if has_kinds(state) => FORMAT_WITH_KINDS,
             _ if has_transactions(state) => FORMAT_WITH_TRANSACTIONS,
-            true => FORMAT,
-            false => FORMAT_WITH_DATASETS,
+            _ if state.datasets.is_empty() => FORMAT,
+            _ => FORMAT_WITH_DATASETS,
         });
         let header = Record::Header {
             time: state.time,
@@ -103,7 +103,7 @@ impl Frozen {
             sessions: if planted(Mutation::RetryTableDropped) { 0 } else { state.sessions.len() as u64 },
         };
         push(&mut buffer, &header);
-        let left_out = if level < Level::TWO { state.calendar } else { Calendar::default() };
+        let left_out = if level.has_calendar() { Calendar::default() } else { state.calendar };
         if state.calendar != left_out {
             push(&mut buffer, &Record::Calendar(state.calendar));
         }
@@ -196,7 +196,7 @@ impl Frozen {
             let expiry = slot.expiry.map(|expiry| self.left_out.for_partition(expiry));
             let slot = KeySlot { expiry, ..slot };
             match slot.large {
-                Some(large) if self.level < Level::TWO => {
+                Some(large) if !self.level.has_collections() => {
                     push_key(
                         &mut self.buffer,
                         *database,
@@ -311,7 +311,7 @@ fn others(state: &StateMachine, level: Level) -> Vec<u8> {
         push(&mut out, &Record::Session { id: *id, floor: session.floor, seen: session.seen });
         for (sequence, reply) in &session.answers {
             // An export needs only know that the write was applied.
-            let is_newer = level < Level::TWO && matches!(reply, Reply::Edited(_));
+            let is_newer = !level.has_collections() && matches!(reply, Reply::Edited(_));
             let (sequence, reply) = (*sequence, if is_newer { Reply::Advanced } else { reply.clone() });
             push(&mut out, &Record::Answer { sequence, reply });
         }

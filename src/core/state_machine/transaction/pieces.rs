@@ -12,7 +12,6 @@ use std::sync::Arc;
 
 use super::{Abort, Change, Decision, DecisionRecord, Part, Prepared, Transacted, TransactionId, Verdict};
 use crate::id::{PartitionId, Version};
-use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::{Key, Operation, Reply, StateMachine, Target};
 
@@ -131,8 +130,9 @@ impl StateMachine {
     /// Adds a further piece from a snapshot. Returns whether it fits.
     pub(in crate::state_machine) fn restore_piece(&mut self, id: TransactionId, piece: Part) -> bool {
         let Some(held) = self.key_locks.get(&id) else { return false };
-        let fits =
-            self.level >= Level::THREE && piece.check().is_ok() && self.check_piece(held, &piece).is_ok();
+        let fits = self.level.has_large_transactions()
+            && piece.check().is_ok()
+            && self.check_piece(held, &piece).is_ok();
         self.hold(id, held.lock, piece, &[]);
         fits
     }
@@ -243,6 +243,7 @@ impl StateMachine {
 mod tests {
     use super::*;
     use crate::id::KeyRule;
+    use crate::level::Level;
     use crate::mutation::finds;
     use crate::ring::Division;
     use crate::state_machine::collection::Action;

@@ -6,7 +6,6 @@ use super::{
     Verdict,
 };
 use crate::id::{FencingToken, PartitionId, Version};
-use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::command::{MAX_VALUE_BYTES, Operation, Reply};
 use crate::state_machine::effect::{KeyWrite, Step, Target};
@@ -174,7 +173,7 @@ impl StateMachine {
             CommitTiming::Early if planted(Mutation::AbortNotRecorded) => Verdict::Abort,
             // Binaries of level 1 record nothing here, and all replicas must do the same.
             CommitTiming::Early
-                if self.level < Level::TWO || !self.decisions.has_room_for_early(self.time) =>
+                if !self.level.records_early_aborts() || !self.decisions.has_room_for_early(self.time) =>
             {
                 Verdict::Later
             }

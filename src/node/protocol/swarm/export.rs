@@ -182,9 +182,9 @@ impl JoinedSwarm {
     pub(crate) fn refusal_of_older_backup(&self, reader: Level) -> Option<Refusal> {
         let mut states = self.driver.replicas().filter_map(|partition| self.driver.state(partition));
         let why = states.find_map(|state| {
-            if reader < Level::THREE && state.registered() > 0 {
+            if !reader.has_registrations() && state.registered() > 0 {
                 Some("the swarm has registered keys, which this version lacks: back it up with a newer version")
-            } else if reader < Level::SIX && state.delays_locks() {
+            } else if !reader.has_lock_delay() && state.delays_locks() {
                 Some("locks still wait after a recovery or restore: try again later, or back up with a newer version")
             } else {
                 None

@@ -85,9 +85,9 @@ impl MemberFacts {
         self.told.get(&node)?.redis
     }
 
-    /// Whether another member has told this level, or a higher one.
-    pub(super) fn has_heard_of(&self, level: Level) -> bool {
-        self.told.values().any(|facts| facts.level >= level)
+    /// Whether another member has told a level with this capability.
+    pub(super) fn has_heard_of(&self, capability: fn(Level) -> bool) -> bool {
+        self.told.values().any(|facts| capability(facts.level))
     }
 
     /// Forgets the facts of nodes that are no members any more.

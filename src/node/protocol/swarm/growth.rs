@@ -15,7 +15,6 @@
 use super::JoinedSwarm;
 use super::placement::STEP_INTERVAL;
 use crate::protocol::Output;
-use roundtable_core::level::Level;
 use roundtable_core::ring::{Growth, MAX_PARTITIONS};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::Refusal;
@@ -27,7 +26,7 @@ impl JoinedSwarm {
 
     /// Starts to split all partitions.
     pub(crate) fn grow(&mut self, depth: u8, now: Timestamp) -> Result<(), Refusal> {
-        let why = if self.level() < Level::TWO {
+        let why = if !self.level().has_splits() {
             return Err(Refusal::Unfinished);
         } else if self.layout.division().at(depth).is_none() {
             format!("a swarm has at most {MAX_PARTITIONS} partitions")

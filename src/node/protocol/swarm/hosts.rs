@@ -15,7 +15,6 @@ use super::{JoinedSwarm, KnownMembers, MemberNotes, NeededLinks, Profiles};
 use crate::protocol::Output;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::invariant::{Checked, ensure};
-use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::ring::{Host, Hosts};
 use roundtable_core::time::Timestamp;
@@ -158,7 +157,7 @@ impl KnownHosts {
         members: &KnownMembers,
         peers: &Peers,
     ) -> Option<Hosts> {
-        (facts.own().level >= Level::TWO)
+        (facts.own().level.spreads_replicas())
             .then(|| members.of_holders(self.current(facts, links, members, peers)))
     }
 }

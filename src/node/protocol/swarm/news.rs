@@ -11,7 +11,6 @@ use super::JoinedSwarm;
 use crate::protocol::Output;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Checksums, Message};
 
@@ -72,7 +71,7 @@ impl JoinedSwarm {
                 name.is_some().into(),
             );
             // Below level 5, some members may know no profiles, and must still get the same sum.
-            let profile = self.profiles.get(node).filter(|_| self.level() >= Level::FIVE);
+            let profile = self.profiles.get(node).filter(|_| self.level().has_profiles());
             profile.map_or(sum, |it| add(add(sum, it.stops.into()), it.labels.is_empty().into()))
         });
         Checksums { leaders, hosts }

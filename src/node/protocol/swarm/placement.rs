@@ -476,7 +476,7 @@ impl JoinedSwarm {
                 && self.facts.has_level(node)
         };
         // The simulator also runs this code as an older binary, which always prefers the owner.
-        if self.facts.binary() >= Level::FIVE {
+        if self.facts.binary().chooses_steady_leaders() {
             targets.retain(|node| progress(*node).is_none_or(|replica| !replica.lost));
             self.peers.put_leader_first(&mut targets, &group.voters, stays);
         }

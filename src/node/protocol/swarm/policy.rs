@@ -7,7 +7,6 @@
 use super::{JoinedSwarm, LastCopies};
 use crate::protocol::Output;
 use roundtable_core::id::NodeId;
-use roundtable_core::level::Level;
 use roundtable_core::ring::{PlacementPolicy, PolicyChange};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Message, Refusal};
@@ -15,7 +14,7 @@ use roundtable_core::wire::{Message, Refusal};
 impl JoinedSwarm {
     /// Takes the decision of an operator.
     pub(crate) fn change_policy(&mut self, change: PolicyChange, now: Timestamp) -> Result<(), Refusal> {
-        if self.level() < Level::THREE {
+        if !self.level().has_policy() {
             return Err(Refusal::Unfinished);
         }
         if self.members.is_listening() {

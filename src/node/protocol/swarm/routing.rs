@@ -9,7 +9,6 @@ use super::transactions::Transactions;
 use crate::protocol::Output;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::replication::{self, GroupStatus, Outcome};
 use roundtable_core::ring::Span;
@@ -287,7 +286,7 @@ impl JoinedSwarm {
                 if self
                     .driver
                     .state(partition)
-                    .is_some_and(|state| state.level_of_contents() > Level::ONE) =>
+                    .is_some_and(|state| state.level_of_contents() > request.level()) =>
             {
                 let why = "the swarm has Redis databases or kinds of values that this version lacks: back it up with a newer version";
                 return Err(Box::new(Response::Refused(Refusal::BadRequest(why.to_owned()))));

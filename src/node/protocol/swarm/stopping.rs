@@ -17,7 +17,6 @@ use crate::protocol::{NodeEvent, Output};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::invariant::{Checked, ensure};
-use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::replication::{GroupStatus, ReplicaProgress, Role};
 use roundtable_core::time::Timestamp;
@@ -142,7 +141,7 @@ impl Stops {
                 && !has_gone
                 && !members.is_given_up(replica.node)
         };
-        let is_alone = group.voters == [self.me] && facts.own().level >= Level::THREE;
+        let is_alone = group.voters == [self.me] && facts.own().level.has_sole_voters();
         group.progress.iter().filter(|_| is_alone).filter(may_return).map(|replica| replica.node).collect()
     }
 
@@ -192,7 +191,7 @@ impl JoinedSwarm {
 
     /// Whether `staying` may be the only voter while `stopping` is away. Writes that were on a disk must stay on one.
     fn may_go_on(&self, staying: NodeId, stopping: NodeId) -> bool {
-        self.level() >= Level::THREE
+        self.level().has_sole_voters()
             && self.members.get(staying).is_some_and(|member| !member.draining)
             && (self.hosts.is_durable(staying, &self.facts) || !self.hosts.is_durable(stopping, &self.facts))
     }

@@ -17,7 +17,6 @@ use std::time::Duration;
 
 use crate::protocol::Output;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
-use roundtable_core::level::Level;
 use roundtable_core::replication::{Driver, Role};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
@@ -223,7 +222,7 @@ impl Verifier {
 impl super::JoinedSwarm {
     /// Below level 5, a voter may run a binary that never answers.
     pub(crate) fn verify(&mut self, now: Timestamp) -> Result<(), Refusal> {
-        if self.level() < Level::FIVE {
+        if !self.level().verifies_replicas() {
             return Err(Refusal::Unfinished);
         }
         self.verifier.begin_round(&self.driver, now);

@@ -83,7 +83,7 @@ impl JoinedSwarm {
                 Some(false) => self.outputs.push_back(Output::Event(NodeEvent::WithoutData)),
             }
         }
-        if weight > 0 || self.level() >= Level::THREE {
+        if weight > 0 || self.level().has_members_without_data() {
             self.members.gossip_mut().announce(weight, now);
             self.repeat_facts();
             self.drain_membership(now);
@@ -131,7 +131,7 @@ impl JoinedSwarm {
             return (!self.is_deserted()).then_some(false);
         }
         let is_on_disks = on_disks >= in_memory && !planted(Mutation::ProgramTakesData);
-        let is_finished = self.facts.has_heard_of(Level::THREE);
+        let is_finished = self.facts.has_heard_of(Level::has_members_without_data);
         Some(match undecided.rule {
             TakesData::Always => true,
             TakesData::UnlessOnDisks => !is_on_disks,

@@ -132,7 +132,7 @@ impl Blocks {
         let blocks = Arc::clone(self);
         self.tasks.spawn(boxed(async move {
             let wanted = match request {
-                BlockRequest::Get { block } if level < Level::TWO => {
+                BlockRequest::Get { block } if !level.spreads_replicas() => {
                     blocks.fetcher.get().map(|to| (to, block))
                 }
                 _ => None,

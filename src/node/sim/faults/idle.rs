@@ -16,7 +16,6 @@ use crate::sim::workloads::calls::{Ask, Done};
 use crate::sim::world::machine::Machine;
 use crate::sim::world::{Alarm, MAX_GAIN_PPM, World};
 use roundtable_core::id::PartitionId;
-use roundtable_core::level::Level;
 use roundtable_core::state_machine::{Answer, Operation, Query};
 
 /// The time to live of the keys that age, in milliseconds.
@@ -79,7 +78,7 @@ impl Simulation {
     /// add to a time to live.
     fn switch_off(&mut self) -> Result<Duration, Failure> {
         let (nodes, world) = (self.world.up(), &mut self.world);
-        if world.binary < Level::TWO || !world.machines.values().all(Machine::is_durable) {
+        if !world.binary.has_calendar() || !world.machines.values().all(Machine::is_durable) {
             return Ok(Duration::ZERO);
         }
         world.count("times off");

@@ -513,7 +513,7 @@ impl World {
         };
         let up = self.up();
         let spreading =
-            up.iter().filter(|node| self.core(**node).is_some_and(|core| core.level() >= Level::TWO));
+            up.iter().filter(|node| self.core(**node).is_some_and(|core| core.level().spreads_replicas()));
         let hosts = spreading.map(|node| (*node, host(self.machines[node].spot))).collect();
         Ring::spread(
             up.iter().filter_map(|node| Some(self.core(*node)?.level())).min().unwrap_or(Level::ONE),

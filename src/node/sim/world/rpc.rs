@@ -127,7 +127,7 @@ impl SimulatedRpc {
             world.machines.iter().filter(|(_, it)| it.is_stopping).map(|(node, _)| *node).collect();
         let life = |node: &NodeId| {
             let machine = world.machines.get(node)?;
-            (machine.core.is_some() && machine.binary >= Level::FOUR).then_some(machine.life)
+            (machine.core.is_some() && machine.binary.has_shard_queues()).then_some(machine.life)
         };
         let ClientLinks { nodes, queues, .. } = &mut *shared;
         queues.retain(|node, (known, _)| life(node) == Some(*known));

@@ -90,7 +90,7 @@ impl PipelineStore<'_> {
         let mut last = unexpected();
         while let Some(answer) = answers.next().await {
             match answer {
-                Ok((level, _)) if level < Level::TWO => {
+                Ok((level, _)) if !level.has_databases() => {
                     return Err(ExecFailure::Refused(Reply::error(UNFINISHED)));
                 }
                 Ok(_) | Err(Error::Split) => {
