@@ -51,6 +51,8 @@ pub use gossip as membership;
 
 // Only the crates of the workspace use these.
 #[doc(hidden)]
+pub mod backoff;
+#[doc(hidden)]
 pub mod congestion;
 #[doc(hidden)]
 pub mod future;

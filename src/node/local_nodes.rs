@@ -21,6 +21,7 @@ use roundtable_client::connection::rendezvous::{
     Registered, RegisteredStage, Registration, Rendezvous, may_create,
 };
 use roundtable_client::net::Net;
+use roundtable_core::backoff::Backoff;
 use roundtable_core::wire::Rpc;
 
 /// Members to ask for a link at a time: few, so that many nodes that start together don't keep each other busy.
@@ -63,14 +64,15 @@ impl LocalNodes {
         client_ports.mark_changed();
         let mut waiting_since = Some(Instant::now());
         let mut last_look = Instant::now();
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = Backoff::new(FIRST_PAUSE, MAX_PAUSE);
         loop {
             let joined = *swarm.borrow_and_update();
             match (joined, self.stage()) {
                 (Some(swarm), _) => self.register(RegisteredStage::Member(swarm)),
                 (None, RegisteredStage::Member(_)) => {
                     self.register(RegisteredStage::Looking);
-                    (waiting_since, pause) = (Some(Instant::now()), FIRST_PAUSE);
+                    waiting_since = Some(Instant::now());
+                    backoff.reset();
                 }
                 // Somebody may have removed the registration.
                 (None, stage) => self.register(stage),
@@ -98,7 +100,7 @@ impl LocalNodes {
                 }
             }
             tokio::select! {
-                changed = tokio::time::timeout(pause, swarm.changed()) => {
+                changed = tokio::time::timeout(backoff.pause(), swarm.changed()) => {
                     if matches!(changed, Ok(Err(_))) {
                         return;
                     }
@@ -109,7 +111,7 @@ impl LocalNodes {
                     continue;
                 }
             }
-            pause = (pause * 2).min(MAX_PAUSE);
+            backoff.advance();
         }
     }
 

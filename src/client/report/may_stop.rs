@@ -15,6 +15,7 @@ use super::units;
 use super::view::{is_small, missing_text, name};
 use super::votes::{PartitionVotes, SwarmVotes};
 use crate::client::Client;
+use roundtable_core::backoff::Backoff;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
 use roundtable_core::ring::ReplicaCount;
@@ -291,7 +292,7 @@ impl Obstacle {
 pub struct MayStopWatch {
     client: Client,
     /// The pause before the next check; `None`: no check is needed.
-    pause: Option<Duration>,
+    backoff: Option<Backoff>,
     reported: Option<Report>,
 }
 
@@ -317,22 +318,22 @@ impl Report {
 
 impl MayStopWatch {
     pub fn new(client: Client) -> Self {
-        Self { client, pause: None, reported: None }
+        Self { client, backoff: None, reported: None }
     }
 
     /// Notes a change of the membership.
     pub fn note_change(&mut self) {
-        self.pause = Some(MIN_PAUSE);
+        self.backoff = Some(Backoff::new(MIN_PAUSE, MAX_PAUSE));
     }
 
     /// Waits for an answer that differs from the last one. Nothing is lost if the future is dropped.
     pub async fn next(&mut self) -> MayStop {
         loop {
-            let Some(pause) = self.pause else { return std::future::pending().await };
-            tokio::time::sleep(pause).await;
+            let Some(mut backoff) = self.backoff else { return std::future::pending().await };
+            tokio::time::sleep(backoff.advance()).await;
             let Ok(view) = super::names::named_view(&self.client).await else { continue };
             let verdict = MayStop::look_briefly(&self.client, &view).await;
-            self.pause = (!verdict.is_settled()).then_some((pause * 2).min(MAX_PAUSE));
+            self.backoff = (!verdict.is_settled()).then_some(backoff);
             let report = Report::new(verdict, &view);
             if self.reported.as_ref().is_none_or(|last| report.is_news_after(last)) {
                 return self.reported.insert(report).verdict.clone();

@@ -20,6 +20,7 @@ use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::kv::values::exact_json;
 use crate::routing::burst::unconstrained_after_yield;
 use crate::routing::call::{Action, Call, CallOutcome};
+use roundtable_core::backoff::Backoff;
 use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, Version};
 use roundtable_core::mutation::{Mutation, planted};
@@ -165,7 +166,8 @@ impl Asking<'_> {
     }
 
     async fn run(mut self) -> Result<Bytes, ShardError> {
-        let (mut pause, mut earlier) = (PAUSES.0, None);
+        let mut backoff = Backoff::new(PAUSES.0, PAUSES.1);
+        let mut earlier = None;
         loop {
             self.pool.client.check_open()?;
             let error = match self.attempt().await {
@@ -184,10 +186,12 @@ impl Asking<'_> {
             };
             if matches!(error, ShardError::Busy(_)) {
                 let pauses = u32::try_from(self.body.len() / BYTES_PER_PAUSE).unwrap_or(u32::MAX);
-                boxed(sleep((pause * pauses).min(self.left() / 2))).await;
+                boxed(sleep((backoff.pause() * pauses).min(self.left() / 2))).await;
             }
-            let has_changed = boxed(self.wait(pause.min(self.left()))).await;
-            pause = if has_changed { PAUSES.0 } else { (2 * pause).min(PAUSES.1) };
+            let has_changed = boxed(self.wait(backoff.advance().min(self.left()))).await;
+            if has_changed {
+                backoff.reset();
+            }
             if self.left() < PAUSES.0 {
                 return Err(error);
             }

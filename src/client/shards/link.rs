@@ -14,6 +14,7 @@ use super::pool::Pool;
 use super::rules::BATCH_BYTES;
 use super::watched::Watched;
 use super::{RETRY_PAUSE, millis};
+use roundtable_core::backoff::Backoff;
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
 use roundtable_core::log::warn;
@@ -101,7 +102,7 @@ impl Link {
     pub(super) async fn receive(&self, inbox: &Inbox, closing: &CancellationToken) {
         let fetched = Notify::new();
         let fetching = async {
-            let mut pause = RETRY_PAUSE;
+            let mut backoff = Backoff::new(RETRY_PAUSE, MAX_SEARCH_PAUSE);
             while !closing.is_cancelled() {
                 let node = *self.node.get();
                 let is_answered = match node {
@@ -109,10 +110,10 @@ impl Link {
                     None => false,
                 };
                 if is_answered {
-                    pause = RETRY_PAUSE;
+                    backoff.reset();
                 } else if !closing.is_cancelled() && !self.open(inbox).await {
-                    closing.run_until_cancelled(sleep(pause)).await;
-                    pause = (2 * pause).min(if node.is_some() { SOFT_TIMEOUT } else { MAX_SEARCH_PAUSE });
+                    backoff.set_max(if node.is_some() { SOFT_TIMEOUT } else { MAX_SEARCH_PAUSE });
+                    closing.run_until_cancelled(sleep(backoff.advance())).await;
                 }
                 fetched.notify_one();
             }

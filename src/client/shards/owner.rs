@@ -16,6 +16,7 @@ use super::pool::Note;
 use super::{RETRY_PAUSE, Shard, ShardError};
 use crate::handle::Error;
 use crate::locks::{LockError, LockGuard};
+use roundtable_core::backoff::Backoff;
 use roundtable_core::future::boxed;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::sync::lock;
@@ -45,7 +46,8 @@ enum Fault {
 
 /// Owns a shard whenever the plan says so, until the member leaves. An error ends the member.
 pub(super) async fn tend(member: Arc<Member>, shard: u32) -> Result<(), Error> {
-    let (mut pause, mut is_restart) = (RETRY_PAUSE, false);
+    let mut backoff = Backoff::new(RETRY_PAUSE, MAX_RESTART_PAUSE);
+    let mut is_restart = false;
     loop {
         is_restart &= member.wants(shard, &member.state.get());
         member.state.until(|state| state.phase != Phase::Serving || member.wants(shard, state)).await;
@@ -83,12 +85,11 @@ pub(super) async fn tend(member: Arc<Member>, shard: u32) -> Result<(), Error> {
             member.state.until(|state| state.phase != Phase::Serving).await;
         }
         if !is_restart || is_lost || traffic.has_answered() || began.elapsed() > MAX_RESTART_PAUSE {
-            pause = RETRY_PAUSE;
+            backoff.reset();
         }
         is_restart = ended.is_err();
         if is_restart {
-            drop(timeout(pause, member.state.until(|state| !member.wants(shard, state))).await);
-            pause = (2 * pause).min(MAX_RESTART_PAUSE);
+            drop(timeout(backoff.advance(), member.state.until(|state| !member.wants(shard, state))).await);
         }
     }
 }

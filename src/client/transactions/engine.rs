@@ -19,6 +19,7 @@ use super::commit::Results;
 use super::key_leases::KeyLeases;
 use super::{LockGrant, TransactionError};
 use crate::handle::{Client, Error};
+use roundtable_core::backoff::Backoff;
 use roundtable_core::future::{Boxed, Yielder, boxed};
 use roundtable_core::state_machine::{Condition, Key, LeaseMode, logged};
 use roundtable_core::sync::lock;
@@ -215,7 +216,7 @@ impl Engine {
                 return Err(TransactionError::Contended);
             }
             if self.lost > 1 {
-                let pause = MIN_PAUSE.saturating_mul(2_u32.saturating_pow(self.lost - 2)).min(MAX_PAUSE);
+                let pause = Backoff::new(MIN_PAUSE, MAX_PAUSE).after(self.lost - 2);
                 let share = lock(&self.client.shared.router.rng).random_range(0.2..1.0);
                 tokio::time::sleep(pause.mul_f64(share).min(self.left())).await;
             }

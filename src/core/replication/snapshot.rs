@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::config::{Roster, VoterConfig};
 use super::message::SnapshotChunk;
+use crate::backoff::Backoff;
 use crate::codec::DecodeError;
 use crate::congestion::{CongestionWindow, PIECE_BYTES, WINDOW_PIECES};
 use crate::id::{NodeId, ReplicaId};
@@ -94,7 +95,7 @@ pub(super) struct OutgoingSnapshot {
     progress_at: Timestamp,
     sent_at: Timestamp,
     /// Pause before the next repetition.
-    pause: Duration,
+    backoff: Backoff,
     /// The first piece was repeated: those after it are probably lost as well.
     is_repeating: bool,
 }
@@ -120,7 +121,7 @@ impl OutgoingSnapshot {
             confirmed: 0,
             progress_at: now,
             sent_at: now,
-            pause: RESEND_AFTER,
+            backoff: Backoff::new(RESEND_AFTER, Duration::MAX),
             is_repeating: false,
         }
     }
@@ -183,7 +184,7 @@ impl OutgoingSnapshot {
             self.congestion.confirmed(first.len(), now.since(*sent_at));
             self.window.pop_front();
             self.progress_at = now;
-            self.pause = RESEND_AFTER + self.congestion.round_trip().min(RESEND_AFTER);
+            self.backoff.set_pause(RESEND_AFTER + self.congestion.round_trip().min(RESEND_AFTER));
         }
         if self.window.is_empty() {
             // The receiver has everything, and is alive to install it.
@@ -196,7 +197,7 @@ impl OutgoingSnapshot {
         if now.since(self.progress_at) > ABANDON_AFTER {
             return Err(TimedOut);
         }
-        if now.since(self.progress_at.max(self.sent_at)) <= self.pause {
+        if now.since(self.progress_at.max(self.sent_at)) <= self.backoff.pause() {
             return Ok(None);
         }
         self.sent_at = now;
@@ -204,7 +205,7 @@ impl OutgoingSnapshot {
             // Asks whether it is installed.
             return Ok(Some(self.chunk(0, Bytes::new())));
         };
-        self.pause *= 2;
+        self.backoff.advance();
         self.is_repeating = true;
         Ok(Some(self.chunk(0, first)))
     }

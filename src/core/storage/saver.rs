@@ -16,6 +16,7 @@ use super::format::{SnapshotFile, StateDescription};
 use super::segment::WriteError;
 use super::snapshot::write_snapshot;
 use super::store::SharedStore;
+use crate::backoff::Backoff;
 use crate::replication::LargeSnapshot;
 use crate::vec_map::VecMap;
 
@@ -119,14 +120,13 @@ impl Saver {
     }
 
     fn save(&mut self, snapshot: &LargeSnapshot) -> io::Result<()> {
-        let mut pause = self.retry_after;
+        let mut backoff = Backoff::new(self.retry_after, MAX_PAUSE);
         while self.is_needed(snapshot.id) {
             match self.write(snapshot) {
                 Ok(()) => break,
                 Err(WriteError::Failed(error)) => return Err(error),
                 Err(WriteError::Full(_)) => {
-                    self.wait_for_space(snapshot.id, pause);
-                    pause = (2 * pause).min(MAX_PAUSE);
+                    self.wait_for_space(snapshot.id, backoff.advance());
                 }
             }
         }

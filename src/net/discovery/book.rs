@@ -20,6 +20,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
+use roundtable_core::backoff::Backoff;
 use roundtable_core::id::NodeId;
 
 /// First wait after a failed dial. It doubles with each further failure.
@@ -456,7 +457,7 @@ impl Book {
                 _ => MAX_BACKOFF,
             };
             let first = if is_stranger && is_discovered { FIRST_STRANGER_BACKOFF } else { FIRST_BACKOFF };
-            let backoff = (first * 2u32.saturating_pow(request.failures.min(16))).min(most);
+            let backoff = Backoff::new(first, most).after(request.failures);
             request.failures += 1;
             request.next_dial = Some(now + backoff.mul_f64(jitter));
         }

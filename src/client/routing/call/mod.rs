@@ -31,6 +31,7 @@ use crate::handle::{CallOptions, Client, ClientState};
 use crate::routing::burst::unconstrained_after_yield;
 use admission::Lane;
 pub(crate) use admission::Lanes;
+use roundtable_core::backoff::Backoff;
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::log::warn;
@@ -210,7 +211,7 @@ pub(crate) struct Call<'a> {
     swarm: Option<SwarmId>,
     asked: Asked,
     attempt_timeout: Duration,
-    pause: Duration,
+    backoff: Backoff,
     /// The cached view may have caused the failure.
     refresh_view: bool,
     /// Since when nodes have reported that there is no quorum.
@@ -253,7 +254,7 @@ impl<'a> Call<'a> {
             swarm: None,
             asked: Asked::default(),
             attempt_timeout: ATTEMPT_TIMEOUT,
-            pause: MIN_PAUSE,
+            backoff: Backoff::new(MIN_PAUSE, MAX_PAUSE),
             refresh_view: false,
             no_quorum_since: None,
             no_leader_since: None,
@@ -360,7 +361,7 @@ impl<'a> Call<'a> {
     fn is_too_late(&self) -> bool {
         match self.action {
             // A change sent too late to be answered would turn a definite refusal into an unknown outcome.
-            Action::AskNode { changes: true, .. } => self.remaining() < self.pause + MAX_PAUSE,
+            Action::AskNode { changes: true, .. } => self.remaining() < self.backoff.pause() + MAX_PAUSE,
             _ => self.remaining().is_zero(),
         }
     }
@@ -397,9 +398,8 @@ impl<'a> Call<'a> {
             self.client.router.dial_more();
         }
         let jitter = lock(&self.client.router.rng).random_range(0.5..1.0);
-        let pause = self.pause.mul_f64(jitter).min(self.remaining());
+        let pause = self.backoff.advance().mul_f64(jitter).min(self.remaining());
         tokio::time::sleep(pause).await;
-        self.pause = (self.pause * 2).min(MAX_PAUSE);
         self.asked.tried.clear();
         self.asked.has_rested = true;
     }
@@ -651,7 +651,7 @@ impl<'a> Call<'a> {
                 self.was_answered = true;
                 self.asked = Asked::default();
                 self.reset_no_quorum();
-                self.pause = MIN_PAUSE;
+                self.backoff.reset();
                 NextStep::Pause
             }
             Ok(Response::Unknown) if write => {
@@ -743,7 +743,7 @@ impl<'a> Call<'a> {
             Refusal::Overloaded => {
                 if matches!(self.action, Action::Wait(_) | Action::WaitAt { .. }) {
                     // Thousands of waits may have been refused, and none of them is urgent.
-                    self.pause = ATTEMPT_TIMEOUT;
+                    self.backoff.set_pause(ATTEMPT_TIMEOUT);
                 }
                 (self.last, self.may_renew_deadline) = (Error::Overloaded, true);
                 self.reset_no_quorum();
@@ -797,7 +797,8 @@ impl<'a> Call<'a> {
     /// this definite refusal into an unknown outcome.
     fn held(&mut self) -> NextStep {
         let now = self.client.now();
-        let round = now.since(std::mem::replace(&mut self.held_at, now)).min(ATTEMPT_TIMEOUT) + self.pause;
+        let round =
+            now.since(std::mem::replace(&mut self.held_at, now)).min(ATTEMPT_TIMEOUT) + self.backoff.pause();
         self.last = Error::Locked;
         self.reset_no_quorum();
         let is_too_late = self.action.is_write() && !self.maybe_applied && self.remaining() < round;

@@ -16,6 +16,7 @@ use rand::RngExt;
 
 use super::replicas::Replicas;
 use super::{Group, GroupContext, RawRaft};
+use crate::backoff::Backoff;
 use crate::id::{NodeId, ReplicaId};
 use crate::invariant::{Checked, ensure};
 use crate::replication::{DriverConfig, Output, Refusal};
@@ -75,7 +76,7 @@ impl ElectionState {
             at = at + CAMPAIGN_RETRY;
         }
         if self.campaigns > 0 {
-            let retry = (CAMPAIGN_RETRY * 2u32.pow(self.campaigns.min(5) - 1)).min(CAMPAIGN_RETRY_MAX);
+            let retry = Backoff::new(CAMPAIGN_RETRY, CAMPAIGN_RETRY_MAX).after(self.campaigns - 1);
             let jitter = cx.rng.random_range(0..=retry.as_micros().try_into().unwrap_or(0u64) / 4);
             at = at + retry + Duration::from_micros(jitter);
         }
