@@ -52,18 +52,6 @@ fn registered(directory: Option<&Path>, swarm: &str) -> Vec<Registration> {
     Rendezvous::open(directory.map(Path::to_owned)).map(|it| it.nodes(swarm)).unwrap_or_default()
 }
 
-/// The nodes that this user runs on this machine in other swarms of this name than that of `node`, if commands don't use
-/// those.
-pub fn running_beside(directory: Option<&Path>, swarm: &str, node: NodeId) -> Vec<NodeId> {
-    let nodes = registered(directory, swarm);
-    let Ok(ours) = meant(&nodes) else { return Vec::new() };
-    if !ours.iter().any(|one| one.node == node.to_string()) {
-        return Vec::new();
-    }
-    let others = nodes.iter().filter(|other| other.is_member() && !ours.contains(other));
-    others.filter_map(|other| other.node.parse().ok()).collect()
-}
-
 /// The nodes that a command means, if it names only their swarm's name. They may be in several swarms: then it means the
 /// one that a node was told to join, else the one that has more than transient nodes.
 ///

@@ -196,7 +196,10 @@ impl Batch {
         session.now = Clock.now();
         // A batch runs with the rights that its client had before it.
         let ticket = |session: &Session| session.bearer.as_ref().map(|bearer| bearer.id);
-        let (first_ticket, mut checked, mut refill_until) = (ticket(session), 0, None);
+        let first_ticket = ticket(session);
+        // The number of commands when the batch last grew; `None`: it has not grown.
+        let mut grown_at = None;
+        let mut refill_until = None;
         while self.plans.len() < MAX_PIPELINE
             && self.known_bytes < MAX_KNOWN_BYTES
             && !session.ends
@@ -209,11 +212,15 @@ impl Batch {
             let plan = match first.unwrap_or_else(|| parser.next(&mut input.bytes, session.is_trusted())) {
                 Ok(Next::Incomplete) => {
                     // A client that has sent half a command of a long pipeline is about to send more.
-                    let is_sending = checked > 0 && (parser.is_in_command() || !input.bytes.is_empty());
-                    if !((input.has_more || is_sending) && room.may_grow() && self.may_read_on(checked)) {
+                    let is_sending =
+                        grown_at.is_some() && (parser.is_in_command() || !input.bytes.is_empty());
+                    if !((input.has_more || is_sending)
+                        && room.may_grow()
+                        && self.may_read_on(grown_at.unwrap_or(0)))
+                    {
                         break;
                     }
-                    checked = self.plans.len();
+                    grown_at = Some(self.plans.len());
                     let until =
                         is_sending.then(|| *refill_until.get_or_insert_with(|| Instant::now() + REFILL));
                     match input.read_on(parser.expected(), until).await {

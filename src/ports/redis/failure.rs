@@ -11,6 +11,9 @@ use roundtable_core::state_machine::collection::Fault;
 use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::{LimitError, MAX_PART_BYTES, MAX_STAGED_BYTES, MAX_STAGED_KEYS};
 
+/// How the error for an answer above the limit begins. After a script, only these words tell it from others.
+pub(super) const ANSWER_TOO_LONG: &str = "the answer would be too long";
+
 /// Why a command did not happen.
 #[derive(Debug, Clone)]
 pub(super) enum ExecFailure {
@@ -125,7 +128,9 @@ pub(super) fn answer_to(fault: Fault, kind: Kind) -> Reply {
         }
         Fault::BelowLast => "The ID specified in XSETID is smaller than the target stream top item",
         Fault::BelowDeleted => "The ID specified in XSETID is smaller than current max_deleted_entry_id",
-        Fault::TooLong if kind == Kind::Hash => "the answer would be too long: ask for fewer fields",
-        Fault::TooLong => "the answer would be too long: ask for fewer elements",
+        Fault::TooLong => {
+            let parts = if kind == Kind::Hash { "fields" } else { "elements" };
+            return Reply::error(format!("{ANSWER_TOO_LONG}: ask for fewer {parts}"));
+        }
     })
 }

@@ -73,6 +73,7 @@ async fn a_scan_begins_small_names_need_no_values_and_all_keys_need_few_rounds()
     assert!(cost(&net, ListOptions { names_only: true, ..first(4000) }, 4000, plain).await.0 < 20 * 4000);
     for options in [first(usize::MAX), ListOptions::default()] {
         let (bytes, rounds) = cost(&net, options, 4000, plain).await;
+        // Pages begin small and grow: a first round with all 16 MB could not arrive over a slow link.
         assert!(bytes < 4000 * 4100 && rounds <= 5, "{bytes} bytes in {rounds} rounds");
     }
 }

@@ -1,7 +1,7 @@
 //! One node's part in a swarm: membership, placement and partitions.
 //!
 //! [`Membership`] tracks the members, and each change produces a new ring. The leaders among this node's replicas
-//! move their groups towards the ring's replica sets (`placement`, [`reconcile`]). `requests` answers requests or
+//! move their groups towards the ring's replica sets (`placement`, [`reconcile`]). `routing` answers requests or
 //! forwards them to a node that can; `transactions` ends those over several partitions; `leaving` and `stopping` hand
 //! over what the node holds. `weight` decides whether it holds any data, and `room` what happens if a member has no room.
 //! In a large swarm, `links` chooses the few links to keep, and `news` travel over those. `growth` doubles the partitions.

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::attempt::Executed;
-use crate::redis::failure::ExecFailure;
+use crate::redis::failure::{ANSWER_TOO_LONG, ExecFailure};
 use crate::redis::plan::{Plan, RedisTransaction};
 use crate::redis::reply::Reply;
 use crate::redis::scripts::Interrupted;
@@ -42,5 +42,5 @@ pub(super) fn note_limits(transaction: &RedisTransaction, result: &Executed) {
 
 /// An error that has passed through Lua is only text.
 fn is_out_of_memory(reply: &Reply) -> bool {
-    matches!(reply, Reply::Error(why) if why.contains("not enough memory") || why.contains("would be too long"))
+    matches!(reply, Reply::Error(why) if why.contains("not enough memory") || why.contains(ANSWER_TOO_LONG))
 }

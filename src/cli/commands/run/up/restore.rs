@@ -16,6 +16,10 @@ use roundtable_client::connection::rendezvous::running_here;
 use roundtable_client::report::json::merged;
 use roundtable_node::Node;
 
+/// The id of a backup whose file can't be read. A node that has completed a restore needs no file. Any other one with
+/// data refuses this id.
+const UNREADABLE_BACKUP: u128 = 0;
+
 // No doc comment: clap would show it as the command's description.
 #[derive(Debug, Args)]
 pub(super) struct FromBackup {
@@ -63,8 +67,7 @@ impl FromBackup {
             restore.verify().await?;
         }
         match restore.claimed_id().await {
-            // A node that has completed a restore needs no file. Any other one with data refuses this id.
-            Err(_) if !plan.is_new(target)? => Ok(Some(0)),
+            Err(_) if !plan.is_new(target)? => Ok(Some(UNREADABLE_BACKUP)),
             id => id.map(Some),
         }
     }
