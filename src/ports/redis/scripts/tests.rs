@@ -297,19 +297,22 @@ async fn scripts_that_run_at_once_lose_no_change() {
     let client = long_deadline_client();
     said(&client, &["mset a 100 b 100 c 100"]).await;
     let transfer = |client: Client, from: &'static str, to: &'static str| async move {
-        // Without `PING` between them, they would be one transaction.
-        let lines = vec![format!("eval \"{TRANSFER}\" 2 {from} {to}\nping"); 15];
-        let lines: Vec<_> = lines.iter().map(String::as_str).collect();
-        let said = said(&client, &lines).await;
-        assert!(!said.contains('-'), "{said}");
-        said.matches(":1|").count()
+        let said = said(&client, &[&format!("eval \"{TRANSFER}\" 2 {from} {to}")]).await;
+        said.trim_matches([':', '|']).parse::<i64>().expect(&said)
     };
-    let moved = [("a", "b"), ("b", "c"), ("c", "a"), ("b", "a")];
-    let moved = join_all(moved.map(|(from, to)| transfer(client.clone(), from, to))).await;
-    assert!(moved.iter().sum::<usize>() > 15, "{moved:?}");
+    let mut moved = [0; 4];
+    // In rounds, because the scripts of a pipeline would be one transaction. Some account always has enough.
+    for _ in 0..15 {
+        let pairs = [("a", "b"), ("b", "c"), ("c", "a"), ("b", "a")];
+        let round = join_all(pairs.map(|(from, to)| transfer(client.clone(), from, to))).await;
+        moved.iter_mut().zip(round).for_each(|(sum, count)| *sum += count);
+    }
+    assert!(moved.iter().sum::<i64>() > 15, "{moved:?}");
     let said = said(&client, &["get a", "get b", "get c"]).await;
     let left: Vec<i64> = said.split('|').skip(1).step_by(2).map(|value| value.parse().unwrap()).collect();
-    assert!(left.iter().sum::<i64>() == 300 && left.iter().all(|left| *left >= 0), "{left:?}");
+    let [ab, bc, ca, ba] = moved;
+    assert_eq!(left, [ca + ba - ab, ab - bc - ba, bc - ca].map(|gained| 100 + 30 * gained));
+    assert!(left.iter().all(|left| *left >= 0), "{left:?}");
 }
 
 /// Runs a script by itself. `None`: it was stopped.
