@@ -85,7 +85,8 @@ impl World {
             let states =
                 partitions.iter().filter_map(|partition| Some(swarm.driver().state(*partition)?.level()));
             if states.chain([own]).any(|level| level < Level::LATEST) {
-                return Err(Violation::new("an upgrade finishes", format!("not on {node:?}")));
+                let what = format!("not on {node:?}, which has level {own}");
+                return Err(Violation::new("an upgrade finishes", format!("{what}\n{}", self.groups())));
             }
         }
         Ok(())

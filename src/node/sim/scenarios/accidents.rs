@@ -24,6 +24,7 @@ use roundtable_client::recovery::{Findings, Outage};
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
+use roundtable_core::replication::Role;
 use roundtable_core::ring::{PolicyChange, ReplicaCount};
 use roundtable_core::sync::lock;
 use roundtable_core::wire::Member as _;
@@ -245,11 +246,36 @@ impl Simulation {
         self.end_growth()?;
         self.settle(CONVERGED)?;
         if upgrades {
+            self.await_removal_of_learners(destroyed)?;
             self.run_for(FINISHED)?;
         }
         self.world.check_finished()?;
         self.check_at_rest()?;
         self.judge()
+    }
+
+    /// A partition keeps its level while a destroyed node is its learner. A leader that has restarted waits for that node
+    /// for `--replace-after`.
+    fn await_removal_of_learners(&mut self, destroyed: &[NodeId]) -> Result<(), Failure> {
+        let until = self.world.now + CONVERGED;
+        while destroyed.iter().any(|node| self.is_learner(*node)) {
+            if self.world.now >= until {
+                return Err(Violation::new("a destroyed learner is removed", self.world.groups()).into());
+            }
+            self.run_for(10 * PAUSE)?;
+        }
+        Ok(())
+    }
+
+    /// Whether any leader has a learner on this node.
+    fn is_learner(&mut self, node: NodeId) -> bool {
+        let partitions = self.world.ids();
+        let mut swarms =
+            self.world.machines.values_mut().filter_map(|machine| machine.core.as_mut()?.serving());
+        swarms.any(|swarm| {
+            let mut groups = partitions.iter().filter_map(|partition| swarm.driver().group(*partition));
+            groups.any(|group| group.role == Role::Leader && group.learners.contains(&node))
+        })
     }
 }
 
