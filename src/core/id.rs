@@ -16,13 +16,12 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NodeId([u8; 32]);
 
-/// The order of the bytes. Each message looks up several nodes, so the usual cases do without a call of `memcmp`.
+/// The order of the bytes. Each message looks up several nodes, so it does without a call of `memcmp`.
 impl Ord for NodeId {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        match self.0[0].cmp(&other.0[0]) {
-            Ordering::Equal if self.0 != other.0 => self.0.cmp(&other.0),
-            order => order,
-        }
+        let half = |id: &Self, at: usize| u128::from_be_bytes(id.0.as_chunks().0[at]);
+        half(self, 0).cmp(&half(other, 0)).then_with(|| half(self, 1).cmp(&half(other, 1)))
     }
 }
 

@@ -70,9 +70,14 @@ pub(super) fn to_proto(from: ReplicaId, to: ReplicaId, message: RaftMessage) -> 
     proto.commit_term = message.commit_term;
     proto.reject = message.reject;
     proto.reject_hint = message.reject_hint;
-    proto.context = message.context.into();
-    let entries: Vec<_> = to_proto_entries(message.index + 1, message.entries).collect();
-    proto.set_entries(entries.into());
+    // Most messages have neither.
+    if !message.context.is_empty() {
+        proto.context = message.context.into();
+    }
+    if !message.entries.is_empty() {
+        let entries: Vec<_> = to_proto_entries(message.index + 1, message.entries).collect();
+        proto.set_entries(entries.into());
+    }
     proto
 }
 

@@ -34,7 +34,12 @@ impl StateMachine {
         let (time, operation) = (self.time.max(command.time), &command.operation);
         let due = self.keys_due(time).map(drop).chain(self.locks.due_by(time).map(drop));
         let expiry = KEY_US * due.take(slice_us + 1).count();
-        let keys: usize = match operation.effect().target {
+        let target = operation.effect().target;
+        let expires_ahead = expiry > KEY_US * slice_us;
+        let keys: usize = match target {
+            Target::Key { .. } | Target::Lock(_) => {
+                return NextWork { micros: expiry, expires_ahead, precomputes: false };
+            }
             Target::Imported(items) => {
                 let rate = |item: &Imported| {
                     if matches!(item, Imported::Key { .. }) { STORED_PER_US } else { RESTORED_PER_US }
@@ -44,14 +49,10 @@ impl StateMachine {
             _ => self.parts(operation).map(|part| KEY_US * part.len() + part.bytes() / STORED_PER_US).sum(),
         };
         // A transaction's deciding step tries its actions before it runs them.
-        let runs = if matches!(operation.effect().target, Target::Part(_, Step::Whole | Step::Commit(_))) {
-            2
-        } else {
-            1
-        };
+        let runs = if matches!(target, Target::Part(_, Step::Whole | Step::Commit(_))) { 2 } else { 1 };
         let collections = self.micros(self.computations(operation), slice_us / runs).map(|once| runs * once);
         // A flush must find the keys with fencing tokens, after all that is due has gone.
-        let is_long_flush = matches!(operation.effect().target, Target::AllKeys(_))
+        let is_long_flush = matches!(target, Target::AllKeys(_))
             && self.keys.each().any(|(_, keys)| keys.fenced() > 0 && KEY_US * keys.len() > slice_us);
         let is_long_split = matches!(operation, Operation::Split { .. })
             && KEY_US * (self.locks.len() + self.registered()) > slice_us;
@@ -60,7 +61,7 @@ impl StateMachine {
         let least = if matches!(operation, Operation::FinishPiece { .. }) { slice_us / 16 } else { 0 };
         NextWork {
             micros: expiry + keys.max(least) + collections.unwrap_or(0),
-            expires_ahead: expiry > if is_long { 0 } else { KEY_US * slice_us },
+            expires_ahead: expires_ahead || (is_long && expiry > 0),
             precomputes: (collections.is_none() || is_long) && !self.is_locked_for(operation),
         }
     }

@@ -45,7 +45,7 @@ impl Driver {
     /// The replica with data that a message from a later generation of its group may delete, and its state.
     pub(super) fn superseded_by(&self, message: &GroupMessage) -> Option<(ReplicaId, StateMachine)> {
         let damaged = self.damaged.get(&message.partition);
-        if message.body != Body::Retired && damaged.is_none() {
+        if !matches!(message.body, Body::Retired) && damaged.is_none() {
             return None;
         }
         let replica = self

@@ -558,14 +558,16 @@ impl Driver {
     fn receive_one(&mut self, from: NodeId, mut message: GroupMessage) {
         let partition = message.partition;
         let group = self.groups.get(partition);
-        if (group.is_none() || message.body == Body::Inquiry) && message.body != Body::Retired {
+        if (group.is_none() || matches!(message.body, Body::Inquiry))
+            && !matches!(message.body, Body::Retired)
+        {
             let mut knowing = group.into_iter().chain(self.unsplit_ancestor(partition));
             if let Some(me) = knowing.find(|group| group.replicas().has_removed(message.from)).map(Group::id)
             {
                 return self.cx.send(from, GroupMessage::new(partition, me, message.from, Body::Retired));
             }
         }
-        if message.body == Body::Inquiry {
+        if matches!(message.body, Body::Inquiry) {
             return;
         }
         if partition.0 >= self.cx.division.map_or(0, |division| division.count().get()) {
@@ -592,7 +594,7 @@ impl Driver {
                 self.with(partition, Group::ask_membership);
             } else if to < group.id()
                 && group.replicas().has_removed(message.from)
-                && message.body != Body::Retired
+                && !matches!(message.body, Body::Retired)
             {
                 // The message is from an older generation to a replica that no longer exists. The replicas of that
                 // generation may have a majority of their own, and would then never ask.
@@ -638,7 +640,7 @@ impl Driver {
         let Some(replica) = self.damaged.get(&partition).map(|damaged| damaged.stored.replica) else {
             return false;
         };
-        let removed = message.to == replica && message.body == Body::Retired;
+        let removed = message.to == replica && matches!(message.body, Body::Retired);
         // The group has added this node again, so it has removed the damaged replica.
         let successor = message.to > replica && from_leader;
         if removed || successor {

@@ -103,8 +103,11 @@ impl ReportedTime {
     }
 
     pub(super) fn learn(&mut self, reported: Option<ReportedTime>, raw: &RawRaft) {
-        if let Some(reported) = reported.filter(|reported| reported.term == raw.raft.raft_log.last_term()) {
-            *self = reported.max(*self);
+        if let Some(reported) = reported
+            && reported > *self
+            && reported.term == raw.raft.raft_log.last_term()
+        {
+            *self = reported;
         }
     }
 

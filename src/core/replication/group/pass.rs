@@ -129,15 +129,15 @@ impl Group {
         self.report_applied();
     }
 
-    pub(super) fn route(&mut self, messages: Vec<eraftpb::Message>, cx: &mut GroupContext) {
-        for mut message in messages {
+    pub(super) fn route(&mut self, mut messages: Vec<eraftpb::Message>, cx: &mut GroupContext) {
+        for message in &mut messages {
             let to = ReplicaId(message.to);
             if message.get_msg_type() == eraftpb::MessageType::MsgSnapshot {
                 let followers = self.lead.as_mut().map(|lead| &mut lead.followers);
                 self.snapshots.send(to, followers, &mut self.raw, &self.replicas, &self.machine, cx);
                 continue;
             }
-            let (Some(node), Some(mut raft)) = (self.replicas.node_of(to), convert::from_proto(&mut message))
+            let (Some(node), Some(mut raft)) = (self.replicas.node_of(to), convert::from_proto(message))
             else {
                 continue;
             };

@@ -159,8 +159,11 @@ impl Replicas {
     /// The latest date that the clocks of a majority have reached, and the earliest date that those of a majority have
     /// not passed.
     pub(super) fn agreed_dates(&self, cx: &GroupContext) -> Option<(u64, u64)> {
-        let shows = |id: u64| Some(cx.wall_clocks.get(&self.node_of(ReplicaId(id))?)?.shows(cx.now));
-        let all = || self.voting.voters.iter().chain(&self.voting.outgoing).filter_map(|id| shows(*id));
+        let date_of = |id: u64| Some(cx.wall_clocks.get(&self.node_of(ReplicaId(id))?)?.shows(cx.now));
+        let voters = self.voting.voters.iter().chain(&self.voting.outgoing);
+        let dates: Vec<(u64, u64)> = voters.filter_map(|id| Some((*id, date_of(*id)?))).collect();
+        let shows = |id: u64| dates.iter().find(|(voter, _)| *voter == id).map(|(_, date)| *date);
+        let all = || dates.iter().map(|(_, date)| *date);
         let reached =
             all().filter(|date| self.voting.has_quorum(|id| shows(id).is_some_and(|it| it >= *date)));
         let unpassed =
