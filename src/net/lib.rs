@@ -766,7 +766,7 @@ impl Rpc for Net {
     }
 
     fn is_linked(&self, node: NodeId) -> bool {
-        self.member(node).is_some()
+        self.shared.registry.role_of(node) == Some(Role::Member)
     }
 
     fn is_revoked(&self) -> bool {

@@ -304,7 +304,8 @@ impl Inlet {
         else {
             return self.refusals.refuse(respond);
         };
-        let request: Request = match decode(body) {
+        // Boxed at once, because each move would copy it.
+        let request: Box<Request> = match decode(body) {
             Ok(request) => request,
             Err(error) => {
                 if let Some(suppressed) = self.warning(from, "request", arrived) {
@@ -326,16 +327,13 @@ impl Inlet {
         let Some((request, mut respond)) = self.services.serve(request, body.len(), level, respond) else {
             return;
         };
-        let request = match request {
-            Request::Relay { to, timeout_ms, request } => {
-                return match RelayedRequest::admit(to, timeout_ms, &request, rights, &self.relayed_bytes) {
-                    Ok(request) => self.queue(Input::Relay { request, respond }),
-                    Err(refusal) => respond.send(Response::Refused(refusal)),
-                };
-            }
-            request => request,
-        };
-        if let (Request::Wait { .. }, Respond::There(peer)) = (&request, &mut respond)
+        if let Request::Relay { to, timeout_ms, request } = *request {
+            return match RelayedRequest::admit(to, timeout_ms, &request, rights, &self.relayed_bytes) {
+                Ok(request) => self.queue(Input::Relay { request, respond }),
+                Err(refusal) => respond.send(Response::Refused(refusal)),
+            };
+        }
+        if let (Request::Wait { .. }, Respond::There(peer)) = (&*request, &mut respond)
             && !peer.begin_wait()
         {
             return self.refusals.refuse(respond);
@@ -348,7 +346,7 @@ impl Inlet {
             bytes.merge(more);
         }
         let held = Some(InputBudget { bytes, _unhandled: unhandled });
-        self.queue(Input::Request { request: Box::new(request), respond, arrived, held });
+        self.queue(Input::Request { request, respond, arrived, held });
     }
 
     fn queue(&self, input: Input) {

@@ -91,6 +91,12 @@ impl Registry {
         links.get(&node).cloned()
     }
 
+    /// The role of a linked node.
+    pub(crate) fn role_of(&self, node: NodeId) -> Option<Role> {
+        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        links.get(&node).map(|link| link.role)
+    }
+
     pub(crate) fn links(&self) -> Vec<Arc<Link>> {
         let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
         links.values().cloned().collect()

@@ -110,13 +110,13 @@ impl Services {
     /// service's budget. Returns a request that is for no service.
     pub(crate) fn serve<R: Requester>(
         &self,
-        request: Request,
+        request: Box<Request>,
         bytes: usize,
         level: Level,
         peer: R,
-    ) -> Option<(Request, R)> {
+    ) -> Option<(Box<Request>, R)> {
         let respond_to = |peer: R| move |response| peer.respond(response);
-        match request {
+        match *request {
             Request::Blocks { swarm, request } => {
                 self.blocks.serve(swarm, request, bytes, level, respond_to(peer));
             }
@@ -133,7 +133,7 @@ impl Services {
                 });
             }
             Request::Invite(request) => self.invitations.serve(request, respond_to(peer)),
-            request => return Some((request, peer)),
+            _ => return Some((request, peer)),
         }
         None
     }

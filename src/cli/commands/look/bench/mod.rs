@@ -10,6 +10,7 @@ mod plan;
 mod report;
 
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -319,7 +320,8 @@ impl Worker {
             } else {
                 self.client.get(key).await.map(|entry| entry.is_some()).map_err(|error| error.to_string())
             };
-            let nanos = u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX);
+            let now = Instant::now();
+            let nanos = u64::try_from((now - start).as_nanos()).unwrap_or(u64::MAX);
             match outcome {
                 Ok(found) => {
                     self.tally.latencies.saturating_record(nanos);
@@ -328,7 +330,7 @@ impl Worker {
                 }
                 Err(error) => *self.tally.errors.entry(kind(&error)).or_insert(0) += 1,
             }
-            if Instant::now() >= end {
+            if now >= end {
                 return self.tally;
             }
         }
@@ -354,7 +356,10 @@ fn kind(error: &str) -> String {
 }
 
 fn key(number: usize) -> Vec<u8> {
-    format!("bench/{number:08}").into_bytes()
+    // `format!` would reserve too little, and allocate twice.
+    let mut key = String::with_capacity(16);
+    write!(key, "bench/{number:08}").expect("a string takes any text");
+    key.into_bytes()
 }
 
 fn value(rng: &mut StdRng, bytes: usize) -> Vec<u8> {
