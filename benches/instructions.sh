@@ -16,6 +16,8 @@ alone "$0" "$@"
 
 # rustix asks for the vDSO with prctl, and crashes because valgrind has unmapped it. Without prctl, it reads /proc.
 callgrind=(strace -D -f --seccomp-bpf -o /dev/null -e trace=prctl -e inject=prctl:error=EINVAL valgrind -q --tool=callgrind)
+# Callgrind counts `rep stosb` once for each byte, so zeroing a buffer would seem to take a quarter of a get.
+export GLIBC_TUNABLES=glibc.cpu.x86_rep_stosb_threshold=1000000000:glibc.cpu.x86_rep_movsb_threshold=1000000000
 program=("$bin" --runtime-dir "$work/run" --threads 1)
 
 wait_for_line() {
