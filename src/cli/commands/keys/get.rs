@@ -14,9 +14,10 @@ use roundtable_core::state_machine::logged::Kind;
 /// Print a key's value
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Writes the value's bytes as they are. A terminal gets control characters escaped, and a line end. \
-With --format json, it prints the value, its encoding (utf8 or base64), its version and its time to live. A Redis \
-collection, such as a list, is printed as JSON, up to 1 MiB of it. Exit code 3: no such key.")]
+Writes the value's bytes as they are. On a terminal, it escapes control characters other than tabs and line \
+ends, and ends the line. With --format json, it prints the value, its encoding (utf8 or base64), its version and \
+its time to live. A Redis collection, such as a list, is printed as JSON, up to 1 MiB of it. Exit code 3: no \
+such key.")]
 pub(crate) struct Get {
     /// The key
     key: Key,

@@ -143,8 +143,7 @@ impl Leave {
 /// What a leaving node with so many replicas waits for.
 fn still_to_move(replicas: usize) -> String {
     match replicas {
-        0 => "it has no replicas left, and waits until others have any blocks of datasets and shards"
-            .to_owned(),
+        0 => "its replicas have moved; its datasets and shards follow, if it has any".to_owned(),
         _ => format!("{} to move", counted(replicas, "replica")),
     }
 }
