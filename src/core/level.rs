@@ -13,7 +13,7 @@
 //! - a *partition* has a level in its log. Its leader raises it once all replicas are on members of that level, and
 //!   refuses operations above it.
 //!
-//! Each request, message and log entry states its own level. All other code asks for a capability by its name, and
+//! Each request, message, log entry and format states its own level. Other code asks for a capability by name, and
 //! `capabilities!` below lists what each level adds.
 
 use std::fmt;
@@ -75,7 +75,7 @@ capabilities! {
         has_log_readers,
         /// A restore may begin although scripts are stored.
         restores_beside_scripts,
-        /// A transaction can be aborted before its commit is due.
+        /// Asked early about a transaction that it has not seen, a partition records an abort, instead of saying "later".
         records_early_aborts,
         /// Members of a large swarm keep links only to a few neighbours.
         has_sparse_links,
@@ -90,7 +90,7 @@ capabilities! {
         /// One of two voters gives up its vote when it stops, so that the other serves alone.
         has_sole_voters,
         /// A split does not wait for a learner that is away or has no room.
-        splits_without_learners,
+        splits_past_stuck_learners,
         /// Operators remove nodes, and choose the number of replicas.
         has_policy,
         /// Keys that live as long as their client.
@@ -121,11 +121,11 @@ capabilities! {
         chooses_steady_leaders,
         /// Idle links that nobody watches have few heartbeats.
         has_unwatched_links,
-        /// The store notes where its log ends, so it finds a lost tail.
+        /// The log must have its end mark, so a lost tail is found.
         marks_log_end,
     }
     SIX {
-        /// After a recovery or restore, a generation begins whose locks wait for the earlier leases.
+        /// After a recovery or restore, new grants wait for the earlier leases.
         has_lock_delay,
         /// A leader that is short of memory forgets the fencing tokens of deleted keys.
         forgets_tokens,
@@ -137,7 +137,7 @@ capabilities! {
         has_sized_listings,
         /// A member that can't dial another asks witnesses before it accuses it.
         has_witnesses,
-        /// The lighter of two zones has a minority of each partition, so it may fail.
+        /// The lighter of two zones has a minority of each partition, so the swarm survives its loss.
         spares_lighter_zone,
         /// The lead stays away from a member with a slow disk.
         avoids_slow_disks,

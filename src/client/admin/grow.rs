@@ -133,14 +133,14 @@ impl Client {
                 statuses.iter().flat_map(|it| &it.replicas).any(|it| it.voters.contains(node))
             };
             let is_needed = |node: &NodeId| {
-                !status.level.splits_without_learners()
+                !status.level.splits_past_stuck_learners()
                     || votes(node)
                     || view.holders().any(|it| it.node == *node && it.on_ring)
             };
             let away: Vec<NodeId> = status.away().filter(is_needed).collect();
             if away.is_empty() && status.without_quorum.is_empty() {
                 let nodes = status.nodes.iter().filter_map(|(node, program)| program.as_ref().map(|_| *node));
-                return (status.level.has_splits()).then(|| nodes.collect()).ok_or(GrowError::Unfinished);
+                return status.level.has_splits().then(|| nodes.collect()).ok_or(GrowError::Unfinished);
             }
             if self.now() >= until {
                 return Err(GrowError::NotReady(away));

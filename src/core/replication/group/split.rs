@@ -160,7 +160,7 @@ impl Group {
             is_overdue || !self.replicas.is_linked(id, cx) || self.followers().is_too_large_for(id)
         };
         let is_filled =
-            |id: &u64| !self.machine.level().splits_without_learners() || !is_waiting(ReplicaId(*id));
+            |id: &u64| !self.machine.level().splits_past_stuck_learners() || !is_waiting(ReplicaId(*id));
         let is_idle = !self.is_changing()
             && !self.replicas.voting().learners.iter().any(is_filled)
             && !self.is_splitting();

@@ -157,7 +157,10 @@ impl KnownHosts {
         members: &KnownMembers,
         peers: &Peers,
     ) -> Option<Hosts> {
-        (facts.own().level.spreads_replicas())
+        facts
+            .own()
+            .level
+            .spreads_replicas()
             .then(|| members.of_holders(self.current(facts, links, members, peers)))
     }
 }

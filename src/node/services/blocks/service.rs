@@ -132,6 +132,7 @@ impl Blocks {
         let blocks = Arc::clone(self);
         self.tasks.spawn(boxed(async move {
             let wanted = match request {
+                // Such a client looks for blocks on the ring of partitions.
                 BlockRequest::Get { block } if !level.spreads_replicas() => {
                     blocks.fetcher.get().map(|to| (to, block))
                 }
