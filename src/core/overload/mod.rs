@@ -215,14 +215,9 @@ impl<T> WriteQueue<T> {
         self.waiting_bytes
     }
 
-    /// Some writes need this round trip, however fast the others are.
-    pub fn set_distance(&mut self, round_trip: Duration) {
-        self.window.set_distance(round_trip);
-    }
-
-    /// Without any queue, no write would take longer than this.
-    pub fn set_max_latency(&mut self, latency: Duration) {
-        self.window.set_max_latency(latency);
+    /// Without any queue, some writes take this long, however fast the others are.
+    pub fn set_commit_time(&mut self, time: Duration) {
+        self.window.set_commit_time(time);
     }
 
     /// Lets a write pass if it need not wait.

@@ -4,8 +4,9 @@
 //! slow disk or a far majority is no queue, so the target includes the time of a write that is alone. It includes it
 //! twice, because a write may have to wait for the sync or the round trip before its own.
 //!
-//! Under load no write is alone. If the path gets slower then, the window shrinks until it is narrow, and writes are still
-//! slow. So it *probes*, as BBR does: it lets nearly all writes drain, and times the next. That one is fast on a slow link, and
+//! Under load no write is alone. A leader knows that time from its pings and syncs, but a client doesn't. If the path gets
+//! slower then, its window shrinks until it is narrow, and writes are still slow.
+//! So it *probes*, as BBR does: it lets nearly all writes drain, and times the next. That one is fast on a slow link, and
 //! slow on a long path.
 
 use std::time::Duration;
@@ -36,13 +37,10 @@ pub(super) struct Window {
     target: Duration,
     /// The time of a write that waits for no other.
     alone: Duration,
-    /// The round trip to the farthest majority, if the owner knows it.
-    distance: Duration,
+    /// How long a majority needs for a commit. Only a leader knows that, and it never probes.
+    commit_time: Option<Duration>,
     /// The shortest time of a write from the last probe on.
     latency: Duration,
-    /// The most of that time that distance and disks explain. The rest was the queue of another node. A client doesn't
-    /// know it.
-    max_latency: Option<Duration>,
     probe: Probe,
     /// The end of the last probe that found no longer path. Writes that passed until then were fast only because of it.
     drained_at: Option<Timestamp>,
@@ -65,9 +63,8 @@ impl Window {
             bytes: MIN_BYTES,
             target,
             alone: MAX_ALONE,
-            distance: Duration::ZERO,
+            commit_time: None,
             latency: Duration::ZERO,
-            max_latency: None,
             probe: Probe::NotBefore(Timestamp::ZERO),
             drained_at: None,
             needed_at: Timestamp::ZERO,
@@ -121,9 +118,10 @@ impl Window {
     /// Whether writes of this time keep the window narrow, and a probe could change that.
     fn needs_probe(&self, took: Duration) -> bool {
         let target = self.whole_target();
-        self.bytes <= NARROW_BYTES
+        self.commit_time.is_none()
+            && self.bytes <= NARROW_BYTES
             && took > target * 3 / 4
-            && target < self.target_at(self.max_latency.unwrap_or(Duration::MAX))
+            && target < self.target + 2 * MAX_ALONE
             && !planted(Mutation::LatencyTakenForQueue)
     }
 
@@ -138,32 +136,15 @@ impl Window {
         }
     }
 
-    pub(super) fn set_distance(&mut self, round_trip: Duration) {
-        self.distance = round_trip;
-    }
-
-    pub(super) fn set_max_latency(&mut self, latency: Duration) {
-        self.max_latency = Some(latency);
-    }
-
-    fn latency(&self) -> Duration {
-        self.max_latency.map_or(self.latency, |max| max.min(self.latency))
+    pub(super) fn set_commit_time(&mut self, time: Duration) {
+        self.commit_time = Some(if planted(Mutation::LatencyTakenForQueue) { Duration::ZERO } else { time });
     }
 
     /// How long a write should take, with its own time.
     fn whole_target(&self) -> Duration {
-        self.target_at(self.latency())
-    }
-
-    /// The whole target after a probe that found this latency.
-    fn target_at(&self, latency: Duration) -> Duration {
-        let known = self.target + 2 * self.alone.max(self.distance);
-        // A probe may have met the queue of another node, so it gets no time for a queue on top.
-        let mut probed = latency.saturating_mul(5) / 2;
-        if self.max_latency.is_none() {
-            // A client's windows at other nodes may fill the same disks, and would drive each other up.
-            probed = probed.min(latency.saturating_add(self.target));
-        }
+        let known = self.target + 2 * self.alone.max(self.commit_time.unwrap_or_default());
+        // A probe may have met the queues of the client's other windows, which must not drive each other up.
+        let probed = (self.latency.saturating_mul(5) / 2).min(self.latency.saturating_add(self.target));
         known.max(probed).min(self.target + 2 * MAX_ALONE)
     }
 
@@ -171,7 +152,7 @@ impl Window {
     pub(super) fn adapt(&mut self, cost: usize, took: Duration, may_grow: bool) {
         let target = self.whole_target();
         // Without any queue, the window doubles with each round trip.
-        let span = target.saturating_sub(self.latency()).max(self.target);
+        let span = target.saturating_sub(self.latency).max(self.target);
         let share = |part: Duration| {
             usize::try_from(cost as u128 * part.as_micros() / span.as_micros()).unwrap_or(cost)
         };

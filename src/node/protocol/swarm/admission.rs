@@ -145,14 +145,9 @@ impl WriteAdmission {
         overdue().or_else(|| Some(self.queue.overflow()?.0))
     }
 
-    /// See [`WriteQueue::set_distance`].
-    pub(super) fn set_distance(&mut self, round_trip: Duration) {
-        self.queue.set_distance(round_trip);
-    }
-
-    /// See [`WriteQueue::set_max_latency`].
-    pub(super) fn set_max_latency(&mut self, latency: Duration) {
-        self.queue.set_max_latency(latency);
+    /// See [`WriteQueue::set_commit_time`].
+    pub(super) fn set_commit_time(&mut self, time: Duration) {
+        self.queue.set_commit_time(time);
     }
 
     pub(super) fn has_waiting(&self) -> bool {

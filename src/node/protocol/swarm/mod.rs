@@ -451,7 +451,7 @@ impl JoinedSwarm {
             self.place_again(now);
             self.forget_replaced(now);
             self.peers.set_groups(self.driver.replicas().filter_map(|id| self.driver.group(id)));
-            self.admission.set_distance(self.peers.farthest_majority());
+            self.admission.set_commit_time(self.peers.commit_time());
             self.reconcile(now);
             self.choose_links();
             self.links.watch(&self.members, &mut self.peers, &mut self.outputs);
@@ -628,7 +628,7 @@ impl JoinedSwarm {
         }
         if self.admission.has_waiting() {
             self.peers.ping_replica_peers_soon();
-            self.admission.set_max_latency(self.peers.slowest_commit());
+            self.admission.set_commit_time(self.peers.commit_time());
         }
         let mut has_admitted = false;
         while let Some((request_id, request)) = self.admission.pop_admitted(now) {

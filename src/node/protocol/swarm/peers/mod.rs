@@ -61,7 +61,8 @@ pub(super) struct Peers {
     /// The sum of the configurations of this node's groups, and the heartbeats since it has changed.
     configs: u64,
     settled_beats: usize,
-    farthest_majority: Duration,
+    /// The voters of the groups that this node leads.
+    led_voters: BTreeSet<Vec<NodeId>>,
     /// The next heartbeat pings all replica peers.
     pings_soon: bool,
     /// What this node tells its replica peers. It judges by this too, so that all judge alike.
@@ -107,7 +108,7 @@ impl Peers {
             replica_nodes: VecMap::new(),
             configs: 0,
             settled_beats: 0,
-            farthest_majority: Duration::ZERO,
+            led_voters: BTreeSet::new(),
             pings_soon: false,
             poor_links: Vec::new(),
             has_changed: false,
@@ -214,11 +215,10 @@ impl Peers {
     pub(super) fn set_groups(&mut self, groups: impl Iterator<Item = GroupStatus>) {
         let mut roles: VecMap<NodeId, (bool, bool)> = VecMap::new();
         let before = std::mem::take(&mut self.configs);
-        self.farthest_majority = Duration::ZERO;
+        self.led_voters.clear();
         for group in groups {
             if group.leader == Some(self.me) {
-                self.farthest_majority =
-                    self.farthest_majority.max(self.round_trip_to_majority(&group.voters));
+                self.led_voters.insert(group.voters.clone());
             }
             self.configs = self.configs.wrapping_add(group.config);
             for node in group.voters.iter().chain(&group.outgoing).chain(&group.learners) {
@@ -243,19 +243,9 @@ impl Peers {
         self.replica_nodes = roles.into_iter().map(|(node, role)| (node, interval(node, role))).collect();
     }
 
-    /// The longest round trip that a commit of this node needs, as of [`Peers::set_groups`].
-    pub(super) fn farthest_majority(&self) -> Duration {
-        self.farthest_majority
-    }
-
-    /// What distance and the latest syncs would make a commit take, if it needed the slowest replica peer.
-    pub(super) fn slowest_commit(&self) -> Duration {
-        let through = |node: &NodeId| {
-            // A replica peer tells of its disk only after some seconds. Until then, it is taken to be like this node's.
-            let sync = Duration::from_millis(self.told(*node, *node)?.distance_ms.into());
-            Some(self.link(*node)?.base_round_trip.get() + sync.max(self.syncs.latest()))
-        };
-        self.replica_nodes.keys().filter_map(through).fold(self.syncs.latest(), Duration::max)
+    /// The longest that distance and the latest syncs make a commit of this node take.
+    pub(super) fn commit_time(&self) -> Duration {
+        self.led_voters.iter().map(|voters| self.commit_time_of(voters)).max().unwrap_or_default()
     }
 
     /// Writes wait, perhaps because a path has become longer.
@@ -263,12 +253,19 @@ impl Peers {
         self.pings_soon = true;
     }
 
-    /// Zero if this node is a majority by itself, or reaches none.
-    fn round_trip_to_majority(&self, voters: &[NodeId]) -> Duration {
-        let others = voters.iter().filter_map(|node| self.records.get(node)?.round_trip());
-        let mut round_trips: Vec<_> = others.chain([Duration::ZERO]).collect();
-        round_trips.sort_unstable();
-        round_trips.get(voters.len() / 2).copied().unwrap_or_default()
+    /// Until a majority of these voters has a write on disk. Zero if this node reaches none.
+    fn commit_time_of(&self, voters: &[NodeId]) -> Duration {
+        let through = |node: &NodeId| {
+            // A replica peer tells of its disk only after some seconds. Until then, it is taken to be like this node's.
+            let sync = self.told(*node, *node).map_or(0, |disk| disk.distance_ms);
+            Some(
+                self.link(*node)?.base_round_trip.get()
+                    + self.syncs.latest().max(Duration::from_millis(sync.into())),
+            )
+        };
+        let mut times: Vec<_> = voters.iter().filter_map(through).chain([self.syncs.latest()]).collect();
+        times.sort_unstable();
+        times.get(voters.len() / 2).copied().unwrap_or_default()
     }
 
     /// This node has sent or received these messages.
