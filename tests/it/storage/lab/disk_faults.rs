@@ -174,7 +174,11 @@ fn others_lead_while_a_disk_hangs_and_every_report_says_so() {
 
     Faults::set(&lab, 0, "");
     lab.says(0, "the disk answers again");
-    within(LIMIT, "the swarm is healthy again", || is_healthy(&lab));
+    within(LIMIT, "the swarm is healthy again", || {
+        // The disk may count as slow by now, and only fast syncs end that.
+        lab.put(1, "first", "again");
+        is_healthy(&lab)
+    });
 }
 
 #[test]
