@@ -61,7 +61,7 @@ pub use transport::cause::{Cause, STRANGER};
 pub use transport::guest::{GuestStream, Guests, visit};
 pub use transport::names::UnknownHost;
 #[doc(hidden)]
-pub use {discovery::rendezvous, transport::older};
+pub use {discovery::rendezvous, transport::older as protocol_6};
 
 use auth::LocalNode;
 use auth::access::Access;

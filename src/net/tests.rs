@@ -824,7 +824,7 @@ async fn a_node_of_protocol_6_is_not_blamed_for_its_secret() {
     let mut new = start(NetConfig { secret: Some(secret), ..config() }).await;
     new.net.dial(&address.to_string()).unwrap();
     tokio::select! {
-        reason = new.refusal() => assert_eq!(reason, older::REASON),
+        reason = new.refusal() => assert_eq!(reason, protocol_6::REASON),
         () = handshakes => unreachable!("it listens for ever"),
     }
 }

@@ -183,7 +183,7 @@ fn found(other: &Registration) -> Option<NodeEvent> {
     let reason = match other.stage {
         RegisteredStage::Member(_) => "it does not answer",
         RegisteredStage::Creating => "it is still looking for other nodes",
-        RegisteredStage::Protocol6 => roundtable_client::net::older::REASON,
+        RegisteredStage::Protocol6 => roundtable_client::net::protocol_6::REASON,
         RegisteredStage::Looking => return None,
     };
     let address = other.addresses.first().cloned().unwrap_or_default();
