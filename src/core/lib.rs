@@ -42,6 +42,7 @@ pub mod time;
 pub mod wire;
 
 mod batch;
+mod key_prefix;
 
 // Their released paths.
 #[doc(hidden)]

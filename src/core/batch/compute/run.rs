@@ -8,7 +8,8 @@ use std::io::{self, Write};
 use bytes::Bytes;
 
 use super::batch::MAX_BATCH_BYTES;
-use crate::batch::sort::{Fingerprint, RunPart, prefix};
+use crate::batch::sort::{Fingerprint, RunPart};
+use crate::key_prefix::prefix;
 
 /// Longest pair in bytes, with its lengths.
 const MAX_PAIR_BYTES: usize = MAX_BATCH_BYTES + 64;

@@ -20,7 +20,7 @@ use super::hash::{PackedString, Ranges, hash};
 use super::program::{Instance, ProgramError};
 use super::run::RunWriter;
 use super::{BATCH_BYTES, check_pair};
-use crate::batch::sort::prefix;
+use crate::key_prefix::prefix;
 
 /// Bytes of new values at which they are combined: few enough for a processor's cache, many enough to amortise the work
 /// per group.

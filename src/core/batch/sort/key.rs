@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Position;
 use crate::batch::dataset::Format;
+use crate::key_prefix::prefix;
 
 /// The part of a record that is its key. Positions count from 1, as in the command `sort`; missing parts are empty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -142,17 +143,6 @@ impl Order {
     pub(super) fn prefix(&self, key: &[u8]) -> u64 {
         let prefix = prefix(key);
         if self.reverse { !prefix } else { prefix }
-    }
-}
-
-/// The first eight bytes of a key as a number, with shorter keys padded with zeros: a lower prefix means a lower key;
-/// if equal, compare the keys.
-pub(crate) fn prefix(key: &[u8]) -> u64 {
-    if let Some(bytes) = key.first_chunk::<8>() {
-        u64::from_be_bytes(*bytes)
-    } else {
-        // Not by a copy: that is a call, and the processor then waits for the bytes.
-        key.iter().zip((0..8).rev()).fold(0, |prefix, (byte, at)| prefix | u64::from(*byte) << (8 * at))
     }
 }
 

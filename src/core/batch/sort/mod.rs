@@ -18,8 +18,8 @@ mod splitter;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use key::first_cell;
 pub use key::{Key, KeyError, Order};
-pub(crate) use key::{first_cell, prefix};
 pub(crate) use merge::sift_down;
 pub use merge::{Merge, MergeError, Merged};
 pub use run::sort_records;

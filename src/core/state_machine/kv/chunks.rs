@@ -21,8 +21,8 @@ use std::sync::{Arc, OnceLock};
 
 use super::KeySlot;
 use super::item::PackedItem;
-use crate::batch::sort::prefix;
 use crate::invariant::{Checked, ensure};
+use crate::key_prefix::prefix;
 
 /// A chunk with this many items is split.
 pub(super) const MAX_ITEMS: usize = 256;
