@@ -106,8 +106,8 @@ pub(crate) struct World {
     pub(crate) delayed: Vec<Request>,
     pub(crate) asked: Vec<NodeId>,
     pub(crate) views: u32,
-    /// The nodes refuse the queries of level 6.
-    is_released: bool,
+    /// The nodes refuse the queries of a higher level.
+    level: Level,
     /// The encoded length of all answers to linearizable reads.
     pub(crate) read_bytes: usize,
     pub(crate) wanted: Vec<NodeId>,
@@ -169,7 +169,7 @@ impl Net {
             last_tag: 0,
             waiting: BTreeSet::new(),
             views: 0,
-            is_released: false,
+            level: Level::LATEST,
             read_bytes: 0,
             wanted: Vec::new(),
             renewals: 0,
@@ -205,7 +205,7 @@ impl Net {
 
     /// The nodes read as released ones do.
     pub fn refuse_level_six(&self) {
-        self.world().is_released = true;
+        self.world().level = Level::FIVE;
     }
 
     /// Raises all partitions to the latest level.
@@ -504,9 +504,7 @@ impl World {
                 });
                 Response::Answer { answer: Answer::Log(page), stale: false }
             }
-            Request::Read { .. } if self.is_released && request.level().has_sized_listings() => {
-                Response::Refused(Refusal::Unfinished)
-            }
+            Request::Read { .. } if request.level() > self.level => Response::Refused(Refusal::Unfinished),
             Request::Read { partition, consistency, query, .. } => {
                 self.advance(*partition);
                 let state = &self.partitions[partition.0 as usize];

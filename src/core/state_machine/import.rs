@@ -301,7 +301,7 @@ impl StateMachine {
         let keys = lasting.flat_map(move |(database, name, slot)| {
             let ttl_ms = slot.expiry.map(|expiry| expiry.0.saturating_sub(now.0).max(1));
             let (key, kind) = (database.key(name), slot.kind);
-            let large = slot.large.filter(|_| slot.level().has_collections());
+            let large = slot.large.filter(|_| slot.needs_collections());
             let value = || slot.flat().map_or_else(|| slot.value.to_vec(), Cow::into_owned);
             let last = match kind {
                 _ if large.is_some() => Imported::Large { key, ttl_ms },

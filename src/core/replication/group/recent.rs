@@ -68,6 +68,7 @@ impl RecentEvents {
 
     fn after(&self, after: u64, wanted: &EventInterest) -> Vec<(Key, KeyEvent)> {
         let first = self.log.partition_point(|(index, ..)| *index <= after);
+        // Clients that ask only for the first database may be older than the events of collections.
         let knows =
             |event: KeyEvent| matches!(wanted, EventInterest::AllEvents) || !event.level().has_collections();
         let later = self.log.range(first..).filter(|(_, key, event)| wanted.concerns(key) && knows(*event));

@@ -83,10 +83,14 @@ impl<'a> KeySlot<'a> {
         if is_long { Level::TWO } else { self.kind.level() }
     }
 
+    /// Whether only a binary that [has collections](Level::has_collections) can read the value.
+    pub(super) fn needs_collections(&self) -> bool {
+        self.level().has_collections()
+    }
+
     /// The value as binaries of level 1 have it. `None`: they cannot.
     pub(super) fn flat(&self) -> Option<Cow<'a, [u8]>> {
-        (!self.level().has_collections())
-            .then(|| self.large.map_or(self.value.into(), |large| large.flat().into()))
+        (!self.needs_collections()).then(|| self.large.map_or(self.value.into(), |large| large.flat().into()))
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -210,7 +214,7 @@ impl KeyMap {
             halves.note(key, Some(slot));
         }
         self.bytes += key.len() + slot.bytes();
-        self.newer += usize::from(slot.level().has_collections());
+        self.newer += usize::from(slot.needs_collections());
         self.with_expiry += usize::from(slot.expiry.is_some());
         self.fenced += usize::from(slot.token.is_some());
         self.typed += usize::from(slot.kind != Kind::String);
@@ -254,7 +258,7 @@ impl KeyMap {
     fn forget(&mut self, key: &[u8], item: PackedItem) {
         let old = item.slot();
         self.bytes -= key.len() + old.bytes();
-        self.newer -= usize::from(old.level().has_collections());
+        self.newer -= usize::from(old.needs_collections());
         self.with_expiry -= usize::from(old.expiry.is_some());
         self.fenced -= usize::from(old.token.is_some());
         self.typed -= usize::from(old.kind != Kind::String);
