@@ -123,7 +123,7 @@ pub struct Pass {
     lane: Lane,
     cost: usize,
     since: Timestamp,
-    /// So little was under way that the write can't have waited for others.
+    /// Little was under way, and nothing waited to follow: the write shares its sync with few others.
     is_alone: bool,
 }
 
@@ -310,7 +310,7 @@ impl<T> WriteQueue<T> {
         self.passes += 1;
         self.by_class[lane.0 as usize] += cost;
         self.by_partition[partition] += cost;
-        Pass { lane, cost, since: now, is_alone: self.under_way() <= SMALL_BYTES }
+        Pass { lane, cost, since: now, is_alone: self.under_way() <= SMALL_BYTES && self.lanes.is_empty() }
     }
 
     fn take(&mut self, position: QueuePosition) -> Option<(Demand, T)> {

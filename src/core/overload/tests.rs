@@ -92,6 +92,45 @@ fn a_window_widens_when_its_path_gets_longer_under_load() {
     }
 }
 
+/// Keeps a leader busy with small writes, of which one sync finishes all that are under way, at 1 MB/s. Before that, lone
+/// writes take so long. Returns the time of the last sync.
+fn sync_under_load(alone: Duration) -> Duration {
+    let (mut queue, mut now, mut took) = (WriteQueue::new(LIMITS), NOW, Duration::ZERO);
+    queue.set_commit_time(Duration::ZERO);
+    for took in [Duration::ZERO].into_iter().chain([alone; 40]) {
+        let pass = queue.try_pass(&put(1, 0, 100), now).unwrap();
+        now = now + took;
+        queue.finish(pass, WriteEnd::Applied, now);
+    }
+    let demands: Vec<_> = (0..8).map(|partition| put(1, partition, 10_000)).collect();
+    for demand in demands.iter().cycle().take(400) {
+        queue.push(*demand, *demand);
+    }
+    for _ in 0..40 {
+        let passes: Vec<_> = std::iter::from_fn(|| queue.pop(now)).collect();
+        took = alone + Duration::from_micros(queue.under_way() as u64);
+        now = now + took;
+        for (pass, demand) in passes {
+            queue.finish(pass, WriteEnd::Applied, now);
+            queue.push(demand, demand);
+        }
+    }
+    took
+}
+
+#[test]
+fn the_first_write_of_a_full_window_does_not_count_as_a_lone_one() {
+    let took = sync_under_load(Duration::ZERO);
+    assert!(took < 2 * LIMITS.target, "{took:?}");
+}
+
+#[test]
+fn slow_lone_writes_widen_the_window() {
+    let alone = Duration::from_millis(200);
+    let took = sync_under_load(alone);
+    assert!(took > 2 * alone, "{took:?}");
+}
+
 #[test]
 fn priority_writes_go_first_and_then_the_client_that_asks_for_less() {
     finds(Mutation::WritesWaitInOneLine, || {
