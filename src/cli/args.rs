@@ -143,7 +143,7 @@ const ADVISING: &[&str] = &[
     "revoke", "expel", "secret", "upgrade", "grow", "remove", "replicas", "verify",
 ];
 
-/// Commands that run a node or a port, or move much data. All others mostly wait, and one thread does for that.
+/// Commands that run a node or a port, or move much data. All others mostly wait.
 const BUSY: &[&str] = &[
     "demo",
     "up",
@@ -157,10 +157,17 @@ const BUSY: &[&str] = &[
     "export",
     "import",
     "bench",
-    // While a slow reader blocks their output, another thread must keep the subscription.
-    "subscribe",
-    "chat",
 ];
+
+/// The default of `--threads`. `None`: the number of processors decides.
+fn threads_of(command: &str) -> Option<usize> {
+    match command {
+        // While a slow reader blocks their output, another thread must keep the subscription.
+        "subscribe" | "chat" => Some(2),
+        _ if BUSY.contains(&command) => None,
+        _ => Some(1),
+    }
+}
 
 const ABOUT: &str = "A peer-to-peer key-value store and lock service";
 
@@ -222,7 +229,7 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
         target,
         format,
         log_format,
-        threads: threads.map(usize::from).or((!BUSY.contains(&entry.name)).then_some(1)),
+        threads: threads.map(usize::from).or(threads_of(entry.name)),
         reads_join_variable,
         is_server: ["up", "serve"].contains(&entry.name),
         commits_input: ["dataset", "import", "job", "sort"].contains(&entry.name),
@@ -401,7 +408,8 @@ mod tests {
     fn a_command_that_only_waits_has_one_thread_by_default() {
         let threads = |line| parse_words(line).expect(line).threads;
         assert_eq!(["get k", "lock a -- true", "watch k", "status"].map(threads), [Some(1); 4]);
-        assert_eq!(["up", "serve --redis", "export", "bench", "subscribe c"].map(threads), [None; 5]);
+        assert_eq!(["up", "serve --redis", "export", "bench"].map(threads), [None; 4]);
+        assert_eq!(["subscribe c", "chat"].map(threads), [Some(2); 2]);
         assert_eq!(["get k --threads 3", "up --threads 3"].map(threads), [Some(3); 2]);
         assert!(BUSY.iter().all(|name| entry(name).is_some()));
     }
