@@ -33,7 +33,7 @@ pub(crate) struct Hold {
     /// Time between SIGTERM and SIGKILL when the lock is lost; by default a twentieth of the lease
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     grace: Option<Duration>,
-    /// Text that `locks` shows beside the holder; by default the command, its process id and its host
+    /// Text that `locks` shows beside the holder; by default the command, the id of this process, and the host
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
     /// The command and its arguments

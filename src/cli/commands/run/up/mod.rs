@@ -110,7 +110,7 @@ pub(crate) struct Up {
     /// Tell others to reach this node at this address (repeatable): a forwarded port, or a name
     #[arg(long, value_name = "ADDRESS", env = "ROUNDTABLE_ANNOUNCE", hide_env_values = true, value_delimiter = ',', value_parser = parse_announced)]
     announce: Vec<String>,
-    /// Listen on this port; by default the first free one from 7400
+    /// Listen on this port; by default the node's last one, or the first free one from 7400
     #[arg(long, value_name = "PORT", env = "ROUNDTABLE_PORT", hide_env_values = true)]
     port: Option<u16>,
     /// Keep the data in this directory instead of one below the user's state directory
