@@ -649,7 +649,7 @@ pub enum Message {
     OtherSwarm {
         /// The swarm that holds data.
         swarm: SwarmId,
-        /// The number of that swarm's members with data, including absent ones.
+        /// The number of that swarm's members with data, including absent ones. 0: the sender is cut off from its swarm.
         size: u32,
         /// Where one of that swarm's members runs.
         host: Option<std::net::IpAddr>,

@@ -2,7 +2,7 @@
 //!
 //! Messages carry an [`Entry`], which was released with two kinds and a whole value. Any other value travels in an
 //! *envelope*: an entry of the kind `Hash` that begins as no hash can. Only this file knows that form. A partition
-//! converts an [`AnyEntry`] when it answers, and a client converts it back (`client/any_kind.rs`). A node refuses a client
+//! converts an [`AnyEntry`] when it answers, and a client converts it back (`client/kv/any_kind.rs`). A node refuses a client
 //! of level 1 such an answer, and the methods of a `Client` that return an [`Entry`] refuse or
 //! pass over such a key.
 
