@@ -1,5 +1,5 @@
-# Shared by benches/words.sh and benches/sort.sh: starts nodes on this machine and measures them. Source it in the root
-# of the repository.
+# Shared by the scripts in benches: starts nodes on this machine and measures them. Source it in the root of the
+# repository.
 #
 # `work`: a directory that is removed at exit. `pids`: the running nodes. `rt`: runs a command as their client.
 
