@@ -198,9 +198,13 @@ fn assert_is_kept_out(mut lab: Lab, old: PathBuf, level: u64) {
     };
     lab.programs.insert(NODES, old.clone());
     let first = lab.addresses().remove(0);
-    lab.up(NODES, &["--lan", "--open", "--join", &first]);
-    lab.says(NODES, &refusal);
+    lab.up(NODES, &["--lan", "--open", "--no-mdns", "--join", &first]);
     lab.says(0, "the versions of the two programs differ");
+    // A release names the cause only when it is dialled, and with several threads its multicast may not announce it.
+    let outsider = lab.addresses().remove(NODES);
+    lab.stop(1);
+    lab.up_durable_with(1, &[&FLAGS[..], &["--join", &outsider]].concat());
+    lab.says(NODES, &refusal);
 
     lab.stop(2);
     let before = files(&lab.data_dir(2));
