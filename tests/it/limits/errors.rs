@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use roundtable::compute::ProgramError;
 use roundtable::http::{Access, Listener, Server};
 use roundtable::jobs::{Launcher, Offer, Offers};
@@ -181,11 +182,18 @@ async fn a_node_counts_the_writes_that_its_own_client_refuses() {
     let node = start(on(&machine).partitions(1)).await;
     let client = client_of(&node);
     client.put("first", "").await.unwrap();
-    // They pass one at a time, and most can't within this deadline.
+    let value = || vec![0; 1_000_000];
+    let mut backlog: Vec<_> = (0..200).map(|_| Box::pin(client.put("key", value()))).collect();
+    // One poll queues a write.
+    backlog.retain_mut(|put| put.now_or_never().is_none());
+    // Until the node has answered a write of this burst, the client would call it unreachable.
+    client.for_new_caller().put("overtakes", value()).await.unwrap();
+    // These wait behind the backlog, which takes far longer than their deadline.
     let hasty = client.with_deadline(std::time::Duration::from_millis(20));
-    let puts = futures::future::join_all((0..200).map(|_| hasty.put("key", vec![0; 1_000_000]))).await;
+    let puts = futures::future::join_all((0..10).map(|_| hasty.put("key", value()))).await;
+    drop(backlog);
     let refused = puts.iter().filter(|put| **put == Err(roundtable::Error::Overloaded)).count();
     let status: serde_json::Value =
         serde_json::from_str(&machine.says("status --format json", 0, "").0).unwrap();
-    assert!(refused > 0 && status["load"]["refused"].as_u64() >= Some(refused as u64), "{refused}: {status}");
+    assert!(refused > 0 && status["load"]["refused"].as_u64() >= Some(refused as u64), "{puts:?}: {status}");
 }
