@@ -80,7 +80,7 @@ pub(crate) struct Global {
     )]
     pub(crate) log_format: Format,
 
-    /// Threads of this process; by default one for every two processors, or 1 if the command only waits
+    /// Threads of this process; by default one for every two processors, or 1 if the command only waits (`subscribe` and `chat`: 2)
     #[arg(long, global = true, value_name = "N", env = "ROUNDTABLE_THREADS", hide_env_values = true, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub(crate) threads: Option<u16>,
 }
