@@ -263,9 +263,8 @@ impl JoinedSwarm {
 
     /// All batches up to this one are on the disk.
     pub(crate) fn persisted(&mut self, batch: u64, longest_sync: Option<Duration>, now: Timestamp) {
-        // An older binary would give the lead back to a slow disk.
-        if let Some(took) = longest_sync.filter(|_| self.level().avoids_slow_disks()) {
-            self.peers.note_sync(took, now);
+        if let Some(took) = longest_sync {
+            self.peers.note_sync(took, self.level(), now);
         }
         self.driver.persisted(batch, now);
     }

@@ -21,6 +21,7 @@ use std::time::Duration;
 use record::{BaseRoundTrip, FaultHistory, RoundTrips, SAMPLES, SyncTimes};
 use roundtable_core::congestion::{SMALL_BYTES, allowance};
 use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
 use roundtable_core::replication::{GroupMessage, GroupStatus};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
@@ -55,7 +56,10 @@ type PoorLinks = Vec<(NodeId, LinkQuality)>;
 pub(super) struct Peers {
     me: NodeId,
     records: VecMap<NodeId, Peer>,
+    /// The syncs that the choice of leaders compares: none until the swarm's level allows that.
     syncs: SyncTimes,
+    /// The syncs at any level, for the commit time.
+    all_syncs: SyncTimes,
     /// The replica peers, each with the least time between this node's pings while their link is calm.
     replica_nodes: VecMap<NodeId, Duration>,
     /// The sum of the configurations of this node's groups, and the heartbeats since it has changed.
@@ -105,6 +109,7 @@ impl Peers {
             me,
             records: VecMap::new(),
             syncs: SyncTimes::default(),
+            all_syncs: SyncTimes::default(),
             replica_nodes: VecMap::new(),
             configs: 0,
             settled_beats: 0,
@@ -174,9 +179,13 @@ impl Peers {
     }
 
     /// This node's disk has needed so long for a small write.
-    pub(super) fn note_sync(&mut self, took: Duration, now: Timestamp) {
-        self.syncs.note(took, now);
-        self.has_changed |= took >= STALL;
+    pub(super) fn note_sync(&mut self, took: Duration, level: Level, now: Timestamp) {
+        self.all_syncs.note(took, now);
+        // An older binary would give the lead back to a slow disk.
+        if level.avoids_slow_disks() {
+            self.syncs.note(took, now);
+            self.has_changed |= took >= STALL;
+        }
     }
 
     /// The link between two replica peers: in each respect, the worse of what its ends have told.
@@ -255,15 +264,13 @@ impl Peers {
 
     /// Until a majority of these voters has a write on disk. Zero if this node reaches none.
     fn commit_time_of(&self, voters: &[NodeId]) -> Duration {
+        let own_sync = self.all_syncs.latest();
         let through = |node: &NodeId| {
             // A replica peer tells of its disk only after some seconds. Until then, it is taken to be like this node's.
             let sync = self.told(*node, *node).map_or(0, |disk| disk.distance_ms);
-            Some(
-                self.link(*node)?.base_round_trip.get()
-                    + self.syncs.latest().max(Duration::from_millis(sync.into())),
-            )
+            Some(self.link(*node)?.base_round_trip.get() + own_sync.max(Duration::from_millis(sync.into())))
         };
-        let mut times: Vec<_> = voters.iter().filter_map(through).chain([self.syncs.latest()]).collect();
+        let mut times: Vec<_> = voters.iter().filter_map(through).chain([own_sync]).collect();
         times.sort_unstable();
         times.get(voters.len() / 2).copied().unwrap_or_default()
     }
