@@ -19,13 +19,15 @@ trap finish EXIT
 
 rt() { "$bin" --runtime-dir "$work/run" "$@"; }
 
-# Starts $1 nodes in memory, with further arguments of `up`; each has its own temporary directory.
+# Starts $1 nodes, with further arguments of `up`; each has its own temporary directory. They keep their data in memory,
+# or with ON_DISK=1 in that directory.
 start_nodes() {
-    local count=$1 i
+    local count=$1 i storage=(--in-memory)
     shift
     for ((i = 0; i < count; i++)); do
         mkdir -p "$work/node$i"
-        TMPDIR=$work/node$i "$bin" --runtime-dir "$work/run" up --in-memory "$@" >"$work/node$i.log" 2>&1 &
+        [ -z "${ON_DISK-}" ] || storage=(--data-dir "$work/node$i/data")
+        TMPDIR=$work/node$i "$bin" --runtime-dir "$work/run" up "${storage[@]}" "$@" >"$work/node$i.log" 2>&1 &
         pids+=($!)
         disown
     done

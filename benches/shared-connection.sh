@@ -5,21 +5,16 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=/dev/null
 . benches/nodes.bash
-: "${work:?}" "${bin:?}"
+: "${work:?}"
 
 npm install --prefix "$work" --silent --ignore-scripts ioredis@6.2.0
 cc -shared -fPIC -o "$work/faults.so" tests/it/storage/lab/disk_faults.c
 echo 'sync-slow 5' >"$work/fault"
-for i in 0 1 2; do
-    LD_PRELOAD=$work/faults.so ROUNDTABLE_FAULT=$work/fault ROUNDTABLE_FAULT_DIR=$work/node$i \
-        "$bin" --runtime-dir "$work/run" --format json up --data-dir "$work/node$i" --port 0 --redis 0 \
-        >"$work/node$i.log" 2>&1 &
-    pids+=($!)
-    disown
-done
+ON_DISK=1 LD_PRELOAD=$work/faults.so ROUNDTABLE_FAULT=$work/fault ROUNDTABLE_FAULT_DIR=$work/node \
+    start_nodes 3 --format json --port 0 --redis 0
 deadline=$((SECONDS + 60))
-until rt ring --format json 2>/dev/null | jq '[.members[].holds] == [32, 32, 32]' | grep -q true; do
-    [ $SECONDS -lt $deadline ] || { echo "the nodes formed no swarm within a minute:" && cat "$work"/*.log && exit 1; } >&2
+until rt ring --format json 2>/dev/null | jq '[.members[].holds] | min > 0 and min == max' | grep -q true; do
+    [ $SECONDS -lt $deadline ] || { echo "the nodes have not copied all partitions within a minute:" && cat "$work"/*.log && exit 1; } >&2
     sleep 0.2
 done
 
