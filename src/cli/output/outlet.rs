@@ -3,6 +3,8 @@
 //! A terminal may be frozen, a pipe full or closed, the disk of a log full. After [`detach`], threads of their own write
 //! standard output and standard error. Lines that find their queue full or cannot be written are dropped; when the
 //! output works again, one line says how many.
+//!
+//! A command that renews a lease must not wait either, so it calls [`detach_errors`].
 
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal as _};
@@ -25,12 +27,12 @@ const MAX_QUEUED_BYTES: usize = 1 << 20;
 const JOB_BYTES: usize = 64;
 /// Pause between two attempts to say that lines were dropped.
 const RETRY: Duration = Duration::from_secs(1);
-/// A process that ends waits this long for its output to take the next line.
+/// A server that ends waits this long for its output to take the next line.
 const LAST_WAIT: Duration = Duration::from_secs(1);
 
 /// The outlets of standard output and standard error: the same one if both lead to one file, so that lines keep
 /// their order.
-static OUTLETS: OnceLock<[Arc<Outlet>; 2]> = OnceLock::new();
+static OUTLETS: [OnceLock<Arc<Outlet>>; 2] = [const { OnceLock::new() }; 2];
 
 /// Whether each of them is a file. A journal or a container engine adds times by itself.
 static IS_FILE: OnceLock<[bool; 2]> = OnceLock::new();
@@ -55,8 +57,22 @@ pub(crate) fn detach(formats: [Format; 2]) -> io::Result<()> {
         rustix::fs::fstat(file).is_ok_and(|file| FileType::from_raw_mode(file.st_mode).is_file())
     };
     IS_FILE.get_or_init(|| [is_file(&io::stdout()), is_file(&io::stderr())]);
-    OUTLETS.get_or_init(|| [out, err]);
+    OUTLETS[Stream::Out as usize].get_or_init(|| out);
+    OUTLETS[Stream::Err as usize].get_or_init(|| err);
     Ok(())
+}
+
+/// From now on, only [`finish`] waits for standard error. Its lines stay as they are.
+pub(crate) fn detach_errors() -> io::Result<()> {
+    if outlet(Stream::Err).is_none() {
+        let err = Outlet::start(super::log::format(), writer(io::stderr(), io::stderr().is_terminal()))?;
+        OUTLETS[Stream::Err as usize].get_or_init(|| err);
+    }
+    Ok(())
+}
+
+fn outlet(stream: Stream) -> Option<&'static Arc<Outlet>> {
+    OUTLETS[stream as usize].get()
 }
 
 /// Puts the time before each line of an event, if the output is detached and a file. The journal gets the priority
@@ -74,7 +90,7 @@ pub(crate) fn stamped(stream: Stream, priority: Priority, text: String) -> Strin
 
 /// Adds the time to an event, if the output is detached. The log has it under the same key.
 pub(crate) fn timed_json(mut event: Value) -> Value {
-    if let (Some(_), Some(fields)) = (OUTLETS.get(), event.as_object_mut()) {
+    if let (Some(_), Some(fields)) = (outlet(Stream::Out), event.as_object_mut()) {
         fields.insert("timestamp".to_owned(), super::log::now().into());
     }
     event
@@ -82,22 +98,23 @@ pub(crate) fn timed_json(mut event: Value) -> Value {
 
 /// Queues whole lines. `false`: the output is not detached, and the caller writes them.
 pub(crate) fn queue(stream: Stream, lines: &[u8]) -> bool {
-    OUTLETS.get().map(|outlets| outlets[stream as usize].push(OutletJob::Lines(lines.to_vec()))).is_some()
+    outlet(stream).map(|outlet| outlet.push(OutletJob::Lines(lines.to_vec()))).is_some()
 }
 
 /// Changes what a terminal shows in place, in order with its lines. `false`: the queue is full.
 pub(crate) fn draw(stream: Stream, draw: impl FnOnce() + Send + 'static) -> bool {
-    if let Some(outlets) = OUTLETS.get() {
-        return outlets[stream as usize].push(OutletJob::Draw(Box::new(draw)));
+    if let Some(outlet) = outlet(stream) {
+        return outlet.push(OutletJob::Draw(Box::new(draw)));
     }
     draw();
     true
 }
 
-/// Waits until everything is written, for as long as the output takes lines.
+/// Waits until everything is written. After [`detach`], it waits only for as long as the output takes lines.
 pub(crate) fn finish() {
-    for outlet in OUTLETS.get().into_iter().flatten() {
-        outlet.finish();
+    let limit = if outlet(Stream::Out).is_some() { LAST_WAIT } else { Duration::MAX };
+    for outlet in OUTLETS.iter().filter_map(OnceLock::get) {
+        outlet.finish(limit);
     }
 }
 
@@ -192,11 +209,12 @@ impl Outlet {
         self.changed.notify_all();
     }
 
-    fn finish(&self) {
+    /// Waits until the queue is empty, or one job has taken `limit`.
+    fn finish(&self, limit: Duration) {
         let mut queue = lock(&self.queue);
         while queue.bytes > 0 {
             let before = queue.bytes;
-            let waited = self.changed.wait_timeout_while(queue, LAST_WAIT, |queue| queue.bytes >= before);
+            let waited = self.changed.wait_timeout_while(queue, limit, |queue| queue.bytes >= before);
             let (after, waited) = waited.unwrap_or_else(PoisonError::into_inner);
             if waited.timed_out() {
                 return;

@@ -22,6 +22,7 @@ use super::watchdog::{Deadlines, Watchdog};
 use super::{Daemons, Supervised, Witness, helper, orphans, parse_pid, terminal};
 use crate::machine::ctrl_c;
 use crate::output::exit::{Code, Failure};
+use crate::output::outlet;
 use crate::output::render::{Format, Output};
 use roundtable_client::client::LockGuard;
 use roundtable_core::time::{Clock, Timestamp};
@@ -62,6 +63,8 @@ impl Launch {
         lock: Option<&'a LockGuard>,
         variables: &[(&str, &str)],
     ) -> io::Result<Attended<'a>> {
+        // The command may fill the output that it shares with this process.
+        outlet::detach_errors()?;
         let (lease, grace) = (self.lease, self.grace.unwrap_or(self.lease / GRACE_SHARE));
         let changes = unix::signal(SignalKind::child())?;
         let watchdog = Watchdog::new(grace, terminal::own_group());

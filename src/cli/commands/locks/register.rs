@@ -14,6 +14,7 @@ use crate::machine::signals::{Signals, interruptible};
 use crate::options::input::{Key, Source};
 use crate::output::entry::written;
 use crate::output::exit::{Code, Failure};
+use crate::output::outlet;
 use crate::output::render::{Output, note, printable};
 use crate::supervisor::{Attended, Launch, passed_on};
 use roundtable_client::client::Registration;
@@ -52,6 +53,7 @@ impl Command for Register {
         let value = self.value.read()?;
         let session = connect(target).await?;
         let mut signals = Signals::new()?;
+        outlet::detach_errors()?;
         let registering = session
             .client
             .register(self.key.0, value)

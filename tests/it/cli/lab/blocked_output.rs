@@ -1,8 +1,10 @@
-//! A node whose output takes nothing serves on, and ends when it is told to. A watch waits for its reader.
+//! A node whose output takes nothing serves on, and ends when it is told to. `shards` goes on too, and its messages
+//! arrive later. A watch waits for its reader.
 
 use std::fs::File;
-use std::io::Write as _;
+use std::io::{PipeReader, Write as _};
 use std::os::fd::OwnedFd;
+use std::time::Duration;
 
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::process::Signal;
@@ -24,13 +26,39 @@ fn serves_with(output: File) {
     assert_eq!(lab.get(1, "key"), "other");
 }
 
-#[test]
-fn a_full_pipe_stops_no_node() {
-    let (_reader, mut writer) = std::io::pipe().expect("a pipe");
+fn full_pipe() -> (PipeReader, File) {
+    let (reader, mut writer) = std::io::pipe().expect("a pipe");
     fcntl_setfl(&writer, OFlags::NONBLOCK).expect("flags");
     while writer.write(&[0]).is_ok() {}
     fcntl_setfl(&writer, OFlags::empty()).expect("flags");
-    serves_with(OwnedFd::from(writer).into());
+    (reader, OwnedFd::from(writer).into())
+}
+
+#[test]
+fn a_full_pipe_stops_no_node() {
+    let (_reader, writer) = full_pipe();
+    serves_with(writer);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_full_pipe_stops_no_shard_and_costs_no_message() {
+    let mut lab = Lab::this_machine();
+    lab.up_ready(0, &[]);
+    let ((reader, writer), starts) = (full_pipe(), lab.file("starts"));
+    let mut command = lab.roundtable(0);
+    command.args(["shards", "pool", "--count", "1", "--", "sh", "-c", r#"echo >>"$0"; exit 1"#]).arg(&starts);
+    let member = Process::spawn_into(command, writer, &lab.file("nothing"));
+    within(LIMIT, "the command starts again", || std::fs::read(&starts).ok().filter(|lines| lines.len() > 1));
+    member.signal(Signal::TERM);
+    // A node would have given up on its reader by then.
+    std::thread::sleep(Duration::from_secs(2));
+    let said = std::io::read_to_string(reader).expect("text");
+    let said = said.trim_start_matches('\0');
+    assert!(
+        said.lines().any(|line| line.starts_with("roundtable: shard 0: its command has ended")),
+        "{said}"
+    );
 }
 
 #[test]
