@@ -31,7 +31,11 @@ start_nodes() {
         pids+=($!)
         disown
     done
-    until rt members --format json 2>/dev/null | grep -q "\"alive\":$count,"; do sleep 0.2; done
+    local deadline=$((SECONDS + 20 * count))
+    until rt members --format json 2>/dev/null | grep -q "\"alive\":$count,"; do
+        [ $SECONDS -lt $deadline ] || { echo "the nodes formed no swarm in time:" && cat "$work"/node*.log && exit 1; } >&2
+        sleep 0.2
+    done
 }
 stop_nodes() {
     kill -9 "${pids[@]}"
