@@ -135,6 +135,12 @@ mod registry_0_1_6;
 #[rustfmt::skip]
 #[path = "../../released/0.1.6/shards.rs"]
 mod shards_0_1_6;
+#[rustfmt::skip]
+#[path = "../../released/0.1.7/chat/main.rs"]
+mod chat_0_1_7;
+#[rustfmt::skip]
+#[path = "../../released/0.1.7/interface.rs"]
+mod interface_0_1_7;
 
 async fn ship(builder: VisitorBuilder) -> Result<Option<PlaceView>, Box<dyn std::error::Error>> {
     let visitor: Visitor = builder.connect().await?;
