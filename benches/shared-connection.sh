@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# MULTIs of ioredis over one connection and over twenty, to one of three nodes whose syncs take 5 ms longer than the disk's.
-# Each MULTI has an INCR and an EXPIRE of one of 10,000 keys. Needs a C compiler, jq, and Node.js 20 or later.
+# Requests of ioredis over one connection and over many, to one of three nodes whose syncs take 5 ms longer than the disk's.
+# In the first table, each request is a MULTI with an INCR and an EXPIRE of one of 10,000 keys. In the second, each also uses
+# one hot key. Needs a C compiler, jq, and Node.js 20 or later.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=/dev/null
@@ -27,10 +28,23 @@ import Redis from "ioredis";
 const DURATION_MS = 3000;
 const now = () => performance.now();
 
-// Returns how long one MULTI took.
-async function visit(connection) {
-    const [began, key] = [now(), `visits/${Math.floor(Math.random() * 10_000)}`];
-    for (const [error] of await connection.multi().incr(key).expire(key, 600).exec()) {
+const anyKey = () => `visits/${Math.floor(Math.random() * 10_000)}`;
+const LIMITER = "local n = redis.call('incr', KEYS[1]) if n == 1 then redis.call('expire', KEYS[1], 600) end return n";
+
+// Each load gives the commands of one request.
+const plain = (connection, key) => connection.multi().incr(key).expire(key, 600);
+const HOT = {
+    "script, then `INCR`": (connection, key) => connection.pipeline().eval(LIMITER, 1, key).incr("hot"),
+    "`INCR`, then script": (connection, key) => connection.pipeline().incr("hot").eval(LIMITER, 1, key),
+    "`MULTI` with `INCR`": (connection, key) => plain(connection, key).incr("hot"),
+    "script, then `GET`, or one time in ten `INCR`": (connection, key) =>
+        connection.pipeline().eval(LIMITER, 1, key)[Math.random() < 0.1 ? "incr" : "get"]("hot"),
+};
+
+// Returns how long one request took.
+async function visit(connection, load = plain) {
+    const began = now();
+    for (const [error] of await load(connection, anyKey()).exec()) {
         if (error) throw error;
     }
     return now() - began;
@@ -47,15 +61,18 @@ async function offer(connections, rate) {
     return [(times.length * 1000) / (now() - began), times[times.length >> 1]];
 }
 
-// Returns the rate of so many callers that never pause.
-async function saturate(connections, callers) {
+// Returns the rate of so many callers that never pause, with the number of failed requests if there are any.
+async function saturate(connections, callers, load) {
     const began = now();
-    let count = 0;
+    let done = 0;
+    let failed = 0;
     const call = async (_, caller) => {
-        for (; now() - began < DURATION_MS; count++) await visit(connections[caller % connections.length]);
+        while (now() - began < DURATION_MS) {
+            await visit(connections[caller % connections.length], load).then(() => done++, () => failed++);
+        }
     };
     await Promise.all(Array.from({ length: callers }, call));
-    return (count * 1000) / (now() - began);
+    return Math.round((done * 1000) / (now() - began)) + (failed > 0 ? ` (${failed} failed)` : "");
 }
 
 const all = Array.from({ length: 20 }, () => new Redis(`redis://${process.argv[2]}`));
@@ -64,8 +81,16 @@ console.log("| connections | of 300/s offered | their median, ms | 20 callers, p
 console.log("|---|---|---|---|---|");
 for (const count of [1, 20, 1, 20, 1, 20]) {
     const used = all.slice(0, count);
-    const row = [count, ...(await offer(used, 300)), await saturate(used, 20), await saturate(used, 200)];
-    console.log(`| ${row.map(Math.round).join(" | ")} |`);
+    const offered = (await offer(used, 300)).map(Math.round);
+    console.log(`| ${[count, ...offered, await saturate(used, 20), await saturate(used, 200)].join(" | ")} |`);
+}
+console.log("\n| load with a hot key | connections | 20 callers, per s | 200 callers, per s |");
+console.log("|---|---|---|---|");
+for (const [name, load] of Object.entries(HOT)) {
+    for (const count of [1, 4, 20]) {
+        const used = all.slice(0, count);
+        console.log(`| ${[name, count, await saturate(used, 20, load), await saturate(used, 200, load)].join(" | ")} |`);
+    }
 }
 all.forEach((connection) => connection.disconnect());
 END

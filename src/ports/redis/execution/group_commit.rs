@@ -8,6 +8,11 @@
 //! pipelines. If the queue has lately met another server's, its head takes a key lease on the queue's name. Then it
 //! commits all that have come as one. If that fails for a reason that not all of them share, each commits by itself.
 //!
+//! **Mixed groups.** A pipeline's group with scripts stays out of the queue of all pipelines, because a script may be
+//! slow. If its commands begin with different keys, it may meet others at a key that is not its queue's, and each would
+//! then wait for the key leases of all the others. Apart, each command goes to its own queue, or needs none. So such a
+//! group gives up early, and a small one isn't even tried while one of those keys is contended.
+//!
 //! Each sees what those before it have written, and all were sent before the commit began, so no client can tell.
 
 use std::sync::Arc;
@@ -18,14 +23,16 @@ use super::store::PipelineStore;
 use crate::redis::failure::ExecFailure;
 use crate::redis::plan::{Plan, RedisTransaction};
 use crate::redis::server::{Deadline, Dequeued, QueueHead, QueuedCommit};
-use roundtable_client::client::{Engine, Error};
+use roundtable_client::client::{Engine, Error, TransactionError};
 use roundtable_core::state_machine::{LeaseMode, MAX_KEY_BYTES};
 
 /// The name of the queue of pipelines. Large commits of two servers nearly always share some key, and one key lease on
 /// this name costs less than one in each partition.
 const PIPELINES: &[u8] = b"\0pipelines";
-/// Attempts of joint pipelines.
+/// Attempts of joint pipelines, and of mixed groups that are large or joint.
 const PIPELINE_ATTEMPTS: u32 = 3;
+/// A mixed group with this many commands saves enough commits to be worth key leases and further attempts.
+const LARGE_GROUP: usize = 16;
 /// Longest pause between two joint commits of pipelines.
 const MAX_PAUSE: Duration = Duration::from_millis(20);
 
@@ -34,6 +41,9 @@ impl PipelineStore<'_> {
     pub(super) async fn commit(&self, own: &Arc<RedisTransaction>) -> Executed {
         let Some(key) = own.first_key() else { return self.commit_alone(own).await };
         let name = if own.is_pipeline() { PIPELINES } else { &key };
+        if own.is_small_mixed() && own.names().any(|key| key != name && self.client.is_contended(key)) {
+            return Err(TransactionError::Contended.into());
+        }
         if let Some(result) = self.try_unqueued(name, own).await {
             return result;
         }
@@ -51,7 +61,8 @@ impl PipelineStore<'_> {
 
     /// A pipeline gives up as soon as it meets another client, because its commands can run in smaller groups.
     async fn commit_alone(&self, own: &Arc<RedisTransaction>) -> Executed {
-        self.execute(own, &mut self.engine(if own.is_pipeline() { 1 } else { u32::MAX })?).await
+        let attempts = if own.is_pipeline() || own.is_mixed() { 1 } else { u32::MAX };
+        self.execute(own, &mut self.engine(attempts)?).await
     }
 
     /// Tries the transaction once, unless it is likely to meet others. `None`: it must queue.
@@ -73,15 +84,26 @@ impl PipelineStore<'_> {
     /// Commits the transactions that have this first key.
     async fn commit_at_key(&self, name: &[u8], head: QueueHead, own: &Arc<RedisTransaction>) -> Executed {
         let mut engine = self.engine(u32::MAX)?;
+        if own.is_mixed() {
+            engine = engine.with_attempts(PIPELINE_ATTEMPTS).with_lease_timeout(self.lease_timeout());
+        }
         if self.client.is_contended(name) {
             // More transactions arrive while this one waits for other servers.
             own.lease_keys(&mut engine);
             engine.begin().await?;
         }
         let (all, others) = head.merge(own, self.client.rights());
+        let has_one_attempt = others.is_empty() && own.is_small_mixed();
+        if has_one_attempt {
+            engine = engine.with_attempts(1);
+        }
         let result = self.execute(&all, &mut engine).await;
         if engine.has_lost() {
             self.client.note_contended(name);
+        }
+        if engine.has_lost() && has_one_attempt {
+            // The swarm doesn't say at which key it has lost.
+            own.names().for_each(|key| self.client.note_contended(key));
         }
         let was_held_up = result.as_ref().is_err_and(|it| it.is_contended() || it.is_of_the_swarm());
         let ran_scripts = !was_held_up && all.scripts().next().is_some();
@@ -184,6 +206,12 @@ fn share(result: Executed, others: Vec<QueuedCommit>) -> Executed {
     result.map(Some)
 }
 
+/// The keys that a command names, or a script declares.
+fn names_of(step: &Plan) -> impl Iterator<Item = &[u8]> {
+    let declared = if let Plan::Script(script, _) = step { &script.keys[..] } else { &[] };
+    declared.iter().chain(step.keys().map(|key| &key.name)).map(Vec::as_slice)
+}
+
 impl RedisTransaction {
     /// Whether its commands are neighbours in a pipeline that name several keys, and are no scripts.
     fn is_pipeline(&self) -> bool {
@@ -191,6 +219,23 @@ impl RedisTransaction {
         self.is_merged
             && self.scripts().next().is_none()
             && !keys.next().is_some_and(|first| keys.all(|key| key == first))
+    }
+
+    /// Whether its commands are neighbours in a pipeline that include a script, and don't all begin with the same key.
+    fn is_mixed(&self) -> bool {
+        let mut firsts = self.steps.iter().filter_map(|step| names_of(step).next());
+        self.is_merged
+            && self.scripts().next().is_some()
+            && firsts.next().is_some_and(|first| firsts.any(|key| key != first))
+    }
+
+    fn is_small_mixed(&self) -> bool {
+        self.steps.len() < LARGE_GROUP && self.is_mixed()
+    }
+
+    /// The keys that its commands name, and its scripts declare.
+    fn names(&self) -> impl Iterator<Item = &[u8]> {
+        self.steps.iter().flat_map(|step| names_of(step))
     }
 
     /// Its first key, or the hash of a script that declares no key. `None`: it watches keys or only reads, and so
@@ -227,6 +272,8 @@ mod tests {
 
     use super::*;
     use crate::redis::tests::{merged, session};
+    #[cfg(feature = "lua")]
+    use roundtable_client::client::MAX_DEADLINE;
     use roundtable_client::client::testing::{MS, Net, NodeBehaviour};
     use roundtable_client::report::layout::Layout;
     use roundtable_client::report::location::KeyLocation;
@@ -294,6 +341,63 @@ mod tests {
         requests(1).await;
         // One for each partition in each further round.
         assert_eq!(requests(15).await - requests(5).await, 10 * net.states().len());
+    }
+
+    /// Each request is a script on a user's key, beside a write to a key that another client keeps changing.
+    #[cfg(feature = "lua")]
+    #[tokio::test]
+    async fn only_a_small_mixed_group_gives_way_at_a_hot_key() {
+        let script = |key: &str| format!("eval return(redis.call('incr',KEYS[1])) 1 {key}");
+        let requests =
+            |count| (0..count).flat_map(|user| [script(&format!("user{user}")), "append hot x".into()]);
+        for (lines, gives_way) in [
+            (requests(1).collect::<Vec<_>>(), true),
+            (requests(LARGE_GROUP / 2).collect(), false),
+            (vec![script("hot"), "append hot x".into()], false),
+        ] {
+            let (net, server) = (Net::new().upgraded(), session(None).shared.clone());
+            let (client, other) = (net.client().with_deadline(MAX_DEADLINE), net.client_drawing(2));
+            let store = PipelineStore::new(&client, &server);
+            let spoil = async {
+                loop {
+                    other.put("hot", "1").await.unwrap();
+                }
+            };
+            let group = merged(&lines);
+            let commits = async {
+                // Until it has met the other client.
+                loop {
+                    let result = store.commit(&group).await;
+                    if result.is_err() || client.is_contended(b"hot") {
+                        return result;
+                    }
+                }
+            };
+            let result = tokio::select! {
+                result = commits => result,
+                () = spoil => unreachable!(),
+            };
+            assert_eq!(result.err().map(|it| it.is_contended()), gives_way.then_some(true), "{lines:?}");
+        }
+    }
+
+    #[cfg(feature = "lua")]
+    #[tokio::test]
+    async fn a_small_mixed_group_is_not_tried_while_a_key_outside_its_queue_is_contended() {
+        let script = "eval return(redis.call('incr',KEYS[1])) 1 user";
+        for (lines, is_tried) in
+            [([script, "incr hot"], false), (["incr hot", script], true), ([script, "incr cold"], true)]
+        {
+            let (net, server) = (Net::new().upgraded(), session(None).shared.clone());
+            let (client, group) = (net.client().with_deadline(MAX_DEADLINE), merged(lines));
+            let store = PipelineStore::new(&client, &server);
+            client.note_contended(b"hot");
+            assert_eq!(
+                (store.commit(&group).await.is_ok(), net.asked() > 0),
+                (is_tried, is_tried),
+                "{lines:?}"
+            );
+        }
     }
 
     #[tokio::test(start_paused = true)]
