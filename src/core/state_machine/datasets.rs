@@ -41,9 +41,12 @@ pub(super) struct Datasets {
     bytes: usize,
 }
 
-/// Bytes that a dataset takes in this table.
+/// Bytes that a dataset counts against [`MAX_MANIFEST_BYTES`]. That decides what a log entry does, so it must be the same
+/// on every machine and in every release.
 fn cost(name: &[u8], manifest: &Manifest) -> usize {
-    name.len() + size_of::<(Version, Manifest)>() + manifest.blocks.len() * size_of::<BlockInfo>()
+    const DATASET_BYTES: usize = 64;
+    const BLOCK_BYTES: usize = 16;
+    name.len() + DATASET_BYTES + manifest.blocks.len() * BLOCK_BYTES
 }
 
 impl Datasets {
@@ -219,11 +222,15 @@ mod tests {
         assert!(seal(most).check().is_ok());
         assert!(crate::codec::encode(&seal(most)).len() < 1024 * 1024);
         assert!(seal(most + 1).check().is_err());
-        let mut large = Partition(StateMachine::default(), 0);
-        let capacity = MAX_MANIFEST_BYTES / cost(b"d0", &manifest(0, most));
-        for id in 0..=capacity {
-            let reply = large.seal(&format!("d{id}"), id as u128, most);
-            assert_eq!(matches!(reply, Reply::TooManyDatasets), id == capacity, "{id}: {reply:?}");
+    }
+
+    #[test]
+    fn manifests_fill_a_partition_at_the_same_byte_on_every_machine() {
+        let mut partition = Partition(StateMachine::default(), 0);
+        for id in 0..127 {
+            assert!(matches!(partition.seal(&format!("{id:03}"), id, 32_768), Reply::DatasetSealed { .. }));
         }
+        assert_eq!(partition.seal("name", 127, 32_232), Reply::TooManyDatasets);
+        assert!(matches!(partition.seal("127", 127, 32_232), Reply::DatasetSealed { .. }));
     }
 }

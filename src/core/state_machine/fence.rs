@@ -25,7 +25,6 @@
 use std::collections::BTreeMap;
 
 use super::command::Reply;
-use super::memory::KEY_BYTES;
 use super::{Cut, Key};
 use crate::id::FencingToken;
 use crate::invariant::{Checked, ensure};
@@ -46,9 +45,11 @@ pub(super) struct Fences {
     highest: FencingToken,
 }
 
-/// Bytes that the token of a deleted key takes.
+/// Bytes that the token of a deleted key counts against [`MAX_DELETED_BYTES`]. That decides what a log entry does, so it
+/// must be the same on every machine and in every release.
 fn cost(key: &Key) -> usize {
-    key.name.len() + size_of::<FencingToken>() + KEY_BYTES
+    const TOKEN_BYTES: usize = 104;
+    key.name.len() + TOKEN_BYTES
 }
 
 impl Fences {

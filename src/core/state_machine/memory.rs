@@ -12,9 +12,9 @@ use super::transaction::{Change, Part};
 use super::{Database, Operation, StateMachine};
 use crate::id::FencingToken;
 
-/// Overhead of a key, or of the fencing token of a deleted one, in bytes: allocations, and an entry in a tree. Measured
-/// with a million short keys and rounded, like the values below.
-pub(super) const KEY_BYTES: usize = 96;
+/// Overhead of a key, in bytes: allocations, and an entry in a tree. Measured with a million short keys and rounded, like
+/// the values below. No log entry's effect may depend on these estimates.
+const KEY_BYTES: usize = 96;
 /// Overhead of a holder or waiter of a lock, or of a registration, in bytes.
 const CLAIM_BYTES: usize = 512;
 /// Bytes of a session and its first remembered answers: a tree node has capacity for eleven.

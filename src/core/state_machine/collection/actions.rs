@@ -182,7 +182,7 @@ impl Collection {
                 let end = i64::try_from(len).unwrap_or(i64::MAX);
                 let within = |rank: i64, more: i64| {
                     let rank = if rank < 0 { end + rank } else { rank };
-                    usize::try_from(rank.saturating_add(more)).unwrap_or(0).min(len)
+                    u64::try_from(rank.saturating_add(more)).map_or(0, size).min(len)
                 };
                 let (from, until) = (within(first, 0), within(last, 1));
                 match (from < until, reverse) {

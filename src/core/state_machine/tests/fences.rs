@@ -74,6 +74,19 @@ fn a_key_keeps_its_token_when_it_is_written_without_one_and_when_it_expires() {
 }
 
 #[test]
+fn tokens_are_forgotten_at_the_same_byte_on_every_machine() {
+    for (last_bytes, forgets) in [(1104, false), (1105, true)] {
+        let mut partition = Partition::ticking(StateMachine::default());
+        let keys = (0..1997).map(long_key).chain([vec![b'l'; last_bytes]]);
+        for (key, token) in keys.zip(1..) {
+            assert!(is_written(&partition.put(&key, token)));
+            assert!(is_written(&partition.delete(&key, token)));
+        }
+        assert_eq!(partition.state.forgotten_token() > FencingToken(0), forgets);
+    }
+}
+
+#[test]
 fn after_many_deletes_a_late_write_is_refused_and_a_new_holder_is_not() {
     let mut partition = Partition::ticking(StateMachine::default());
     assert!(is_written(&partition.put(b"old", 1)));
