@@ -20,15 +20,19 @@ pub(crate) async fn member_named(client: &Client, text: &str) -> Result<NodeId, 
     choose(text, view.members.iter().map(|member| member.node))
 }
 
-/// Finds a node by its name, by its id or the end of it, or by both as tables show them.
+/// Whether `text` is a node's name, its id or the end of it, or both as tables show them.
+pub(crate) fn fits(text: &str, node: NodeId) -> bool {
+    let is_called = |name: &str| names::of(node).as_deref() == Some(name);
+    let ends = |end: &str| !end.is_empty() && node.to_string().ends_with(end);
+    match text.split_once("..") {
+        Some((name, end)) if !name.is_empty() => is_called(name) && ends(end),
+        _ => is_called(text) || ends(text.trim_start_matches('.')),
+    }
+}
+
+/// The only one of these nodes that `text` [fits].
 pub(crate) fn choose(text: &str, nodes: impl Iterator<Item = NodeId>) -> Result<NodeId, Failure> {
-    let is_called = |node: NodeId, name: &str| names::of(node).as_deref() == Some(name);
-    let ends = |node: NodeId, end: &str| !end.is_empty() && node.to_string().ends_with(end);
-    let fits = |node: &NodeId| match text.split_once("..") {
-        Some((name, end)) if !name.is_empty() => is_called(*node, name) && ends(*node, end),
-        _ => is_called(*node, text) || ends(*node, text.trim_start_matches('.')),
-    };
-    match nodes.filter(fits).collect::<Vec<_>>().as_slice() {
+    match nodes.filter(|node| fits(text, *node)).collect::<Vec<_>>().as_slice() {
         [node] => Ok(*node),
         [] => Err(Failure::other(format!(
             "no member is called `{text}`, or has an id that ends so; `roundtable members` lists them"

@@ -378,7 +378,8 @@ impl<R: Rpc> Client<R> {
         self.ask(node, View).await
     }
 
-    /// The names of the members that have one, as a linked node knows them.
+    /// The names of the members that have one, as a linked node knows them. Replaced members that it still dials count
+    /// too, so several nodes may have one name.
     ///
     /// # Errors
     /// If no node answered before the deadline. [`Error::Refused`] if the node runs a binary without names.

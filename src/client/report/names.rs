@@ -9,7 +9,7 @@ use crate::client::{Client, Error};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{MAX_SHOWN_MEMBERS, SwarmView};
+use roundtable_core::wire::{MAX_SHOWN_MEMBERS, Names, SwarmView};
 
 /// Longest wait for names: a text is useful without them.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
@@ -26,6 +26,17 @@ pub async fn learn(client: &Client) {
     let Ok(names) = client.with_deadline(client.deadline().min(ANSWER_LIMIT)).node_names().await else {
         return;
     };
+    note(names);
+}
+
+/// Asks one member for the names that it knows: only some may remember a node that was replaced.
+pub async fn learn_from(client: &Client, node: NodeId) {
+    if let Ok(names) = client.with_deadline(client.deadline().min(ANSWER_LIMIT)).ask(node, Names).await {
+        note(names.0.into_iter().map(|(node, name)| (node, name.into())));
+    }
+}
+
+fn note(names: impl IntoIterator<Item = (NodeId, String)>) {
     let mut known = lock(&KNOWN);
     if known.len() > MAX_SHOWN_MEMBERS {
         known.clear();

@@ -19,7 +19,7 @@ impl Member for Core {
         match &self.stage {
             Stage::Serving(swarm) if !swarm.is_undecided() => {
                 let mut view = swarm.view(now);
-                view.members.extend(swarm.members().listed_past().map(|(member, _)| member));
+                view.members.extend(swarm.members().listed_past());
                 view.members.truncate(MAX_SHOWN_MEMBERS);
                 Ok(view)
             }
@@ -201,11 +201,7 @@ impl Member for Core {
 
     fn names(&self) -> Vec<(NodeId, NodeName)> {
         match &self.stage {
-            Stage::Serving(swarm) => {
-                let past =
-                    swarm.members().listed_past().filter_map(|(member, name)| Some((member.node, name?)));
-                swarm.names().into_iter().chain(past).take(MAX_SHOWN_MEMBERS).collect()
-            }
+            Stage::Serving(swarm) => swarm.names(),
             Stage::Searching(_) | Stage::Left => Vec::new(),
         }
     }

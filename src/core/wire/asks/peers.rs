@@ -53,7 +53,7 @@ impl Ask for ListPeers {
     }
 }
 
-/// The members that a node is linked with, or was lately.
+/// The members that a node is linked with, or was lately, and the replaced ones that it still dials.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerReport(#[serde(deserialize_with = "at_most::<_, _, MAX_SHOWN_MEMBERS>")] pub Vec<PeerView>);
 
@@ -70,6 +70,14 @@ pub struct PeerView {
     pub can_be_dialled: Option<bool>,
     /// Why the node keeps the lead of partitions that the member owns.
     pub passed_over: Option<Handicap>,
+}
+
+impl PeerView {
+    /// A member of which the node has no measurement.
+    #[doc(hidden)]
+    pub fn unlinked(node: NodeId) -> Self {
+        Self { node, round_trip_us: None, is_unsteady: None, can_be_dialled: None, passed_over: None }
+    }
 }
 
 /// Why a voter should not lead.

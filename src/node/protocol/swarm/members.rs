@@ -17,7 +17,7 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::ring::{Hosts, PlacementPolicy};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{MemberView, NodeName};
+use roundtable_core::wire::MemberView;
 
 /// The most members remembered across a restart.
 const MAX_REMEMBERED: usize = 1024;
@@ -162,8 +162,8 @@ impl KnownMembers {
     }
 
     /// The past members that views list, although gossip doesn't know them.
-    pub(crate) fn listed_past(&self) -> impl Iterator<Item = (MemberView, Option<NodeName>)> {
-        self.past.listed(self.unix_ms).filter(|(member, _)| !self.knows(member.node))
+    pub(crate) fn listed_past(&self) -> impl Iterator<Item = MemberView> {
+        self.past.listed(self.unix_ms).filter(|member| !self.knows(member.node))
     }
 
     /// Whether an operator has expelled or removed a node, so that no group waits for it.

@@ -1,8 +1,8 @@
 //! Members with a directory that were replaced while they were away.
 //!
 //! They count for neither the ring nor the brake. But such a member may return at the only address that has not changed,
-//! so the node keeps dialling it, also after a restart. Views list it for as long as gossip would, so that an operator can
-//! remove it.
+//! so the node keeps dialling it, also after a restart. Views list it for as long as gossip would. The lists of peers and
+//! of names have it for as long as it is dialled, so that an operator can remove it.
 
 use std::time::Duration;
 
@@ -50,21 +50,22 @@ impl PastMembers {
         self.0.iter().find(|past| past.member.node == node).map(|past| &past.member.addresses)
     }
 
-    /// Those that views list at this date, with their names.
-    pub(super) fn listed(&self, unix_ms: u64) -> impl Iterator<Item = (MemberView, Option<NodeName>)> {
+    pub(super) fn names(&self) -> impl Iterator<Item = (NodeId, NodeName)> {
+        self.0.iter().filter_map(|past| Some((past.member.node, past.name.clone()?)))
+    }
+
+    /// Those that views list at this date.
+    pub(super) fn listed(&self, unix_ms: u64) -> impl Iterator<Item = MemberView> {
         let is_recent =
             move |past: &&PastMember| Duration::from_millis(unix_ms.abs_diff(past.died_ms)) < LISTED_FOR;
-        self.0.iter().filter(is_recent).map(move |PastMember { member, name, died_ms }| {
-            let view = MemberView {
-                node: member.node,
-                addresses: member.addresses.clone(),
-                weight: member.weight,
-                state: MemberState::Dead,
-                since_ms: Some(unix_ms.saturating_sub(*died_ms)),
-                draining: false,
-                on_ring: false,
-            };
-            (view, name.clone())
+        self.0.iter().filter(is_recent).map(move |PastMember { member, died_ms, .. }| MemberView {
+            node: member.node,
+            addresses: member.addresses.clone(),
+            weight: member.weight,
+            state: MemberState::Dead,
+            since_ms: Some(unix_ms.saturating_sub(*died_ms)),
+            draining: false,
+            on_ring: false,
         })
     }
 }

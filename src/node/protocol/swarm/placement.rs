@@ -497,7 +497,14 @@ impl JoinedSwarm {
         let led = |(id, _)| {
             Some((*self.placement.placed_for(id, &self.layout).first()?, self.driver.group(id)?.voters))
         };
-        self.peers.report(&self.leaders.my_leads(&self.driver).filter_map(led).collect::<Vec<_>>(), now)
+        let leads: Vec<_> = self.leaders.my_leads(&self.driver).filter_map(led).collect();
+        let mut report = self.peers.report(&leads, now);
+        for node in self.members.past.nodes() {
+            if report.iter().all(|peer| peer.node != node) {
+                report.push(PeerView::unlinked(node));
+            }
+        }
+        report
     }
 
     fn change(&mut self, partition: PartitionId, change: &replication::Change, base: u64, now: Timestamp) {

@@ -85,7 +85,8 @@ impl JoinedSwarm {
     /// This node and the others that have told a name.
     pub(crate) fn names(&self) -> Vec<(NodeId, NodeName)> {
         let own = self.facts.own().name.iter().map(|name| (&self.me, name));
-        own.chain(self.hosts.names()).map(|(node, name)| (*node, name.clone())).collect()
+        let known = own.chain(self.hosts.names()).map(|(node, name)| (*node, name.clone()));
+        known.chain(self.members.past.names().filter(|(node, _)| !self.members.knows(*node))).collect()
     }
 
     pub(crate) fn describe(&self, now: Timestamp) -> Description {

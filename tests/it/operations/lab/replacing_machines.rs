@@ -86,6 +86,54 @@ fn a_machine_and_a_disk_are_replaced_and_three_nodes_become_one_and_three_again(
 
 #[test]
 #[ignore = "slow"]
+fn a_replaced_node_can_be_removed_for_as_long_as_it_is_dialled() {
+    let Some(mut lab) = Lab::bridge(5) else { return };
+    let Some(library) = lab.shared_library("operations/lab/later.c") else { return };
+    let later = lab.file("later");
+    let up = |lab: &mut Lab, node: usize| {
+        lab.environment
+            .insert(node, vec![("LD_PRELOAD", library.clone().into()), ("LATER", later.clone().into())]);
+        let name = ["ash", "oak", "elm", "elm", "yew"][node];
+        lab.up_durable_with(node, &[&SMALL[..], &["--replace-after", "1s", "--name", name]].concat());
+    };
+    (0..5).for_each(|node| up(&mut lab, node));
+    lab.settled();
+    let ids = lab.ids();
+    for node in [3, 4] {
+        lab.kill(node);
+        lab.settled();
+    }
+    // Gossip would remember the two for an hour of real time.
+    lab.kill_all();
+    (0..3).for_each(|node| up(&mut lab, node));
+    let all_list = |lab: &Lab, state: Option<&str>| {
+        let lists = |asked: usize| {
+            let members = lab.members(asked)?.members;
+            let state_of = |node| members.get(&ids[node]).map(|member| member.state.as_str());
+            ([&3, &4].map(state_of) == [state; 2]).then_some(())
+        };
+        within(LIMIT, &format!("all list the two as {state:?}"), || (0..3).try_for_each(lists));
+    };
+    lab.settled();
+    all_list(&lab, Some("dead"));
+    std::fs::write(&later, "").expect("a file");
+    all_list(&lab, None);
+
+    lab.refuses(&["remove", "fir"], 1, "no member is called");
+    lab.output_of(0, &["remove", "yew"]);
+    let refusal = lab.cli(0, &["remove", "elm"]).err;
+    let advised =
+        refusal.rsplit('`').nth(1).and_then(|it| it.strip_prefix("roundtable remove ")).expect(&refusal);
+    assert_eq!(lab.json(0, &["remove", advised]).expect("an answer")["removed"], ids[&3]);
+    for node in [3, 4] {
+        let is_gone =
+            || lab.cli(0, &["remove", &ids[&node]]).err.contains("no member is called").then_some(());
+        within(LIMIT, "no member dials it", is_gone);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn the_recipes_work_on_five_nodes_of_which_none_holds_everything() {
     let Some(mut lab) = Lab::named_machines(6) else { return };
     lab.up_with(0, &["--lan", "--no-mdns", "--partitions", "16"]);

@@ -9,7 +9,6 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 use rand::RngExt;
@@ -21,7 +20,6 @@ use crate::fixtures::lab::faults::seeded;
 use crate::fixtures::lab::judge::History;
 use crate::fixtures::lab::load::{Seen, Work};
 use crate::fixtures::lab::{LIMIT, Lab, measured, now, rounds, say, since, within};
-use crate::fixtures::skip::skip;
 
 const NODES: usize = 3;
 const WRITERS: usize = 16;
@@ -39,16 +37,7 @@ struct Faults {
 impl Faults {
     /// Compiles the library that goes between a node and the C library; `None` if that is not possible here.
     fn compile(lab: &Lab) -> Option<Self> {
-        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/storage/lab/disk_faults.c");
-        let library = lab.file("fault.so");
-        let compiler =
-            Command::new("cc").args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(source).output();
-        let Ok(output) = compiler else {
-            skip("no C compiler");
-            return None;
-        };
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        Some(Self { library })
+        lab.shared_library("storage/lab/disk_faults.c").map(|library| Self { library })
     }
 
     /// Puts the library between a node, which has not started yet, and its disk.

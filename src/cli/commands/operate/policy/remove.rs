@@ -8,26 +8,28 @@ use serde_json::json;
 use super::{ANSWER_LIMIT, apply};
 use crate::commands::Command;
 use crate::commands::operate::maintenance::MaintenanceLock;
-use crate::connect::select::choose;
+use crate::connect::select::{choose, fits};
 use crate::connect::{Client, Target, connect};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, visible};
 use roundtable_client::blocks::incomplete_on;
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::missing::{QuorumLoss, count_without_majority};
-use roundtable_client::report::names::named_view;
+use roundtable_client::report::names::{learn_from, named_view};
 use roundtable_client::report::rivals::diagnose;
 use roundtable_client::report::units;
 use roundtable_client::report::view::name;
+use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::ring::PolicyChange;
-use roundtable_core::wire::{NodeStatus, SwarmView};
+use roundtable_core::wire::{ListPeers, NodeStatus, SwarmView};
 
 /// Take a dead or stopped node out of the swarm for good
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The other nodes rebuild the node's replicas at once, and the command waits for that. If too few nodes are left, they \
-go on with fewer replicas. It refuses if a partition has no quorum without the node, or if a dataset needs its blocks.
+go on with fewer replicas. It refuses if a partition has no quorum without the node, or if a dataset needs its blocks. \
+It also finds a replaced node that `members` no longer lists, and the members then stop dialling its address.
 
 The secret stays the same. If the node starts again on its directory, it joins as a new one. For a node that still \
 runs, use `leave`; for a stolen machine, use `expel`. To delete a key, use `del`.")]
@@ -60,11 +62,25 @@ impl Remove {
         };
         // Its successor may have the same name, and only the groups may remember a node that is long gone.
         let voters = statuses.iter().flat_map(NodeStatus::led).flat_map(|replica| &replica.voters);
-        let away: BTreeSet<_> = members.iter().chain(voters).filter(|node| !runs(node)).collect();
-        let node = named.or_else(|failure| choose(&self.node, away.into_iter().copied()).or(Err(failure)))?;
+        let known: BTreeSet<NodeId> = members.iter().chain(voters).copied().collect();
+        let unlisted = async || {
+            let mut nodes = peers_of(client, &statuses).await;
+            nodes.retain(|node| !known.contains(node) && !runs(node) && fits(&self.node, *node));
+            nodes
+        };
+        let node = if known.iter().any(|node| fits(&self.node, *node)) {
+            let away = known.iter().copied().filter(|node| !runs(node));
+            named.or_else(|failure| choose(&self.node, away).or(Err(failure)))?
+        } else {
+            choose(&self.node, unlisted().await.into_iter())?
+        };
         if runs(&node) {
+            let namesake = unlisted().await.last().map_or_else(String::new, |past| {
+                format!("; for the replaced node of that name, run `roundtable remove {}`", name(*past))
+            });
             return Err(Failure::other(format!(
-                "not removed: {} runs, or did a moment ago; stop it first, or let `roundtable leave` move its data",
+                "not removed: {} runs, or did a moment ago; stop it first, or let `roundtable leave` move its \
+                 data{namesake}",
                 name(node)
             )));
         }
@@ -75,6 +91,14 @@ impl Remove {
         .await?;
         Ok(node)
     }
+}
+
+/// The nodes that those with these statuses are linked with or dial. Learns their names.
+async fn peers_of(client: &Client, statuses: &[NodeStatus]) -> BTreeSet<NodeId> {
+    let client = &client.with_deadline(ANSWER_LIMIT);
+    let ask = |node| async move { tokio::join!(client.ask(node, ListPeers), learn_from(client, node)).0 };
+    let reports = join_all(ALL_AT_ONCE, statuses.iter().map(|status| status.node).map(ask)).await;
+    reports.into_iter().flatten().flat_map(|report| report.0).map(|peer| peer.node).collect()
 }
 
 /// Checks that the nodes with these statuses have a majority of each partition, and a copy of each block.
