@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::secret::CHANGED;
-use super::{failure, prepare, report, save};
+use super::{failure, off_without_data, prepare, report_rotation, save};
 use crate::commands::Command;
 use crate::connect::select::choose;
 use crate::connect::{Client, Target, connect};
@@ -47,9 +47,12 @@ impl Command for Expel {
         let client = &session.client;
         let node = self.find(client).await?;
         self.check_quorum(client, node).await?;
+        let mut locked_out = off_without_data(client).await;
+        locked_out.retain(|other| *other != node);
         let changed = client.expel(node).await.map_err(failure)?;
-        report(
+        report_rotation(
             &changed,
+            &locked_out,
             format!("{} is expelled\n{CHANGED}", name(node)),
             json!({"expelled": node.to_string()}),
             output,

@@ -24,7 +24,10 @@ use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use roundtable_client::client::{AccessChanged, Error, Rights};
 use roundtable_client::net;
+use roundtable_client::report::names::named_view;
 use roundtable_client::report::view::name;
+use roundtable_core::gossip::MemberState;
+use roundtable_core::id::NodeId;
 
 // Which ticket to make. No doc comment: clap would show it as the command's description.
 #[derive(Debug, Args)]
@@ -77,6 +80,35 @@ fn report(changed: &AccessChanged, text: String, mut json: Value, output: Output
     json["unconfirmed"] = json!(changed.unconfirmed.iter().map(ToString::to_string).collect::<Vec<_>>());
     output.answer(|| text, || json)?;
     warn(changed);
+    Ok(())
+}
+
+/// The members without data that are off. A new secret locks them out, because the swarm doesn't wait for their return.
+async fn off_without_data(client: &Client) -> Vec<NodeId> {
+    // The change of the secret reports a failure.
+    let members = named_view(client).await.map(|view| view.members).unwrap_or_default();
+    let off = members.iter().filter(|member| member.state == MemberState::Dead && !member.holds_data());
+    off.map(|member| member.node).collect()
+}
+
+/// [`report`] for a change that gives the swarm a new secret.
+fn report_rotation(
+    changed: &AccessChanged,
+    locked_out: &[NodeId],
+    text: String,
+    mut json: Value,
+    output: Output,
+) -> Result<(), Failure> {
+    json["locked_out"] = json!(locked_out.iter().map(ToString::to_string).collect::<Vec<_>>());
+    report(changed, text, json, output)?;
+    if !locked_out.is_empty() {
+        let names: Vec<_> = locked_out.iter().map(|node| name(*node)).collect();
+        note(&format!(
+            "locked out: {}. A member without data that is off doesn't get the new secret. Start it with --join and a \
+             new code or ticket.",
+            names.join(", ")
+        ));
+    }
     Ok(())
 }
 

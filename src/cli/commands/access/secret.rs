@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::{failure, prepare, report, save};
+use super::{failure, off_without_data, prepare, report_rotation, save};
 use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::output::exit::Failure;
@@ -29,8 +29,9 @@ enum Sub {
 Nodes, commands on their machines, logins, and tickets made with --rights keep working. New nodes and other clients \
 need the new ticket.
 
-This command names the members that are away. They get the new secret if they are back within 7 days. To keep one \
-out, use `expel`.")]
+This command names the members with data that are away. They get the new secret if they are back within 7 days. To keep \
+one out, use `expel`. Members without data that are off are locked out, and need the new ticket. The command names those \
+that the swarm still remembers, which it does for 20 s.")]
     Rotate {
         /// Write the new ticket, with which nodes join, into this file
         #[arg(long, value_name = "FILE")]
@@ -42,8 +43,10 @@ impl Command for Secret {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let Sub::Rotate { save: path } = self.command;
         let output = prepare(path.as_deref(), output)?;
-        let changed = connect(target).await?.client.rotate_secret().await.map_err(failure)?;
-        report(&changed, CHANGED.to_owned(), json!({"rotated": true}), output)?;
+        let session = connect(target).await?;
+        let locked_out = off_without_data(&session.client).await;
+        let changed = session.client.rotate_secret().await.map_err(failure)?;
+        report_rotation(&changed, &locked_out, CHANGED.to_owned(), json!({"rotated": true}), output)?;
         save(path.as_deref(), changed.ticket).await
     }
 }

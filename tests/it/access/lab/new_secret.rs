@@ -3,7 +3,7 @@
 use crate::fixtures::lab::judge::History;
 use crate::fixtures::lab::load::Work;
 use crate::fixtures::lab::script::secret_file;
-use crate::fixtures::lab::{LIMIT, Lab, rounds, say};
+use crate::fixtures::lab::{LIMIT, Lab, rounds, say, within};
 
 const NODES: usize = 4;
 /// Operations between two steps.
@@ -83,4 +83,24 @@ fn commands_beside_a_node_work_with_the_secret_from_before_a_rotation() {
     lab.done(0, &["status", "--secret-file", &secret]);
     let other = secret_file(&lab, "other");
     assert_eq!(lab.cli(0, &["status", "--secret-file", &other, "--timeout", "1s"]).code, Some(6));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_rotation_names_the_members_without_data_that_it_locks_out() {
+    let mut lab = Lab::this_machine();
+    let secret = secret_file(&lab, "first");
+    lab.up_ready(0, &["--secret-file", &secret, "--partitions", "1"]);
+    for (node, name) in [(1, "runs"), (2, "off")] {
+        lab.up_ready(node, &["--secret-file", &secret, "--weight", "0", "--name", name]);
+    }
+    let is_off = |member: &serde_json::Value| member["name"] == "off" && member["state"] == "dead";
+    lab.members_show(0, "3 alive");
+    lab.kill(2);
+    within(LIMIT, "it is dead", || {
+        lab.json(0, &["members"])?["members"].as_array()?.iter().any(is_off).then_some(())
+    });
+    let said = lab.cli(0, &["secret", "rotate"]);
+    assert!(said.code == Some(0) && said.err.starts_with("locked out: off.."), "{said:?}");
+    assert!(!said.err.contains("runs.."), "{said:?}");
 }
