@@ -25,7 +25,9 @@ use std::time::Duration;
 
 use args::Invocation;
 use output::exit::{Code, Failure, without_tickets};
+use output::journal::{Priority, marked};
 pub use output::log::log;
+use output::outlet::Stream;
 use output::render::Output;
 
 /// How long the tasks of a finished command may take to end: a blocked read of standard input never does.
@@ -55,11 +57,16 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     } = match args::parse(args) {
         Ok(invocation) => invocation,
         Err(rejected) => {
-            let text = rejected.to_string();
-            match without_tickets(&text) {
-                shown if shown != text => output::render::write_error_line(shown.trim_end()),
-                // Ignore a closed output.
-                _ => drop(rejected.print()),
+            let text = rejected.to_string().trim_end().to_owned();
+            let mut shown = without_tickets(&text);
+            if rejected.use_stderr() {
+                shown = marked(Stream::Err, Priority::Error, shown);
+            }
+            if shown == text {
+                // With colours. Ignore a closed output.
+                drop(rejected.print());
+            } else {
+                output::render::write_error_line(&shown);
             }
             return if rejected.use_stderr() { Code::Usage.into() } else { ExitCode::SUCCESS };
         }
@@ -85,8 +92,8 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let may_be_interrupted =
         outcome.as_ref().is_err_and(|it| matches!(it.code, Code::Interrupted | Code::Command(_)));
     let code = outcome.map_or_else(|failure| failure.report(format), |()| ExitCode::SUCCESS);
-    output::outlet::finish();
-    if may_be_interrupted {
+    let is_written = output::outlet::finish(machine::signals::insists);
+    if may_be_interrupted || !is_written {
         machine::ctrl_c::pass_on();
     }
     code

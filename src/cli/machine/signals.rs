@@ -15,6 +15,8 @@ use crate::output::exit::{Code, Failure};
 
 /// The number of the last signal, or 0. Unset until signals are caught.
 static TOLD: OnceLock<Arc<AtomicUsize>> = OnceLock::new();
+/// The number of the last SIGINT or SIGTERM since a user's command has ended, or 0.
+static TOLD_AGAIN: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
 /// The thread of [`confine`], which drops what it is sent.
 static RECEIVER: OnceLock<mpsc::SyncSender<mpsc::SyncSender<()>>> = OnceLock::new();
 /// The signals that were ignored before any was caught.
@@ -48,8 +50,14 @@ impl Signals {
                 return Ok(None);
             }
             let number = signal.as_raw();
+            let record = |flag| {
+                signal_hook::flag::register_usize(number, Arc::clone(flag), number.unsigned_abs() as usize)
+            };
             if is_first {
-                signal_hook::flag::register_usize(number, Arc::clone(&told), number.unsigned_abs() as usize)?;
+                record(&told)?;
+            }
+            if is_first && signal != Signal::HUP {
+                record(&TOLD_AGAIN)?;
             }
             unix::signal(number.into()).map(Some)
         };
@@ -112,6 +120,20 @@ pub(crate) fn check() -> Result<(), Failure> {
         number => u8::try_from(128 + number).map_or(Code::Interrupted, Code::Command),
     };
     Err(Failure::new(code, "interrupted"))
+}
+
+/// Notes that a user's command has ended: the signals so far were meant for it.
+pub(crate) fn note_end_of_command() {
+    TOLD_AGAIN.store(0, Ordering::SeqCst);
+}
+
+/// Whether SIGTERM or Ctrl-C has come, and no user's command has ended since. In the background of a script, a typed
+/// Ctrl-C is meant for another process.
+pub(crate) fn insists() -> bool {
+    match TOLD_AGAIN.load(Ordering::SeqCst) {
+        0 => false,
+        number => !(number == SIGINT as usize && was_ignored(Signal::INT) && ctrl_c::was_typed()),
+    }
 }
 
 /// Does `work`, unless this process was or is told to end. Catches the signals from now on.

@@ -34,7 +34,7 @@ pub(super) fn is_journal(stream: Stream) -> bool {
 }
 
 /// The text with a priority before each line, if the output is the journal.
-pub(super) fn marked(stream: Stream, priority: Priority, text: String) -> String {
+pub(crate) fn marked(stream: Stream, priority: Priority, text: String) -> String {
     if is_journal(stream) { prefixed(priority, &text) } else { text }
 }
 

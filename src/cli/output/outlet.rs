@@ -27,7 +27,7 @@ const MAX_QUEUED_BYTES: usize = 1 << 20;
 const JOB_BYTES: usize = 64;
 /// Pause between two attempts to say that lines were dropped.
 const RETRY: Duration = Duration::from_secs(1);
-/// A server that ends waits this long for its output to take the next line.
+/// A server that ends waits this long for its output to take the next line. A command looks this often for a signal.
 const LAST_WAIT: Duration = Duration::from_secs(1);
 
 /// The outlets of standard output and standard error: the same one if both lead to one file, so that lines keep
@@ -110,12 +110,22 @@ pub(crate) fn draw(stream: Stream, draw: impl FnOnce() + Send + 'static) -> bool
     true
 }
 
-/// Waits until everything is written. After [`detach`], it waits only for as long as the output takes lines.
-pub(crate) fn finish() {
-    let limit = if outlet(Stream::Out).is_some() { LAST_WAIT } else { Duration::MAX };
+/// Waits until everything is written. After [`detach`], it waits only for as long as the output takes lines. After
+/// [`detach_errors`], it waits until the user `insists` on the end, and then returns `false`.
+pub(crate) fn finish(insists: impl Fn() -> bool) -> bool {
+    let is_server = outlet(Stream::Out).is_some();
     for outlet in OUTLETS.iter().filter_map(OnceLock::get) {
-        outlet.finish(limit);
+        if is_server {
+            outlet.wait_while_it_writes();
+            continue;
+        }
+        while !outlet.has_less_than(1) {
+            if insists() {
+                return false;
+            }
+        }
     }
+    true
 }
 
 /// Writes without a buffer, which would keep a part of a dropped line.
@@ -209,18 +219,20 @@ impl Outlet {
         self.changed.notify_all();
     }
 
-    /// Waits until the queue is empty, or one job has taken `limit`.
-    fn finish(&self, limit: Duration) {
-        let mut queue = lock(&self.queue);
-        while queue.bytes > 0 {
-            let before = queue.bytes;
-            let waited = self.changed.wait_timeout_while(queue, limit, |queue| queue.bytes >= before);
-            let (after, waited) = waited.unwrap_or_else(PoisonError::into_inner);
-            if waited.timed_out() {
+    /// Waits until the queue is empty, or one job has taken [`LAST_WAIT`].
+    fn wait_while_it_writes(&self) {
+        loop {
+            let bytes = lock(&self.queue).bytes;
+            if bytes == 0 || !self.has_less_than(bytes) {
                 return;
             }
-            queue = after;
         }
+    }
+
+    /// Whether fewer than so many bytes are queued within [`LAST_WAIT`].
+    fn has_less_than(&self, bytes: usize) -> bool {
+        let waited = self.changed.wait_timeout_while(lock(&self.queue), LAST_WAIT, |it| it.bytes >= bytes);
+        !waited.unwrap_or_else(PoisonError::into_inner).1.timed_out()
     }
 }
 

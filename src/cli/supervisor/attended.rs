@@ -20,7 +20,7 @@ use tokio::signal::unix::{self, SignalKind};
 use super::pipeline::{self, Stops};
 use super::watchdog::{Deadlines, Watchdog};
 use super::{Daemons, Supervised, Witness, helper, orphans, parse_pid, terminal};
-use crate::machine::ctrl_c;
+use crate::machine::{ctrl_c, signals};
 use crate::output::exit::{Code, Failure};
 use crate::output::outlet;
 use crate::output::render::{Format, Output};
@@ -154,6 +154,12 @@ impl Attended<'_> {
 
     /// As [`Supervised::wait`]. Ends the command if its lock is lost. Cancel-safe.
     pub(crate) async fn wait(&mut self) -> io::Result<ExitStatus> {
+        let status = self.attend().await;
+        signals::note_end_of_command();
+        status
+    }
+
+    async fn attend(&mut self) -> io::Result<ExitStatus> {
         while self.phase != Phase::Lost {
             let lock = self.lock;
             let pause =

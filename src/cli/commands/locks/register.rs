@@ -63,12 +63,14 @@ impl Command for Register {
         if self.command.is_empty() {
             let version = registration.version();
             let ended = async {
-                written(version, output)?;
-                if signals.next().await == Signal::INT {
-                    Err(Failure::new(Code::Interrupted, ""))
-                } else {
-                    Ok(())
-                }
+                // A full output must not stop the renewals.
+                let answered = tokio::task::spawn_blocking(move || written(version, output));
+                let signal = tokio::select! {
+                    biased;
+                    Ok(Err(failure)) = answered => return Err(failure),
+                    signal = signals.next() => signal,
+                };
+                if signal == Signal::INT { Err(Failure::new(Code::Interrupted, "")) } else { Ok(()) }
             };
             return keep(registration, ended).await?;
         }

@@ -1,5 +1,5 @@
 //! A node whose output takes nothing serves on, and ends when it is told to. `shards` goes on too, and its messages
-//! arrive later. A watch waits for its reader.
+//! arrive later, unless a further signal ends the wait. A watch waits for its reader.
 
 use std::fs::File;
 use std::io::{PipeReader, Write as _};
@@ -59,6 +59,62 @@ fn a_full_pipe_stops_no_shard_and_costs_no_message() {
         said.lines().any(|line| line.starts_with("roundtable: shard 0: its command has ended")),
         "{said}"
     );
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_signal_ends_the_wait_for_a_full_pipe_once_the_command_has_ended() {
+    let mut lab = Lab::this_machine();
+    lab.up_ready(0, &["--partitions", "1"]);
+    let (_reader, writer) = full_pipe();
+    let commands: [(&[&str], _); 4] = [
+        (&["shards", "pool", "--count", "1"], None),
+        (&["lock", "a"], Some(9)),
+        (&["elect", "b"], Some(9)),
+        (&["register", "c", "value"], None),
+    ];
+    let start = |(words, code): (&[&str], _)| {
+        let (mut command, started) = (lab.roundtable(0), lab.file(words[0]));
+        command.args(words).args(["--lease", "3s", "--timeout", "5s", "--", "sh", "-c"]);
+        command.arg(r#"echo >"$0"; exec sleep 600"#).arg(&started);
+        let process =
+            Process::spawn_into(command, writer.try_clone().expect("a handle"), &lab.file("nothing"));
+        within(LIMIT, "the command runs", || started.exists().then_some(()));
+        (process, code)
+    };
+    let mut processes = commands.map(start);
+    lab.kill(0);
+    // Each has lost its lease by then, and has a message about that.
+    std::thread::sleep(Duration::from_secs(5));
+    let ended = within(LIMIT, "all end", || {
+        let ends = processes.each_mut().map(|(process, _)| {
+            process.try_ended().or_else(|| {
+                process.signal(Signal::TERM);
+                None
+            })
+        });
+        ends.into_iter().collect::<Option<Vec<_>>>()
+    });
+    for (status, (_, code)) in ended.iter().zip(&processes) {
+        assert!(status.code().is_some() && code.is_none_or(|code| status.code() == Some(code)), "{ended:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_full_pipe_costs_no_registered_key() {
+    let mut lab = Lab::this_machine();
+    lab.up_ready(0, &["--partitions", "1"]);
+    let ((_reader, writer), mut command) = (full_pipe(), lab.roundtable(0));
+    command.args(["register", "key", "value", "--lease", "3s", "--threads", "1"]);
+    let mut process = Process::spawn_into(command, writer, &lab.file("nothing"));
+    let exists = || lab.cli(0, &["get", "key"]).code == Some(0);
+    within(LIMIT, "the key is set", || exists().then_some(()));
+    // Longer than the lease.
+    std::thread::sleep(Duration::from_secs(5));
+    within(LIMIT, "the key is still there", || exists().then_some(()));
+    process.signal(Signal::TERM);
+    assert!(process.ended(LIMIT).success() && !exists());
 }
 
 #[test]

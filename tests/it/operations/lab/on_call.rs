@@ -38,6 +38,22 @@ fn only_the_journal_gets_priorities() {
 }
 
 #[test]
+fn a_usage_error_has_its_priority_in_the_journal() {
+    let lab = Lab::this_machine();
+    let said = |stream: &str| {
+        let file = lab.file("journal").display().to_string();
+        let run = format!(r#"JOURNAL_STREAM={stream} "$0" up --no-such-flag 2>>{file}"#);
+        lab.script(0, &format!(": >{file}; {run}; cat {file}"))
+    };
+    let journal = said(&format!("$(stat -c %d:%i {})", lab.file("journal").display()));
+    assert!(
+        journal.starts_with("<3>error: ") && journal.lines().all(|it| it.starts_with("<3>")),
+        "{journal}"
+    );
+    assert!(said("0:0").starts_with("error: "));
+}
+
+#[test]
 fn a_value_is_text_on_a_terminal_and_bytes_in_a_pipe() {
     let lab = one_node();
     let value = "\x1b[2J\u{9b}\\\t\r!\r\nend";
