@@ -28,7 +28,7 @@ stop() { kill $(jobs -p) && wait; }
 has_key() { [ "$("${as_service[@]}" roundtable get greeting)" = hello ]; }
 
 dpkg --install /first.deb
-ls /usr/share/doc/roundtable/THIRD-PARTY-NOTICES /usr/lib/systemd/system/roundtable.service /usr/share/man/man1/roundtable-up.1.gz \
+ls /usr/share/doc/roundtable/{copyright,THIRD-PARTY-NOTICES} /usr/lib/systemd/system/roundtable.service /usr/share/man/man1/roundtable-up.1.gz \
     /usr/share/bash-completion/completions/roundtable
 install -d -o roundtable -m 700 "$HOME"
 start

@@ -1,10 +1,9 @@
-# Runs .ci/run for each push and pull request. The workflow for releases calls it too.
+# Runs .ci/run for each push and pull request.
 name: ci
 on:
   push:
     branches: ["**"]
   pull_request:
-  workflow_call:
 permissions:
   contents: read
 jobs:

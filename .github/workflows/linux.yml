@@ -41,7 +41,7 @@ jobs:
           rustup component add clippy rustfmt
       # `.ci/platforms oldest` takes its compiler from conda-forge, and the Redis suites take Node.js.
       - if: inputs.script == 'long'
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none

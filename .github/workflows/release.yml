@@ -7,11 +7,16 @@ permissions:
   contents: read
 jobs:
   ci:
-    uses: ./.github/workflows/ci.yml
+    uses: ./.github/workflows/linux.yml
+    with:
+      script: run
   long:
     uses: ./.github/workflows/long.yml
   pack:
+    # Only Linux is tested, so the release goes on without the packages for macOS if they fail.
+    continue-on-error: ${{ startsWith(matrix.runner, 'macos') }}
     strategy:
+      fail-fast: false
       matrix:
         include:
           # The container decides which C library the program needs: that of Debian 12 at most.
