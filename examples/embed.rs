@@ -73,8 +73,8 @@ async fn run() -> Result<(), Box<dyn Error>> {
     let entry = reader.get("greeting").await?.ok_or("greeting is missing")?;
     println!("the first node has crashed, and greeting is still: {}", String::from_utf8_lossy(&entry.value));
 
-    // The data ends with the last nodes. In a swarm that goes on, `leave` first moves it to the others. The
-    // example `peer` does that on Ctrl-C and SIGTERM.
+    // The whole swarm ends here, so its nodes have nothing to hand over. In a swarm that goes on, a program ends with
+    // `node.shutdown()`, as the example `peer` does.
     for node in others {
         node.stop().await;
     }

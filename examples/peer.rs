@@ -17,11 +17,11 @@ use tokio::sync::mpsc;
 async fn main() -> Result<(), Box<dyn Error>> {
     let node = Node::builder().swarm("peer-example").start().await?;
     tokio::select! {
-        // Waits for Ctrl-C or SIGTERM, then hands this node's data to the others.
+        // Waits for Ctrl-C or SIGTERM, or an operator's command. Then it hands over to the other nodes.
         left = node.leave_on_signal() => left?,
         // The window of the terminal was closed.
-        _ = roundtable::hangup_signal() => node.leave().await,
-        _ = count_lines(&node) => node.leave().await,
+        _ = roundtable::hangup_signal() => node.shutdown().await,
+        _ = count_lines(&node) => node.shutdown().await,
     }
     Ok(())
 }

@@ -29,7 +29,7 @@
 //! let entry = client.get("greeting").await?.expect("written above");
 //! assert_eq!(entry.value, b"good day");
 //!
-//! node.leave().await;
+//! node.shutdown().await;
 //! # Ok(())
 //! # }
 //! ```
@@ -113,7 +113,7 @@
 //! let guard = client.lock("invoices").acquire().await?;
 //! guard.held().put("invoices/last", "1204").await?;
 //! guard.release().await?;
-//! # node.leave().await;
+//! # node.shutdown().await;
 //! # Ok(())
 //! # }
 //! ```
@@ -156,7 +156,7 @@
 //!
 //! let (counts, _) = client.job("word-count").input("text").collect(|_progress| {}).await?;
 //! assert_eq!(counts.len(), 4);
-//! # node.leave().await;
+//! # node.shutdown().await;
 //! # Ok(())
 //! # }
 //! ```

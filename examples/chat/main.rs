@@ -16,7 +16,7 @@
 //! client.put("menu", "soup").await?;                                 // commands.rs: add your own there
 //! let menu = client.get("menu").await?;
 //! let guard = client.lock("printer").try_acquire().await?;
-//! node.leave().await;                                                // the others take over its data
+//! node.shutdown().await;                                             // the others take over its data
 //! ```
 
 mod commands;
@@ -62,6 +62,7 @@ async fn run() -> Result {
     // However the chat ends, it drops its lock guards here, and the node leaves.
     let ended = tokio::select! {
         ended = chat(&node, &client, &options.nick) => ended,
+        () = node.shutdown_requested() => Ok(()),
         _ = roundtable::shutdown_signal() => Ok(()),
         _ = roundtable::hangup_signal() => Ok(()),
     };
@@ -155,8 +156,8 @@ async fn talk(
 async fn leave(node: &Node, client: &Client) -> Result {
     show("* leaving: the other users take over; Ctrl-C ends at once");
     tokio::select! {
-        () = node.leave() => Ok(()),
-        // `leave` would wait for crashed nodes to return. That suits a server, but our users don't return.
+        () = node.shutdown() => Ok(()),
+        // `shutdown` would wait for crashed nodes to return. That suits a server, but our users don't return.
         () = quorum::lost(client) => Err("ended without a quorum, so no other user could take over".into()),
         _ = tokio::signal::ctrl_c() => Err("ended before the other nodes had taken over".into()),
     }

@@ -22,9 +22,11 @@ mod inbox;
 mod legacy;
 mod local_nodes;
 mod machine;
+mod obstacles;
 mod older;
 mod own_client;
 mod protocol;
+mod reach;
 mod relay;
 mod restoring;
 mod rpc;
@@ -48,11 +50,12 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub use builder::{DEFAULT_PARTITIONS, NodeBuilder, REPLICAS, Reach};
+pub use builder::{DEFAULT_PARTITIONS, NodeBuilder, REPLICAS};
 pub use data::KeptNode;
 pub use machine::MIN_MEMORY_LIMIT;
 pub use machine::id as machine_id;
 pub use protocol::{MemberChange, NodeEvent};
+pub use reach::{Reach, reach_of};
 #[doc(inline)]
 pub use roundtable_client::{
     api::*,
@@ -84,16 +87,14 @@ const SHARE_LIMIT: Duration = Duration::from_secs(2);
 
 /// A member of a swarm, running in this process.
 ///
-/// Created by [`Node::builder`]. It ends with [`Node::leave`], which hands everything over first, or with
-/// [`Node::stop`]; [`Node::leave_on_signal`] does that for you. Dropping it is like a crash. Without a data directory,
-/// a node's data is gone when it ends, and
-/// lives on in the other replicas. The next node of this process can have its directory and port at once, even after
-/// a drop.
+/// Created by [`Node::builder`]. End it with [`Node::shutdown`]; [`Node::leave_on_signal`] waits for the time to do
+/// that. Dropping it is like a crash. Without a data directory, a node's data is gone when it ends, and lives on in the
+/// other replicas. The next node of this process can have its directory and port at once, even after a drop.
 ///
 /// Before an orderly end, the members of [pools](Client::shards) that use the node's clients hand their shards over.
 /// Those clients [end](Client#the-end-of-a-client) with the node, so drop your guards first.
 ///
-/// The methods that only wait are cancel safe. After a cancelled `leave` or `stop`, call it again.
+/// The methods that only wait are cancel safe. After a cancelled `shutdown`, `leave` or `stop`, call it again.
 ///
 /// In tests, use a [`TestSwarm`]: a node with the default options joins the user's own swarm.
 ///
@@ -108,7 +109,7 @@ const SHARE_LIMIT: Duration = Duration::from_secs(2);
 ///     .await?;
 /// node.ready().await;
 /// node.client().put("greeting", "hello").await?;
-/// node.leave().await;
+/// node.shutdown().await;
 /// # Ok(())
 /// # }
 /// ```
@@ -137,6 +138,8 @@ struct Parts {
     signals: Arc<NodeSignals>,
     swarm: String,
     reach: Reach,
+    /// `None`: the process reports the events by itself.
+    search: Option<obstacles::Search>,
     has_mdns: bool,
     owns_process: bool,
     restoring: Arc<restoring::Restoring>,
@@ -154,6 +157,10 @@ impl Node {
         let first_events = parts.signals.events.subscribe();
         let unregister = parts.signals.stop.child_token();
         let mut tasks = JoinSet::new();
+        if let Some(search) = parts.search {
+            let (signals, events) = (Arc::clone(&parts.signals), parts.signals.events.subscribe());
+            tasks.spawn(boxed(obstacles::watch(search, parts.rpc.clone(), signals, events)));
+        }
         let is_durable = parts.runtime.data().is_some();
         let holding = parts.runtime.data().map(Data::holding).unwrap_or_default();
         let holder = Holder {
@@ -264,8 +271,19 @@ impl Node {
         first.unwrap_or_else(|| self.signals.events.subscribe())
     }
 
-    /// Waits until the node has a swarm: at once, within the discovery window or, if it was told to join, as long as
-    /// it takes. `None`: the node ended without one; [`NodeEvent::StorageFailed`] says why.
+    /// Waits until the node has a swarm. `None`: the node ended without one, by a call or after
+    /// [`NodeEvent::StorageFailed`].
+    ///
+    /// A node whose data directory is in a swarm has it at once. A new one joins or creates one, usually within the
+    /// [discovery window](NodeBuilder::discovery_window). But there is no time limit while it waits for:
+    ///
+    /// - a member that answers and has its secret, after [`join`](NodeBuilder::join),
+    ///   [`only_joining`](NodeBuilder::only_joining), or with the [weight](NodeBuilder::weight) 0;
+    /// - the swarm that its [directory](NodeBuilder::data_dir) has left;
+    /// - the other new nodes that it [expects](NodeBuilder::expect);
+    /// - a node of its swarm that doesn't let it in: one that is full, hangs, restores a backup or has a newer secret.
+    ///
+    /// A warning in the log says which, and what to do. Put a timeout around the call if the program must not wait.
     ///
     /// Then it waits up to 2 s more for the node's share of the replicas: until it votes in each partition that the
     /// ring gives it. A node that is alone, or holds no data, has its share at once. A large swarm may need longer to
@@ -289,7 +307,7 @@ impl Node {
     }
 
     /// Waits until the node has left its swarm, because of [`Node::leave`] or a client's request, or has ended
-    /// otherwise.
+    /// otherwise. [`Node::shutdown_requested`] also returns after an operator's `stop` or `expel`.
     pub async fn left(&self) {
         tokio::select! {
             () = self.signals.left.cancelled() => {}
@@ -297,19 +315,26 @@ impl Node {
         }
     }
 
-    /// Hands over everything that the node holds, leaves the swarm and stops. This has no time limit; events report
-    /// the progress.
+    /// Leaves the swarm for good: the node gives up its data and its identity. To end a program, call [`Node::shutdown`].
+    ///
+    /// The node first hands over everything that it holds. This has no time limit; events report the progress. With the
+    /// same [data directory](NodeBuilder::data_dir), the next start is a new node.
     ///
     /// If no other node can take over some data ([`NodeBuilder::replace_after`] is how long to wait for a dead one),
     /// a node in memory loses it ([`NodeEvent::Lost`]). A node with a data directory keeps it and stops as with
     /// [`Node::stop`] ([`NodeEvent::NotLeft`]).
     pub async fn leave(&self) {
+        self.give_up_data().await;
+        self.end().await;
+    }
+
+    /// The first step of [`Node::leave`].
+    async fn give_up_data(&self) {
         self.rpc.services.shards.drain().await;
         self.client.finish_clean_ups().await;
         if self.rpc.inputs.send(Input::Leave).await.is_ok() {
             self.left().await;
         }
-        self.end().await;
     }
 
     /// Hands over leaderships and stops, without handing over data: the other nodes continue with their replicas. Of

@@ -1,4 +1,4 @@
-//! Ends a node in an orderly way when its process is asked to end.
+//! Ends a node in an orderly way when its process or an operator asks for that.
 
 use std::io;
 
@@ -7,9 +7,36 @@ use futures::{Stream, StreamExt as _, stream};
 use super::Node;
 
 impl Node {
-    /// Waits for Ctrl-C or SIGTERM, and then ends the node without harm to its swarm. A node in memory
-    /// [leaves](Node::leave). One with a data directory [stops](Node::stop), and can return with its data. A second
-    /// signal ends the wait for the other nodes. It also returns if the node ends for another reason.
+    /// Ends the node without harm to its swarm: the right call when a program ends. A node with a data directory
+    /// [stops](Node::stop), and returns with its data at the next start. A node in memory [leaves](Node::leave), so that
+    /// the others take over its data.
+    pub async fn shutdown(&self) {
+        self.prepare_shutdown().await;
+        self.end().await;
+    }
+
+    async fn prepare_shutdown(&self) {
+        let prepare =
+            async { if self.is_durable { self.hand_over().await } else { self.give_up_data().await } };
+        // No member takes anything from an expelled node.
+        self.signals.expelled.run_until_cancelled(prepare).await;
+    }
+
+    /// Waits until the node's part in its swarm is over: an operator has run `roundtable stop`, `leave`, `remove` or `expel`
+    /// for it, or it has ended. Then end your work, and call [`Node::shutdown`]. `roundtable stop` waits for that.
+    ///
+    /// This catches no signals, and takes no [events](Node::events) from the program. Those say which of these it was.
+    pub async fn shutdown_requested(&self) {
+        tokio::select! {
+            () = self.left() => {}
+            () = self.signals.asked_to_stop.cancelled() => {}
+            () = self.signals.expelled.cancelled() => {}
+        }
+    }
+
+    /// Waits for Ctrl-C or SIGTERM, or [until the node's part is over](Node::shutdown_requested). Then it ends the node as
+    /// [`Node::shutdown`] does: one with a data directory stops, and one in memory leaves. A second signal ends the wait
+    /// for the other nodes.
     ///
     /// Once this has been awaited, those signals no longer end the process by themselves.
     ///
@@ -22,8 +49,8 @@ impl Node {
     /// # }
     /// ```
     ///
-    /// Work that holds locks or registered keys must end before the node does, or others wait for its leases. Then wait for
-    /// the signal yourself:
+    /// Work that holds locks or registered keys must end before the node does, or others wait for its leases. Then wait
+    /// yourself:
     ///
     /// ```no_run
     /// # use roundtable_node as roundtable;
@@ -31,10 +58,11 @@ impl Node {
     /// # async fn example(node: roundtable::Node) -> std::io::Result<()> {
     /// tokio::select! {
     ///     () = lead(node.client().into()) => {}
+    ///     () = node.shutdown_requested() => {}
     ///     caught = roundtable::shutdown_signal() => caught?,
     /// }
-    /// // The work has dropped its guards, and this finishes their releases. With a data directory, call `stop`.
-    /// node.leave().await;
+    /// // The work has dropped its guards, and this finishes their releases.
+    /// node.shutdown().await;
     /// # Ok(())
     /// # }
     /// ```
@@ -43,13 +71,14 @@ impl Node {
     /// If the process can't catch signals. The node goes on.
     pub async fn leave_on_signal(&self) -> io::Result<()> {
         let mut signals = catch()?;
-        let orderly_end = async { if self.is_durable { self.stop().await } else { self.leave().await } };
+        let before_second = tokio::select! {
+            () = self.shutdown_requested() => 1,
+            _ = signals.next() => 0,
+        };
+        let mut second = signals.skip(before_second);
         tokio::select! {
-            () = self.left() => {}
-            _ = signals.next() => tokio::select! {
-                () = orderly_end => {}
-                _ = signals.next() => {}
-            },
+            () = self.prepare_shutdown() => {}
+            _ = second.next() => {}
         }
         self.end().await;
         Ok(())

@@ -12,6 +12,7 @@
 //! old one if it restarts before that. What may be a last copy is never deleted: it is renamed, and a warning says
 //! so.
 
+mod former;
 mod kept;
 mod older;
 mod superseded;
@@ -30,6 +31,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+pub(super) use former::FormerSwarm;
 pub use kept::KeptNode;
 pub(super) use kept::LastStart;
 
@@ -39,7 +41,7 @@ use roundtable_client::net::{Identity, Secret};
 use roundtable_core::access::AccessList;
 use roundtable_core::codec::{DecodeError, decode, encode};
 use roundtable_core::hidden::Hidden;
-use roundtable_core::id::{PartitionId, SwarmId};
+use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
 use roundtable_core::replication::{LargeSnapshot, Write};
 use roundtable_core::ring::{Growth, Hosts, PartitionCount, PlacementPolicy};
@@ -86,6 +88,8 @@ pub(super) struct Data {
     swarm: Option<SwarmFile>,
     /// The node's previous swarm, until it enters another one.
     previous: Option<LeftSwarm>,
+    /// This node, if its leave is noted as a [`FormerSwarm`].
+    noted_node: Option<NodeId>,
     store: Option<Store>,
     /// Batches that did not fit into the store's queue.
     backlog: VecDeque<(u64, Vec<Write>)>,
@@ -201,6 +205,7 @@ impl Data {
             config,
             swarm: None,
             previous: None,
+            noted_node: None,
             store: None,
             backlog: VecDeque::new(),
             wanted: BTreeSet::new(),
@@ -478,8 +483,13 @@ impl Data {
         *owner = None;
         // Ignore how a pending save ends: one that found the disk full would be retried.
         self.saving = JoinSet::new();
+        let mut unnoted = None;
         if let Some(file) = self.swarm.take() {
             self.previous = Some(LeftSwarm { swarm: file.swarm, holds });
+            // First, so that a crash leaves the swarm in one of the two files.
+            if left && self.note_leave(&file, holds).is_err() {
+                unnoted = Some(file);
+            }
         }
         match self.previous {
             Some(LeftSwarm { swarm, holds: HeldData::Data }) if left => {
@@ -497,6 +507,10 @@ impl Data {
             self.dir.forget(PAST_FILE)?;
             self.dir.forget(GROWTH_FILE)?;
             self.dir.forget(POLICY_FILE)?;
+        }
+        // A full disk may have room now.
+        if let Some(Err(error)) = unnoted.map(|file| self.note_leave(&file, holds)) {
+            roundtable_core::log::warn!(%error, "the leave is not noted, so the next start may create a second swarm. Give it a ticket to join.");
         }
         Ok(())
     }

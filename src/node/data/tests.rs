@@ -1,8 +1,9 @@
 use tempfile::TempDir;
 
 use super::*;
-use roundtable_core::id::{NodeId, ReplicaId};
+use roundtable_core::id::ReplicaId;
 use roundtable_core::replication::HardState;
+use roundtable_core::ring::{DomainName, Host};
 
 const OURS: SwarmId = SwarmId(1);
 const NEXT: SwarmId = SwarmId(2);
@@ -164,6 +165,49 @@ async fn a_possible_last_copy_is_set_aside_and_can_be_restored() {
         let found = open(&home).unwrap();
         assert_eq!((found.identity.node_id(), swarm_of(&found)), (node, Some(OURS)));
         assert_eq!(names(&home).contains(&format!("{NEXT}.kept")), !left);
+    }
+}
+
+#[tokio::test]
+async fn only_a_program_notes_a_swarm_that_goes_on_elsewhere() {
+    const FAR: &str = "/ip4/192.0.2.7/tcp/7400";
+    const NEAR: &str = "/ip4/127.0.0.1/tcp/7400";
+    let host = |boot| Host { machine: Some(DomainName::of_machine(OURS, boot)), ..Host::default() };
+    let other = NodeId::from_public_key([7; 32]);
+    let home = TempDir::new().unwrap();
+    // In this order, each leave must also replace the note of the one before.
+    for (is_program, member, holds, is_noted) in [
+        (true, Some(("other boot", NEAR)), HeldData::Nothing, true),
+        (true, Some(("this boot", NEAR)), HeldData::Nothing, false),
+        (true, Some(("last boot", NEAR)), HeldData::Nothing, false),
+        (true, Some(("this boot", FAR)), HeldData::Nothing, true),
+        (true, None, HeldData::Nothing, false),
+        (true, Some(("other boot", FAR)), HeldData::EmptyReplicas, false),
+        (true, Some(("other boot", FAR)), HeldData::Data, true),
+        (false, Some(("other boot", FAR)), HeldData::Nothing, false),
+    ] {
+        let OpenedData { mut data, identity, .. } = open(&home).unwrap();
+        let me = identity.node_id();
+        if is_program {
+            data.note_leave_of(me);
+        }
+        begin(&mut data, OURS);
+        assert!(data.former_swarm().unwrap().is_none(), "the node is in a swarm");
+        if let Some((boot, address)) = member {
+            let ours = Host { previous_machine: host("last boot").machine, ..host("this boot") };
+            let members =
+                vec![RememberedMember { node: other, weight: 1, addresses: vec![address.to_owned()] }];
+            data.remember(members, [(me, ours), (other, host(boot))].into(), MemberNotes::default());
+        }
+        data.abandon(true, holds).unwrap();
+        // A node that leaves while it waits has no swarm, and keeps its note.
+        data.abandon(true, HeldData::Nothing).unwrap();
+        let holding = data.holding();
+        data.close().await;
+        holding.close();
+        holding.wait().await;
+        let former = open(&home).unwrap().data.former_swarm().unwrap();
+        assert_eq!(former.is_some(), is_noted, "{is_program} {member:?} {holds:?}");
     }
 }
 

@@ -68,7 +68,7 @@ pub enum NodeEvent {
         reason: String,
     },
     /// A client requested a restart, and the node is handing over its leaderships. The application should call
-    /// [`Node::stop`](crate::Node::stop) and end.
+    /// [`Node::shutdown`](crate::Node::shutdown) and end.
     Stopping,
     /// The swarm has a new secret: earlier tickets of members are void.
     SecretChanged,

@@ -80,6 +80,10 @@ pub(super) struct NodeSignals {
     pub(super) without_data: AtomicBool,
     /// The ports for Redis and HTTP clients, for the node's registration.
     pub(super) client_ports: watch::Sender<Vec<u16>>,
+    /// Set when a client has asked the node to stop.
+    pub(super) asked_to_stop: CancellationToken,
+    /// Set when the members have shut the node out.
+    pub(super) expelled: CancellationToken,
     /// Set when the node has left its swarm.
     pub(super) left: CancellationToken,
     /// Set to end the task, and when it has ended by itself.
@@ -620,8 +624,17 @@ impl Runtime {
     fn event(&self, event: NodeEvent) {
         roundtable_core::log::debug!(?event);
         self.signals.without_data.fetch_or(event == NodeEvent::WithoutData, Ordering::Relaxed);
+        let ending = match event {
+            NodeEvent::Stopping => Some(&self.signals.asked_to_stop),
+            NodeEvent::Expelled => Some(&self.signals.expelled),
+            _ => None,
+        };
         // There may be no listener.
         drop(self.signals.events.send(event));
+        // Listeners have the reason before the program ends.
+        if let Some(ending) = ending {
+            ending.cancel();
+        }
     }
 
     fn forward(&mut self, request_id: u64, to: NodeId, request: Box<Request>) {

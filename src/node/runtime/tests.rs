@@ -63,6 +63,8 @@ fn runtime(inbox: Inbox, rpc: NodeRpc, net_events: mpsc::Receiver<NetEvent>) -> 
         without_data: false.into(),
         events: broadcast::channel(8).0,
         swarm: watch::channel(None).0,
+        asked_to_stop: CancellationToken::new(),
+        expelled: CancellationToken::new(),
         left: CancellationToken::new(),
         stop: CancellationToken::new(),
     });

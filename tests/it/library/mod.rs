@@ -8,4 +8,5 @@ mod replaced_swarm;
 mod lab {
     mod chat;
     mod embedded_nodes;
+    mod start_and_end;
 }

@@ -20,7 +20,7 @@ use crate::output::exit::{Code, Failure};
 use roundtable_client::connection::split;
 use roundtable_client::net::{Secret, Ticket};
 use roundtable_core::hidden::Hidden;
-use roundtable_node::Reach;
+use roundtable_node::{Reach, reach_of};
 
 const NEEDS_SECRET: &str = "joining by an address needs the swarm's secret. Also give the code that `roundtable invite` shows there, \
      or --secret-file. If the swarm has no secret, give --open.";
@@ -155,17 +155,4 @@ impl StartPlan {
     pub(crate) fn swarm_name(&self) -> &str {
         self.tickets.first().map_or(&self.meant.swarm.name, |ticket| &ticket.name)
     }
-}
-
-/// Where a node listens that joins these addresses: on this machine if they are of this machine.
-fn reach_of(join: &[String]) -> Reach {
-    let near = |address: &String| {
-        let parts = address.trim_start_matches('/').split('/').collect::<Vec<_>>();
-        let host = match parts.as_slice() {
-            ["ip4" | "ip6" | "dns" | "dns4" | "dns6", host, ..] => host,
-            _ => address.as_str(),
-        };
-        ["127.", "::1", "[::1]", "localhost"].iter().any(|near| host.starts_with(near))
-    };
-    if join.iter().all(near) { Reach::ThisMachine } else { Reach::Lan }
 }

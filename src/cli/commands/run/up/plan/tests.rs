@@ -83,15 +83,3 @@ fn an_id_from_advice_never_becomes_a_name() {
         assert_eq!(meant("1a2b3c4d").unwrap(), "1a2b3c4d", "a test may name its swarm after a commit");
     }
 }
-
-#[test]
-fn a_node_listens_on_this_machine_if_it_joins_one_there() {
-    let reach = |address: &str| reach_of(&[address.to_owned()]);
-    assert_eq!(reach_of(&[]), Reach::ThisMachine);
-    for near in ["/ip4/127.0.0.1/tcp/7400", "127.0.0.1:7400", "/ip6/::1/tcp/7400", "localhost:7400"] {
-        assert_eq!(reach(near), Reach::ThisMachine, "{near}");
-    }
-    for on_network in ["/ip4/192.168.1.7/tcp/7400", "192.168.1.7:7400", "/dns4/host/tcp/7400"] {
-        assert_eq!(reach(on_network), Reach::Lan, "{on_network}");
-    }
-}

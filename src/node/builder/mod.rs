@@ -1,5 +1,7 @@
 //! Configures and starts a node.
 
+mod joining;
+
 use std::collections::BTreeSet;
 use std::fmt;
 use std::num::NonZeroUsize;
@@ -8,14 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rand::RngExt;
-use serde::{Deserialize, Serialize};
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::data::{BLOCKS, Data, LastStart, OpenedData, PreviousSwarm};
+use super::data::{BLOCKS, Data, FormerSwarm, LastStart, OpenedData, PreviousSwarm};
 use super::inbox::{Inlet, inlet};
 use super::local_nodes::LocalNodes;
 use super::machine::{self, MIN_MEMORY_LIMIT, Machine, Shares};
+use super::reach::{Reach, listen};
 use super::restoring::{Restoring, missing_backup};
 use super::runtime::{NodeSignals, Runtime};
 use super::services::{Offers, Programs, Services, WorkerSetup};
@@ -27,10 +29,10 @@ use roundtable_client::connection::rendezvous::{
 use roundtable_client::connection::{addresses_in, split};
 use roundtable_client::jobs::MIN_JOB_MEMORY;
 use roundtable_client::net::{
-    DEFAULT_PORT, Guests, Identity, Interfaces, LinkBudget, Net, NetConfig, NetError, NetEvent, PortPolicy,
-    Secret, Ticket, canonical,
+    DEFAULT_PORT, Guests, Identity, LinkBudget, Net, NetConfig, NetError, NetEvent, PortPolicy, Secret,
+    Ticket, canonical,
 };
-use roundtable_core::access::{AccessList, Rights};
+use roundtable_core::access::Rights;
 use roundtable_core::compute::Program;
 use roundtable_core::future::spawn_blocking;
 use roundtable_core::gossip::MAX_ADDRESSES;
@@ -55,20 +57,35 @@ const PORTS_TO_TRY: u16 = 1000;
 /// How long to wait for the lock of the runtime directory. Other nodes hold it only for a moment.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Which processes can reach a node.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub enum Reach {
-    /// Processes of the same user on this machine: the node listens only on the loopback interface.
-    #[default]
-    ThisMachine,
-    /// Any process on the network that knows the secret: the node listens on all interfaces and announces itself by
-    /// mDNS.
-    Lan,
-    /// Any process that knows the secret and can connect to these multiaddresses.
-    Exact(Vec<String>),
-}
-
 /// The configuration of a node; everything has a default. See [`Node::builder`].
+///
+/// What keeps the node from its swarm is a warning in the log of [`tracing`](https://docs.rs/tracing), so install a
+/// subscriber. [`Node::events`] has everything else, such as a full disk.
+///
+/// # Differences from `roundtable up`
+///
+/// | | a program's node | `up` |
+/// |---|---|---|
+/// | data | in memory, without a [`data_dir`](Self::data_dir) | in a default directory |
+/// | swarm and secret | from the options, the directory or this machine's nodes | also from variables and the current swarm |
+/// | node's name | none | the host name |
+/// | weight and zone | given at each start | remembered |
+/// | weight in memory | 0 if half of the members with data have disks | 0 only if those are three or more |
+/// | default memory limit | leaves room for the program | takes more of a container |
+/// | [`join`](Self::join) takes | tickets and addresses | codes too |
+/// | `join` of another machine with the weight 0 | stays on loopback | listens on the network |
+/// | `join` of another machine without a secret or [`open`](Self::open) | stays on loopback, and warns | refuses to start |
+/// | `join` of this machine | keeps the last reach | listens on loopback |
+/// | [`announce`](Self::announce) | changes no reach | implies `--lan` |
+/// | `open` on loopback | starts | refuses to start |
+/// | [`expect`](Self::expect) on the network with a new secret | waits, and warns | refuses to start |
+/// | a missing address of [`Reach::Exact`] | fails to start | waits for it |
+/// | the ports of stopped nodes | may take one | leaves them free |
+/// | a swarm of its name nearby, with another secret | creates its own, and warns | looks first, and asks at a terminal |
+/// | beside a service | knows nothing of it, and may create a swarm while it is down | holds no data, listens as the service does, and creates no swarm |
+/// | after leaving a swarm on other machines | waits for that swarm | may create another, except as a service |
+/// | after `remove` | serves no more, and joins at its next start | joins again at once, if it has a directory |
+/// | signals, `stop` and `expel` | end it in [`Node::leave_on_signal`] | end it |
 #[derive(Debug, Clone)]
 #[must_use]
 #[expect(clippy::struct_excessive_bools, reason = "each is an option of its own")]
@@ -85,6 +102,8 @@ pub struct NodeBuilder {
     join: Vec<Hidden<String>>,
     expect: Option<NonZeroUsize>,
     only_joins: bool,
+    /// The note of a former swarm, if nothing else keeps the node from creating one.
+    held_back_by: Option<PathBuf>,
     backup: Option<u128>,
     announce: Vec<String>,
     mdns: Option<bool>,
@@ -140,6 +159,7 @@ impl Default for NodeBuilder {
             join: Vec::new(),
             expect: None,
             only_joins: false,
+            held_back_by: None,
             backup: None,
             announce: Vec::new(),
             mdns: None,
@@ -187,7 +207,7 @@ impl NodeBuilder {
     }
 
     /// Which processes can reach the node. Default: as at the last start, if a [`data_dir`](Self::data_dir) records it,
-    /// else [`Reach::ThisMachine`].
+    /// else [`Reach::ThisMachine`]. A [`join`](Self::join) of another machine widens that default.
     pub fn reach(mut self, reach: Reach) -> Self {
         self.reach = Some(reach);
         self
@@ -226,6 +246,10 @@ impl NodeBuilder {
     ///
     /// Without `expect`, the node waits for the swarm there, whatever else it discovers. If it has a secret, any swarm with
     /// that secret will do after about 10 s.
+    ///
+    /// A node that joins another machine opens a port to the network, as with [`Reach::Lan`]: the members must reach its
+    /// data. It keeps its reach if you give [`reach`](Self::reach) or the weight 0, if its last start was on the network,
+    /// or if it has neither a secret nor [`open`](Self::open).
     pub fn join(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.join = addresses.into_iter().map(|address| Hidden(address.into())).collect();
         self
@@ -239,8 +263,10 @@ impl NodeBuilder {
         self
     }
 
-    /// The node creates no swarm, whatever else is configured: it waits until it finds one.
-    #[doc(hidden)]
+    /// The node creates no swarm, whatever else is configured: it waits until it finds one of its name and secret.
+    ///
+    /// Use it in programs that must never begin with empty data. Otherwise a new node that finds no member, for example
+    /// because its cable is not in yet, creates a second swarm with its own keys and locks.
     pub fn only_joining(mut self) -> Self {
         self.only_joins = true;
         self
@@ -341,6 +367,10 @@ impl NodeBuilder {
     /// Creates the directory if it is missing. A node whose directory belongs to a swarm returns to that swarm,
     /// whatever [`join`](Self::join) says, and never creates another. It listens as at its last start, unless configured
     /// otherwise. Only one process can use a directory. Default: the node keeps nothing across a restart.
+    ///
+    /// After the node has [left](Node::leave) a swarm with members on other machines, the directory keeps that swarm's name,
+    /// secret and addresses in the file `left`. The next start waits for it as with
+    /// [`only_joining`](Self::only_joining), unless its options have another name or secret. To begin anew, delete that file.
     pub fn data_dir(mut self, directory: impl Into<PathBuf>) -> Self {
         self.data_dir = Some(directory.into());
         self
@@ -418,7 +448,8 @@ impl NodeBuilder {
     pub async fn start(mut self) -> Result<Node, StartError> {
         let node_name = self.name.take().map(NodeName::try_from).transpose().map_err(StartError::Name)?;
         self.check()?;
-        let (tickets, addresses) = split(&self.join)?;
+        let (tickets, mut joined) = split(&self.join)?;
+        joined.extend(addresses_in(&tickets));
         self.check_tickets(&tickets)?;
         let machine = Machine::this();
         let shares = machine.shares();
@@ -429,10 +460,11 @@ impl NodeBuilder {
         };
         self.backup = missing_backup(self.data_dir.as_deref(), self.backup)?;
         let kept_swarm = kept.as_ref().map(|kept| kept.resume.swarm);
-        let swarm = self.swarm_name(&tickets, kept.as_ref())?;
-        let before = data.as_ref().filter(|_| kept.is_some()).and_then(Data::last_start);
-        let (me, reach) = (identity.node_id(), self.choose_reach(before.as_ref(), data.as_ref()));
-        let seeds = self.seeds(&tickets, addresses, before.as_ref());
+        let former = data.as_ref().and_then(|data| self.await_former(data, &tickets));
+        let swarm = self.swarm_name(&tickets, kept.as_ref(), former.as_ref())?;
+        let before = data.as_ref().filter(|_| kept.is_some() || former.is_some());
+        let before = before.and_then(|data| self.resume_options(data));
+        let (me, seeds) = (identity.node_id(), self.seeds(&joined, before.as_ref(), former));
         let is_invited = !self.join.is_empty() || before.as_ref().is_some_and(|it| !it.join.is_empty());
         let choose = |others: &[Registration]| self.choose_secret(kept.as_ref(), &tickets, others);
         let (registered, secret) = if let Some(rendezvous) = self.rendezvous() {
@@ -443,6 +475,7 @@ impl NodeBuilder {
             (None, choose(&[]))
         };
         let programs = self.all_programs(secret.is_none())?;
+        let reach = self.choose_reach(before.as_ref(), &joined, secret.is_some());
 
         let (services, assignments) = Services::new(self.block_store(&machine, shares.blocks));
         let (inlet, inbox) = inlet(services, memory_limit);
@@ -502,6 +535,7 @@ impl NodeBuilder {
         let node = Node::assemble(Parts {
             rpc,
             signals,
+            search: self.search(&swarm, &tickets, &seeds),
             swarm,
             has_mdns: self.has_mdns(&reach),
             owns_process: self.owns_process,
@@ -555,13 +589,21 @@ impl NodeBuilder {
         self.join.is_empty() && self.expect.is_none() && self.weight != Some(0) && !self.only_joins
     }
 
-    /// The addresses to dial. Without any, the names of the last start count: all members may have moved meanwhile.
-    fn seeds(&self, tickets: &[Ticket], mut typed: Vec<String>, before: Option<&LastStart>) -> Vec<String> {
-        typed.extend(addresses_in(tickets));
-        let earlier = before.filter(|_| self.join.is_empty()).into_iter().flat_map(|before| &before.join);
+    /// The addresses to dial. Without any to join, those of a former swarm count, and the names of the last start: all
+    /// members may have moved meanwhile.
+    fn seeds(
+        &self,
+        joined: &[String],
+        before: Option<&LastStart>,
+        former: Option<FormerSwarm>,
+    ) -> Vec<String> {
+        if !self.join.is_empty() {
+            return joined.to_vec();
+        }
+        let earlier = before.into_iter().flat_map(|before| &before.join);
         let earlier = earlier.filter_map(|Hidden(text)| canonical(text).ok());
-        typed.extend(earlier.filter(|address| address.starts_with("/dns")));
-        typed
+        let names = earlier.filter(|address| address.starts_with("/dns"));
+        names.chain(former.into_iter().flat_map(|former| former.addresses)).collect()
     }
 
     /// A ticket contains the swarm's name: it need not be given again, but must not differ.
@@ -578,7 +620,15 @@ impl NodeBuilder {
     }
 
     /// The name of the swarm: that of the data directory, else of a ticket, else as configured.
-    fn swarm_name(&self, tickets: &[Ticket], kept: Option<&PreviousSwarm>) -> Result<String, StartError> {
+    fn swarm_name(
+        &self,
+        tickets: &[Ticket],
+        kept: Option<&PreviousSwarm>,
+        former: Option<&FormerSwarm>,
+    ) -> Result<String, StartError> {
+        if let Some(former) = former {
+            return Ok(former.name.clone());
+        }
         let requested = tickets.first().map_or_else(|| self.swarm.clone(), |ticket| ticket.name.clone());
         match kept {
             Some(kept) if kept.name != requested && requested != DEFAULT_SWARM => {
@@ -593,17 +643,16 @@ impl NodeBuilder {
         }
     }
 
-    /// Which processes can reach the node: as configured, else as at the last start.
-    fn choose_reach(&mut self, before: Option<&LastStart>, data: Option<&Data>) -> Reach {
-        if let Some(reach) = &self.reach {
-            return reach.clone();
+    /// How the node was last started in its swarm. Without a configured reach, it also takes over what belongs to that.
+    fn resume_options(&mut self, data: &Data) -> Option<LastStart> {
+        let before = data.last_start()?;
+        if self.reach.is_none() {
+            self.mdns = self.mdns.or(before.mdns);
+            if self.announce.is_empty() {
+                self.announce = data.last_announced();
+            }
         }
-        let Some(before) = before else { return Reach::default() };
-        self.mdns = self.mdns.or(before.mdns);
-        if self.announce.is_empty() {
-            self.announce = data.map(Data::last_announced).unwrap_or_default();
-        }
-        before.reach.clone()
+        Some(before)
     }
 
     fn has_mdns(&self, reach: &Reach) -> bool {
@@ -774,7 +823,13 @@ impl NodeBuilder {
             {
                 Err(StartError::HoldsData)
             }
-            Ok(found) => Ok(Some(found?)),
+            Ok(found) => {
+                let mut found = found?;
+                if !self.owns_process {
+                    found.data.note_leave_of(found.identity.node_id());
+                }
+                Ok(Some(found))
+            }
             Err(error) => std::panic::resume_unwind(error.into_panic()),
         }
     }
@@ -830,11 +885,7 @@ impl NodeBuilder {
         if self.open {
             return None;
         }
-        // A service starts with the same options after the secret has changed.
-        let latest = |given: &Secret| {
-            let list = kept.and_then(|kept| kept.access.as_ref()).filter(|list| list.has_had(given));
-            list.map_or(given, AccessList::secret).clone()
-        };
+        let latest = |given| joining::latest(given, kept.and_then(|kept| kept.access.as_ref()));
         if let Some(secret) = &self.secret {
             return Some(latest(secret));
         }
@@ -854,18 +905,6 @@ impl NodeBuilder {
     }
 }
 
-/// Where a node listens. IPv6 only where it is needed: such an address is often open to the whole internet.
-fn listen(reach: &Reach, seeds: &[String]) -> Vec<String> {
-    let is_ipv6 = |seed: &String| canonical(seed).is_ok_and(|seed| seed.starts_with("/ip6/"));
-    let needs_ipv6 = || (!seeds.is_empty() && seeds.iter().all(is_ipv6)) || Interfaces::read().is_ipv6_only();
-    match reach {
-        Reach::Exact(addresses) => addresses.clone(),
-        Reach::ThisMachine => vec!["127.0.0.1".to_owned()],
-        Reach::Lan if needs_ipv6() => vec!["0.0.0.0".to_owned(), "::".to_owned()],
-        Reach::Lan => vec!["0.0.0.0".to_owned()],
-    }
-}
-
 fn signals(core: &Core) -> NodeSignals {
     NodeSignals {
         events: broadcast::channel(EVENT_QUEUE).0,
@@ -873,6 +912,8 @@ fn signals(core: &Core) -> NodeSignals {
         entered: watch::channel(core.swarm_id()).0,
         without_data: false.into(),
         client_ports: watch::Sender::default(),
+        asked_to_stop: CancellationToken::new(),
+        expelled: CancellationToken::new(),
         left: CancellationToken::new(),
         stop: CancellationToken::new(),
     }

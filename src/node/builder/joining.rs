@@ -1,0 +1,199 @@
+//! How a program's node finds its swarm: where it listens for it, whether it waits for one that it has left, and what it
+//! says while it waits.
+
+use super::NodeBuilder;
+use crate::DEFAULT_SWARM;
+use crate::data::{Data, FormerSwarm, LastStart};
+use crate::obstacles::Search;
+use crate::protocol::Creation;
+use crate::reach::{Reach, reach_of};
+use roundtable_client::net::{Secret, Ticket, canonical};
+use roundtable_client::report::view::plain_address;
+use roundtable_core::access::AccessList;
+
+impl NodeBuilder {
+    /// Lets a program's node wait for the swarm that its directory has left, unless the options mean another one.
+    pub(super) fn await_former(&mut self, data: &Data, tickets: &[Ticket]) -> Option<FormerSwarm> {
+        if self.owns_process {
+            return None;
+        }
+        let former = match data.former_swarm() {
+            Ok(former) => Some(former.filter(|former| self.means(former, tickets))?),
+            Err(error) => {
+                roundtable_core::log::warn!(%error, "unknown which swarm this node has left");
+                None
+            }
+        };
+        if self.weight != Some(0) && self.creation(tickets, false) != Creation::Never {
+            self.held_back_by = Some(data.former_path());
+        }
+        self.only_joins = true;
+        let former = former?;
+        self.secret = match self.given_secret(tickets) {
+            Some(given) => Some(latest(given, former.access.as_ref())),
+            None => former.secret.clone(),
+        };
+        self.open |= former.secret.is_none() && self.join.is_empty();
+        Some(former)
+    }
+
+    /// Whether the options have the name and the secret of this swarm, or leave them to the directory.
+    fn means(&self, former: &FormerSwarm, tickets: &[Ticket]) -> bool {
+        let name = tickets.first().map_or(&self.swarm, |ticket| &ticket.name);
+        let given = self.given_secret(tickets);
+        let has_name = *name == former.name || (name == DEFAULT_SWARM && self.join.is_empty());
+        let has_secret = given.map(Secret::common_half) == former.secret.as_ref().map(Secret::common_half);
+        has_name && (has_secret || (given.is_none() && !self.open && self.join.is_empty()))
+    }
+
+    fn given_secret<'a>(&'a self, tickets: &'a [Ticket]) -> Option<&'a Secret> {
+        self.secret.as_ref().or_else(|| tickets.first()?.secret.as_ref()).filter(|_| !self.open)
+    }
+
+    /// Which processes can reach the node: as configured, else as at the last start, or more if it joins other machines.
+    pub(super) fn choose_reach(
+        &self,
+        before: Option<&LastStart>,
+        joined: &[String],
+        has_secret: bool,
+    ) -> Reach {
+        if let Some(reach) = &self.reach {
+            return reach.clone();
+        }
+        let saved = before.map(|before| before.reach.clone()).unwrap_or_default();
+        // No member needs to reach a node without data.
+        if saved != Reach::ThisMachine || reach_of(joined) == saved || self.weight == Some(0) {
+            return saved;
+        }
+        if has_secret || self.open {
+            return Reach::Lan;
+        }
+        roundtable_core::log::warn!(
+            "this node joins another machine without a secret, so it listens on this machine only, and other \
+             machines can't reach it. Give `NodeBuilder::secret` the swarm's secret, or `join` its ticket. If the \
+             swarm has no secret, add `open(true)`."
+        );
+        saved
+    }
+
+    /// What a program's log says about the search for the swarm at these `seeds`. `up` prints events instead.
+    pub(super) fn search(&self, swarm: &str, tickets: &[Ticket], seeds: &[String]) -> Option<Search> {
+        let seeds: Vec<String> = seeds.iter().filter_map(|seed| canonical(seed).ok()).collect();
+        let wait = self.wait(swarm, tickets, &seeds);
+        (!self.owns_process).then(|| Search { swarm: swarm.to_owned(), seeds, wait })
+    }
+
+    /// What a node that may not create the swarm waits for, and the next step.
+    fn wait(&self, swarm: &str, tickets: &[Ticket], seeds: &[String]) -> Option<String> {
+        let addresses: Vec<String> = seeds.iter().map(|seed| plain_address(seed)).collect();
+        let at = if seeds.is_empty() { String::new() } else { format!(" at {}", addresses.join(", ")) };
+        let waits = format!("waits for a member of the swarm `{swarm}`{at}");
+        if let Some(note) = &self.held_back_by {
+            return Some(format!(
+                "this node has left its swarm, and creates no second one: it {waits}. Start one. To keep a node's \
+                 place, end it with `Node::shutdown`. To begin a new swarm instead, end this program and delete {}",
+                note.display()
+            ));
+        }
+        Some(match self.creation(tickets, false) {
+            Creation::Never if !self.join.is_empty() && reach_of(seeds) == Reach::ThisMachine => format!(
+                "this node {waits}, and `join` has only loopback addresses. If the swarm is on another machine, \
+                 start a member there with `reach(Reach::Lan)` or --lan, and join with its new ticket. Otherwise \
+                 start a member here."
+            ),
+            _ if self.weight == Some(0) => format!(
+                "this node has the weight 0, so it creates no swarm: it {waits}. Start one that holds data."
+            ),
+            Creation::Expecting(nodes) => format!(
+                "this node {waits}, or until {nodes} new nodes have met. Start the others, with the same secret."
+            ),
+            Creation::Never => format!("this node {waits}. Start one, or check the network."),
+            Creation::WhenAllowed | Creation::Free | Creation::AtOnce => return None,
+        })
+    }
+}
+
+/// The secret that has replaced a given one. A program starts with the same options after the secret has changed.
+pub(super) fn latest(given: &Secret, access: Option<&AccessList>) -> Secret {
+    access.filter(|list| list.has_had(given)).map_or(given, AccessList::secret).clone()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Node;
+
+    const FAR: &str = "192.168.1.7:7400";
+    const NEAR: &str = "127.0.0.1:7400";
+
+    #[test]
+    fn join_widens_the_reach_only_of_a_guarded_node_with_data_and_narrows_none() {
+        let (here, lan, exact) = (Reach::ThisMachine, Reach::Lan, Reach::Exact(vec![FAR.to_owned()]));
+        let plain = Node::builder;
+        for (builder, saved, joined, has_secret, expected) in [
+            (plain(), None, FAR, true, &lan),
+            (plain(), Some(&here), FAR, true, &lan),
+            (plain().open(true), None, FAR, false, &lan),
+            (plain(), None, NEAR, true, &here),
+            (plain(), None, FAR, false, &here),
+            (plain().weight(0), None, FAR, true, &here),
+            (plain().reach(here.clone()), Some(&lan), FAR, true, &here),
+            (plain(), Some(&exact), FAR, true, &exact),
+            (plain(), Some(&lan), NEAR, true, &lan),
+            (plain().weight(0), Some(&lan), FAR, false, &lan),
+        ] {
+            let before = saved.map(|reach| plain().this_start(None, reach, &[]));
+            let reach = builder.choose_reach(before.as_ref(), &[joined.to_owned()], has_secret);
+            assert_eq!(reach, *expected, "{builder:?} after {saved:?} joins {joined}, secret: {has_secret}");
+        }
+    }
+
+    #[test]
+    fn options_for_another_swarm_overrule_the_one_that_was_left() {
+        let secret = Secret::random();
+        let former = FormerSwarm {
+            name: "shop".to_owned(),
+            secret: Some(secret.clone()),
+            access: None,
+            addresses: vec![],
+        };
+        let shop = || Node::builder().swarm("shop");
+        for (builder, is_meant) in [
+            (Node::builder(), true),
+            (shop(), true),
+            (shop().secret(secret.clone()), true),
+            (shop().secret(secret.clone()).join([FAR]), true),
+            (shop().join([FAR]), false),
+            (shop().secret(Secret::random()), false),
+            (shop().open(true), false),
+            (shop().swarm("office").secret(secret.clone()), false),
+        ] {
+            assert_eq!(builder.means(&former, &[]), is_meant, "{builder:?}");
+        }
+        for (secret, is_meant) in [(Some(secret), true), (Some(Secret::random()), false), (None, false)] {
+            let ticket = Ticket::of_node("shop", None, secret.as_ref(), &[]);
+            assert_eq!(Node::builder().join([ticket.to_string()]).means(&former, &[ticket]), is_meant);
+        }
+    }
+
+    #[test]
+    fn only_a_program_that_may_not_create_the_swarm_says_what_it_waits_for() {
+        let wait = |builder: NodeBuilder, seeds: &[&str]| {
+            let seeds: Vec<String> = seeds.iter().map(|seed| (*seed).to_owned()).collect();
+            builder.join(&seeds).search("shop", &[], &seeds)?.wait
+        };
+        let three = std::num::NonZeroUsize::new(3).unwrap();
+        for (builder, seeds, words) in [
+            (Node::builder(), &[NEAR][..], "only loopback addresses"),
+            (Node::builder(), &[NEAR, FAR], "`shop` at 127.0.0.1:7400, 192.168.1.7:7400. Start one"),
+            (Node::builder().only_joining(), &[], "`shop`. Start one"),
+            (Node::builder().weight(0), &[], "the weight 0"),
+            (Node::builder().expect(three), &[FAR], "3 new nodes"),
+        ] {
+            let said = wait(builder, seeds).unwrap();
+            assert!(said.contains(words), "{said}");
+        }
+        assert_eq!(wait(Node::builder(), &[]), None);
+        assert_eq!(wait(Node::builder().owning_the_process(), &[FAR]), None);
+    }
+}

@@ -1,0 +1,195 @@
+//! Programs with a node and a data directory start, join and end on several machines, as the tills of a shop do.
+
+use roundtable::{Node, NodeEvent, Reach, Secret};
+use rustix::process::Signal;
+use tracing_subscriber::filter::LevelFilter;
+
+use crate::fixtures::entry_point::entry_point;
+use crate::fixtures::lab::network::address;
+use crate::fixtures::lab::process::Process;
+use crate::fixtures::lab::{LIMIT, Lab, say, setting, within};
+use crate::fixtures::swarm::client_of;
+
+/// The variable that makes [`till`] run. It has the data directory.
+const DIRECTORY: &str = "ROUNDTABLE_TEST_TILL";
+/// The variable with its options: `lan`, `leave`, `pool`, `secret`, `office` for a swarm of that name, and what it joins.
+const OPTIONS: &str = "ROUNDTABLE_TEST_TILL_OPTIONS";
+
+/// Not a test by itself: a program that takes a receipt number, and logs its warnings.
+#[tokio::test(flavor = "multi_thread")]
+async fn till() {
+    let Some((directory, options)) = setting(DIRECTORY).zip(setting(OPTIONS)) else { return };
+    tracing_subscriber::fmt().with_max_level(LevelFilter::WARN).with_ansi(false).init();
+    let has = |option| options.split_whitespace().any(|it| it == option);
+    let join =
+        options.split_whitespace().filter(|it| !["lan", "leave", "pool", "secret", "office"].contains(it));
+    let builder = Node::builder().partitions(2).data_dir(directory).join(join);
+    let builder = builder.runtime_directory(setting("ROUNDTABLE_RUNTIME_DIR").unwrap());
+    let builder = if has("office") { builder.swarm("office") } else { builder };
+    let builder = if has("secret") { builder.secret(Secret::from_bytes([7; 32])) } else { builder };
+    let node = if has("lan") { builder.reach(Reach::Lan) } else { builder }.start().await.unwrap();
+    let sell = async {
+        if node.ready().await.is_none() {
+            return std::future::pending().await;
+        }
+        say(&format!("reach {:?}, node {}, ticket {}", node.reach(), node.id(), node.ticket()));
+        say(&format!("receipt {}.", client_of(&node).increment("receipts", 1).await.unwrap()));
+        if has("pool") {
+            let pool = client_of(&node).shards("carts").serve(async |mut shard| {
+                say("it owns the shard");
+                while shard.next().await.is_some() {}
+                shard.held().put("carts", "soup").await?;
+                say("it has saved the shard");
+                Ok(())
+            });
+            tokio::spawn(pool.count(1).into_future());
+        }
+        std::future::pending::<()>().await;
+    };
+    let end = async {
+        if has("leave") {
+            roundtable::shutdown_signal().await.unwrap();
+            node.leave().await;
+        } else {
+            node.leave_on_signal().await.unwrap();
+        }
+    };
+    tokio::select! {
+        biased;
+        () = end => {}
+        () = sell => {}
+    }
+    let mut events = node.events();
+    let is_end = |event: &NodeEvent| matches!(event, NodeEvent::Stopping | NodeEvent::Expelled);
+    say(&format!("ended by {:?}", std::iter::from_fn(|| events.try_recv().ok()).find(is_end)));
+}
+
+impl Lab {
+    fn till(&self, host: usize, options: &str) -> Process {
+        let mut command = self.command(host, &std::env::current_exe().unwrap());
+        command.args(entry_point(till)).env(DIRECTORY, self.file(&format!("till{host}")));
+        command.env(OPTIONS, format!("{options} "));
+        Process::spawn(command, &self.file(&format!("till{host}-{}.log", rand::random::<u32>())))
+    }
+
+    fn wait_for_voters(&self, voters: usize) {
+        within(LIMIT, "all tills vote in both partitions", || {
+            let status = self.json(0, &["status"])?;
+            let replicas = status["replicas"].as_array().filter(|all| all.len() == 2)?;
+            replicas
+                .iter()
+                .all(|it| it["voters"].as_array().is_some_and(|all| all.len() == voters))
+                .then_some(())
+        });
+    }
+}
+
+/// The word after `name` in the line with which a till is ready.
+fn told(till: &mut Process, name: &str) -> String {
+    let line = till.says(", ticket rt1", LIMIT);
+    line.split_once(&format!("{name} ")).unwrap().1.split(',').next().unwrap().to_owned()
+}
+
+fn switch_off(till: &mut Process) {
+    till.signal(Signal::TERM);
+    assert!(till.ended(LIMIT).success(), "{}", till.output());
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_directory_that_has_left_waits_for_its_swarm_until_its_note_is_deleted() {
+    let Some(lab) = Lab::bridge(2) else { return };
+    let mut first = lab.till(0, "lan leave");
+    first.says("receipt 1.", LIMIT);
+    let mut second = lab.till(1, &format!("leave {}", told(&mut first, "ticket")));
+    assert_eq!(told(&mut second, "reach"), "Lan");
+    second.says("receipt 2.", LIMIT);
+    lab.wait_for_voters(2);
+    switch_off(&mut first);
+    switch_off(&mut second);
+
+    // The directory has the secret and the reach.
+    let mut first = lab.till(0, "leave");
+    let warning = first.says("creates no second one", LIMIT);
+    let mut second = lab.till(1, "");
+    let mut receipts = [&mut first, &mut second].map(|till| till.says("receipt ", LIMIT));
+    receipts.sort();
+    assert_eq!(receipts, ["lab: receipt 3.", "lab: receipt 4."]);
+    assert_eq!(told(&mut first, "reach"), "Lan");
+    lab.wait_for_voters(2);
+    switch_off(&mut first);
+    assert_eq!(first.output().matches("creates no second one").count(), 1);
+
+    std::fs::remove_file(warning.split_once(" delete ").unwrap().1).unwrap();
+    lab.till(0, "").says("receipt 1.", LIMIT);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_program_ends_after_stop_and_expel_and_keeps_its_events() {
+    let Some(lab) = Lab::bridge(3) else { return };
+    let mut first = lab.till(0, "lan");
+    let ticket = told(&mut first, "ticket");
+    let [mut second, mut third] = [lab.till(1, &format!("pool {ticket}")), lab.till(2, &ticket)];
+    let ids = [&mut second, &mut third].map(|till| {
+        till.says("receipt ", LIMIT);
+        told(till, "node")
+    });
+    second.says("it owns the shard", LIMIT);
+    lab.wait_for_voters(3);
+    let run = |words: &[&str]| {
+        let mut command = lab.roundtable(0);
+        command.args(words);
+        let mut command = Process::spawn(command, &lab.file(words[0]));
+        assert!(command.ended(LIMIT).success(), "{}", command.output());
+    };
+    run(&["expel", &ids[1]]);
+    third.says("ended by Some(Expelled)", LIMIT);
+    assert_eq!(third.output().matches("this node was expelled from").count(), 1, "{}", third.output());
+    run(&["stop", &ids[0]]);
+    second.says("ended by Some(Stopping)", LIMIT);
+    assert!(second.output().contains("it has saved the shard"), "{}", second.output());
+}
+
+#[test]
+#[ignore = "slow"]
+fn two_swarms_that_meet_with_data_are_one_warning_in_the_words_of_a_program() {
+    let Some(lab) = Lab::bridge(2) else { return };
+    lab.cut(&[0], &[1]);
+    let mut tills = [0, 1].map(|host| lab.till(host, "lan secret"));
+    for till in &mut tills {
+        till.says("receipt 1.", LIMIT);
+    }
+    lab.heal();
+    let warnings = tills.each_mut().map(|till| till.says("second swarm", LIMIT));
+    assert_eq!(warnings.iter().filter(|it| it.contains("`NodeBuilder::join`")).count(), 1, "{warnings:?}");
+    for till in &mut tills {
+        switch_off(till);
+        assert_eq!(till.output().matches("second swarm").count(), 1, "{}", till.output());
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_log_says_what_keeps_a_program_from_its_swarm() {
+    let Some(lab) = Lab::bridge(4) else { return };
+    let [mut first, mut office] = [lab.till(0, "lan"), lab.till(5, "lan office")];
+    first.says("receipt 1.", LIMIT);
+    office.says("receipt 1.", LIMIT);
+    let mut hidden = lab.till(4, "");
+    let mut tills = [
+        (lab.till(1, &address(0)), "and this node has no secret"),
+        (lab.till(2, &told(&mut hidden, "ticket")), "only loopback addresses"),
+        (lab.till(3, "lan"), "another swarm `default`"),
+    ];
+    for (till, words) in &mut tills {
+        till.says(words, LIMIT);
+    }
+    for (till, words) in &mut tills {
+        switch_off(till);
+        assert_eq!(till.output().matches(*words).count(), 1, "{}", till.output());
+    }
+    for undisturbed in [hidden, office] {
+        assert!(!undisturbed.output().contains("WARN"), "{}", undisturbed.output());
+    }
+}
