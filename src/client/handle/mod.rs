@@ -340,7 +340,7 @@ impl<R: Rpc> Client<R> {
     }
 
     /// A clone whose reads any replica may answer from its own copy, even without a quorum. They may return old data.
-    /// Writes are not affected.
+    /// Writes are not affected. A [mirror](Client::mirror) takes such data only to begin without a quorum.
     #[must_use]
     pub fn stale(&self) -> Self {
         self.with(|options| options.consistency = Consistency::Stale)

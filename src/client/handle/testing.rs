@@ -69,6 +69,8 @@ pub enum NodeBehaviour {
     Forwarding,
     Silent,
     Refusing(Refusal),
+    /// Answers stale reads, and refuses all else.
+    OnlyStale(Refusal),
 }
 
 /// Answers a request about channels, as the given node.
@@ -758,14 +760,17 @@ impl Net {
                     _ => Ok(Response::Node(NodeResponse::Leave(()))),
                 };
             }
-            (_, NodeBehaviour::Refusing(refusal)) => return Ok(Response::Refused(refusal.clone())),
+            (Request::Read { consistency: Consistency::Stale, .. }, NodeBehaviour::OnlyStale(_))
+            | (_, NodeBehaviour::Forwarding) => {}
+            (_, NodeBehaviour::Refusing(refusal) | NodeBehaviour::OnlyStale(refusal)) => {
+                return Ok(Response::Refused(refusal.clone()));
+            }
             (_, NodeBehaviour::Sound) => {
                 let leader = self.world().leader_for(&request);
                 if leader != to && !matches!(request.recipient(), Recipient::Replica(..)) {
                     return Ok(Response::Refused(Refusal::NotLeader { leader: Some(leader) }));
                 }
             }
-            (_, NodeBehaviour::Forwarding) => {}
         }
         if waits {
             return self.wait(request).await;

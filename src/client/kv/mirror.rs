@@ -1,22 +1,28 @@
 //! A local map of the keys with a prefix. One task applies the steps of a [`Watcher`] to it, and goes on after outages.
+//!
+//! The copy begins with the watcher's first listing. If that finds no quorum, the mirror of a stale client begins with a scan.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::fmt;
 use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
 
+use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::any_kind::AnyChange;
 use super::values::{Contents, Values};
-use super::watch::{KeyChange, Watcher};
+use super::watch::{KeyChange, Known, Watcher};
 use crate::handle::{Client, Error, KeyError, KeyErrorKind};
+use roundtable_core::future::boxed;
 use roundtable_core::state_machine::collection::AnyEntry;
 use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::strings;
 use roundtable_core::sync::lock;
-use roundtable_core::wire::Rpc;
+use roundtable_core::wire::{Consistency, Rpc};
 
 /// The default of [`MirrorBuilder::max_bytes`].
 const DEFAULT_MAX_BYTES: usize = 64 * 1024 * 1024;
@@ -27,6 +33,10 @@ const ELEMENT_BYTES: usize = 64;
 
 impl<R: Rpc> Client<R> {
     /// Keeps a local copy of all keys that begin with `prefix`. [`Values::mirror`] does so for values of your type.
+    ///
+    /// It needs a quorum to begin, and can [wait](MirrorBuilder::wait) for one. Without a quorum, `client.stale().mirror(..)`
+    /// begins with a [stale](Client::stale) scan of all partitions. That mirror isn't [current](Mirror::is_current) until it has
+    /// caught up.
     ///
     /// ```no_run
     /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
@@ -45,18 +55,24 @@ impl<R: Rpc> Client<R> {
 impl<T> Values<T> {
     /// As [`Client::mirror`]. Each value is parsed once, when it arrives.
     pub fn mirror(&self, prefix: impl AsRef<[u8]>) -> MirrorBuilder<T> {
-        MirrorBuilder { values: self.clone(), prefix: prefix.as_ref().to_vec(), max_bytes: DEFAULT_MAX_BYTES }
+        MirrorBuilder {
+            values: self.clone(),
+            prefix: prefix.as_ref().to_vec(),
+            max_bytes: DEFAULT_MAX_BYTES,
+            wait: Duration::ZERO,
+        }
     }
 }
 
 /// The options of [`Client::mirror`]. Await it for a mirror that has all keys; that fails if the swarm doesn't answer
-/// within the client's deadline. Cancelling it has no effect.
+/// within the client's deadline, or the [wait](Self::wait). Cancelling it has no effect.
 #[derive(Debug)]
 #[must_use = "nothing is mirrored until this is awaited"]
 pub struct MirrorBuilder<T = Contents> {
     values: Values<T>,
     prefix: Vec<u8>,
     max_bytes: usize,
+    wait: Duration,
 }
 
 impl<T: 'static> MirrorBuilder<T> {
@@ -67,37 +83,86 @@ impl<T: 'static> MirrorBuilder<T> {
         self
     }
 
-    /// Keeps the copy up to date, until that is impossible.
-    async fn follow(self, copy: watch::Sender<LocalCopy<T>>) {
-        let mut watcher = Watcher::new(self.values.client.of_all_kinds(), self.prefix.clone(), false);
-        let stopped = loop {
+    /// Sets how long to wait through an outage for the first keys: by default until the client's deadline, and with
+    /// [`Duration::MAX`] for ever. A [stale](Client::stale) mirror waits only while a stale scan fails too.
+    pub fn wait(mut self, wait: Duration) -> Self {
+        self.wait = wait;
+        self
+    }
+}
+
+impl<T: Send + Sync + 'static> MirrorBuilder<T> {
+    /// Fills the copy, and keeps it up to date. Returns why that has become impossible.
+    async fn follow(&self, copy: &watch::Sender<LocalCopy<T>>) -> Result<Infallible, KeyErrorKind> {
+        let client = self.values.client.of_all_kinds();
+        let is_outage = |why: &_| matches!(why, KeyErrorKind::Store(error) if Watcher::survives(error));
+        let begin = |client| boxed(self.begin(client));
+        let (watcher, first) = client.through_outages(client.end_of(self.wait), is_outage, begin).await?;
+        let mut watcher = watcher.through(client.with_full_quorum_wait());
+        copy.send_replace(first);
+        loop {
             let changes = match watcher.step().await {
-                Ok(changes) => changes,
-                Err(error) if copy.borrow().is_listed && Watcher::survives(&error) => Vec::new(),
-                Err(error) => break error.into(),
+                Err(error) if Watcher::survives(&error) => Vec::new(),
+                changes => changes?,
             };
-            let mut fits = true;
+            let mut applied = Ok(());
             copy.send_if_modified(|copy| {
                 let is_news = !changes.is_empty() || copy.is_current != watcher.is_current();
-                fits = changes.into_iter().all(|change| self.apply(change, copy));
-                copy.is_current = fits && watcher.is_current();
+                applied = changes.into_iter().try_for_each(|change| self.apply(change, copy));
+                copy.is_current = applied.is_ok() && watcher.is_current();
                 is_news
             });
-            if !fits {
-                break KeyErrorKind::MirrorFull(self.max_bytes);
-            }
-        };
-        copy.send_modify(|copy| (copy.is_current, copy.stopped) = (false, Some(stopped)));
+            applied?;
+        }
     }
 
-    /// `false`: the change doesn't fit, and was left out.
-    fn apply(&self, change: KeyChange, copy: &mut LocalCopy<T>) -> bool {
+    /// A copy with all keys, and the watcher that goes on from it.
+    async fn begin(&self, client: Client) -> Result<(Watcher, LocalCopy<T>), KeyErrorKind> {
+        let watcher = Watcher::new(client.clone(), self.prefix.clone(), false);
+        if client.options.consistency != Consistency::Stale {
+            return self.list(watcher).await;
+        }
+        // It has another way to begin, so it waits for a quorum only as long as a read does.
+        match self.list(watcher.through(client.clone())).await {
+            Err(KeyErrorKind::Store(Error::NoQuorum)) => self.scan(client.with_full_quorum_wait()).await,
+            listed => listed,
+        }
+    }
+
+    /// Begins with the keys of the leaders.
+    async fn list(&self, mut watcher: Watcher) -> Result<(Watcher, LocalCopy<T>), KeyErrorKind> {
+        let mut copy = LocalCopy::new(&self.prefix);
+        while !copy.is_listed {
+            watcher.step().await?.into_iter().try_for_each(|change| self.apply(change, &mut copy))?;
+        }
+        copy.is_current = watcher.is_current();
+        Ok((watcher, copy))
+    }
+
+    /// Begins with a stale scan. The watcher knows its keys, so it tells later which of them have changed or are gone.
+    async fn scan(&self, client: Client) -> Result<(Watcher, LocalCopy<T>), KeyErrorKind> {
+        // The view comes first: versions compare only within a swarm, and the watcher notices if this one is replaced.
+        let view = client.known_view().await?;
+        let (mut copy, mut known) = (LocalCopy::new(&self.prefix), Known::new());
+        let mut entries = client.scan(&self.prefix);
+        while let Some((key, entry)) = entries.try_next().await? {
+            known.insert(key.clone(), entry.version);
+            self.apply(KeyChange::Put { key, entry }, &mut copy)?;
+        }
+        copy.is_listed = true;
+        let mut watcher = Watcher::new(client, self.prefix.clone(), false);
+        watcher.begin(view.partitions(), known);
+        Ok((watcher, copy))
+    }
+
+    /// Leaves out a change that doesn't fit.
+    fn apply(&self, change: KeyChange, copy: &mut LocalCopy<T>) -> Result<(), KeyErrorKind> {
         match change.into() {
             AnyChange::Put { key, entry } => {
                 let bytes = size_of::<T>() + memory(&key, &entry);
                 let total = copy.bytes - copy.keys.get(&key).map_or(0, |old| old.bytes) + bytes;
                 if total > self.max_bytes {
-                    return false;
+                    return Err(KeyErrorKind::MirrorFull(self.max_bytes));
                 }
                 let value = self.values.decode(&key, entry).map(Arc::new);
                 copy.note_change(&key, &value.clone().map(Some));
@@ -110,7 +175,7 @@ impl<T: 'static> MirrorBuilder<T> {
             }
             AnyChange::Listed => copy.is_listed = true,
         }
-        true
+        Ok(())
     }
 }
 
@@ -129,19 +194,12 @@ impl<T: Send + Sync + 'static> IntoFuture for MirrorBuilder<T> {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let prefix = self.prefix.clone();
-            let empty = LocalCopy {
-                prefix,
-                keys: BTreeMap::new(),
-                bytes: 0,
-                is_listed: false,
-                is_current: false,
-                stopped: None,
-                readers: Mutex::default(),
-            };
-            let (sender, copy) = watch::channel(empty);
+            let (sender, copy) = watch::channel(LocalCopy::new(&self.prefix));
             let mut task = JoinSet::new();
-            self.values.client.clone().spawn_in(&mut task, self.follow(sender));
+            self.values.client.clone().spawn_in(&mut task, async move {
+                let Err(stopped) = self.follow(&sender).await;
+                sender.send_modify(|copy| (copy.is_current, copy.stopped) = (false, Some(stopped)));
+            });
             let mut mirror = Mirror { copy, unread: None, task: Arc::new(task) };
             while !mirror.copy.borrow_and_update().is_listed {
                 mirror.changed().await?;
@@ -277,6 +335,18 @@ impl<T> Mirror<T> {
 }
 
 impl<T> LocalCopy<T> {
+    fn new(prefix: &[u8]) -> Self {
+        Self {
+            prefix: prefix.to_vec(),
+            keys: BTreeMap::new(),
+            bytes: 0,
+            is_listed: false,
+            is_current: false,
+            stopped: None,
+            readers: Mutex::default(),
+        }
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Arc<T>>, KeyError> {
         self.keys.get(key).map(|it| it.value.clone()).transpose()
     }

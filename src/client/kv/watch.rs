@@ -116,7 +116,7 @@ impl Client {
 }
 
 /// The keys and versions that the caller has been told.
-type Known = BTreeMap<Vec<u8>, Version>;
+pub(crate) type Known = BTreeMap<Vec<u8>, Version>;
 
 /// The watch of all partitions.
 #[doc(hidden)]
@@ -168,10 +168,8 @@ enum PartitionNews {
 }
 
 impl Watcher {
-    pub fn new(mut client: Client, prefix: Vec<u8>, is_key: bool) -> Self {
-        // A stale listing could miss a change from before the leader began to record changes.
-        client.options.consistency = Consistency::Linearizable;
-        let client = client.with_full_quorum_wait();
+    pub fn new(client: Client, prefix: Vec<u8>, is_key: bool) -> Self {
+        let client = linearizable(client).with_full_quorum_wait();
         Self {
             lister: Arc::new(Lister::new(&client, prefix.clone(), true, ListBudget::default())),
             room: None,
@@ -192,6 +190,11 @@ impl Watcher {
     #[must_use]
     pub fn within(self, budget: ListBudget) -> Self {
         Self { lister: Arc::new(Lister::new(&self.client, self.prefix.clone(), true, budget)), ..self }
+    }
+
+    /// Sends its further requests with the deadline and the quorum wait of this client, and within a budget of its own.
+    pub(crate) fn through(self, client: Client) -> Self {
+        Self { client: linearizable(client), ..self }.within(ListBudget::default())
     }
 
     /// Learns of changes from feeds. It must not go on after an error then.
@@ -269,8 +272,8 @@ impl Watcher {
         Ok(changes)
     }
 
-    /// Begins to watch these partitions, each with its share of the known keys.
-    fn begin(&mut self, partitions: impl IntoIterator<Item = PartitionRef>, mut known: Known) {
+    /// Begins to watch these partitions, each with its share of the known keys. It tells only how they differ from those.
+    pub(crate) fn begin(&mut self, partitions: impl IntoIterator<Item = PartitionRef>, mut known: Known) {
         for partition in partitions {
             if !self.is_key || partition.holds(&self.prefix) {
                 let is_here =
@@ -347,6 +350,12 @@ impl Watcher {
         }
         Ok(changes)
     }
+}
+
+/// A stale listing could miss a change from before the leader began to record changes.
+fn linearizable(mut client: Client) -> Client {
+    client.options.consistency = Consistency::Linearizable;
+    client
 }
 
 /// A key with its present entry; `None`: it is absent.

@@ -104,6 +104,64 @@ async fn a_mirror_keeps_its_keys_in_an_outage_and_follows_even_a_new_swarm() {
     assert_eq!(mirror.values(), [Arc::new(3)]);
 }
 
+/// A swarm with two keys, whose nodes now all behave like this.
+async fn two_keys_and_then(behaviour: &NodeBehaviour) -> (Net, Client) {
+    let net = Net::new();
+    let client = net.client();
+    client.put("a", "1").await.unwrap();
+    client.put("b", "2").await.unwrap();
+    (1..=3).for_each(|number| net.behaviour(number, behaviour.clone()));
+    (net, client)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stale_mirror_begins_without_a_quorum_and_then_tells_only_what_has_changed() {
+    let (net, client) = two_keys_and_then(&NodeBehaviour::OnlyStale(Refusal::NoQuorum)).await;
+    let full = client.stale().mirror("").max_bytes(400).await.unwrap_err();
+    assert_eq!(full.kind, KeyErrorKind::MirrorFull(400));
+    let start = Instant::now();
+    let mut mirror = client.stale().mirror("").wait(Duration::MAX).await.unwrap();
+    assert!((DEFAULT_TIMEOUT..DEFAULT_DEADLINE).contains(&start.elapsed()));
+    sleep(MAX_DEADLINE).await;
+    assert_eq!((mirror.changes().await.unwrap().len(), mirror.is_current()), (2, false));
+    net.cut(false);
+    client.delete("a").await.unwrap();
+    sleep(DEFAULT_DEADLINE).await;
+    let changes = mirror.changes().await.unwrap();
+    assert!(matches!(&changes[..], [gone] if gone.key == b"a" && gone.after == Ok(None)), "{changes:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mirror_takes_stale_data_only_if_it_is_stale_and_a_quorum_is_missing() {
+    let (net, client) = two_keys_and_then(&NodeBehaviour::OnlyStale(Refusal::NoQuorum)).await;
+    assert_eq!(client.mirror("").await.unwrap_err().kind, Error::NoQuorum.into());
+    // A failover is no outage.
+    let (mirror, ()) = tokio::join!(client.stale().mirror("").into_future(), async {
+        sleep(DEFAULT_TIMEOUT / 2).await;
+        net.cut(false);
+        client.delete("a").await.unwrap();
+    });
+    assert_eq!(mirror.unwrap().len(), 1);
+
+    let (_, client) = two_keys_and_then(&NodeBehaviour::OnlyStale(Refusal::Overloaded)).await;
+    assert_eq!(client.stale().mirror("").await.unwrap_err().kind, Error::Overloaded.into());
+    // The scan fails too.
+    let (_, client) = two_keys_and_then(&NodeBehaviour::Refusing(Refusal::NoQuorum)).await;
+    assert_eq!(client.stale().mirror("").await.unwrap_err().kind, Error::NoQuorum.into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mirror_waits_for_a_quorum_as_long_as_it_is_told() {
+    let (net, client) = two_keys_and_then(&NodeBehaviour::OnlyStale(Refusal::NoQuorum)).await;
+    let (start, wait) = (Instant::now(), 3 * DEFAULT_DEADLINE);
+    assert_eq!(client.mirror("").wait(wait).await.unwrap_err().kind, Error::NoQuorum.into());
+    assert!((wait..wait + 1500 * MS).contains(&start.elapsed()), "{:?}", start.elapsed());
+    let mut waiting = client.mirror("").wait(Duration::MAX).into_future();
+    assert!(tokio::time::timeout(MAX_DEADLINE, &mut waiting).await.is_err());
+    net.cut(false);
+    assert_eq!(waiting.await.unwrap().len(), 2);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_mirror_stops_before_it_exceeds_its_memory() {
     let client = Net::new().client();
