@@ -12,6 +12,7 @@
 //! old one if it restarts before that. What may be a last copy is never deleted: it is renamed, and a warning says
 //! so.
 
+mod closing;
 mod former;
 mod kept;
 mod older;
@@ -27,7 +28,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::task::{JoinError, JoinSet};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -36,6 +37,7 @@ pub use kept::KeptNode;
 pub(super) use kept::LastStart;
 
 use crate::protocol::{HeldData, MemberNotes, RememberedMember, Resume};
+use closing::CLOSE_TIMEOUT;
 use roundtable_client::backup::{Header, LocalCopy};
 use roundtable_client::net::{Identity, Secret};
 use roundtable_core::access::AccessList;
@@ -740,18 +742,28 @@ impl Data {
         }
     }
 
-    /// Waits until everything is on the disk.
+    /// Waits until everything is on the disk, unless that hangs.
     pub(super) async fn close(mut self) {
-        if let Some(store) = self.store.take()
-            && let Err(error) = store.close().await
-        {
-            roundtable_core::log::warn!(%error, "writes that were not acknowledged yet may be lost");
+        if let Some(store) = self.store.take() {
+            let holding = self.holding.token();
+            if !self.holding.spawn_blocking(|| closing::close(store, holding)).await.unwrap_or(false) {
+                return;
+            }
         }
         self.save_at = None;
         self.save_soon();
-        while let Some(saved) = self.saving.join_next().await {
-            if let Ok(Err(error)) = saved {
-                roundtable_core::log::warn!(%error, "the latest list of members is not saved");
+        loop {
+            match timeout(CLOSE_TIMEOUT, self.saving.join_next()).await {
+                Ok(None) => return,
+                Ok(Some(Ok(Err(error)))) => {
+                    roundtable_core::log::warn!(%error, "the latest list of members is not saved");
+                }
+                Ok(Some(_)) => {}
+                Err(_) => {
+                    return roundtable_core::log::warn!(
+                        "the disk hangs: the latest list of members is not saved"
+                    );
+                }
             }
             self.save_soon();
         }
