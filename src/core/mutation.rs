@@ -236,6 +236,8 @@ pub enum Mutation {
     HungVoterTrusted,
     /// After a recovery or a restore, a request for a lock doesn't wait for its own lease.
     OwnLeaseIgnored,
+    /// A replica saves its commit index only with the next entry.
+    CommitSavedWithEntries,
 }
 
 /// Whether this fault is planted on this thread.

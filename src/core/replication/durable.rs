@@ -111,7 +111,7 @@ pub struct HardState {
     pub term: u64,
     /// The replica that got this replica's vote in the term; 0: none.
     pub vote: u64,
-    /// The last index known to be committed. May lag: it only makes a restart faster.
+    /// The last index known to be committed. May lag: a restarted replica serves stale reads from there.
     pub commit: u64,
 }
 
@@ -265,6 +265,20 @@ impl Stored {
             }
         }
         Ok(())
+    }
+
+    /// [`Stored::apply`] for simulated disks.
+    ///
+    /// # Panics
+    /// If the write makes a replica read as damaged.
+    #[cfg(any(test, feature = "testing"))]
+    #[doc(hidden)]
+    pub fn apply_soundly(&mut self, write: Write) {
+        let partition = write.partition();
+        self.apply(write).expect("a driver leaves no gaps");
+        if let Some(stored) = self.replicas.get(&partition).filter(|stored| !stored.damaged) {
+            assert!(stored.hard_state.commit <= stored.last(), "{partition:?} has a commit beyond its log");
+        }
     }
 
     /// The replica with this id; replaces one with another id.

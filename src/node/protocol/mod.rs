@@ -570,6 +570,13 @@ impl Core {
         }
     }
 
+    /// The node stops after its next outputs. They save what it knows as committed, for stale reads after its restart.
+    pub(super) fn save_commits(&mut self, now: Timestamp) {
+        if let Stage::Serving(swarm) = &mut self.stage {
+            swarm.save_commits(now);
+        }
+    }
+
     /// Whether this node has no leadership and no vote that another node could take over.
     pub(super) fn has_handed_over(&self) -> bool {
         match &self.stage {

@@ -221,7 +221,11 @@ impl Runtime {
     pub(super) async fn run(mut self) {
         // Other tasks wait for the end, whatever its cause.
         let _ended = self.signals.stop.clone().drop_guard();
-        if let Err(reason) = self.serve().await {
+        let served = self.serve().await.and_then(|()| {
+            self.core.save_commits(self.clock.now());
+            self.carry_out()
+        });
+        if let Err(reason) = served {
             self.event(NodeEvent::StorageFailed { reason });
             // End like a crash: no node must rely on what this one has stored.
             self.net.abort();

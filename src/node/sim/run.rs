@@ -10,6 +10,7 @@ use rand::RngExt;
 use super::checks::checker::locks::{fairness, violations};
 use super::checks::checker::{Verdict, set, transactions};
 use super::checks::invariants::available::{self, Available};
+use super::checks::invariants::stale_reads_stay::{SAVED_WITHIN, Shown};
 use super::checks::invariants::{
     Violation, leaders_known, no_removed_voter, nobody_suspected, replicas_agree, rings_agree,
     transactions_end, without_data,
@@ -485,8 +486,12 @@ impl Simulation {
 
     /// Checks the swarm after its clients have ended, and reads what they left for [`Self::judge`].
     pub(crate) fn check_at_rest(&mut self) -> Result<(), Failure> {
-        // Longer than any call and any lease.
-        self.run_for(Duration::from_secs(15))?;
+        // Together, longer than any call and any lease.
+        self.run_for(Duration::from_secs(5))?;
+        let nodes = self.world.up();
+        let shown = Shown::by(&mut self.world, &nodes);
+        self.run_for(SAVED_WITHIN)?;
+        shown.check(&mut self.world)?;
         replicas_agree::check(&mut self.world)?;
         leaders_known::check(&mut self.world)?;
         nobody_suspected::any_more(&self.world)?;

@@ -17,6 +17,7 @@ mod policy;
 mod recovery;
 mod redeployment;
 mod secrets;
+mod stale_reads;
 mod starts;
 mod upgrades;
 mod verify;

@@ -49,7 +49,7 @@ impl Scenario {
     /// Ends a process after its disk has written everything.
     fn close(&mut self, node: NodeId) {
         self.run(Duration::from_millis(20));
-        self.world.crash(node, false);
+        self.world.stop(node);
     }
 
     pub(super) fn resume(&mut self, node: NodeId) {

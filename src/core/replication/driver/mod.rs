@@ -29,6 +29,8 @@ use crate::vec_map::VecMap;
 
 /// Interval at which a damaged replica asks whether its group has removed it.
 const INQUIRE_DAMAGED: Duration = Duration::from_secs(5);
+/// Interval at which the commit indexes are saved that no later entry has taken to the disk.
+const SAVE_COMMITS: Duration = Duration::from_secs(5);
 /// Bytes of snapshots that replace larger ones at one heartbeat: other writes wait for them. Each counts as an eighth of
 /// this or more, for its sync.
 const SHRUNK_BYTES_PER_BEAT: usize = 1024 * 1024;
@@ -54,6 +56,8 @@ pub struct Driver {
     had_leader: PartitionSet,
     /// When to go on with splits.
     split_at: Timestamp,
+    /// When to call [`Driver::save_commits`] next.
+    save_commits_at: Timestamp,
     /// Groups that this pass must handle.
     touched: PartitionSet,
     /// Groups with work at the next tick; the others are handled with each heartbeat.
@@ -77,6 +81,7 @@ impl Driver {
             reached: 0,
             had_leader: PartitionSet::default(),
             split_at: Timestamp::NEVER,
+            save_commits_at: now + SAVE_COMMITS,
             groups: PartitionMap::default(),
             destroyed: VecMap::new(),
             damaged: VecMap::new(),
@@ -177,6 +182,16 @@ impl Driver {
     pub fn persist_snapshot(&mut self, partition: PartitionId) {
         if let Some(group) = self.groups.get_mut(partition) {
             group.persist_again(&mut self.cx);
+        }
+    }
+
+    /// Persists the commit indexes that have risen, in one batch, so that stale reads don't go back at a restart. The driver
+    /// does so every few seconds; call it before the node stops.
+    #[doc(hidden)]
+    pub fn save_commits(&mut self) {
+        self.save_commits_at = self.cx.now + SAVE_COMMITS;
+        for (_, group) in self.groups.iter_mut() {
+            group.save_commit(&mut self.cx);
         }
     }
 
@@ -787,6 +802,9 @@ impl Driver {
         }
         if beat && self.cx.config.durable && !self.cx.is_disk_full() {
             self.shrink_snapshots();
+        }
+        if self.save_commits_at <= now {
+            self.save_commits();
         }
         let inquire = self.cx.config.ticks(INQUIRE_DAMAGED);
         if before / inquire < self.ticks / inquire {

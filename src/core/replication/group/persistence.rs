@@ -14,6 +14,7 @@ use super::replicas::Replicas;
 use super::{Group, GroupContext, RawRaft, Readability};
 use crate::codec;
 use crate::id::{PartitionId, ReplicaId};
+use crate::mutation::{Mutation, planted};
 use crate::replication::config::{Roster, VoterConfig};
 use crate::replication::convert;
 use crate::replication::durable::{HardState, LargeSnapshot, StoredSnapshot, Write};
@@ -67,7 +68,7 @@ impl Persistence {
         self.persist_hard_state(state, cx);
     }
 
-    /// Writes entries, and the hard state with them. A higher commit index alone is not worth a write (unless it
+    /// Writes entries, and the hard state with them. A higher commit index alone waits for [`Group::save_commit`] (unless it
     /// commits a configuration change), but it is part of every write of entries. So a replica with an entry that was
     /// proposed under some configuration has on its disk that this configuration was committed. A restarted replica
     /// acts by the latest configuration that it knows as committed; if that is two behind the group's, it lacks an
@@ -213,6 +214,17 @@ struct HeldMessages {
 }
 
 impl Group {
+    /// Persists the commit index, if it has risen. No message waits for that.
+    ///
+    /// It takes the index of the last pass, whose entries go to the disk first. Raft's own may be ahead of those, and an
+    /// index beyond the log reads as damage.
+    pub(in crate::replication) fn save_commit(&mut self, cx: &mut GroupContext) {
+        let (commit, written) = (self.raw.store().hard_state().commit, self.persistence.written);
+        if commit > written.commit && !planted(Mutation::CommitSavedWithEntries) {
+            self.persistence.persist_hard_state(HardState { commit, ..written }, cx);
+        }
+    }
+
     /// Persists the current state, and again the entries that are not applied yet: all earlier writes can then be
     /// deleted.
     pub(in crate::replication) fn persist_again(&mut self, cx: &mut GroupContext) {

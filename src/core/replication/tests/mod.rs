@@ -5,6 +5,7 @@
 mod backlog;
 mod caches;
 mod chaos;
+mod commits;
 mod full;
 mod history;
 mod hostile;

@@ -443,6 +443,8 @@ fn a_lost_partition_restarts_above_all_earlier_versions() {
         assert!(token.0 > LEAP);
         let id = sim.status(a, P).unwrap().replica;
 
+        // From here on, so that no answer to an inquiry is still under way when its sender restarts.
+        sim.lose = Some(is_inquiry);
         // A node without any replica starts an empty generation; it does not even know the term.
         let successor = sim.start(9);
         sim.crash(a);
@@ -458,7 +460,6 @@ fn a_lost_partition_restarts_above_all_earlier_versions() {
         assert!(sim.status(successor, P).unwrap().replica > id);
 
         // All earlier generations give way, including the one in between.
-        sim.lose = Some(is_inquiry);
         for node in [a, b] {
             sim.restart(node);
         }

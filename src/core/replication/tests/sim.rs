@@ -133,7 +133,7 @@ pub(super) struct Sim {
 impl Disk {
     fn write(&mut self, writes: Vec<DiskWrite>) {
         for write in writes {
-            self.stored.apply(write).expect("a driver leaves no gaps");
+            self.stored.apply_soundly(write);
         }
     }
 
@@ -340,6 +340,7 @@ impl Sim {
     }
 
     fn persist(&mut self, id: NodeId, batch: u64, writes: Vec<DiskWrite>) {
+        self.count("batches");
         let (low, high) = self.disk_latency_us;
         let latency = Duration::from_micros(self.rng.random_range(low..=high));
         let now = self.now;

@@ -186,6 +186,7 @@ impl JoinedSwarm {
                 return LeaveProgress::Member;
             }
             if kept {
+                self.save_commits(now);
                 return LeaveProgress::Ended;
             }
         }

@@ -182,6 +182,12 @@ impl JoinedSwarm {
         self.placement.reconcile_soon(now + STEP_INTERVAL);
     }
 
+    /// Saves what this node knows as committed, as its last write.
+    pub(crate) fn save_commits(&mut self, now: Timestamp) {
+        self.driver.save_commits();
+        self.drain_driver(now);
+    }
+
     /// The voter that the leader of this group should demote, because it is about to stop.
     pub(super) fn stepping_down(&self, group: &GroupStatus) -> Option<NodeId> {
         self.stops

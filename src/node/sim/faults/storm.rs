@@ -264,7 +264,7 @@ impl Storm {
                 }
             }
             Some(Lasting::Stop(node)) if world.core(node).is_some() => {
-                world.crash(node, false);
+                world.stop(node);
                 let after = world.ms(50, 1_500);
                 world.restart_in(node, after);
             }
@@ -455,7 +455,7 @@ impl Storm {
         for lasting in std::mem::take(&mut self.lasting).into_values() {
             if let Lasting::Stop(node) = lasting {
                 // A node that was told to stop does so: it no longer takes part in placement.
-                world.crash(node, false);
+                world.stop(node);
             }
         }
         world.end_visits();

@@ -12,7 +12,8 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::{Event, World};
-use crate::protocol::{MemberNotes, Output, RememberedMember, Resume};
+use crate::protocol::{Core, MemberNotes, Output, RememberedMember, Resume};
+use crate::sim::checks::invariants::stale_reads_stay::Shown;
 use crate::sim::checks::invariants::{disk_stops_nothing, within_level};
 use roundtable_core::codec::encoded_bytes;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
@@ -164,7 +165,7 @@ impl Disk {
 
     fn write(&mut self, writes: Vec<Write>) {
         for write in writes {
-            self.stored.apply(write).expect("a driver leaves no gaps");
+            self.stored.apply_soundly(write);
         }
     }
 
@@ -279,6 +280,26 @@ impl World {
             }
             _ => {}
         }
+    }
+
+    /// Ends a node's process in order. It waits for a disk that works, and otherwise ends as in a crash.
+    pub(crate) fn stop(&mut self, node: NodeId) {
+        if self.machines.get(&node).is_some_and(|machine| !machine.is_paused) {
+            let shown = Shown::by(self, &[node]);
+            self.with(node, Core::save_commits);
+            if self.close_disk(node)
+                && let Err(violation) = shown.check(self)
+            {
+                self.violate(violation);
+            }
+        }
+        self.crash(node, false);
+    }
+
+    /// Lets the disk of a node that ends write all its batches. `false`: it is full or hangs, or there is none.
+    pub(super) fn close_disk(&mut self, node: NodeId) -> bool {
+        let disk = self.machines.get_mut(&node).and_then(|machine| machine.disk.as_mut());
+        disk.filter(|disk| disk.stuck_until <= self.now).map(|disk| disk.written(u64::MAX)).is_some()
     }
 
     /// Saves the level of a node's swarm, unless its disk accepts nothing now.

@@ -907,6 +907,7 @@ impl World {
                 self.receive(peer, Event::Arrived { from: node, to: peer, transmission });
             }
         }
+        self.close_disk(node);
         self.crash(node, false);
         if let Some(machine) = self.machines.get_mut(&node) {
             machine.is_gone = true;

@@ -172,6 +172,30 @@ fn others_lead_while_a_disk_hangs_and_every_report_says_so() {
 
 #[test]
 #[ignore = "slow"]
+fn a_stop_keeps_stale_reads_and_ends_even_if_the_disk_hangs() {
+    let Some(mut lab) = Faults::swarm() else { return };
+    for number in 0..8 {
+        lab.put(0, &format!("key{number}"), "value");
+    }
+    let shows_all = |lab: &Lab, node| lab.cli(node, &["scan", "key", "--stale", "--count"]).out.trim() == "8";
+    within(LIMIT, "it shows all keys", || shows_all(&lab, 2).then_some(()));
+    Faults::set(&lab, 0, "sync-hangs");
+    for node in (0..NODES).rev() {
+        lab.stop(node);
+    }
+    assert_eq!(lab.heard("stops without its last writes"), 1);
+    Faults::set(&lab, 0, "");
+    lab.up_durable(2);
+    lab.ready(2);
+    assert!(shows_all(&lab, 2));
+    lab.up_durable(0);
+    lab.ready(0);
+    within(LIMIT, "two have a quorum", || (lab.cli(0, &["get", "key7"]).out.trim() == "value").then_some(()));
+    assert_eq!(lab.heard("are rebuilt"), 0);
+}
+
+#[test]
+#[ignore = "slow"]
 fn slow_disks_make_writes_slow_and_reads_hardly() {
     let Some(lab) = Faults::swarm() else { return };
     let mut history = History::default();
@@ -345,7 +369,8 @@ fn a_log_cut_in_its_last_record_starts_as_if_nothing_was() {
         if bytes != before.0 {
             before = (bytes, now());
         }
-        (since(before.1) > Duration::from_secs(2)).then_some(())
+        // The commit indexes follow within 5 s.
+        (since(before.1) > Duration::from_secs(6)).then_some(())
     });
     lab.kill(1);
     let log = files(&lab.data_dir(1), ".log").pop().expect("a log");

@@ -4,7 +4,8 @@
 //! [`quorums_intersect`], [`one_holder`], [`fields_agree`], [`within_memory`], [`without_data`]; and the disks:
 //! [`disk_stops_nothing`], [`within_level`]; and the answers to clients: [`memory_refusals`]. Before the faults:
 //! [`nobody_suspected`]. After the heal: [`available`], [`rings_agree`],
-//! [`no_removed_voter`], [`replicas_agree`], [`leaders_known`], [`transactions_end`].
+//! [`no_removed_voter`], [`replicas_agree`], [`leaders_known`], [`transactions_end`]. Then, and at each orderly stop:
+//! [`stale_reads_stay`].
 
 pub(crate) mod available;
 mod committed_stays;
@@ -19,6 +20,7 @@ mod one_leader;
 mod quorums_intersect;
 pub(crate) mod replicas_agree;
 pub(crate) mod rings_agree;
+pub(crate) mod stale_reads_stay;
 pub(crate) mod transactions_end;
 pub(crate) mod within_level;
 pub(crate) mod within_memory;
