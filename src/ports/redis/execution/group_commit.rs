@@ -33,6 +33,9 @@ const PIPELINES: &[u8] = b"\0pipelines";
 const PIPELINE_ATTEMPTS: u32 = 3;
 /// A mixed group with this many commands saves enough commits to be worth key leases and further attempts.
 const LARGE_GROUP: usize = 16;
+/// About what each command of a mixed group would take apart. The group waits no longer than that for key leases, since
+/// the plain writes of other clients wait behind it.
+const COMMAND_TIME: Duration = Duration::from_millis(5);
 /// Longest pause between two joint commits of pipelines.
 const MAX_PAUSE: Duration = Duration::from_millis(20);
 
@@ -96,6 +99,9 @@ impl PipelineStore<'_> {
         let has_one_attempt = others.is_empty() && own.is_small_mixed();
         if has_one_attempt {
             engine = engine.with_attempts(1);
+        } else if others.is_empty() && own.is_mixed() {
+            let apart = COMMAND_TIME * u32::try_from(own.steps.len()).unwrap_or(u32::MAX);
+            engine = engine.with_lease_timeout(apart.min(self.lease_timeout()));
         }
         let result = self.execute(&all, &mut engine).await;
         if engine.has_lost() {
