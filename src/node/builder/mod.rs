@@ -448,9 +448,7 @@ impl NodeBuilder {
     pub async fn start(mut self) -> Result<Node, StartError> {
         let node_name = self.name.take().map(NodeName::try_from).transpose().map_err(StartError::Name)?;
         self.check()?;
-        let (tickets, mut joined) = split(&self.join)?;
-        joined.extend(addresses_in(&tickets));
-        self.check_tickets(&tickets)?;
+        let (tickets, joined) = self.joined()?;
         let machine = Machine::this();
         let shares = machine.shares();
         let (memory_limit, store) = self.memory(shares);
@@ -548,6 +546,14 @@ impl NodeBuilder {
             node.keep_registered(local_nodes);
         }
         Ok(node)
+    }
+
+    /// The tickets to join with, and all addresses to join, including theirs.
+    fn joined(&self) -> Result<(Vec<Ticket>, Vec<String>), StartError> {
+        let (tickets, mut addresses) = split(&self.join)?;
+        self.check_tickets(&tickets)?;
+        addresses.extend(addresses_in(&tickets));
+        Ok((tickets, addresses))
     }
 
     fn takes_data(&self) -> TakesData {
