@@ -19,7 +19,7 @@ const MAX_ARRIVALS: usize = 512;
 /// Connections of Redis clients.
 const MAX_REDIS: usize = 10_000;
 /// Connections of HTTP clients.
-const MAX_HTTP: usize = 1024;
+const MAX_HTTP: usize = 8192;
 /// Files that a node needs for its log, datasets and jobs.
 const OTHER_FILES: usize = 512;
 /// The soft limit of open files that macOS always grants.

@@ -3,6 +3,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use crate::LinkBudget;
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
 
@@ -41,11 +42,35 @@ impl ClientPort {
         *refused += 1;
         if warned.is_none_or(|at| Clock.now().since(at) >= WARNING_INTERVAL) {
             *warned = Some(Clock.now());
+            let (name, advice) = (self.name(), self.advice(LinkBudget::of_this_process()));
             roundtable_core::log::warn!(
-                "too many clients at the {} port, {refused} refused so far. Raise the limit of open files, or add \
-                 nodes.",
-                self.name()
+                "too many clients at the {name} port, {refused} refused so far. {advice}"
             );
         }
+    }
+
+    /// What the port takes with this budget, and how to serve more.
+    fn advice(self, budget: LinkBudget) -> String {
+        let of = |budget: LinkBudget| match self {
+            Self::Swarm => budget.clients,
+            Self::Redis => budget.redis,
+            Self::Http => budget.http,
+        };
+        let share = if let Self::Http = self { ", and a quarter of them from one address" } else { "" };
+        let cure = if of(budget) < of(LinkBudget::of(u64::MAX)) {
+            "Raise the hard limit of open files (`ulimit -Hn`) and restart the node"
+        } else {
+            "Let the clients keep fewer connections"
+        };
+        format!("It takes {} connections{share}. {cure}, or send some clients to other nodes.", of(budget))
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn more_files_are_advised_only_where_they_give_more_connections() {
+    for port in ClientPort::ALL {
+        let advises_files = |files| port.advice(LinkBudget::of(files)).contains("open files");
+        assert_eq!([1024, 1 << 19].map(advises_files), [true, false]);
     }
 }

@@ -1,24 +1,33 @@
 //! Shares the connections of a server among its clients.
 //!
 //! **Problem.** No client may keep the others out alone, so each address gets a share. But behind a proxy, all clients
-//! have one address, and their watches would use it up: health checks and short requests would get no answer.
+//! have one address, and their watches would use it up: health checks and short requests would get no answer. A pool of
+//! idle connections would do the same.
 //!
 //! **Method.** A *lasting* request, such as a watch or the wait for a lock, doesn't count for its address. All lasting
 //! requests together get half of the connections. They need the token, so strangers can't make them.
+//!
+//! At its share, an address loses its longest idle connection, or the new one is refused with an answer. Either takes a
+//! moment to end, so each address may have an eighth of the connections beyond its share. If it has those too, its oldest
+//! refused connection ends at once.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use hyper::StatusCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use super::response::Problem;
+use roundtable_core::sync::lock;
 
 /// The open connections of a server.
 #[derive(Debug)]
 pub(super) struct Connections {
     most: usize,
+    /// The oldest first.
     open: Vec<(IpAddr, Weak<Connection>)>,
     lasting: Arc<Semaphore>,
 }
@@ -26,10 +35,20 @@ pub(super) struct Connections {
 /// An open connection; it counts until it is dropped.
 #[derive(Debug)]
 pub(super) struct Connection {
+    /// Whether its address had its share, so that it only gets a refusal.
+    pub(super) is_refused: bool,
+    /// Cancelled when it must make room. An answer that is under way is still completed.
+    pub(super) displaced: CancellationToken,
+    /// When its last answer ended. `None`: it has had none, or a request is under way.
+    idle_since: Mutex<Option<Instant>>,
     /// Its lasting requests.
     own: AtomicUsize,
     lasting: Arc<Semaphore>,
 }
+
+/// A request that is being answered. Its connection is idle once this is dropped.
+#[derive(Debug)]
+pub(super) struct Busy(Arc<Connection>);
 
 /// A long-lived request, such as a watch. It counts against the limit until this is dropped.
 #[derive(Debug)]
@@ -44,21 +63,46 @@ impl Connections {
         Self { most, open: Vec::new(), lasting: Arc::new(Semaphore::new(most.div_ceil(2))) }
     }
 
-    /// Admits a connection, unless its address has its share.
-    pub(super) fn admit(&mut self, from: IpAddr) -> Option<Arc<Connection>> {
+    /// Counts a new connection, and makes room for it if it can.
+    pub(super) fn admit(&mut self, from: IpAddr) -> Arc<Connection> {
         self.open.retain(|(_, connection)| connection.strong_count() > 0);
-        let same = self.open.iter().filter(|(ip, _)| *ip == from).filter_map(|(_, other)| other.upgrade());
-        if same.filter(|other| other.own.load(Ordering::Relaxed) == 0).count() >= self.most.div_ceil(4) {
-            return None;
-        }
-        let connection =
-            Arc::new(Connection { own: AtomicUsize::new(0), lasting: Arc::clone(&self.lasting) });
+        let connection = Arc::new(Connection {
+            is_refused: !self.make_room(from),
+            displaced: CancellationToken::new(),
+            idle_since: Mutex::default(),
+            own: AtomicUsize::new(0),
+            lasting: Arc::clone(&self.lasting),
+        });
         self.open.push((from, Arc::downgrade(&connection)));
-        Some(connection)
+        connection
+    }
+
+    /// Returns whether the address may have one more connection.
+    fn make_room(&self, from: IpAddr) -> bool {
+        let same = self.open.iter().filter(|(ip, _)| *ip == from).filter_map(|(_, other)| other.upgrade());
+        let (ending, served): (Vec<_>, Vec<_>) = same
+            .filter(|other| other.own.load(Ordering::Relaxed) == 0)
+            .partition(|other| other.is_refused || other.displaced.is_cancelled());
+        if served.len() < self.most.div_ceil(4) {
+            return true;
+        }
+        if ending.len() >= self.most.div_ceil(8) {
+            let oldest = ending.iter().find(|other| !other.displaced.is_cancelled());
+            oldest.inspect(|refused| refused.displaced.cancel());
+            return false;
+        }
+        let idle = served.iter().filter_map(|other| Some(((*lock(&other.idle_since))?, other)));
+        idle.min_by_key(|(since, _)| *since).inspect(|(_, longest)| longest.displaced.cancel()).is_some()
     }
 }
 
 impl Connection {
+    /// Begins a request.
+    pub(super) fn busy(self: &Arc<Self>) -> Busy {
+        *lock(&self.idle_since) = None;
+        Busy(Arc::clone(self))
+    }
+
     /// Begins a lasting request, unless there are too many.
     pub(super) fn lasting(self: &Arc<Self>) -> Result<Lasting, Problem> {
         let permit = Arc::clone(&self.lasting).try_acquire_owned().map_err(|_| {
@@ -70,8 +114,59 @@ impl Connection {
     }
 }
 
+impl Drop for Busy {
+    fn drop(&mut self) {
+        *lock(&self.0.idle_since) = Some(Instant::now());
+    }
+}
+
 impl Drop for Lasting {
     fn drop(&mut self) {
         self.connection.own.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    const OURS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+    const THEIRS: IpAddr = IpAddr::V6(std::net::Ipv6Addr::LOCALHOST);
+
+    fn displaced<const N: usize>(connections: &[Arc<Connection>; N]) -> [bool; N] {
+        connections.each_ref().map(|connection| connection.displaced.is_cancelled())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_longest_idle_connection_of_the_same_address_makes_room() {
+        let mut connections = Connections::new(16);
+        let [theirs, watch] = [THEIRS, OURS].map(|from| connections.admit(from));
+        drop(theirs.busy());
+        let _watching = (watch.busy(), watch.lasting().unwrap());
+        let ours = [(); 4].map(|()| connections.admit(OURS));
+        let [_new, busy, later, earlier] = &ours;
+        for answered in [busy, earlier, later] {
+            drop(answered.busy());
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        let _answering = busy.busy();
+        assert_eq!(displaced(&ours), [false; 4]);
+        let next = connections.admit(OURS);
+        assert_eq!((next.is_refused, displaced(&ours)), (false, [false, false, false, true]));
+        assert_eq!(displaced(&[theirs, watch]), [false; 2]);
+    }
+
+    #[test]
+    fn an_address_without_idle_connections_is_refused_and_keeps_few_of_those() {
+        let mut connections = Connections::new(16);
+        let ours = [(); 8].map(|()| connections.admit(OURS));
+        assert_eq!(
+            ours.each_ref().map(|it| it.is_refused),
+            [false, false, false, false, true, true, true, true]
+        );
+        assert_eq!(displaced(&ours), [false, false, false, false, true, true, false, false]);
+        assert!(!connections.admit(THEIRS).is_refused);
     }
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::conditions::Conditions;
 use super::locks::grant;
 use super::request::{Parameters, body};
-use super::response::{Answer, BodyJson, Problem, json_answer, whole, with_entity_tag};
+use super::response::{Answer, BodyJson, Problem, json_answer, raw, whole, with_entity_tag};
 use roundtable_client::client::{Client, Error, LockGrant};
 use roundtable_client::report::json::{merged, readable, version_json, with_bytes};
 use roundtable_client::report::layout::Layout;
@@ -45,7 +45,7 @@ pub(super) async fn get(
         Kind::String if is_wanted_as_json(headers, &entry.value) => {
             whole(StatusCode::OK, "application/json", entry.value)
         }
-        Kind::String => whole(StatusCode::OK, "application/octet-stream", entry.value),
+        Kind::String => raw(entry.value),
         _ => whole(StatusCode::OK, "application/json", readable(&entry).into_owned()),
     };
     let mut answer = with_entity_tag(answer, version);

@@ -32,6 +32,7 @@ mod locks;
 mod members;
 mod metrics;
 mod pages;
+mod refusal;
 mod registrations;
 mod request;
 mod response;
@@ -46,6 +47,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -60,6 +62,7 @@ pub use access::{Access, Token};
 use crate::tls::{self, Certificate};
 use connections::{Connection, Connections};
 use live::Feed;
+use response::Body;
 use roundtable_client::client::{ChangeFeeds, Client, ListBudget};
 use roundtable_client::net::{ClientPort, LinkBudget};
 use roundtable_core::future::boxed;
@@ -241,14 +244,14 @@ async fn accept(socket: TcpListener, site: Arc<HttpState>) {
         };
         match accepted {
             Ok((stream, peer)) => {
-                if let Some(counted) = shares.admit(peer.ip()) {
-                    connections.spawn(boxed(serve(stream, Arc::clone(&site), counted)));
-                    if connections.len() < most {
-                        continue;
-                    }
-                }
+                let counted = shares.admit(peer.ip());
                 // Connections that wait in the queue of a full port are not seen here, so they count as one refusal.
-                ClientPort::Http.note_refusal();
+                if counted.is_refused || connections.len() + 1 == most {
+                    ClientPort::Http.note_refusal();
+                }
+                connections.spawn(boxed(serve(stream, Arc::clone(&site), counted)));
+                // A connection that has to make room ends before many more arrive.
+                tokio::task::yield_now().await;
             }
             Err(error) => {
                 roundtable_core::log::warn!(%error, "cannot accept an HTTP connection");
@@ -262,12 +265,36 @@ async fn accept(socket: TcpListener, site: Arc<HttpState>) {
 
 async fn serve(stream: TcpStream, site: Arc<HttpState>, counted: Arc<Connection>) {
     tcp::prepare(&stream, KEEPALIVE);
-    let stop = site.stop.clone();
+    let (stop, displaced) = (site.stop.clone(), counted.displaced.clone());
     let handshake = tls::accept(site.certificate.as_ref(), stream, Socket::new, ONLY_TLS);
-    let Some(Ok(stream)) = stop.run_until_cancelled(handshake).await else { return };
+    let stream = tokio::select! {
+        biased;
+        stream = handshake => stream,
+        () = stop.cancelled() => return,
+        () = displaced.cancelled() => return,
+    };
+    let Ok(stream) = stream else { return };
+    if counted.is_refused {
+        stop.run_until_cancelled(refusal::refuse(stream, &displaced)).await;
+        return;
+    }
     let answer = service_fn(move |request| {
         let (site, counted) = (Arc::clone(&site), Arc::clone(&counted));
-        async move { Ok::<_, Infallible>(routes::answer(&site, &counted, request).await) }
+        let busy = counted.busy();
+        async move {
+            let answer = routes::answer(&site, &counted, request).await.map(|body| match body {
+                // The connection is busy until the stream ends.
+                Body::Stream(stream) => Body::Stream(
+                    stream
+                        .inspect(move |_| {
+                            let _held = &busy;
+                        })
+                        .boxed(),
+                ),
+                whole @ Body::Whole(_) => whole,
+            });
+            Ok::<_, Infallible>(answer)
+        }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -277,9 +304,13 @@ async fn serve(stream: TcpStream, site: Arc<HttpState>, counted: Arc<Connection>
         .serve_connection(TokioIo::new(stream), answer);
     let mut connection = std::pin::pin!(connection);
     tokio::select! {
+        // A request that has arrived is answered.
+        biased;
         // A connection that breaks is the client's business.
         _ = &mut connection => return,
-        () = stop.cancelled() => connection.as_mut().graceful_shutdown(),
+        () = stop.cancelled() => {}
+        () = displaced.cancelled() => {}
     }
+    connection.as_mut().graceful_shutdown();
     drop(connection.await);
 }

@@ -21,7 +21,7 @@ use roundtable_core::id::Version;
 pub(super) const TEXT: &str = "text/plain; charset=utf-8";
 pub(super) const JSON: &str = "application/json";
 /// After this time a client may try again.
-const RETRY_AFTER_SECONDS: u64 = 1;
+pub(super) const RETRY_AFTER_SECONDS: u64 = 1;
 
 /// The body of an answer.
 pub(super) enum Body {
@@ -74,6 +74,13 @@ pub(super) fn whole(status: StatusCode, kind: &'static str, body: impl Into<Byte
     answer
 }
 
+/// A user's bytes. If they are UTF-8, the answer says so: a client that reads them as text would otherwise guess.
+pub(super) fn raw(bytes: Vec<u8>) -> Answer {
+    let is_text = std::str::from_utf8(&bytes).is_ok();
+    let kind = if is_text { "application/octet-stream; charset=utf-8" } else { "application/octet-stream" };
+    whole(StatusCode::OK, kind, bytes)
+}
+
 /// The JSON bodies that only the HTTP API has; `openapi.json` describes them. Released keys never change.
 #[derive(Serialize)]
 #[serde(untagged)]
@@ -112,7 +119,7 @@ pub(super) fn with_entity_tag(mut answer: Answer, version: Version) -> Answer {
 
 /// Server-sent events.
 pub(super) fn events(stream: BoxStream<'static, Bytes>) -> Answer {
-    let mut answer = whole(StatusCode::OK, "text/event-stream", Bytes::new());
+    let mut answer = whole(StatusCode::OK, "text/event-stream; charset=utf-8", Bytes::new());
     // Otherwise nginx keeps events until its buffer is full.
     answer.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     *answer.body_mut() = Body::Stream(stream);

@@ -5,7 +5,7 @@ use hyper::body::Incoming;
 
 use super::metrics;
 use super::request::{Parameters, body};
-use super::response::{Answer, Problem, whole};
+use super::response::{Answer, Problem, raw, whole};
 use roundtable_client::client::{Client, MAX_SHARD_BODY_BYTES, Outcome, ShardError};
 
 /// Answers with what the owner has answered.
@@ -19,7 +19,7 @@ pub(super) async fn request(
     parameters.finish()?;
     let request = body(request, MAX_SHARD_BODY_BYTES).await?;
     let answer = client.shards(pool).request(key, request).await.map_err(problem)?;
-    Ok(whole(StatusCode::OK, "application/octet-stream", answer))
+    Ok(raw(answer))
 }
 
 /// Answers with the metrics of a pool.

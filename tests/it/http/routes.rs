@@ -103,7 +103,7 @@ async fn a_request_reaches_the_owner_of_its_shard() {
     let route = "POST /v1/shards/shop%2Fcarts/cart/42";
     let answer = ask(&server, route, &[], "<soup>").await;
     assert_eq!((answer.status, answer.body.as_str()), (200, "<soup>"));
-    assert_eq!(answer.header("content-type"), Some("application/octet-stream"));
+    assert_eq!(answer.header("content-type"), Some("application/octet-stream; charset=utf-8"));
     let failed = ask(&server, route, &[], "fail").await;
     assert_eq!((failed.status, &failed.json()["written"]), (504, &Value::Null));
     let error = ask(&server, route, &[], "error").await;
@@ -286,17 +286,50 @@ async fn watches_and_waits_from_one_address_leave_room_for_other_requests() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_connections_from_one_address_get_a_share() {
+async fn at_its_share_an_address_loses_an_idle_connection_or_reads_503() {
     let machine = machine();
-    let node = start(on(&machine)).await;
+    let node = start(on(&machine).partitions(1)).await;
     let server = serve(&node).await;
-    let mut idle = Vec::new();
-    for _ in 0..=LinkBudget::of_this_process().http.div_ceil(4) {
-        idle.push(TcpStream::connect(server.address()).await.unwrap());
+    let mut watch = connect(&server, "GET /v1/watch?key=k", &[&token(&server)], "").await;
+    event(&mut watch, "listed", "").await;
+    let mut unused = Vec::new();
+    for _ in 0..LinkBudget::of_this_process().http.div_ceil(4) {
+        unused.push(TcpStream::connect(server.address()).await.unwrap());
     }
-    let mut last = idle.pop().unwrap();
-    assert_eq!(within("the last is closed", last.read(&mut [0])).await.unwrap(), 0);
-    assert_eq!(idle[0].try_read(&mut [0]).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+    let refused = ask(&server, "PUT /v1/kv/k", &[], &"x".repeat(500_000)).await;
+    assert_eq!((refused.status, refused.header("retry-after")), (503, Some("1")));
+    assert_eq!(refused.json()["written"], false);
+
+    let mut pooled = unused.pop().unwrap();
+    pooled.write_all(b"HEAD /livez HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
+    within("it has had an answer", pooled.read_u8()).await.unwrap();
+    assert_eq!(ask(&server, "PUT /v1/kv/k", &[], "told").await.status, 200);
+    within("the idle one is closed", pooled.read_to_end(&mut Vec::new())).await.unwrap();
+    event(&mut watch, "put", "told").await;
+    assert_eq!(unused[0].try_read(&mut [0]).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_text_names_its_character_set() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1)).await;
+    let server = serve(&node).await;
+    client_of(&node).put("text", "Zürich").await.unwrap();
+    client_of(&node).put("bytes", b"Z\xfcrich".to_vec()).await.unwrap();
+    for (request, expected) in [
+        ("GET /v1/kv/text", "application/octet-stream; charset=utf-8"),
+        ("GET /v1/kv/bytes", "application/octet-stream"),
+        ("GET /v1/watch?key=text", "text/event-stream; charset=utf-8"),
+    ] {
+        let mut lines = connect(&server, request, &[&token(&server)], "").await.lines();
+        let kind = loop {
+            let line = within(request, lines.next_line()).await.unwrap().unwrap();
+            if let Some(kind) = line.strip_prefix("content-type: ") {
+                break kind.to_owned();
+            }
+        };
+        assert_eq!(kind, expected);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -632,8 +665,8 @@ async fn prometheus_gets_its_targets_as_json() {
     let targets = r#"[{"targets":["127.0.0.1:7480"]}]"#;
     for (value, accepted, expected) in [
         (targets, "Accept: application/json", "application/json"),
-        (targets, "Accept: application/json, */*", "application/octet-stream"),
-        ("<p>", "Accept: application/json", "application/octet-stream"),
+        (targets, "Accept: application/json, */*", "application/octet-stream; charset=utf-8"),
+        ("<p>", "Accept: application/json", "application/octet-stream; charset=utf-8"),
     ] {
         ask(&server, "PUT /v1/kv/targets", &[], value).await;
         let answer = ask(&server, "GET /v1/kv/targets", &[accepted], "").await;
