@@ -1,5 +1,7 @@
 //! `txn`: changes several keys at one moment, or none.
 
+mod words;
+
 use std::io::Read;
 use std::time::Duration;
 
@@ -8,7 +10,6 @@ use clap::Args;
 use super::holding::Holding;
 use crate::commands::Command;
 use crate::connect::{Target, connect};
-use crate::options::words::split;
 use crate::output::entry::entry_line;
 use crate::output::exit::{Code, Failure, unlisted};
 use crate::output::render::{Output, printable};
@@ -22,10 +23,7 @@ use roundtable_core::text::Reader;
 /// Longest input, in bytes.
 const MAX_INPUT_BYTES: usize = 16 * MAX_PART_BYTES;
 
-/// Change several keys at once, or none
-#[derive(Debug, Args)]
-#[command(after_help = "\
-Reads one line for each step from standard input:
+const HELP: &str = r#"Reads one line for each step from standard input:
   if exists KEY                    nothing happens unless all conditions hold
   if absent KEY
   if version KEY N
@@ -35,16 +33,24 @@ Reads one line for each step from standard input:
   del KEY
   incr KEY [BY]
 
-Quote as in a shell: put 'a key' \"two\\nlines\". Lines that begin with # are ignored.
-
-Example:
+Lines that begin with # are ignored. Example:
   roundtable txn <<'END'
   if absent seat-12
   put seat-12 ada
   incr seats-sold
   END
 
-Exit code 4: a condition does not hold, nothing was changed.")]
+Within '...', all is literal, and '\'' is an apostrophe. Within "...", write \" \\ \n or \t. Don't use `printf %q`.
+
+A script can quote any text in this way:
+  esc() { printf '%s\n' "$1" | sed 's/[\"]/\\&/g; $!s/$/\\n/' | tr -d '\n'; }
+  printf 'put motto "%s"\n' "$(esc "$text")" | roundtable txn
+
+Exit code 4: a condition does not hold, nothing was changed."#;
+
+/// Change several keys at once, or none
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
 pub(crate) struct Txn {
     /// The fencing token for --holding
     #[arg(long, value_name = "N", requires = "holding")]
@@ -114,24 +120,23 @@ fn as_text(steps: &[Step], committed: &Committed) -> String {
 fn parse(input: impl Read + Send) -> Result<Vec<Step>, String> {
     let mut reader =
         Reader::new(input).map_err(|error| format!("standard input: {error}; nothing was changed"))?;
-    let (mut steps, mut bytes) = (Vec::new(), 0);
-    for number in 1_u64.. {
-        let wrong = |mistake: String| format!("line {number}: {mistake}; nothing was changed");
-        let Some(line) = reader.line(MAX_PART_BYTES).map_err(|error| wrong(error.to_string()))? else {
-            break;
-        };
+    let (mut steps, mut bytes, mut number) = (Vec::new(), 0, 1_u64);
+    let wrong = |number, mistake: String| format!("line {number}: {mistake}; nothing was changed");
+    while let Some(line) = reader.line(MAX_PART_BYTES).map_err(|error| wrong(number, error.to_string()))? {
         bytes += line.len() + 1;
         if bytes > MAX_INPUT_BYTES {
-            return Err(wrong(format!("the input is longer than {MAX_INPUT_BYTES} bytes")));
+            return Err(wrong(number, format!("the input is longer than {MAX_INPUT_BYTES} bytes")));
         }
-        let line = line.trim();
-        if line.is_empty() || line.starts_with('#') {
-            continue;
+        let mut rest = Some(line.as_str());
+        while let Some(text) = rest {
+            let (step, after) = first_step(text).map_err(|mistake| wrong(number, mistake))?;
+            steps.extend(step);
+            if steps.len() > MAX_TRANSACTION_KEYS {
+                return Err(wrong(number, format!("a transaction has at most {MAX_TRANSACTION_KEYS} steps")));
+            }
+            rest = after.strip_prefix('\r');
+            number += 1;
         }
-        if steps.len() == MAX_TRANSACTION_KEYS {
-            return Err(wrong(format!("a transaction has at most {MAX_TRANSACTION_KEYS} steps")));
-        }
-        steps.push(step(line).map_err(wrong)?);
     }
     if steps.is_empty() {
         return Err("no steps on standard input; `roundtable help txn` shows them".to_owned());
@@ -139,8 +144,17 @@ fn parse(input: impl Read + Send) -> Result<Vec<Step>, String> {
     Ok(steps)
 }
 
-fn step(line: &str) -> Result<Step, String> {
-    let words = split(line)?;
+/// Reads up to a CR outside quotes, or the end. Returns the step, if there is one, and the text from there on.
+fn first_step(text: &str) -> Result<(Option<Step>, &str), String> {
+    let line = text.split('\r').next().unwrap_or_default();
+    if line.trim().is_empty() || line.trim().starts_with('#') {
+        return Ok((None, &text[line.len()..]));
+    }
+    let (words, rest) = words::split(text)?;
+    Ok((Some(step(&words, text[..text.len() - rest.len()].trim())?), rest))
+}
+
+fn step(words: &[String], line: &str) -> Result<Step, String> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let condition = |key: &str, condition| Ok(Step::If(key.into(), condition));
     let change = |key: &str, change| Ok(Step::Change(key.into(), change));
@@ -205,6 +219,43 @@ mod tests {
     fn steps_are_read_as_windows_saves_them() {
         for bytes in roundtable_core::text::testing::saved("get é\r\n\r\nget b\r\n") {
             assert_eq!(parse(bytes.as_slice()), Ok(vec![Step::Get("é".into()), Step::Get("b".into())]));
+        }
+    }
+
+    #[test]
+    fn a_carriage_return_ends_a_step_unless_it_is_quoted() {
+        let steps = parse(&b"# seats\rget a\r\rget 'b\r'\rget c"[..]);
+        assert_eq!(steps, Ok(["a", "b\r", "c"].map(|key| Step::Get(key.into())).into()));
+        assert!(parse(&b"get a\rput a\rget b"[..]).expect_err("no value").starts_with("line 2: `put a` is"));
+    }
+
+    /// Parses what a shell prints for a text.
+    fn quoted_by(shell: &str, script: &str, text: &str) -> Result<Vec<Step>, String> {
+        let mut command = std::process::Command::new(shell);
+        let output =
+            command.args(["-c", script]).env("text", text).env("LC_ALL", "C.UTF-8").output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        parse(output.stdout.as_slice())
+    }
+
+    fn motto(text: &str) -> Vec<Step> {
+        vec![Step::Change("motto".into(), Change::Put { value: text.into(), ttl_ms: None, token: None })]
+    }
+
+    proptest::proptest! {
+        #![proptest_config(proptest::test_runner::Config::with_cases(64))]
+
+        #[test]
+        fn the_quoting_of_the_help_keeps_any_text(text in r#"([\\"'$&%#nt \r\n\t]|[^\x00]){0,16}"#) {
+            let script = HELP.split_once("in this way:").unwrap().1.split_once("| roundtable txn").unwrap().0;
+            proptest::prop_assert_eq!(quoted_by("sh", script, &text), Ok(motto(&text)));
+        }
+
+        #[test]
+        fn the_quoting_of_bash_keeps_a_text_or_is_refused(text in r#"([\\"' \n]|[ -~é]){0,5}"#) {
+            if let Ok(steps) = quoted_by("bash", r#"printf 'put motto %q\n' "$text""#, &text) {
+                proptest::prop_assert_eq!(steps, motto(&text));
+            }
         }
     }
 
