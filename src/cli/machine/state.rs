@@ -98,7 +98,7 @@ pub(crate) fn replace(path: &Path, create: impl FnOnce(&Path) -> io::Result<()>)
 }
 
 /// Syncs the directory of a file. Not every system can open a directory, or sync one.
-pub(super) fn sync_name(path: &Path) -> io::Result<()> {
+pub(crate) fn sync_name(path: &Path) -> io::Result<()> {
     let synced = fs::File::open(path.with_file_name(".")).map_or(Ok(()), |directory| directory.sync_all());
     synced.or_else(|error| if error.kind() == io::ErrorKind::InvalidInput { Ok(()) } else { Err(error) })
 }

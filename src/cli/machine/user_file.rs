@@ -125,6 +125,11 @@ impl UserFile {
         self.partial.is_none()
     }
 
+    /// The path, after any links, that [`Self::finish`] replaces; `None` for a stream.
+    pub(crate) fn destination(&self) -> Option<&Path> {
+        self.partial.as_ref().map(|_| self.path.as_path())
+    }
+
     pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         self.file.write_all(bytes).await.map_err(|error| self.failure(&error))
     }
@@ -194,6 +199,12 @@ pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
         "{}{suffix}",
         &name[..name.floor_char_boundary(MAX_NAME_BYTES - suffix.len())]
     ))
+}
+
+/// A name for a copy of a file. It is hidden, so that a loop over the directory leaves it out.
+pub(crate) fn hidden_beside(path: &Path, suffix: &str) -> PathBuf {
+    let hidden = format!(".{}", path.file_name().unwrap_or_default().display());
+    with_suffix(&path.with_file_name(hidden), suffix)
 }
 
 /// The file of an argument for which `-` means standard output.

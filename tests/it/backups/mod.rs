@@ -5,4 +5,5 @@ mod under_load;
 mod lab {
     mod copies;
     mod interrupted;
+    mod same_file;
 }

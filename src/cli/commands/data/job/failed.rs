@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::commands::data::location::{Input, Location};
 use crate::machine::signals::interruptible;
-use crate::machine::user_file::{MAX_NAME_BYTES, Readers, UserFile, with_suffix};
+use crate::machine::user_file::{MAX_NAME_BYTES, Readers, UserFile, hidden_beside};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{note, visible};
 use roundtable_client::jobs::{FailedRecord, JobSummary};
@@ -60,9 +60,7 @@ fn new_name(kind: &str, separator: char, rest: &OsStr) -> String {
 
 /// Copies an input that is about to be replaced. A loop of retries leaves one copy: that of its last round.
 async fn copy_input(file: &Path) -> Result<(), Failure> {
-    // Hidden, or a loop over the directory would take it for input.
-    let hidden = format!(".{}", file.file_name().unwrap_or_default().display());
-    let path = with_suffix(&file.with_file_name(hidden), INPUT_COPY);
+    let path = hidden_beside(file, INPUT_COPY);
     // The input may be private.
     let (mut input, mut copy) =
         (tokio::fs::File::open(file).await?, UserFile::create(&path, Readers::Owner).await?);

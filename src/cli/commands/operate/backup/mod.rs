@@ -1,5 +1,7 @@
 //! `backup`: writes the keys and datasets of a swarm to a file.
 
+mod kept;
+
 use std::io;
 use std::path::PathBuf;
 
@@ -31,7 +33,10 @@ Examples:
 
 Saves keys with their remaining time to live and their fencing tokens, datasets, Redis scripts, and what verifies \
 tickets. Locks and secrets are not saved. The file has the keys as they were at one moment; `export --from` reads it. Only you can read the file. \
-It is written as FILE.roundtable.partial and renamed when it is complete and on disk. --timeout applies to each step.")]
+It is written as FILE.roundtable.partial and renamed when it is complete and on disk. --timeout applies to each step.
+
+If FILE is a backup of another swarm, that one is kept as .FILE.roundtable.latest. Of those that were kept earlier, the \
+largest stays as .FILE.roundtable.largest.")]
 pub(crate) struct Backup {
     /// The file to write; `-` is standard output
     file: PathBuf,
@@ -103,6 +108,9 @@ impl Command for Backup {
         let mut file = UserFile::create(or_stdout(&self.file), Readers::Owner).await?;
         let written = interruptible(self.write(&session, &mut file)).await;
         let summary = written.map_err(|failure| failure.so("no backup was written"))??;
+        if let Some(replaced) = file.destination() {
+            kept::keep_if_of_other_swarm(replaced, summary.swarm).await?;
+        }
         file.finish().await?;
         let took = start.elapsed();
         let BackupSummary {

@@ -1,0 +1,72 @@
+//! Keeps the backup of another swarm that a new backup replaces.
+//!
+//! After a machine was set up anew, its nightly job would replace the only copy of the lost swarm with that of an empty one.
+//! Two such files stay beside the backup: the latest, and the largest of the earlier ones. Their names are hidden, so
+//! that no loop over the directory takes them for backups of the present swarm.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::machine::state::sync_name;
+use crate::machine::user_file::hidden_beside;
+use crate::output::exit::Failure;
+use crate::output::render::{note, visible};
+use roundtable_client::client::backup::{BackupReader, Header};
+use roundtable_core::id::SwarmId;
+
+const LATEST: &str = ".roundtable.latest";
+const LARGEST: &str = ".roundtable.largest";
+
+/// Keeps the file at `path` if it is a backup of another swarm than `ours`, and says so.
+pub(super) async fn keep_if_of_other_swarm(path: &Path, ours: SwarmId) -> Result<(), Failure> {
+    let Some(header) = header_of(path).await.filter(|header| header.swarm != ours) else { return Ok(()) };
+    let (shown, name) = (path.display(), visible(header.name.as_bytes()));
+    let theirs = format!("a backup of another swarm, `{name}` {}", header.swarm);
+    let kept = keep(path).map_err(|error| {
+        Failure::other(format!(
+            "no backup was written: {shown} is {theirs}, which cannot be kept beside it ({error}). Give another file."
+        ))
+    })?;
+    note(&format!("roundtable: {shown} was {theirs}. That one is kept as {}", kept.display()));
+    Ok(())
+}
+
+/// `None`: it is no ordinary file, or no backup that this program can read.
+async fn header_of(path: &Path) -> Option<Header> {
+    fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
+    let mut file = tokio::fs::File::open(path).await.ok()?;
+    Some(BackupReader::begin(&mut file).await.ok()?.header().clone())
+}
+
+/// Gives the file a hidden name, and returns that. It needs no room on the disk.
+fn keep(path: &Path) -> io::Result<PathBuf> {
+    let (latest, largest) = (hidden_beside(path, LATEST), hidden_beside(path, LARGEST));
+    let length = |path| fs::symlink_metadata(path).ok().map(|found| found.len());
+    if length(&latest) > length(&largest) {
+        fs::rename(&latest, &largest)?;
+    } else if length(&latest).is_some() {
+        fs::remove_file(&latest)?;
+    }
+    // With a link, the file keeps its own name until the new backup replaces it. FAT has no links.
+    fs::hard_link(path, &latest).or_else(|_| fs::rename(path, &latest))?;
+    sync_name(&latest)?;
+    Ok(latest)
+}
+
+#[cfg(test)]
+#[test]
+fn the_latest_and_the_largest_stay() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("shop.rtb");
+    let read = |suffix| fs::read_to_string(hidden_beside(&path, suffix)).unwrap_or_default();
+    for (replaced, earlier) in
+        [("lost", ""), ("a", "lost"), ("b", "lost"), ("larger", "lost"), ("c", "larger")]
+    {
+        fs::write(&path, replaced).unwrap();
+        keep(&path).unwrap();
+        fs::remove_file(&path).unwrap();
+        assert_eq!([read(LATEST), read(LARGEST)], [replaced, earlier]);
+    }
+    assert_eq!(fs::read_dir(&directory).unwrap().count(), 2);
+}
