@@ -1,6 +1,6 @@
 //! Files and directories that only the user can read.
 
-use std::fs::{DirBuilder, OpenOptions};
+use std::fs::{DirBuilder, File, OpenOptions};
 use std::io;
 use std::path::Path;
 
@@ -18,4 +18,13 @@ pub fn file() -> OpenOptions {
     options.write(true);
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     options
+}
+
+/// A temporary file without a name, to write and read. The system deletes it when it is closed.
+#[doc(hidden)]
+pub fn unnamed_file() -> io::Result<File> {
+    let path = std::env::temp_dir().join(format!("roundtable-{:032x}", rand::random::<u128>()));
+    let file = file().read(true).create_new(true).open(&path)?;
+    std::fs::remove_file(path)?;
+    Ok(file)
 }

@@ -20,6 +20,7 @@ const OTHERS: &[&str] = &[
     "LOCK_TOKEN",
     "LOCK_MARKS",
     "SHARD",
+    "KEY_VERSION",
     "EVENT",
     "HOSTS",
     "MEMBER",

@@ -4,6 +4,7 @@
 //! the watchdog has the deadlines, and the command has the terminal, before the command does anything.
 
 use std::ffi::{OsStr, OsString};
+use std::fs::File;
 use std::io::{self, IsTerminal as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
@@ -63,6 +64,16 @@ impl Launch {
         lock: Option<&'a LockGuard>,
         variables: &[(&str, &str)],
     ) -> io::Result<Attended<'a>> {
+        self.start_reading(None, lock, variables)
+    }
+
+    /// [`Launch::start`], with this file as standard input.
+    pub(super) fn start_reading<'a>(
+        &self,
+        input: Option<File>,
+        lock: Option<&'a LockGuard>,
+        variables: &[(&str, &str)],
+    ) -> io::Result<Attended<'a>> {
         // The command may fill the output that it shares with this process.
         outlet::detach_errors()?;
         let (lease, grace) = (self.lease, self.grace.unwrap_or(self.lease / GRACE_SHARE));
@@ -75,7 +86,11 @@ impl Launch {
             .arg(if self.output.json() { "json" } else { "text" })
             .args(&self.words);
         gate.env(MARKS, marks).envs(variables.iter().copied());
-        gate.stdin(if self.has_input { Stdio::inherit() } else { Stdio::null() });
+        gate.stdin(if self.has_input {
+            Stdio::inherit()
+        } else {
+            input.map_or_else(Stdio::null, Stdio::from)
+        });
         if let Some(lock) = lock {
             gate.env("ROUNDTABLE_LOCK_TOKEN", lock.token().to_string());
             gate.env("ROUNDTABLE_LOCK_NAME", OsStr::from_bytes(lock.name()));

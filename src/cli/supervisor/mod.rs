@@ -1,4 +1,4 @@
-//! Runs the commands of users: those of `lock`, `elect`, `register`, `shards`, `members --watch` and offers.
+//! Runs the commands of users: those of `lock`, `elect`, `register`, `shards`, watches and offers.
 //!
 //! **Guarantee.** Once a command is being ended, [`Supervised::wait`] returns only when all its processes are gone. So
 //! its caller releases no lock, shard or slot beside a server that a wrapper script has left running.
@@ -10,6 +10,7 @@
 
 mod attended;
 mod family;
+mod hook;
 mod marks;
 mod orphans;
 mod pipeline;
@@ -37,6 +38,7 @@ use crate::output::exit::{Code, Failure};
 use crate::output::render::note;
 pub(crate) use attended::{Attended, Launch, cannot_start};
 use family::{Daemons, Family};
+pub(crate) use hook::{HookRun, run_hook};
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
 use watchdog::Deadlines;

@@ -80,9 +80,7 @@ impl Runs {
     }
 
     fn new(order: Order, format: Format) -> io::Result<Self> {
-        let path = std::env::temp_dir().join(format!("roundtable-sort-{:016x}", rand::random::<u64>()));
-        let file = private::file().read(true).write(true).create_new(true).open(&path)?;
-        std::fs::remove_file(path)?;
+        let file = private::unnamed_file()?;
         let (input, dropped) = Default::default();
         Ok(Self { order, format, file, extents: Vec::new(), pieces: 0, bytes: 0, input, dropped })
     }

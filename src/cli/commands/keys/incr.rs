@@ -7,8 +7,10 @@ use super::holding::Holding;
 use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::options::input::Key;
+use crate::output::advice::quoted;
 use crate::output::exit::Failure;
-use crate::output::render::Output;
+use crate::output::render::{Output, visible};
+use roundtable_client::client::Error;
 
 /// Add to a counter and print it
 #[derive(Debug, Args)]
@@ -34,13 +36,30 @@ pub(crate) struct Incr {
 impl Command for Incr {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
-        let value = match self.holding.held(&session.client, self.token) {
-            Some(held) => held.increment(self.key.0, self.by).await?,
-            None => session.client.increment(self.key.0, self.by).await?,
+        let key = &self.key.0;
+        let added = match self.holding.held(&session.client, self.token) {
+            Some(held) => held.increment(key, self.by).await,
+            None => session.client.increment(key, self.by).await,
         };
+        if added == Err(Error::NotAnInteger)
+            && let Ok(Some(entry)) = session.client.get(key).await
+            && let Some(number) = number_before_line_end(&entry.value)
+        {
+            let (version, key) = (entry.version, quoted(&visible(key)));
+            let message = format!(
+                "not added: the value has a line end after its number, as `echo` writes one. Store the number alone \
+                 with `roundtable put --if-version {version} -- {key} {number}`."
+            );
+            return Err(Failure::new(Failure::from(Error::NotAnInteger).code, message));
+        }
+        let value = added?;
         output.answer(|| value.to_string(), || json!({"value": value}))?;
         Ok(())
     }
+}
+
+fn number_before_line_end(value: &[u8]) -> Option<i64> {
+    std::str::from_utf8(value).ok()?.strip_suffix(['\n', '\r'])?.trim_end_matches(['\n', '\r']).parse().ok()
 }
 
 #[cfg(test)]

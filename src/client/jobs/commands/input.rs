@@ -2,7 +2,6 @@
 //!
 //! Their number and their checksum are known before the first one runs, so that a journal can be checked against them.
 
-use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
@@ -36,7 +35,7 @@ pub struct CommandInput {
 impl CommandInput {
     /// Copies pieces of whole records to a temporary file.
     pub async fn copy(format: Format, mut pieces: mpsc::Receiver<Vec<u8>>) -> io::Result<Self> {
-        let file = Arc::new(unnamed_file()?);
+        let file = Arc::new(private::unnamed_file()?);
         let (mut records, mut bytes, mut checksum, mut extents) = (0, 0, Sha256::new(), Vec::new());
         while let Some(piece) = pieces.recv().await {
             let (file, start) = (Arc::clone(&file), bytes);
@@ -75,12 +74,4 @@ impl CommandInput {
         });
         Self { records, cells: Cells::of(format), bytes, format, checksum, blocks: blocks.boxed() }
     }
-}
-
-/// A file without a name, which the operating system deletes when the process ends.
-pub(super) fn unnamed_file() -> io::Result<File> {
-    let path = std::env::temp_dir().join(format!("roundtable-{:032x}", rand::random::<u128>()));
-    let file = private::file().read(true).create_new(true).open(&path)?;
-    std::fs::remove_file(path)?;
-    Ok(file)
 }

@@ -17,11 +17,11 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::MAX_COMMAND_RECORDS;
-use super::input::unnamed_file;
 use roundtable_core::codec::MAX_MESSAGE_BYTES;
 use roundtable_core::future::spawn_blocking;
 use roundtable_core::id::{JobId, NodeId};
 use roundtable_core::private;
+use roundtable_core::private::unnamed_file;
 
 /// The version of the format.
 const FORMAT: u32 = 1;

@@ -3,14 +3,12 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
-use std::time::Duration;
 
 use tokio::sync::mpsc;
 
-use crate::machine::signals::{Signal, Signals};
-use crate::output::exit::{Code, Failure};
+use crate::output::exit::Failure;
 use crate::output::render::{Output, note, visible};
-use crate::supervisor::{Attended, Launch, cannot_start, find};
+use crate::supervisor::{HookRun, run_hook};
 use roundtable_client::client::Watcher;
 use roundtable_client::report::members::event_json;
 use roundtable_client::report::view::plain_address;
@@ -18,19 +16,19 @@ use roundtable_client::{MemberEvent, MemberEvents, MemberInfo, NodeId, Presence}
 
 /// The most events that wait for the command. Later changes are merged until there is room.
 const MAX_WAITING: usize = 1024;
-/// The command holds no lease, but is supervised as if it had this one.
-const LEASE: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(events: MemberEvents, command: &[OsString], output: Output) -> Result<(), Failure> {
     let (queue, mut waiting) = mpsc::channel(MAX_WAITING);
-    let (mut running, hosts) = (None, RefCell::default());
-    let handle = async {
-        if !command.is_empty() {
-            let launch =
-                Launch { words: command.to_vec(), has_input: false, lease: LEASE, grace: None, output };
-            let signal = execute_each(&launch, waiting, &hosts, &mut running).await?;
-            return if signal == Signal::INT { Err(Failure::new(Code::Interrupted, "")) } else { Ok(()) };
-        }
+    let hosts = RefCell::default();
+    let watch = follow(events, queue, &hosts);
+    if !command.is_empty() {
+        let next = async || {
+            let event = waiting.recv().await?;
+            Some(run_for(&event, hosts.borrow().text()))
+        };
+        return run_hook(command, output, watch, next).await;
+    }
+    let print = async {
         while let Some(event) = waiting.recv().await {
             if output.json() || !event.members().is_empty() {
                 output.answer(|| lines(&event), || event_json(&event))?;
@@ -38,15 +36,10 @@ pub(super) async fn run(events: MemberEvents, command: &[OsString], output: Outp
         }
         Ok(())
     };
-    let (ended, grace) = tokio::select! {
-        Err(failure) = follow(events, queue, &hosts) => (Err(failure), LEASE),
-        handled = handle => (handled, Duration::ZERO),
-    };
-    // The next watch could start the command while it still runs.
-    if let Some(mut command) = running {
-        command.end(Some(grace)).await?;
+    tokio::select! {
+        Err(failure) = watch => Err(failure),
+        printed = print => printed,
     }
-    ended
 }
 
 /// Queues the events, through all outages. The hosts don't wait in that queue.
@@ -82,63 +75,18 @@ fn lines(event: &MemberEvent) -> String {
     event.members().iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Runs the command for each event, until a signal comes. Passes that on, and waits for the command or another signal.
-async fn execute_each(
-    launch: &Launch,
-    mut waiting: mpsc::Receiver<MemberEvent>,
-    hosts: &RefCell<LivingHosts>,
-    running: &mut Option<Attended<'static>>,
-) -> Result<Signal, Failure> {
-    let mut signals = Signals::new()?;
-    loop {
-        *running = None;
-        let event = tokio::select! {
-            biased;
-            signal = signals.next() => return Ok(signal),
-            Some(event) = waiting.recv() => event,
-        };
-        let command = running.insert(start(launch, &event, &hosts.borrow().text())?);
-        let status = tokio::select! {
-            biased;
-            signal = signals.next() => {
-                command.signal(signal);
-                return tokio::select! {
-                    _ = command.wait() => Ok(signal),
-                    () = signals.again() => Ok(signal),
-                };
-            }
-            status = command.wait() => status?,
-        };
-        if let Some(signal) = command.typed() {
-            return Ok(signal);
-        } else if cannot_start(status).is_some() {
-            find(&launch.words[0].to_string_lossy()).map_err(cannot_run)?;
-        }
-        if !status.success() {
-            note(&format!(
-                "roundtable: the command failed for `{}` ({status}); still watching",
-                event.name()
-            ));
-        }
-    }
-}
-
-fn start(launch: &Launch, event: &MemberEvent, hosts: &str) -> Result<Attended<'static>, Failure> {
+fn run_for(event: &MemberEvent, hosts: String) -> HookRun {
     let member = event.members().first().filter(|_| !matches!(event, MemberEvent::Listed(_)));
     let (id, labels) = member.map(|it| (it.node.to_string(), it.labels.to_string())).unwrap_or_default();
-    let variables = [
-        ("ROUNDTABLE_EVENT", event.name()),
+    let variables = vec![
+        ("ROUNDTABLE_EVENT", event.name().to_owned()),
         ("ROUNDTABLE_HOSTS", hosts),
-        ("ROUNDTABLE_MEMBER", &id),
-        ("ROUNDTABLE_MEMBER_NAME", member.and_then(MemberInfo::name).unwrap_or_default()),
-        ("ROUNDTABLE_MEMBER_HOST", member.and_then(MemberInfo::host).unwrap_or_default()),
-        ("ROUNDTABLE_MEMBER_LABELS", &labels),
+        ("ROUNDTABLE_MEMBER", id),
+        ("ROUNDTABLE_MEMBER_NAME", member.and_then(MemberInfo::name).unwrap_or_default().to_owned()),
+        ("ROUNDTABLE_MEMBER_HOST", member.and_then(MemberInfo::host).unwrap_or_default().to_owned()),
+        ("ROUNDTABLE_MEMBER_LABELS", labels),
     ];
-    launch.start(None, &variables).map_err(cannot_run)
-}
-
-fn cannot_run(why: impl std::fmt::Display) -> Failure {
-    Failure::other(format!("cannot run the command: {why}"))
+    HookRun { cause: format!("`{}`", event.name()), variables, input: None }
 }
 
 /// The host of each living member.

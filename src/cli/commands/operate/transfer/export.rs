@@ -1,6 +1,7 @@
 //! `export`: prints keys as JSON Lines.
 
 use std::ffi::OsString;
+use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 
@@ -57,9 +58,9 @@ fn databases(text: &str) -> Result<Box<[Database]>, &'static str> {
     if chosen.is_empty() { Err("give 0 to 15, or `all`") } else { Ok(chosen) }
 }
 
-/// Standard output, with a count of its keys.
+/// An output, with a count of its keys.
 pub(super) struct Lines {
-    out: io::BufWriter<io::StdoutLock<'static>>,
+    out: io::BufWriter<Box<dyn io::Write>>,
     bar: ProgressBar,
     is_terminal: bool,
 }
@@ -79,8 +80,11 @@ impl Command for Export {
             return saved::summarize(file, prefix, output).await;
         }
         let bar = if output.terminal { ProgressBar::hidden() } else { counting("exported", None) };
-        let mut lines =
-            Lines { out: io::BufWriter::new(io::stdout().lock()), bar, is_terminal: output.terminal };
+        let mut lines = Lines {
+            out: io::BufWriter::new(Box::new(io::stdout().lock())),
+            bar,
+            is_terminal: output.terminal,
+        };
         let printed = match &self.from {
             Some(file) => saved::print(file, prefix, &self.database, &mut lines).await,
             None => print(&connect(target).await?.client, prefix, &self.database, &mut lines).await,
@@ -100,6 +104,19 @@ impl Command for Export {
     }
 }
 
+/// Exports those keys of database 0 with a prefix that are wanted.
+pub(crate) async fn export_to(
+    file: &File,
+    client: &Client,
+    prefix: &[u8],
+    is_wanted: impl Fn(&[u8]) -> bool,
+) -> Result<(), Failure> {
+    let out = io::BufWriter::new(Box::new(file.try_clone()?) as _);
+    let mut lines = Lines { out, bar: ProgressBar::hidden(), is_terminal: false };
+    print_sorted(client, prefix, is_wanted, &mut lines).await?;
+    Ok(lines.out.flush()?)
+}
+
 async fn print(
     client: &Client,
     prefix: &[u8],
@@ -108,13 +125,26 @@ async fn print(
 ) -> Result<(), Failure> {
     for database in databases {
         if *database == Database::FIRST {
-            let mut entries =
-                client.list_keys(prefix, ListOptions { limit: Some(usize::MAX), ..ListOptions::default() });
-            while let Some((name, entry)) = entries.try_next().await? {
-                print_entry(client, &name.into(), &entry, lines).await?;
-            }
+            print_sorted(client, prefix, |_| true, lines).await?;
         } else {
             print_by_names(client, prefix, *database, lines).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Scans database 0.
+async fn print_sorted(
+    client: &Client,
+    prefix: &[u8],
+    is_wanted: impl Fn(&[u8]) -> bool,
+    lines: &mut Lines,
+) -> Result<(), Failure> {
+    let mut entries =
+        client.list_keys(prefix, ListOptions { limit: Some(usize::MAX), ..ListOptions::default() });
+    while let Some((name, entry)) = entries.try_next().await? {
+        if is_wanted(&name) {
+            print_entry(client, &name.into(), &entry, lines).await?;
         }
     }
     Ok(())

@@ -14,5 +14,5 @@ mod redis;
 mod saved;
 mod writer;
 
-pub(crate) use export::Export;
+pub(crate) use export::{Export, export_to};
 pub(crate) use import::Import;

@@ -237,6 +237,9 @@ impl Reader {
         self.saves(OAK, "../nginx", "#!/bin/sh\ncp shop.conf loaded");
         self.follows();
         self.balances(3);
+        let script = self.text.block("sh");
+        self.saves(ASH, "banner.sh", script);
+        self.types(ASH, "touch shop.conf");
         self.follows();
         let change = self.text.block("text");
         self.last_terminal_shows(change);
