@@ -68,7 +68,7 @@ fn a_certificate_lends_its_names_and_its_expiry_is_told() {
         expiry.unwrap().parse::<u64>().unwrap() - lab.script(0, "date +%s").trim().parse::<u64>().unwrap();
     assert!((47 * 3600..=48 * 3600).contains(&left), "{left}");
     lab.says(0, "the certificate of the ports expires");
-    let doctor = lab.try_script(0, "\"$0\" doctor --tls-cert old.pem");
+    let doctor = lab.try_script(0, "\"$0\" doctor --no-mdns --tls-cert old.pem");
     assert!(doctor.out.contains("note     tls      the certificate expires in "), "{doctor:?}");
 }
 
