@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::words::{Word, words};
 use roundtable_client::report::units::parse_positive_duration;
+use roundtable_core::text::narrow;
 
 /// A parsed line.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -207,28 +208,42 @@ pub(super) fn parse(line: &str) -> Result<ChatInput, String> {
 pub(super) fn parse_typed(line: &str, commands: &[&str]) -> Result<ChatInput, String> {
     let line = line.trim();
     let command = line.strip_prefix("roundtable ").unwrap_or(line).trim_start();
-    let words: Vec<&str> = command.split_whitespace().take(3).collect();
-    let is_command = match words[..] {
-        // Also with a wrong option.
-        ["put", _, _] => true,
-        [name, ..] if name != "say" && usage(name).is_some() => {
-            command != line || parse(&format!("/{command}")).is_ok()
-        }
-        _ => false,
-    };
-    if is_command {
-        let name = words[0];
+    if let Some(name) = command_in(command, command != line) {
         return Err(format!(
             "not sent: it looks like a command; `/{name}` runs it, and `/say` before it sends it to the room"
         ));
     }
     // It may have a ticket or a code.
-    if command != line && words.first().is_some_and(|name| commands.contains(name)) {
+    if command != line && command.split_whitespace().next().is_some_and(|name| commands.contains(&name)) {
         return Err(
             "not sent: it looks like a command for a shell; `/say` before it sends it to the room".to_owned()
         );
     }
     parse(line)
+}
+
+/// The name of the command that a line without a slash spells: as the chat does, or in capitals as other tools do, or
+/// with a wide slash. `is_announced`: the program's name came before, so the arguments don't matter.
+fn command_in(line: &str, is_announced: bool) -> Option<String> {
+    let wide = line.strip_prefix('\u{ff0f}');
+    let line = wide.unwrap_or(line);
+    let (typed, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+    let has_value = rest.split_whitespace().nth(1).is_some();
+    let typed: String = typed.chars().map(narrow).collect();
+    let name = match typed.as_str() {
+        "SET" if has_value => "put".to_owned(),
+        _ if typed.bytes().all(|letter| letter.is_ascii_uppercase()) => typed.to_ascii_lowercase(),
+        _ => typed,
+    };
+    let is_command = match name.as_str() {
+        name if usage(name).is_none() => false,
+        _ if wide.is_some() => true,
+        // Also with a wrong option.
+        "put" if has_value => true,
+        "say" => false,
+        name => is_announced || parse(&format!("/{name} {rest}")).is_ok(),
+    };
+    is_command.then_some(name)
 }
 
 /// The commands of the preview, which `/help` doesn't list.
@@ -388,6 +403,38 @@ mod tests {
             ["help me, please", "get well soon", "who is there?", "say hello", "roundtable is nice", "/help"]
         {
             assert_eq!(parse_typed(line), parse(line));
+        }
+    }
+
+    #[test]
+    fn a_command_as_other_tools_spell_it_is_held_back_from_a_person() {
+        for (line, name) in [
+            ("PUT key value", "put"),
+            ("GET key", "get"),
+            ("SET key value", "put"),
+            ("SET key value EX 10", "put"),
+            ("／put key value", "put"),
+            ("／ｇｅｔ\u{3000}key", "get"),
+            ("／who", "who"),
+        ] {
+            assert!(
+                parse_typed(line, &[]).expect_err(line).contains(&format!("`/{name}` runs it")),
+                "{line}"
+            );
+            let said = Ok(ChatInput::Say(line.to_owned()));
+            assert_eq!([parse(line), parse_typed(&format!("/say {line}"), &[])], [said.clone(), said]);
+        }
+        for line in [
+            "Put it there",
+            "set the table",
+            "Set the table",
+            "SET UP",
+            "GET WELL SOON",
+            "OK",
+            "／",
+            "／(^o^)／",
+        ] {
+            assert_eq!(parse_typed(line, &[]), Ok(ChatInput::Say(line.to_owned())));
         }
     }
 
