@@ -107,7 +107,8 @@ const UNLISTED: &[Entry] = &[
 /// Words that users try before they know a command's name.
 const MEANT: &[(&[&str], &str)] = &[
     (&["example", "tour", "try"], "`demo`"),
-    (&["start", "server", "node", "join"], "`up`"),
+    (&["start", "server", "node"], "`up`"),
+    (&["join"], "`up --join`"),
     (&["daemon", "systemd", "install", "enable"], "`service install` (at each boot) or `up --background`"),
     (&["redis"], "`up --redis` (in a node) or `serve --redis` (beside an application)"),
     (&["run"], "`up` (run a node) or `job run` (run a program)"),
@@ -248,9 +249,9 @@ fn matched_or_explained(
         joined.map_or(Err(error), |args| definition.try_get_matches_from_mut(args))
     });
     matches.or_else(|error| match legacy::rewritten(args, definition) {
-        Some(args) => {
-            definition.try_get_matches_from_mut(args).map_err(|error| variables::named(error, definition))
-        }
+        Some(today) => definition.try_get_matches_from_mut(today).map_err(|other| {
+            hinted(&error, args, definition).unwrap_or_else(|| variables::named(other, definition))
+        }),
         None => Err(explained(variables::named(error, definition), args, definition)),
     })
 }
@@ -323,18 +324,30 @@ fn wrapped(heading: &str, words: impl Iterator<Item = String>) -> String {
 /// The command that got a word too many, and where that word belongs.
 fn hint(error: &clap::Error, args: &[OsString], root: &clap::Command) -> Option<(&'static str, String)> {
     let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidArg) else { return None };
-    if error.kind() != ErrorKind::UnknownArgument || word.starts_with('-') {
+    if error.kind() != ErrorKind::UnknownArgument {
         return None;
     }
     let matches = root.clone().ignore_errors(true).try_get_matches_from(args).ok()?;
     match entry(matches.subcommand_name()?)?.name {
+        name @ "get" if word == "--prefix" => Some((
+            name,
+            "`get` reads one key. `roundtable scan PREFIX` lists keys with their values.".to_owned(),
+        )),
+        _ if word.starts_with('-') => None,
         // The word may be a ticket, which is not repeated.
         name @ ("up" | "service") if name == "up" || args.iter().any(|arg| arg == "install") => {
             let command = if name == "up" { name } else { "service install" };
-            Some((
-                name,
-                format!("a code, ticket or address needs --join: `roundtable {command} --join CODE`"),
-            ))
+            let has_join =
+                args.iter().any(|arg| arg == "--join" || arg.as_encoded_bytes().starts_with(b"--join="));
+            let hint = if has_join {
+                format!(
+                    "each code, ticket or address needs a --join of its own: \
+                     `roundtable {command} --join CODE --join ADDRESS`"
+                )
+            } else {
+                format!("a code, ticket or address needs --join: `roundtable {command} --join CODE`")
+            };
+            Some((name, hint))
         }
         name @ ("lock" | "elect") => {
             let word = word.escape_debug();
@@ -347,12 +360,16 @@ fn hint(error: &clap::Error, args: &[OsString], root: &clap::Command) -> Option<
     }
 }
 
+/// An error with the [`hint`], if there is one.
+fn hinted(error: &clap::Error, args: &[OsString], definition: &mut clap::Command) -> Option<clap::Error> {
+    let (command, hint) = hint(error, args, definition)?;
+    Some(definition.find_subcommand_mut(command)?.error(ErrorKind::UnknownArgument, hint))
+}
+
 /// Suggests the command that the user meant, where clap's search by similar letters does not find it.
 fn explained(error: clap::Error, args: &[OsString], definition: &mut clap::Command) -> clap::Error {
-    if let Some((command, hint)) = hint(&error, args, definition)
-        && let Some(command) = definition.find_subcommand_mut(command)
-    {
-        return command.error(ErrorKind::UnknownArgument, hint);
+    if let Some(hinted) = hinted(&error, args, definition) {
+        return hinted;
     }
     let Some(ContextValue::String(typed)) = error.get(ContextKind::InvalidSubcommand) else { return error };
     let has_subcommands =
@@ -426,6 +443,7 @@ mod tests {
     fn an_unknown_command_is_answered_with_the_one_that_was_meant() {
         for (line, meant) in [
             ("set k v", "`put`"),
+            ("join 10.0.0.5", "`up --join`"),
             ("cas k v", "`put --if-version`"),
             ("run", "`job run`"),
             ("data", "`dataset`"),
@@ -469,6 +487,14 @@ mod tests {
             ("service install 4-violin-harbor", "`roundtable service install --join CODE`"),
             ("lock x echo hi", "`roundtable lock NAME -- echo ...`"),
             ("elect x --wait 1s ls -l", "`roundtable elect NAME -- ls ...`"),
+            ("up --join db1 db2", "`roundtable up --join CODE --join ADDRESS`"),
+            (
+                "service install --join=rt1secret db2",
+                "`roundtable service install --join CODE --join ADDRESS`",
+            ),
+            ("get --prefix users/", "`roundtable scan PREFIX`"),
+            ("get users/ --prefix", "`roundtable scan PREFIX`"),
+            ("get k --stal", "'--stale'"),
             ("up --lann", "'--lan'"),
         ] {
             let said = rejected(line);
