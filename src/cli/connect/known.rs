@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use super::logins::Logins;
 use super::saved::Saved;
 use crate::machine::service::Record;
+use crate::machine::settings::SavedSettings;
 use crate::machine::{directories, session};
 use crate::output::advice::quoted;
 use crate::output::exit::Failure;
 use roundtable_client::connection::rendezvous::{RegisteredStage, Registration, Rendezvous};
-use roundtable_client::net::{Secret, Ticket};
+use roundtable_client::net::{Secret, Ticket, is_loopback};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_node::{DEFAULT_SWARM, KeptNode};
 
@@ -82,6 +83,21 @@ impl Swarm {
         self.nodes.iter().filter_map(|node| node.node.parse().ok()).collect()
     }
 
+    /// The running node of the service. Its saved port tells it from the others.
+    pub(crate) fn service_node(&self) -> Option<&Registration> {
+        let port = SavedSettings::read(self.live_service()?.home()?).port?;
+        self.nodes.iter().find(|node| port_of(node) == Some(port))
+    }
+
+    /// The member here that other machines most likely reach: of those on the network, that of the service, or else the
+    /// one with the lowest port.
+    pub(crate) fn main_node(&self) -> Option<NodeId> {
+        let is_on_network = |node: &Registration| node.addresses.iter().any(|it| !is_loopback(it));
+        let (members, service) = (self.nodes.iter().filter(|node| node.is_member()), self.service_node());
+        let rank = |node: &&Registration| (Some(*node) != service, port_of(node));
+        members.filter(|node| is_on_network(node)).min_by_key(rank)?.node.parse().ok()
+    }
+
     /// Whether only the saved choice remembers it.
     pub(crate) fn is_gone(&self) -> bool {
         self.nodes.is_empty() && self.directories.is_empty() && self.service.is_none() && self.login.is_none()
@@ -118,6 +134,11 @@ impl Swarm {
         self.nodes.iter().any(|node| node.addresses.contains(address))
             || self.login.as_ref().is_some_and(|login| login.addresses.contains(address))
     }
+}
+
+/// The lowest port at which a node listens for other nodes.
+fn port_of(node: &Registration) -> Option<u16> {
+    node.addresses.iter().filter_map(|address| address.rsplit('/').next()?.parse().ok()).min()
 }
 
 /// Whether a text is this id, or enough of its beginning.

@@ -107,6 +107,22 @@ impl Session {
 
 /// Connects to the swarm that the options mean. Advice and the commands that this process starts then mean it too.
 pub(super) async fn connect(target: &Target) -> Result<Session, Failure> {
+    Ok(connect_picking(target, |_| None).await?.0)
+}
+
+/// As [`connect`], but to this machine's [main node](Swarm::main_node), unless the options name a server. Returns the
+/// node that it has reached.
+pub(super) async fn connect_to_main(target: &Target) -> Result<(Session, NodeId), Failure> {
+    let (session, main) = connect_picking(target, Swarm::main_node).await?;
+    let node = main.or_else(|| session.linked_node()).ok_or(Error::Unreachable)?;
+    Ok((session, node))
+}
+
+/// If the way to the swarm is through the nodes here, `pick` may name the only one to dial.
+async fn connect_picking(
+    target: &Target,
+    pick: fn(&Swarm) -> Option<NodeId>,
+) -> Result<(Session, Option<NodeId>), Failure> {
     let began = Instant::now();
     let (choice, known) = loop {
         let (choice, known) = target.choose()?;
@@ -138,7 +154,10 @@ pub(super) async fn connect(target: &Target) -> Result<Session, Failure> {
         target.adopt(&choice, &known);
         choice.note.as_deref().inspect(|text| note(text));
     }
-    let connection = builder(target, &choice).connect().await.map_err(|error| match error {
+    let picked =
+        choice.swarm.as_ref().filter(|_| choice.servers.0.is_empty() && login.is_none()).and_then(pick);
+    let builder = picked.into_iter().fold(builder(target, &choice), |it, node| it.among(vec![node]));
+    let connection = builder.connect().await.map_err(|error| match error {
         ConnectError::NoNode { .. } => {
             Failure::new(Code::Unreachable, followed_by(&described(&error), &how_to_reach(&choice, &known)))
         }
@@ -161,7 +180,7 @@ pub(super) async fn connect(target: &Target) -> Result<Session, Failure> {
     if CONNECTED.swap(true, Ordering::Relaxed) {
         target.adopt(&choice, &known);
     }
-    Ok(Session { client, connection })
+    Ok((Session { client, connection }, picked))
 }
 
 /// Describes the connection that [`connect`] makes.

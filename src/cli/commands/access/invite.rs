@@ -9,11 +9,11 @@ use clap::{ArgMatches, Args};
 
 use super::Terms;
 use crate::commands::Command;
-use crate::connect::{Target, connect};
+use crate::connect::{Target, connect_to_main};
+use crate::machine::signals::{self, Signals};
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
-use roundtable_client::client::Error;
 use roundtable_client::invite::{Invitation, MAX_INVITATIONS};
 use roundtable_client::net::{Ticket, is_loopback};
 use roundtable_client::report::layout::Layout;
@@ -28,6 +28,10 @@ use roundtable_core::wire::{InvitationState, JoinTicket, NodeStatus, SwarmView};
 
 /// Addresses that are shown beside a code.
 const MAX_SHOWN: usize = 3;
+/// The node closes an invitation 15 s after the last request for news has ended, which waits for 5 s.
+const KEEP_RUNNING: &str = "keep this command running: a code is void within 20 s after it ends";
+const INTERRUPTED: &str = "interrupted: the unused codes are void within 20 s. For a new one, run `roundtable invite` \
+    again, and leave it running while you use another terminal.";
 
 /// Let another machine in by a short code
 #[derive(Debug, Args)]
@@ -37,10 +41,11 @@ On the other machine, type the code that this command shows:
   roundtable service install --join 4-violin-harbor   add a node as a service
   roundtable login 4-violin-harbor                    use the swarm without one
 
-The code is good for ten minutes and for one machine. A wrong code makes it void, and this command shows a new one. If \
-the other machine is in another network, or the code alone doesn't work, also give the address that this command \
-shows: --join 192.168.1.7:7400. Both machines show the same two words at the end; if they differ, somebody else has \
-used the code.
+The code is good for ten minutes and for one machine, while this command runs. A wrong code makes it void, and this \
+command shows a new one. If the other machine is in another network, or the code alone doesn't work, also give the \
+address that this command shows: --join 192.168.1.7:7400. Only that node knows the code. Without --server, it is this \
+machine's service, or else its node with the lowest port on the network. Both machines show the same two words at the end; if \
+they differ, somebody else has used the code.
 
 With --rights, the code is good for `login` only. `revoke` and `expel` shut a machine out again.")]
 pub(crate) struct Invite {
@@ -57,8 +62,7 @@ impl Command for Invite {
     }
 
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
-        let session = connect(target).await?;
-        let node = session.linked_node().ok_or(Error::Unreachable)?;
+        let (session, node) = connect_to_main(target).await?;
         let ticket = session.client.ask(node, JoinTicket).await?.0;
         let addresses = remote_addresses(&ticket);
         if addresses.is_empty() {
@@ -101,7 +105,15 @@ impl Command for Invite {
                 }
             })
         };
-        let ended = join_all(ALL_AT_ONCE, (0..self.count).map(invite)).await;
+        let mut signals = Signals::for_command()?;
+        let ended = tokio::select! {
+            biased;
+            ended = join_all(ALL_AT_ONCE, (0..self.count).map(invite)) => ended,
+            _ = signals.next() => {
+                let code = signals::check().err().map_or(Code::Interrupted, |failure| failure.code);
+                return Err(Failure::new(code, INTERRUPTED));
+            }
+        };
         let used = ended.iter().flatten().count();
         match ended.into_iter().find_map(Result::err) {
             Some(failure) if self.count > 1 => {
@@ -209,11 +221,12 @@ fn show(
 ) -> io::Result<()> {
     // Somebody else may answer for this machine, unless the other one knows the address.
     let otherwise = match addresses {
-        [] => String::new(),
+        [] => format!("{KEEP_RUNNING}\n"),
         known => {
             let known = known.join(" or ");
             format!(
-                "if it isn't let in, also give the address of this one: --join {known} (`login`: --server)\n"
+                "{KEEP_RUNNING}\nif it isn't let in, also give this node's address, and no other's: --join {known} \
+                 (`login`: --server)\n"
             )
         }
     };

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use roundtable::invite::{Code, RedeemError, redeem};
+use rustix::process::Signal;
 
 use crate::fixtures::entry_point::entry_point;
 use crate::fixtures::lab::inviter::{last_code, words};
 use crate::fixtures::lab::process::{Detached, Process};
+use crate::fixtures::lab::systemd::Systemd;
 use crate::fixtures::lab::{LIMIT, Lab, measured, rounds, say, setting, since, within};
 use crate::fixtures::program::has;
 
@@ -105,6 +107,42 @@ fn a_client_logs_in_once_and_needs_no_flag() {
     assert_eq!(lab.cli(client, &["get", "greeting"]).code, Some(1));
     assert_eq!(lab.cli(client, &["login", "--forget"]).code, Some(0));
     assert_eq!(lab.cli(client, &["get", "greeting"]).code, Some(6));
+}
+
+#[test]
+fn invite_says_that_its_code_ends_with_it() {
+    let Some(mut lab) = Lab::machine_without_network() else { return };
+    lab.up_ready(0, &["--partitions", "1"]);
+    let mut inviter = lab.invite(0, "invite").process;
+    inviter.says("keep this command running", LIMIT);
+    inviter.signal(Signal::INT);
+    assert_eq!(inviter.ended(LIMIT).code(), Some(130));
+    assert!(inviter.output().contains("the unused codes are void within 20 s"), "{}", inviter.output());
+}
+
+#[test]
+#[ignore = "slow"]
+fn invite_uses_the_service_or_else_the_lowest_port_on_the_network() {
+    let Some(lab) = Lab::bridge(1) else { return };
+    let Some(user) = Systemd::new(&lab, 0) else { return };
+    let uses = |options: &str, port: &str| {
+        // A command that takes any node would pass now and then.
+        for _ in 0..3 {
+            let mut inviter = user.begins(&lab, 0, &format!("roundtable invite --timeout 5m {options}"));
+            let line = inviter.says("--join 192.168.77.1:", LIMIT);
+            assert!(line.contains(&format!("192.168.77.1:{port} ")), "{line}");
+        }
+    };
+    user.done(&lab, 0, "roundtable service install --lan --port 7403 --partitions 1");
+    let _nodes = ["--listen 127.0.0.1:7400", "--lan --port 7402", "--lan --port 7401"].map(|options| {
+        let mut node = user.begins(&lab, 0, &format!("roundtable up --in-memory --weight 0 {options}"));
+        node.says("joined the swarm", LIMIT);
+        node
+    });
+    uses("", "7403");
+    uses("--server 127.0.0.1:7402", "7402");
+    user.cut_power();
+    uses("", "7401");
 }
 
 #[test]
