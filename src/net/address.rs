@@ -94,6 +94,13 @@ pub(crate) fn port_of(address: &Multiaddr) -> Option<u16> {
     }
 }
 
+/// Whether a multiaddress has one of the first ports that nodes take. Other libp2p programs have other ports.
+#[doc(hidden)]
+pub fn has_usual_port(address: &str) -> bool {
+    let port = address.parse().ok().and_then(|address| port_of(&address));
+    port.is_some_and(|port| (DEFAULT_PORT..DEFAULT_PORT + 100).contains(&port))
+}
+
 /// The multiaddress of an address that a user typed.
 #[doc(hidden)]
 pub fn canonical(text: &str) -> Result<String, AddressError> {

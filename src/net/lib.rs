@@ -45,7 +45,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 pub use address::{AddressError, DEFAULT_PORT};
-pub use address::{canonical, ip_in};
+pub use address::{canonical, has_usual_port, ip_in};
 pub use auth::access::SecretSource;
 pub use auth::budget::LinkBudget;
 pub use auth::refusals::ClientPort;
@@ -238,6 +238,13 @@ pub enum NetEvent {
     /// continues.
     DialFailed {
         /// The address.
+        address: String,
+        /// The reason, in words for users.
+        reason: String,
+    },
+    /// Multicast DNS has found a node that accepts no connection. Reported once, for a few nodes; dialling continues.
+    Unreached {
+        /// One of its addresses.
         address: String,
         /// The reason, in words for users.
         reason: String,

@@ -653,6 +653,9 @@ impl SwarmTask {
             (DialTarget::Node(_), Some(address)) if failure == DialFailure::Stranger => {
                 shared.refused(&address.to_string(), reason);
             }
+            (DialTarget::Node(node), Some(address)) if failure == DialFailure::NoAnswer => {
+                shared.unreached(node, address.to_string(), reason);
+            }
             _ => {}
         };
         let Some((address, prologue)) = check else { return report(&reason) };

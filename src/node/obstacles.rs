@@ -20,6 +20,7 @@ use roundtable_client::connection::new_client;
 use roundtable_client::invite::{SwarmNearby, swarm_at};
 use roundtable_client::net::is_loopback;
 use roundtable_client::report::rivals::{cause, diagnose};
+use roundtable_client::report::unreached;
 use roundtable_client::report::view::plain_address;
 use roundtable_core::future::boxed;
 use roundtable_core::wire::{Rival, RivalKind, Rpc as _};
@@ -112,6 +113,7 @@ impl Watch {
                  trying. If that lasts, check the other one.",
                 plain_address(address)
             ),
+            NodeEvent::Unreached { address, reason } => unreached::warning(address, reason),
             NodeEvent::OnlyDialsOut if self.signals.without_data.load(Ordering::Relaxed) => return None,
             NodeEvent::OnlyDialsOut if self.rpc.net.listen_addresses().iter().all(|it| is_loopback(it)) => format!(
                 "this node holds data of the swarm `{swarm}`, but listens on this machine only, so the members on \

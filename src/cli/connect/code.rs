@@ -1,20 +1,25 @@
 //! The code of an invitation among the addresses and tickets that a user gives: it is exchanged for a ticket.
 
 use std::ffi::OsString;
+use std::sync::Mutex;
 use std::time::Duration;
 
+use tokio::time::{Instant, timeout};
+
+use super::search::{Guest, Search};
 use crate::output::exit::{Code as Exit, Failure};
 use crate::output::render::note;
-use roundtable_client::invite::{Admission, Code, CodeError, RedeemError, redeem};
-use roundtable_client::net::Ticket;
+use roundtable_client::invite::{Admission, Code, CodeError, RedeemError, redeem_noting};
+use roundtable_client::net::{Ticket, canonical};
 use roundtable_core::hidden::Hidden;
+use roundtable_core::sync::lock;
 
 /// How long to look for the machine that shows the code.
 const LIMIT: Duration = Duration::from_secs(30);
-/// How long to look before the user gets this advice.
+/// How long to look before the user learns what was found.
 const SILENT_SEARCH: Duration = Duration::from_secs(4);
-const BY_ADDRESS: &str = "still looking. If multicast doesn't reach that machine, press Ctrl-C, and add the \
-    address that it shows with the code. Use --join ADDRESS, or --server ADDRESS for `login`.";
+/// Pause between two looks at that afterwards.
+const NEWS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Whether there is a code among these.
 pub(crate) fn has_code(given: &[Hidden<String>]) -> bool {
@@ -37,25 +42,52 @@ pub(crate) fn mistyped(given: &[Hidden<String>]) -> Option<Failure> {
 
 /// Replaces a code by the ticket that it stands for, which comes first then. Addresses beside it say where the other
 /// machine is; without them, multicast DNS finds it.
-pub(crate) async fn redeemed(mut given: Vec<Hidden<String>>) -> Result<Vec<Hidden<String>>, Failure> {
+pub(crate) async fn redeemed(
+    mut given: Vec<Hidden<String>>,
+    guest: Guest,
+) -> Result<Vec<Hidden<String>>, Failure> {
     let Some(index) = given.iter().position(|Hidden(text)| Code::looks_like(text)) else { return Ok(given) };
     let code = given.remove(index).0.parse()?;
-    let addresses = given.iter().filter(|Hidden(text)| !Ticket::looks_like(text));
-    let addresses: Vec<String> = addresses.map(|Hidden(text)| text.clone()).collect();
+    let addresses = addresses_among(&given, guest)?;
     note("looking for the machine that shows this code");
-    let mut search = std::pin::pin!(redeem(code, &addresses, LIMIT));
-    let found = match tokio::time::timeout(SILENT_SEARCH, &mut search).await {
-        Ok(found) => found,
-        Err(_) if addresses.is_empty() => {
-            note(BY_ADDRESS);
-            search.await
+    let (search, sightings) = (Search { guest, has_address: !addresses.is_empty() }, Mutex::default());
+    let mut redeeming = std::pin::pin!(redeem_noting(code, &addresses, LIMIT, &sightings));
+    let (mut pause, mut told) = (SILENT_SEARCH, String::new());
+    let found = loop {
+        if let Ok(found) = timeout(pause, &mut redeeming).await {
+            break found;
         }
-        Err(_) => search.await,
+        let findings = search.findings(&lock(&sightings), Instant::now());
+        if findings != told {
+            note(&format!("still looking: {findings}"));
+        }
+        (pause, told) = (NEWS_INTERVAL, findings);
     };
-    let Admission { ticket, host, words } = found?;
+    let Admission { ticket, host, words } = found.map_err(|error| {
+        let is_wrong = matches!(error, RedeemError::WrongCode | RedeemError::TooManyGuesses);
+        let why = search.why_not(&error, &lock(&sightings), Instant::now());
+        Failure::new(if is_wrong { Exit::Failed } else { Exit::Unreachable }, format!("not let in: {why}"))
+    })?;
     note(&format!("{host} lets this machine in: both show `{words}`"));
     given.insert(0, ticket);
     Ok(given)
+}
+
+/// Fails if one of the texts that are no tickets can't be an address. A login goes on if another one can.
+fn addresses_among(given: &[Hidden<String>], guest: Guest) -> Result<Vec<String>, Failure> {
+    let texts = given.iter().map(|Hidden(text)| text).filter(|text| !Ticket::looks_like(text));
+    let (valid, invalid): (Vec<_>, Vec<_>) = texts.cloned().partition(|text| canonical(text).is_ok());
+    if let Some(error) = invalid.iter().find_map(|text| canonical(text).err()) {
+        let message = format!(
+            "{error}. Write it as `roundtable invite` shows there, such as {} 192.168.1.7:7400. The code is still good.",
+            guest.option()
+        );
+        if valid.is_empty() || guest == Guest::Node {
+            return Err(Failure::new(Exit::Usage, message));
+        }
+        note(&message);
+    }
+    Ok(valid)
 }
 
 impl From<CodeError> for Failure {
@@ -64,24 +96,23 @@ impl From<CodeError> for Failure {
     }
 }
 
-impl From<RedeemError> for Failure {
-    fn from(error: RedeemError) -> Self {
-        let (code, more) = match error {
-            RedeemError::WrongCode | RedeemError::TooManyGuesses => (Exit::Failed, ""),
-            RedeemError::NotFound { .. } => (
-                Exit::Unreachable,
-                "\nCheck that firewalls admit TCP port 7400, and UDP port 5353 for multicast DNS.\n\
-                 A node that has joined before needs no code, so leave --join out for it.",
-            ),
-            _ => (Exit::Unreachable, ""),
-        };
-        Self::new(code, format!("not let in: {error}{more}"))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn what_can_be_no_address_is_refused_unless_a_login_has_another() {
+        let among = |texts: &[&str], guest| {
+            addresses_among(&texts.iter().map(|text| Hidden((*text).to_owned())).collect::<Vec<_>>(), guest)
+        };
+        for slip in ["http://10.0.0.1:7400", "http://db", "ann@db", "10.0.0.1/24"] {
+            assert_eq!(among(&[slip], Guest::Login).expect_err(slip).code, Exit::Usage);
+            assert_eq!(among(&[slip, "db"], Guest::Node).expect_err(slip).code, Exit::Usage);
+            assert_eq!(among(&[slip, "db"], Guest::Login), Ok(vec!["db".to_owned()]));
+        }
+        let right = ["db", "db:1", "10.0.0.1", "::1", "[::1]:1", "/dns4/db/tcp/1"];
+        assert_eq!(among(&right, Guest::Node), Ok(right.map(str::to_owned).to_vec()));
+    }
 
     #[test]
     fn a_code_may_be_typed_as_three_arguments() {

@@ -1,11 +1,13 @@
 //! Connects to a swarm as a client, and turns the library's errors into exit codes.
 
 pub(super) mod arrival;
+pub(super) mod cause;
 pub(super) mod choice;
 pub(super) mod code;
 pub(super) mod known;
 pub(super) mod logins;
 pub(super) mod saved;
+pub(super) mod search;
 pub(super) mod select;
 mod target;
 #[cfg(test)]

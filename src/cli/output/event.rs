@@ -25,6 +25,7 @@ pub(crate) enum EventJson<'a> {
     Member { node: String, change: &'a str, address: Option<&'a str>, alive: usize, stopped: bool },
     AnyOneNode { nodes_to_start: usize },
     DialFailed { address: &'a str, reason: &'a str },
+    Unreached { address: &'a str, reason: &'a str },
     Busy { address: &'a str, reason: &'a str },
     Refused { address: &'a str, reason: &'a str },
     Apart { ours: String, theirs: String },

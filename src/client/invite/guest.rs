@@ -4,7 +4,6 @@
 //! proves that it has it. The inviter doesn't notice, and the code stays valid. A guest shows proofs to three nodes at
 //! most, so three false ones can also keep it from the real one. Neither is possible if the caller gives the address.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -15,11 +14,12 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::code::Code;
 use super::exchange::{Denial, Ends, Exchange, FromGuest, FromMember};
-use crate::net::{GuestStream, Identity, UnknownHost, nearby, visit};
+use super::sightings::{Fault, Outcome, Sightings, Unreached};
+use crate::net::{GuestStream, Identity, discovered, visit};
 use crate::report::view::plain_address;
 use roundtable_core::codec::{decode, encode};
 use roundtable_core::hidden::Hidden;
-use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
 
@@ -29,10 +29,8 @@ const RETRY: Duration = Duration::from_secs(1);
 const SECOND_CHANCE: Duration = Duration::from_secs(1);
 /// Nodes to which a guest shows that it has the code. Each of them could be somebody who guesses it.
 const MAX_PROOFS: usize = 3;
-/// The most addresses to ask.
-const MAX_ADDRESSES: usize = 256;
 /// How long a node may take to answer a guest.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 /// What a guest got for its code.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,7 +65,7 @@ pub enum RedeemError {
     /// No node has the invitation.
     #[error(
         "no node here has the invitation {number} (asked: {asked}). Check that the other machine still shows that \
-         code. If it is in another network, give its address too."
+         code. Without multicast, the search needs the address that it shows, and no other."
     )]
     NotFound {
         /// The number of the code.
@@ -75,7 +73,7 @@ pub enum RedeemError {
         /// Number of nodes that answered.
         asked: usize,
     },
-    /// No node answered at the addresses that the caller gave. The code is still good.
+    /// No node answered at the addresses that the caller gave, or that multicast DNS has found. The code is still good.
     #[error("cannot reach {address}: {reason}")]
     Unreachable {
         /// One of the addresses.
@@ -92,9 +90,8 @@ pub enum RedeemError {
 enum Answer {
     Admitted(Admission),
     Failed(RedeemError),
-    /// It has no such invitation, or the connection broke before the code was at stake.
-    Nothing,
-    Unreachable(io::Error),
+    /// The code was not at stake, so the node may be asked again.
+    Nothing(Outcome),
 }
 
 /// Gets the ticket for a code, from the node at one of these addresses or, without any, from one on the local network.
@@ -103,21 +100,33 @@ enum Answer {
 /// # Errors
 /// If there is no such node, or the code is wrong.
 pub async fn redeem(code: Code, addresses: &[String], limit: Duration) -> Result<Admission, RedeemError> {
+    redeem_noting(code, addresses, limit, &Mutex::default()).await
+}
+
+/// As [`redeem`]. Meanwhile, `sightings` has what the search has found so far.
+///
+/// # Errors
+/// As for [`redeem`].
+pub async fn redeem_noting(
+    code: Code,
+    addresses: &[String],
+    limit: Duration,
+    sightings: &Mutex<Sightings>,
+) -> Result<Admission, RedeemError> {
     let guest = Guest { identity: Identity::generate(), code, nodes: Mutex::default() };
-    let mut found: BoxStream<'_, String> = match addresses {
-        [] => nearby()?,
-        given => stream::iter(given.to_vec()).chain(stream::pending()).boxed(),
-    };
-    let mut known = BTreeSet::new();
+    let mut found = if addresses.is_empty() { by_multicast()? } else { stream::pending().boxed() };
     let mut visits = FuturesUnordered::new();
+    for address in addresses {
+        if lock(sightings).given(address, Instant::now()) {
+            visits.push(guest.visit(address.clone(), Duration::ZERO));
+        }
+    }
     let mut until = Instant::now() + limit;
     let mut failure = None;
-    let mut unreachable = None;
-    let mut unknown = BTreeSet::new();
     loop {
         tokio::select! {
-            Some(address) = found.next(), if known.len() < MAX_ADDRESSES => {
-                if known.insert(address.clone()) {
+            Some((claimed, address)) = found.next() => {
+                if lock(sightings).found(&address, claimed, Instant::now()) {
                     visits.push(guest.visit(address, Duration::ZERO));
                 }
             }
@@ -129,31 +138,37 @@ pub async fn redeem(code: Code, addresses: &[String], limit: Duration) -> Result
                     let chance = if addresses.is_empty() { SECOND_CHANCE } else { Duration::ZERO };
                     until = until.min(Instant::now() + chance);
                     failure = Some(error);
+                    lock(sightings).note(&address, Outcome::Reached);
                 }
-                Answer::Nothing => visits.push(guest.visit(address, RETRY)),
-                Answer::Unreachable(error) => {
-                    let reason = if matches!(error.get_ref(), Some(inner) if inner.is::<UnknownHost>()) {
-                        unknown.insert(address.clone());
-                        error.to_string()
-                    } else {
-                        format!("{error}. Check that a node runs there with --lan, and that its port is open.")
-                    };
-                    if addresses.contains(&address) {
-                        unreachable = Some(RedeemError::Unreachable { address: plain_address(&address), reason });
-                        if addresses.iter().all(|given| unknown.contains(given)) {
-                            until = Instant::now();
-                        }
+                Answer::Nothing(outcome) => {
+                    lock(sightings).note(&address, outcome);
+                    if lock(sightings).is_hopeless() {
+                        until = Instant::now();
                     }
                     visits.push(guest.visit(address, RETRY));
                 }
             },
             () = sleep_until(until) => {
                 let asked = lock(&guest.nodes).len();
-                let failure = failure.or(unreachable.filter(|_| asked == 0));
+                let unreached = lock(sightings).unreached(Instant::now()).pop().filter(|_| asked == 0);
+                let failure = failure.or(unreached.map(unreachable));
                 return Err(failure.unwrap_or(RedeemError::NotFound { number: code.number, asked }));
             }
         }
     }
+}
+
+fn unreachable(Unreached { address, fault, .. }: Unreached) -> RedeemError {
+    let reason = match fault {
+        Fault::NoHost(why) => why,
+        fault => format!("{fault}. Check that a node runs there with --lan, and that its port is open."),
+    };
+    RedeemError::Unreachable { address: plain_address(&address), reason }
+}
+
+/// The addresses on the local network, each with the id that it claims.
+pub(super) fn by_multicast() -> io::Result<BoxStream<'static, (Option<NodeId>, String)>> {
+    discovered(RETRY)
 }
 
 /// A guest that visits several nodes at once.
@@ -181,15 +196,16 @@ impl Guest {
             Ok(stream) => stream,
             Err(error) => {
                 roundtable_core::log::debug!(%address, %error, "no node answers a guest there");
-                return (address, Answer::Unreachable(error));
+                return (address, Answer::Nothing(Outcome::Failed((&error).into())));
             }
         };
         let node = stream.them;
         if lock(&self.nodes).get(&node).is_some_and(|visit| *visit != Visit::Over) {
-            return (address, Answer::Nothing);
+            return (address, Answer::Nothing(Outcome::Reached));
         }
         lock(&self.nodes).insert(node, Visit::Begun);
-        let answer = timeout(ANSWER_LIMIT, self.attempt(stream)).await.unwrap_or(Answer::Nothing);
+        let answer = timeout(ANSWER_LIMIT, self.attempt(stream)).await;
+        let answer = answer.unwrap_or(Answer::Nothing(Outcome::Failed(Fault::Garbled)));
         if let Some(visit @ Visit::Begun) = lock(&self.nodes).get_mut(&node) {
             *visit = Visit::Over;
         }
@@ -205,10 +221,11 @@ impl Guest {
             Ok(FromMember::Refused(Denial::TooManyGuesses)) => {
                 return Answer::Failed(RedeemError::TooManyGuesses);
             }
-            _ => return Answer::Nothing,
+            Ok(FromMember::Refused(Denial::NoInvitation)) => return Answer::Nothing(Outcome::NoInvitation),
+            _ => return Answer::Nothing(Outcome::Failed(Fault::Garbled)),
         };
         let Some(key) = exchange.finish(&element).filter(|_| self.may_prove(node.them)) else {
-            return Answer::Nothing;
+            return Answer::Nothing(Outcome::Reached);
         };
         match ask(&mut node, &FromGuest::Prove { proof: key.prove_guest() }).await {
             Ok(FromMember::Welcome { proof, ticket }) if key.is_member(&ticket, &proof) => {
@@ -235,36 +252,7 @@ impl Guest {
     }
 }
 
-async fn ask(node: &mut GuestStream, question: &FromGuest) -> io::Result<FromMember> {
+pub(super) async fn ask(node: &mut GuestStream, question: &FromGuest) -> io::Result<FromMember> {
     node.send(&encode(question)).await?;
     decode(&node.receive().await?).map_err(io::Error::other)
-}
-
-/// A swarm on the local network.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SwarmNearby {
-    /// Its id.
-    pub swarm: SwarmId,
-    /// The host of one of its nodes.
-    pub host: String,
-}
-
-/// Looks for a swarm of this name on the local network, whatever its secret is. Returns as soon as one is found.
-///
-/// # Errors
-/// If multicast DNS doesn't work.
-pub async fn look_for(name: &str, limit: Duration) -> io::Result<Option<SwarmNearby>> {
-    let answers = nearby()?.take(MAX_ADDRESSES).map(|address| async move { swarm_at(&address, name).await });
-    let mut found = std::pin::pin!(answers.buffer_unordered(MAX_ADDRESSES).filter_map(async |found| found));
-    Ok(timeout(limit, found.next()).await.ok().flatten())
-}
-
-/// The swarm of the node at an address, if it has this name, whatever its secret is.
-pub async fn swarm_at(address: &str, name: &str) -> Option<SwarmNearby> {
-    let mut node = visit(&Identity::generate(), address).await.ok()?;
-    let question = FromGuest::Find { name: name.to_owned() };
-    match timeout(ANSWER_LIMIT, ask(&mut node, &question)).await {
-        Ok(Ok(FromMember::Swarm(Some(swarm)))) => Some(SwarmNearby { swarm, host: node.host.clone() }),
-        _ => None,
-    }
 }

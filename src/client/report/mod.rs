@@ -21,5 +21,6 @@ pub mod steps;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod units;
+pub mod unreached;
 pub mod view;
 pub mod votes;

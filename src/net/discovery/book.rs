@@ -57,6 +57,10 @@ const SECOND_LINK: Duration = Duration::from_millis(200);
 const MAX_REQUESTS: usize = 4096;
 /// Maximum number of nodes known from discovery, so that a flood of them leaves room for other requests.
 const MAX_HINTED: usize = 1024;
+/// A discovered node counts as unreached when its dials have failed for this long. It may dial this one meanwhile.
+const UNREACHED_AFTER: Duration = Duration::from_secs(1);
+/// Maximum number of unreached nodes that the user learns of.
+const MAX_UNREACHED: usize = 3;
 /// Maximum number of addresses per request.
 const MAX_ADDRESSES: usize = 16;
 
@@ -92,6 +96,7 @@ pub(crate) struct Company {
 }
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct DialRequest {
     /// Dial until the request is withdrawn.
     kept: bool,
@@ -114,6 +119,8 @@ struct DialRequest {
     failing_since: Option<Instant>,
     /// Whether it was ever linked, foreign or silent. A dial that crosses with another one, or breaks, shows nothing.
     is_tried: bool,
+    /// Whether it has ever accepted a connection or been linked, or was reported as unreached.
+    is_accounted_for: bool,
     next_dial: Option<Instant>,
     dialling: Option<Dialling>,
 }
@@ -149,6 +156,8 @@ pub(crate) struct Book {
     spare: BTreeMap<NodeId, Vec<Multiaddr>>,
     /// Whether addresses from a user serve only to reach any member: true for a client.
     one_is_enough: bool,
+    /// Number of nodes that were reported as unreached.
+    unreached: usize,
 }
 
 impl Book {
@@ -160,6 +169,7 @@ impl Book {
             linked: BTreeSet::new(),
             spare: BTreeMap::new(),
             one_is_enough: false,
+            unreached: 0,
         }
     }
 
@@ -319,10 +329,23 @@ impl Book {
 
     /// `node` has accepted the connection, and the handshake begins.
     pub(crate) fn answered(&mut self, node: NodeId) {
-        if let Some(dial) = self.requests.get_mut(&DialTarget::Node(node)).and_then(|it| it.dialling.as_mut())
-        {
+        let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) else { return };
+        request.is_accounted_for = true;
+        if let Some(dial) = &mut request.dialling {
             dial.soft_timeout = SLOW_DIAL;
         }
+    }
+
+    /// Whether to tell the user now that `node` is known only from discovery, and has never accepted a connection.
+    pub(crate) fn take_unreached(&mut self, node: NodeId, now: Instant) -> bool {
+        let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) else { return false };
+        let is_member = self.linked.contains(&node) || self.spare.contains_key(&node) || request.is_forgotten;
+        let is_due = !(is_member || request.is_requested(now) || request.is_accounted_for)
+            && request.failing_since.is_some_and(|since| since + UNREACHED_AFTER <= now)
+            && self.unreached < MAX_UNREACHED;
+        request.is_accounted_for |= is_due;
+        self.unreached += usize::from(is_due);
+        is_due
     }
 
     /// The requests for nodes without a link.
@@ -359,7 +382,7 @@ impl Book {
         if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
             is_return = is_member && request.kept && request.max_backoff(now) > MAX_BACKOFF;
             request.reset_failures();
-            request.is_tried = true;
+            (request.is_tried, request.is_accounted_for) = (true, true);
             request.wanted_since = None;
             request.next_dial = None;
         }
@@ -599,6 +622,30 @@ mod tests {
 
     fn start() -> Instant {
         Instant::now()
+    }
+
+    #[test]
+    fn a_few_discovered_nodes_that_never_answer_are_reported_once() {
+        let (now, mut book) = (start(), Book::new(node(0), 0));
+        for number in 1..=9 {
+            book.hint(node(number), address(7400), now);
+        }
+        book.answered(node(1));
+        book.link_up(node(2), true, now);
+        book.link_down(node(2), now);
+        book.keep(node(3), vec![address(7400)], now);
+        book.spare(node(4), vec![address(7400)]);
+        for number in 1..=9 {
+            book.failed(&DialTarget::Node(node(number)), DialFailure::NoAnswer, now);
+        }
+        let mut reported = |at| {
+            [1, 2, 3, 4, 5, 5, 6, 7, 8]
+                .into_iter()
+                .filter(|it| book.take_unreached(node(*it), at))
+                .collect::<Vec<u8>>()
+        };
+        assert_eq!(reported(now), [0; 0]);
+        assert_eq!(reported(now + UNREACHED_AFTER), [5, 6, 7]);
     }
 
     #[test]

@@ -209,6 +209,16 @@ impl NetState {
         }
     }
 
+    /// A node has accepted no connection at any of its addresses, such as this one.
+    pub(crate) fn unreached(&self, node: NodeId, address: String, reason: &str) {
+        let is_news = crate::has_usual_port(&address)
+            && !crate::Interfaces::read().is_inward(&address)
+            && lock(&self.book).take_unreached(node, Instant::now());
+        if is_news {
+            self.emit(NetEvent::Unreached { address, reason: reason.to_owned() });
+        }
+    }
+
     /// A dial did not lead to a link. The book will retry.
     pub(crate) fn failed(&self, target: &DialTarget, failure: DialFailure) {
         lock(&self.book).failed(target, failure, Instant::now());

@@ -92,6 +92,14 @@ pub enum NodeEvent {
         /// The reason, as text.
         reason: String,
     },
+    /// Multicast DNS has found a node that accepts no connection, as behind a firewall. It may be of any swarm. Only a
+    /// few such nodes are reported, each once.
+    Unreached {
+        /// One of its addresses.
+        address: String,
+        /// The reason, as text.
+        reason: String,
+    },
     /// A node of the swarm was found, but doesn't let this node in yet: it is full or too busy. This node keeps trying
     /// and creates no second swarm.
     Busy {

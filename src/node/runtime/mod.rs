@@ -741,6 +741,7 @@ impl Runtime {
             NetEvent::DialFailed { address, reason } => {
                 self.event(NodeEvent::DialFailed { address, reason });
             }
+            NetEvent::Unreached { address, reason } => self.event(NodeEvent::Unreached { address, reason }),
             NetEvent::Answered { node } => self.core.answered(node, self.clock.now()),
             NetEvent::Rival { peer, rival } => {
                 self.core.note_swarm_conflict(rival, Some(peer), self.clock.now());

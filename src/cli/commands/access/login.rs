@@ -8,12 +8,15 @@ use crate::commands::Command;
 use crate::commands::access;
 use crate::connect::Target;
 use crate::connect::arrival::stays_at_login;
+use crate::connect::cause::fix_for;
 use crate::connect::choice::Source;
 use crate::connect::code::{mistyped, redeemed};
 use crate::connect::known::{Known, Swarm, marked_id};
 use crate::connect::logins::{Choice, Logins, id, with_members};
+use crate::connect::search::Guest;
 use crate::machine::{inherited, state};
 use crate::options::given::given;
+use crate::output::advice::followed_by;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, Table, note};
@@ -34,7 +37,7 @@ Examples:
 
 Commands use the current swarm, which has a * in the list, unless --swarm or --server names another one. A new login \
 becomes the current swarm, unless that is the one of your running node or your service. If the inviting machine is in \
-another network, give its address with the code: --server 192.168.1.7:7400.")]
+another network, give the address that `invite` shows with the code: --server 192.168.1.7:7400.")]
 pub(crate) struct Login {
     /// A code, or a ticket in a file (@FILE) or on standard input (-)
     code: Option<Hidden<String>>,
@@ -201,7 +204,7 @@ fn list(known: &Known, output: Output) -> Result<(), Failure> {
 async fn log_in(code: Hidden<String>, target: &Target) -> Result<Ticket, Failure> {
     let mut typed = vec![code];
     typed.extend(target.server.iter().cloned());
-    let found = redeemed(given(&typed)?).await?;
+    let found = redeemed(given(&typed)?, Guest::Login).await?;
     let ticket = found.iter().find(|Hidden(text)| Ticket::looks_like(text));
     let Some(Hidden(ticket)) = ticket else {
         let other = || Failure::new(Code::Usage, "give the code that `roundtable invite` shows, or a ticket");
@@ -212,8 +215,15 @@ async fn log_in(code: Hidden<String>, target: &Target) -> Result<Ticket, Failure
     let typed = found.iter().filter_map(|Hidden(text)| canonical(text).ok());
     let typed: Vec<String> = typed.filter(|address| !ticket.addresses.contains(address)).collect();
     ticket.addresses.splice(..0, typed);
-    let connection =
-        Connection::builder().join([ticket.to_string()]).timeout(target.timeout).connect().await?;
+    let (builder, mut cause) =
+        (Connection::builder().join([ticket.to_string()]).timeout(target.timeout), None);
+    let connection = builder.connect_noting(&mut cause).await.map_err(|error| {
+        let failure = Failure::from(error);
+        match &cause {
+            Some(cause) => Failure::new(failure.code, followed_by(&failure.message, fix_for(Some(cause)))),
+            None => failure,
+        }
+    })?;
     let client = connection.client().erased().with_deadline(target.timeout);
     let view = client.view().await?;
     if ticket.rights == Rights::Member && ticket.secret.is_some() {

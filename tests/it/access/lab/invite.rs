@@ -28,7 +28,7 @@ impl Lab {
     }
 
     /// Starts a new node at a terminal, and types a code of node 0 when it asks.
-    fn joins_at_a_terminal(&self, host: usize) {
+    fn joins_at_a_terminal(&self, host: usize, is_whole_line: bool) {
         if !has("script") {
             return;
         }
@@ -51,7 +51,8 @@ impl Lab {
         let _node = Detached(self.file("pid"));
         terminal.says("type the code from there to join", LIMIT);
         let mut inviter = self.invite(0, "invite");
-        terminal.types(&format!("{}\n", inviter.code()));
+        let line = inviter.process.says("adds a node", LIMIT);
+        terminal.types(&format!("{}\n", if is_whole_line { line } else { inviter.code().to_string() }));
         terminal.says("joined the swarm", LIMIT);
         inviter.used();
         assert!(!terminal.output().contains("created the swarm"));
@@ -235,7 +236,7 @@ fn a_new_node_tells_of_a_swarm_of_the_same_name_and_asks_at_a_terminal() {
     // The first one was there before, and learns of it too.
     lab.says(0, "runs on 192.168.77.2 with another secret");
     lab.terminate(1);
-    lab.joins_at_a_terminal(2);
+    lab.joins_at_a_terminal(2, false);
 }
 
 #[test]
@@ -243,5 +244,5 @@ fn a_new_node_tells_of_a_swarm_of_the_same_name_and_asks_at_a_terminal() {
 fn a_new_node_joins_an_open_swarm_at_a_terminal() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.up_ready(0, &["--lan", "--open"]);
-    lab.joins_at_a_terminal(1);
+    lab.joins_at_a_terminal(1, true);
 }

@@ -193,3 +193,14 @@ fn the_log_says_what_keeps_a_program_from_its_swarm() {
         assert!(!undisturbed.output().contains("WARN"), "{}", undisturbed.output());
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_program_warns_of_a_node_that_it_finds_and_cannot_reach() {
+    let Some(mut lab) = Lab::bridge(1) else { return };
+    lab.network().firewall(0, &["ct state new tcp dport 7400 reject"]);
+    lab.up_ready(0, &["--lan", "--partitions", "1"]);
+    let line = lab.till(1, "lan").says("found a node at 192.168.77.1:7400 by multicast", LIMIT);
+    assert!(line.contains("WARN") && line.contains("allow TCP port 7400"), "{line}");
+    assert!(!lab.node(0).output().contains("found a node"), "{}", lab.node(0).output());
+}

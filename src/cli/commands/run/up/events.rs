@@ -10,11 +10,12 @@ use crate::output::event::EventJson;
 use crate::output::exit::unlisted;
 use crate::output::journal::Priority;
 use crate::output::render::Output;
+use roundtable_client::net::UnknownHost;
 use roundtable_client::report::inbound::CURE;
 use roundtable_client::report::json::ids;
 use roundtable_client::report::plural::counted;
-use roundtable_client::report::units;
 use roundtable_client::report::view::{name, plain_address};
+use roundtable_client::report::{units, unreached};
 use roundtable_core::id::NodeId;
 use roundtable_node::{MemberChange, NodeEvent};
 
@@ -83,6 +84,7 @@ impl EventPrinter {
             | NodeEvent::Rival { .. }
             | NodeEvent::NotLeft { .. }
             | NodeEvent::Unannounced { .. }
+            | NodeEvent::Unreached { .. }
             | NodeEvent::DependsOnMemory { .. }
             | NodeEvent::OnOneDisk { .. }
             | NodeEvent::Removed => Priority::Warning,
@@ -119,9 +121,8 @@ impl EventPrinter {
                 };
                 format!("members: {alive} alive ({sign} {}{what}{at})", name(*node))
             }
-            NodeEvent::DialFailed { address, reason } => {
-                format!("cannot reach {}: {reason}. This node is still trying.", plain_address(address))
-            }
+            NodeEvent::DialFailed { address, reason } => dial_failure(address, reason),
+            NodeEvent::Unreached { address, reason } => unreached::warning(address, reason),
             NodeEvent::Busy { address, reason } => format!(
                 "found the swarm `{}` at {}, but it does not let this node in yet: {reason}. This node is still \
                  trying.",
@@ -212,6 +213,7 @@ impl EventPrinter {
                 stopped: self.stopped.get() == Some(*node),
             },
             NodeEvent::DialFailed { address, reason } => EventJson::DialFailed { address, reason },
+            NodeEvent::Unreached { address, reason } => EventJson::Unreached { address, reason },
             NodeEvent::Busy { address, reason } => EventJson::Busy { address, reason },
             NodeEvent::Refused { address, reason } => EventJson::Refused { address, reason },
             NodeEvent::Apart { ours, theirs } => {
@@ -251,6 +253,15 @@ impl EventPrinter {
         };
         event.json()
     }
+}
+
+fn dial_failure(address: &str, reason: &str) -> String {
+    let text = format!("cannot reach {}: {reason}. This node is still trying.", plain_address(address));
+    if reason == UnknownHost.to_string() {
+        // That reason has its advice.
+        return text;
+    }
+    format!("{text} If a node runs there with --lan, {}.", unreached::open_port(address))
 }
 
 /// A sign, and the words after the node's name.

@@ -6,6 +6,7 @@ use super::Up;
 use super::nearby::OtherSwarms;
 use super::plan::{Facts, MeantSwarm, Neighbour, StartPlan, Starter};
 use crate::connect::code::{has_code, redeemed};
+use crate::connect::search::Guest;
 use crate::connect::{Target, secret};
 use crate::machine::directories::{Candidates, DirectoryRequest};
 use crate::machine::service::Record;
@@ -38,7 +39,7 @@ impl Up {
         let mut facts = Facts { starter, meant, join, secret, ..Facts::default() };
         self.check_before_code(&StartPlan::as_asked(self, &facts)?, target)?;
         facts.is_by_code = has_code(&facts.join);
-        facts.join = redeemed(facts.join).await?;
+        facts.join = redeemed(facts.join, Guest::Node).await?;
         if matches!(facts.starter, Starter::User) {
             let is_beside = |service: &Record| service.end.is_none() && !service.is_run_by_older_unit();
             let service = Record::find(&target.swarm, target.runtime_dir.as_deref())?.filter(is_beside);
@@ -53,9 +54,9 @@ impl Up {
             if self.expect.is_some_and(|nodes| nodes.get() > 1) {
                 return Err(Failure::new(Code::Usage, EXPECTS_STRANGERS));
             }
-            let ticket = others.choose(&target.swarm, output).await?;
-            (facts.is_by_code, facts.is_alone) = (ticket.is_some(), ticket.is_none());
-            facts.join.extend(ticket);
+            let join = others.choose(&target.swarm, output).await?;
+            (facts.is_by_code, facts.is_alone) = (!join.is_empty(), join.is_empty());
+            facts.join.extend(join);
         }
         StartPlan::of(self, &facts)
     }

@@ -29,7 +29,7 @@ impl Up {
             return Err(Failure::new(Code::Usage, message));
         }
         let meant = MeantSwarm { swarm: Swarm::named(&target.swarm), ..MeantSwarm::default() };
-        self.plan(starter, meant, &mut OtherSwarms::default(), target, output).await
+        self.plan(starter, meant, &mut OtherSwarms::new(true), target, output).await
     }
 
     /// Refuses to make a service of a node that runs: the service would be a second node beside it.

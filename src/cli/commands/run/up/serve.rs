@@ -116,7 +116,7 @@ impl NodeRun<'_> {
                 ((), ()) = &mut notes => {}
                 refusal = others.next() => others.print(refusal, &printer, output)?,
                 event = events.recv() => match event {
-                    Ok(event) if others.ask(&printer.swarm, &event) => {}
+                    Ok(event) if others.has_told(&event) || others.ask(&printer.swarm, &event) => {}
                     Ok(event) => {
                         if let Some(service) = self.service.as_ref().or(lender.as_ref()) {
                             service.note(&node, &event);

@@ -65,7 +65,7 @@ pub(super) async fn run_node(
     // Open the ports first: that may fail, and an invitation's code can be used only once.
     let ports = up.open_ports(service.as_ref(), target).await?;
     let (starter, mut others) =
-        (service.as_ref().map_or(Starter::User, OwnService::starter), OtherSwarms::default());
+        (service.as_ref().map_or(Starter::User, OwnService::starter), OtherSwarms::new(service.is_some()));
     let plan = &up.plan(starter, meant, &mut others, target, output).await?;
     plan.note.as_deref().inspect(|text| note(text));
     let backup = up.backup.id(plan, target).await?;
