@@ -66,7 +66,7 @@ pub(crate) enum EventJson<'a> {
     LoggedOut,
     // Printed by `up --background` and `service`.
     Background { pid: u32, log: &'a Path },
-    Installed { unit: &'a Path, text: &'a str, log: &'a str, ready: bool },
+    Installed { unit: &'a Path, text: &'a str, log: &'a str, ready: bool, problems: Value },
     Uninstalled { unit: &'a Path },
 }
 

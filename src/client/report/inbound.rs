@@ -6,9 +6,9 @@ use rand::seq::IteratorRandom as _;
 
 use crate::client::Client;
 use crate::net::ip_in;
-use roundtable_core::future::join_all;
+use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{DialBack, Listed as _, MemberView, Rpc as _, SwarmView};
+use roundtable_core::wire::{DialBack, Listed as _, MemberView, NodeStatus, Rpc as _, SwarmView};
 
 /// How many members are asked.
 const WITNESSES: usize = 2;
@@ -25,12 +25,32 @@ pub async fn can_be_dialled(
     node: NodeId,
     linked: &[NodeId],
 ) -> Option<bool> {
-    let ips = |member: &MemberView| member.addresses.iter().filter_map(|it| ip_in(it)).collect::<Vec<_>>();
-    let own = ips(view.members.iter().find(|member| member.node == node)?);
-    let is_elsewhere =
-        |member: &&MemberView| ips(member).iter().any(|ip| !ip.is_loopback() && !own.contains(ip));
-    let others = view.members.iter().filter(|member| linked.contains(&member.node)).filter(is_elsewhere);
-    let witnesses = others.map(|member| member.node).sample(&mut rand::rng(), WITNESSES);
+    let others = elsewhere(view, node).filter(|other| linked.contains(other));
+    let witnesses = others.sample(&mut rand::rng(), WITNESSES);
     let asked = witnesses.into_iter().map(|to| client.rpc().call(to, DialBack { node }.into(), ANSWER_LIMIT));
     join_all(WITNESSES, asked).await.into_iter().flatten().filter_map(DialBack::answer_in).max()
+}
+
+/// [`can_be_dialled`] for each of the nodes that run `here`, as far as members elsewhere can tell.
+pub async fn dials(
+    client: &Client,
+    view: &SwarmView,
+    statuses: &[NodeStatus],
+    here: &[NodeId],
+) -> Vec<(NodeId, bool)> {
+    let checks = statuses.iter().filter(|status| here.contains(&status.node)).map(|status| async {
+        let linked: Vec<_> = status.links.iter().copied().filter(|node| !here.contains(node)).collect();
+        Some((status.node, can_be_dialled(client, view, status.node, &linked).await?))
+    });
+    join_all(ALL_AT_ONCE, checks).await.into_iter().flatten().collect()
+}
+
+/// The members on other machines than that of the member `node`.
+pub fn elsewhere(view: &SwarmView, node: NodeId) -> impl Iterator<Item = NodeId> {
+    let ips = |member: &MemberView| member.addresses.iter().filter_map(|it| ip_in(it)).collect::<Vec<_>>();
+    let own = view.members.iter().find(|member| member.node == node).map(ips);
+    let is_elsewhere = move |member: &&MemberView| {
+        own.as_ref().is_some_and(|own| ips(member).iter().any(|ip| !ip.is_loopback() && !own.contains(ip)))
+    };
+    view.members.iter().filter(is_elsewhere).map(|member| member.node)
 }

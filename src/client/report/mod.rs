@@ -13,6 +13,7 @@ pub mod missing;
 pub mod names;
 pub mod peers;
 pub mod plural;
+pub mod problems;
 pub mod ready;
 pub mod replicas;
 pub mod rivals;

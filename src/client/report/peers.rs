@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::inbound::CURE;
-use super::view::name;
 use crate::client::Client;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
@@ -73,13 +71,11 @@ impl PeerHealth {
         self.0.get(&node).copied().unwrap_or_default()
     }
 
-    /// A line for each present member that is unsteady, far or only dials out, each after a line break.
-    pub fn lines(&self, view: &SwarmView) -> String {
-        let line = |node| Some(format!("\n{} {}", name(node), self.of(node).trouble()?));
-        let hidden = view.holders().filter(|member| self.of(member.node).can_be_dialled == Some(false));
-        let hidden =
-            hidden.map(|member| format!("\nother machines cannot dial {}: {CURE}", name(member.node)));
-        view.holders().filter_map(|member| line(member.node)).chain(hidden).collect()
+    /// Takes in whether members could be dialled just now.
+    pub fn note_dials(&mut self, dials: &[(NodeId, bool)]) {
+        for &(node, can_be_dialled) in dials {
+            self.0.entry(node).or_default().can_be_dialled = Some(can_be_dialled);
+        }
     }
 }
 
@@ -88,17 +84,20 @@ impl MemberHealth {
         self.round_trip_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.1} ms"))
     }
 
-    /// What is wrong with the member, as the rest of a sentence that begins with its name.
-    pub fn trouble(&self) -> Option<&'static str> {
+    /// What is wrong with the member, as the rest of a sentence that begins with its name, and what to do.
+    pub fn trouble(&self) -> Option<(&'static str, &'static str)> {
+        const CHECK: &str = "check its network and its load";
         match self.passed_over {
-            _ if self.slow_sync_ms.is_some() => Some(
-                "has a slow disk, so other nodes lead its partitions: `roundtable doctor` there measures it",
-            ),
-            Some(Handicap::Far) => Some("is far from a majority, so nearer nodes lead its partitions"),
-            Some(Handicap::Unsteady) => {
-                Some("is unsteady, so other nodes lead its partitions: check its network and its load")
-            }
-            None => self.unsteady.then_some("is unsteady: check its network and its load"),
+            _ if self.slow_sync_ms.is_some() => Some((
+                "has a slow disk, so other nodes lead its partitions",
+                "`roundtable doctor` there measures it",
+            )),
+            Some(Handicap::Far) => Some((
+                "is far from a majority, so nearer nodes lead its partitions",
+                "if it is not at another site, check its network",
+            )),
+            Some(Handicap::Unsteady) => Some(("is unsteady, so other nodes lead its partitions", CHECK)),
+            None => self.unsteady.then_some(("is unsteady", CHECK)),
         }
     }
 }
@@ -106,7 +105,7 @@ impl MemberHealth {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::testing::{member, node, view};
+    use crate::report::testing::node;
     use roundtable_core::wire::PeerView;
 
     #[test]
@@ -124,8 +123,7 @@ mod tests {
         let health = PeerHealth::judge(node(3), (1..=3).map(report).collect());
         assert_eq!([1, 2, 3].map(|it| health.of(node(it)).unsteady), [false, false, true]);
         assert_eq!([1, 3].map(|it| health.of(node(it)).round_trip_text()), ["1.5 ms", "-"]);
-        let lines = health.lines(&SwarmView { members: (1..=3).map(member).collect(), ..view(1) });
-        assert!(lines.starts_with(&format!("\n{} is unsteady, so other nodes lead", name(node(3)))));
-        assert_eq!(lines.matches('\n').count(), 1);
+        let troubles = [1, 2, 3].map(|it| health.of(node(it)).trouble().map(|(text, _)| text));
+        assert_eq!(troubles, [None, None, Some("is unsteady, so other nodes lead its partitions")]);
     }
 }

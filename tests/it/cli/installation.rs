@@ -90,7 +90,8 @@ async fn the_doctor_looks_at_the_machine_and_at_its_swarm() {
     let machine = machine();
     let findings = || -> Vec<Value> {
         // Its exit code depends on the machine.
-        let said = run(&machine, "roundtable", &["doctor", "--format", "json", "--timeout", "5m"]);
+        let said =
+            run(&machine, "roundtable", &["doctor", "--no-mdns", "--format", "json", "--timeout", "5m"]);
         serde_json::from_str(&said).unwrap()
     };
     let level = |findings: &[Value], check: &str| {

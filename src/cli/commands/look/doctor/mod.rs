@@ -7,6 +7,7 @@ mod clock;
 mod disk;
 mod files;
 mod multicast;
+mod nearby;
 mod swarm;
 
 use std::path::PathBuf;
@@ -24,7 +25,8 @@ use crate::output::render::Output;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Checks the clock, the limit of open files, the disk, multicast DNS, and the connections with the nodes of the \
-swarm. To check the connection with a node elsewhere, give --server. The command writes a file of 60 KiB to the disk, \
+swarm. It notes other swarms of that name on the network, and nodes there that it can't reach. To check the \
+connection with a node elsewhere, give --server. The command writes a file of 60 KiB to the disk, \
 removes it, and changes nothing else.
 
 Exit code 1: there is a problem.")]
@@ -36,20 +38,26 @@ pub(crate) struct Doctor {
     /// Check when the certificate in this PEM file expires
     #[arg(long, value_name = "FILE", env = "ROUNDTABLE_TLS_CERT", hide_env_values = true)]
     tls_cert: Option<PathBuf>,
+    /// Do not look for other nodes by multicast DNS
+    #[arg(long, env = "ROUNDTABLE_NO_MDNS", hide_env_values = true)]
+    no_mdns: bool,
 }
 
 impl Command for Doctor {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let start = clock::now();
-        let (synchronised, disk, multicast, swarm) = tokio::join!(
+        let mut reached = swarm::Reached::default();
+        let (synchronised, disk, multicast, swarm, nearby) = tokio::join!(
             clock::synchronised(),
             disk::check(self.data_dir, target),
             multicast::check(),
-            swarm::check(target),
+            swarm::check(target, &mut reached),
+            async { if self.no_mdns { None } else { nearby::look(target).await } },
         );
         let mut findings = vec![clock::judge(start, clock::now(), synchronised), files::check()];
         findings.extend(self.tls_cert.as_deref().map(certificate::check));
         findings.extend(disk.into_iter().chain([multicast]).chain(swarm));
+        findings.extend(nearby.iter().flat_map(|(choice, found)| nearby::judge(choice, found, &reached)));
         output.answer(|| text(&findings, output), || as_json(&findings))?;
         if findings.iter().any(|finding| finding.level == Severity::Problem) {
             // No message: the findings above have described the problem.

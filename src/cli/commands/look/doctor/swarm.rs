@@ -3,24 +3,25 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::Finding;
+use super::{Finding, Severity};
 use crate::commands::locks::lock_delay;
+use crate::connect::cause::{OPEN_PORT, fix_for};
 use crate::connect::{Target, advising_login, connection, described, secret};
 use roundtable_client::client::{Client, Error};
-use roundtable_client::net::{Cause, Interfaces, Ticket, is_loopback};
+use roundtable_client::net::{Interfaces, Ticket, is_loopback};
 use roundtable_client::report::health::Health;
-use roundtable_client::report::inbound::{CURE, can_be_dialled};
+use roundtable_client::report::inbound::dials;
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::may_stop::{MayStop, Obstacle, statuses};
 use roundtable_client::report::missing::QuorumLoss;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::peers::PeerHealth;
+use roundtable_client::report::problems::{Problem, ProblemKind, problems};
 use roundtable_client::report::rivals;
 use roundtable_client::report::units::first_few;
 use roundtable_client::report::view::needs_link;
-use roundtable_client::report::view::{missing_text, name, plain_address};
+use roundtable_client::report::view::{name, plain_address};
 use roundtable_core::future::join_all;
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{Diagnosis, MemberView, NodeStatus, SwarmView};
 use roundtable_node::{ConnectError, Connection};
@@ -31,7 +32,6 @@ const MAX_DIALLED: usize = 32;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 const SECRET_FILE: &str = "give the right --secret-file";
-const OPEN_PORT: &str = "see that the node runs, and that the firewall there allows its TCP port from here";
 const ANNOUNCE: &str = "its addresses lead to this machine: start it with --lan or, behind a forwarded port, with --announce \
                         and the address at which others reach it";
 
@@ -53,7 +53,14 @@ struct SwarmReading {
     misleading: Vec<NodeId>,
 }
 
-pub(super) async fn check(target: &Target) -> Vec<Finding> {
+/// What the check has learned of the swarm.
+#[derive(Default)]
+pub(super) struct Reached {
+    pub(super) view: Option<SwarmView>,
+    pub(super) has_rival: bool,
+}
+
+pub(super) async fn check(target: &Target, reached: &mut Reached) -> Vec<Finding> {
     // One half to reach the swarm, the other to reach each member.
     let target = Target { timeout: target.timeout / 2, ..target.clone() };
     let builder = match target.adopt_choice().and_then(|()| connection(&target)) {
@@ -84,22 +91,19 @@ pub(super) async fn check(target: &Target) -> Vec<Finding> {
         Some(node) => rivals::diagnose(&client, node).await,
         None => Diagnosis::default(),
     };
-    let finding = |conflict| {
-        Finding::problem(
-            "swarm",
-            rivals::cause(conflict),
-            rivals::cure(conflict, reading.as_ref().ok().map(|it| &it.view)),
-        )
-    };
-    let mut findings: Vec<Finding> = diagnosis.rivals.iter().map(finding).collect();
+    let mut findings = Vec::new();
     match &reading {
-        Ok(reading) => {
-            findings.extend([reach(reading), links(reading)]);
-            findings.extend(inbound(&client, reading).await);
-            findings.extend(members(
-                &reading.view,
-                &PeerHealth::look(&client, &reading.view, &reading.statuses).await,
-            ));
+        Ok(reading @ SwarmReading { view, statuses, here, .. }) => {
+            let (dials, mut peers) =
+                tokio::join!(dials(&client, view, statuses, here), PeerHealth::look(&client, view, statuses));
+            peers.note_dials(&dials);
+            let links = links(reading);
+            let mut standing = problems(&diagnosis, Some(view), statuses, &peers);
+            // That check has more exact words for the nodes of this machine.
+            standing.retain(|it| it.kind != ProblemKind::Unlinked || links.level != Severity::Problem);
+            findings.extend([reach(reading), links]);
+            findings.extend(dialled(&dials));
+            findings.extend(standing.into_iter().map(|problem| finding(problem, &dials)));
             let delay = lock_delay::left(&client).await;
             findings
                 .extend(delay.map(|left| Finding::note("locks", lock_delay::text(left), lock_delay::CURE)));
@@ -107,10 +111,13 @@ pub(super) async fn check(target: &Target) -> Vec<Finding> {
             findings.extend(quorum(reading, &Layout::look(&client, &reading.view).await, &diagnosis));
         }
         Err(error) => {
+            let standing = problems(&diagnosis, None, &[], &PeerHealth::default());
+            findings.extend(standing.into_iter().map(|problem| finding(problem, &[])));
             let fix = "`roundtable status` shows how the node is";
             findings.push(Finding::problem("swarm", format!("a node was reached, but: {error}"), fix));
         }
     }
+    *reached = Reached { has_rival: !diagnosis.rivals.is_empty(), view: reading.ok().map(|it| it.view) };
     findings
 }
 
@@ -128,47 +135,21 @@ fn quorum(
     (!loss.missing().is_empty()).then(|| Finding::problem("quorum", text, loss.advice()))
 }
 
-/// Names the members that are down, unsteady or far: the other checks cover only those that answer.
-fn members(view: &SwarmView, peers: &PeerHealth) -> Option<Finding> {
-    let trouble = |member: &MemberView| match member.state {
-        MemberState::Left => None,
-        MemberState::Dead => Some(missing_text(member.node, &view.members)),
-        MemberState::Alive | MemberState::Suspect => {
-            Some(format!("{} {}", name(member.node), peers.of(member.node).trouble()?))
+/// A standing problem of the swarm fails the command only if this machine has a part in it. `dials` are of its nodes.
+fn finding(Problem { kind, text, advice }: Problem, dials: &[(NodeId, bool)]) -> Finding {
+    match kind {
+        ProblemKind::Rival => Finding::problem("swarm", text, advice),
+        ProblemKind::OnlyDialsOut(node) if dials.contains(&(node, false)) => {
+            Finding::problem("inbound", text + ": it only dials out", advice)
         }
-    };
-    let troubles: Vec<_> = view.members.iter().filter_map(trouble).collect();
-    let fix = "`roundtable members` shows the state of each";
-    (!troubles.is_empty()).then(|| Finding::note("members", named(&troubles), fix))
-}
-
-fn fix_for(cause: Option<&Cause>) -> &'static str {
-    match cause {
-        Some(Cause::UnknownHost) => "`getent hosts NAME` shows what this machine knows of a name",
-        Some(Cause::Stranger) => {
-            "`roundtable invite` there and `roundtable login CODE` here bring name and secret of the swarm"
-        }
-        Some(Cause::NotRoundtable) => "give the port that `roundtable up` shows there",
-        Some(Cause::NoRoute) => "see that the machine runs, and that this one has a route to its network",
-        Some(Cause::PortClosed) => {
-            "see that the node runs with --lan and on this port, and that no firewall rejects it"
-        }
-        Some(Cause::HungUp | Cause::Cut | Cause::Slow | Cause::Unreachable(_)) | None => OPEN_PORT,
+        _ => Finding::note("members", text, advice),
     }
 }
 
-/// Whether members elsewhere can dial the nodes of this machine; nothing if none can tell.
-async fn inbound(client: &Client, SwarmReading { view, statuses, here, .. }: &SwarmReading) -> Vec<Finding> {
-    let checks = statuses.iter().filter(|status| here.contains(&status.node)).map(|status| async {
-        let elsewhere: Vec<_> = status.links.iter().copied().filter(|node| !here.contains(node)).collect();
-        let node = name(status.node);
-        Some(if can_be_dialled(client, view, status.node, &elsewhere).await? {
-            Finding::ok("inbound", format!("other machines can dial {node}"))
-        } else {
-            Finding::problem("inbound", format!("other machines cannot dial {node}: it only dials out"), CURE)
-        })
-    });
-    join_all(MAX_DIALLED, checks).await.into_iter().flatten().collect()
+/// The nodes of this machine that members elsewhere can dial.
+fn dialled(dials: &[(NodeId, bool)]) -> impl Iterator<Item = Finding> {
+    let nodes = dials.iter().filter(|(_, can_be_dialled)| *can_be_dialled);
+    nodes.map(|(node, _)| Finding::ok("inbound", format!("other machines can dial {}", name(*node))))
 }
 
 async fn read(connection: &Connection, client: &Client, target: &Target) -> Result<SwarmReading, Error> {
@@ -317,8 +298,8 @@ fn named(troubles: &[String]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Severity;
     use super::*;
+    use roundtable_client::net::Cause;
     use roundtable_client::report::testing::{node, status, view};
 
     /// Three members, of which the first runs here, with these links.
@@ -386,11 +367,12 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_member_is_named() {
-        let (mut view, peers) = (view(3), PeerHealth::default());
-        assert!(members(&view, &peers).is_none());
-        view.members[1].state = MemberState::Dead;
-        assert!(members(&view, &peers).unwrap().text.starts_with(&name(node(2))));
+    fn a_member_elsewhere_that_only_dials_out_is_a_note() {
+        let level = |number| {
+            let kind = ProblemKind::OnlyDialsOut(node(number));
+            finding(Problem { kind, text: String::new(), advice: String::new() }, &[(node(1), false)]).level
+        };
+        assert_eq!([1, 2].map(level), [Severity::Problem, Severity::Note]);
     }
 
     #[test]

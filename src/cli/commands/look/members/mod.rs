@@ -2,7 +2,6 @@
 
 mod watch;
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 
 use clap::{ArgMatches, Args};
@@ -25,11 +24,11 @@ use roundtable_client::report::members::{MemberDetails, labels_json};
 use roundtable_client::report::names::{self, named_view};
 use roundtable_client::report::peers::{MemberHealth, PeerHealth};
 use roundtable_client::report::plural::some_of;
+use roundtable_client::report::problems::{Problem, ProblemKind, problems, unlinked};
 use roundtable_client::report::rivals;
 use roundtable_client::report::view::{
-    alive, confirm_leaders, leads, memory_text, name, needs_link, plain_address, standing,
+    alive, confirm_leaders, leads, memory_text, name, plain_address, standing,
 };
-use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::ring::{DEFAULT_REPLICAS, Domain, DomainName, MAX_PARTITIONS};
@@ -114,10 +113,8 @@ impl Command for Members {
             || {
                 let listing = listing(&view, &shown, &statuses, Some((&upgrade, &peers)), output);
                 let notes = cut_off_text(&view, &shown.details)
-                    + &unlinked_text(&view, &statuses)
-                    + &peers.lines(&view)
                     + &crowded_text(&view)
-                    + &rivals::lines(&diagnosis, Some(&view))
+                    + &problems_text(&problems(&diagnosis, Some(&view), &statuses, &peers))
                     + &differences.warning();
                 listing + &fitted(&format!("{notes}\n{}", health.text()), output)
             },
@@ -210,33 +207,10 @@ fn cut_off_text(view: &SwarmView, details: &MemberDetails) -> String {
     if is_cut_off(view, details) { line.to_owned() } else { String::new() }
 }
 
-/// The pairs of living members that lack a link, as far as one of the two has answered.
-fn unlinked(view: &SwarmView, statuses: &[NodeStatus]) -> BTreeSet<[NodeId; 2]> {
-    let alive: Vec<NodeId> =
-        view.holders().filter(|it| it.state == MemberState::Alive).map(|member| member.node).collect();
-    let mut pairs = BTreeSet::new();
-    for status @ NodeStatus { node, links, .. } in
-        statuses.iter().filter(|status| alive.contains(&status.node))
-    {
-        let is_needed = needs_link(view, status);
-        let others =
-            alive.iter().filter(|other| *other != node && is_needed(**other) && !links.contains(other));
-        pairs.extend(others.map(|other| [*node.min(other), *node.max(other)]));
-    }
-    pairs
-}
-
-/// A line about them, if there are any.
-fn unlinked_text(view: &SwarmView, statuses: &[NodeStatus]) -> String {
-    let pairs = unlinked(view, statuses);
-    let Some([one, other]) = pairs.first() else { return String::new() };
-    let more = if pairs.len() > 1 { format!(" ({} such pairs)", pairs.len()) } else { String::new() };
-    format!(
-        "\nno link between {} and {}{more}: their network fails, or a node behind a forwarded port needs --announce; \
-         `roundtable doctor` there tells more",
-        name(*one),
-        name(*other)
-    )
+/// A line for each problem, each after a line break. The table shows the dead members.
+fn problems_text(problems: &[Problem]) -> String {
+    let shown = problems.iter().filter(|problem| problem.kind != ProblemKind::Missing);
+    shown.map(|problem| "\n".to_owned() + &problem.to_string()).collect()
 }
 
 /// The partitions that the swarm should grow to, if it has more members with data than half its partitions.
@@ -344,18 +318,11 @@ fn members_json(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_client::report::testing::{member, node, replica, status, view};
+    use roundtable_client::report::testing::{member, node, view};
+    use roundtable_core::gossip::MemberState;
 
     fn swarm(members: u8) -> SwarmView {
         SwarmView { members: (1..=members).map(member).collect(), partitions: 32, ..view(1) }
-    }
-
-    #[test]
-    fn a_large_swarm_lacks_only_the_links_within_a_partition() {
-        let statuses =
-            [NodeStatus { links: vec![node(2)], ..status(1, vec![replica(0, &[1, 2, 3], (1, 1))]) }];
-        assert_eq!(unlinked(&swarm(16), &statuses).len(), 14);
-        assert_eq!(unlinked(&swarm(17), &statuses), [[node(1), node(3)]].into());
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use clap::Args;
 
-use super::{NodeService, options};
+use super::{NodeService, options, problems};
 use crate::commands::run::up::Up;
 use crate::commands::run::up::plan::{Facts, StartPlan, Starter};
 use crate::connect::arrival::{Start, arrive};
@@ -29,6 +29,9 @@ use roundtable_client::report::view::plain_address;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::private;
 use roundtable_node::{DEFAULT_SWARM, KeptNode, Reach};
+
+const COPIED: &str =
+    "it runs a copy of this program, which `cargo clean` leaves alone. Install again after a new build.\n";
 
 // No doc comment: clap would show it as the command's description.
 #[derive(Debug, Args)]
@@ -100,6 +103,11 @@ impl Install {
         if !begins && (is_replaced || old_text.as_ref() != Some(&text) || record.swarm.is_none()) {
             service.control("stop").map_err(refusal)?;
         }
+        // The node would say this only in its log.
+        let obstacle = if record.swarm.is_none() { problems::of_search(&record, target).await } else { None };
+        if let Some(problem) = &obstacle {
+            note(&problem.to_string());
+        }
         let is_ready = match service.start_as(&record, &text).await {
             Ok(is_ready) => is_ready,
             Err(why) => return Err(undo(service, &why, old.zip(old_text).filter(|_| !begins)).await),
@@ -115,11 +123,13 @@ impl Install {
         for word in old.iter().flat_map(|old| &old.options).filter(|word| !record.options.contains(word)) {
             note(&format!("the service no longer has {word}"));
         }
-        let copied = if is_copied {
-            "it runs a copy of this program, which `cargo clean` leaves alone. Install again after a new build.\n"
+        let problems = if is_ready {
+            problems::in_swarm(&record, problems::SETTLING).await
         } else {
-            ""
+            Vec::from_iter(obstacle)
         };
+        let standing: String = problems.iter().map(|it| "\nproblem: ".to_owned() + &it.to_string()).collect();
+        let copied = if is_copied { COPIED } else { "" };
         let whose = if service.manager.is_of_machine {
             ". Commands of root find it, and other users need `roundtable login`."
         } else {
@@ -129,12 +139,12 @@ impl Install {
         Ok(output.answer(
             || {
                 format!(
-                    "wrote {}:\n\n{text}\n{copied}{state}, and starts at boot{whose}\nits log: {log}\n`{}` undoes this{serves}",
+                    "wrote {}:\n\n{text}\n{copied}{state}, and starts at boot{whose}\nits log: {log}\n`{}` undoes this{serves}{standing}",
                     unit.display(),
                     record.command("remove")
                 )
             },
-            || EventJson::Installed { unit, text: &text, log, ready: is_ready }.json(),
+            || EventJson::Installed { unit, text: &text, log, ready: is_ready, problems: problems::json(&problems) }.json(),
         )?)
     }
 

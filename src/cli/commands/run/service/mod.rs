@@ -2,6 +2,7 @@
 
 mod install;
 mod options;
+mod problems;
 mod systemd;
 
 use std::path::{Path, PathBuf};
@@ -58,7 +59,7 @@ holds no code and no secret. The service keeps a copy of the secret, and reads a
 Run it again to change options, which restarts the node. Options that you don't name stay. A repeatable option \
 replaces all its earlier values.")]
     Install(Box<Install>),
-    /// Show the service's swarm and options, and what its node waits for; exit code 6 unless it runs in its swarm
+    /// Show the service's swarm and options, and its node's problems; exit code 6 unless it runs in its swarm
     Status,
     /// Stop the service's node if it runs, and start it
     Restart,
@@ -94,7 +95,7 @@ impl Command for Service {
         let service = NodeService::of(manager, &swarm)?;
         match self.action {
             Action::Install(install) => install.run(&service, known.current(), target, output).await,
-            Action::Status => service.status(output),
+            Action::Status => service.status(target, output).await,
             Action::Restart => service.restart(output).await,
             Action::Remove => service.remove(output),
         }
@@ -212,11 +213,18 @@ impl NodeService {
         }
     }
 
-    fn status(&self, output: Output) -> Result<(), Failure> {
+    async fn status(&self, target: &Target, output: Output) -> Result<(), Failure> {
         let record = self.record()?.ok_or_else(|| self.not_installed())?;
         let (runs, obstacle) = (self.control("is-active").is_ok(), record.obstacle());
         let is_ready = runs && obstacle.is_none() && is_in_swarm(&record);
         let health = self.status_line().filter(|_| obstacle.is_none());
+        let problems = if is_ready {
+            problems::in_swarm(&record, Duration::ZERO).await
+        } else if runs && obstacle.is_none() {
+            Vec::from_iter(problems::of_search(&record, target).await)
+        } else {
+            Vec::new()
+        };
         let state = match obstacle {
             Some(why) => why,
             None if runs => state(is_ready).to_owned(),
@@ -224,20 +232,22 @@ impl NodeService {
         };
         let (swarm, log) = (record.swarm.map(|id| id.to_string()), self.log());
         let lines = [
-            ("state", Some(state.clone())),
             ("reported", health.clone()),
             ("swarm", swarm.as_ref().map(|id| format!("`{}` {id}", record.name))),
             ("options", Some(record.options.join(" "))),
             ("unit", Some(self.unit.display().to_string())),
             ("log", Some(log.clone())),
         ];
-        let lines = lines.into_iter().filter_map(|(title, text)| Some(format!("{title:<8}  {}", text?)));
+        let standing = problems.iter().map(|problem| ("problem", Some(problem.to_string())));
+        let lines = [("state", Some(state.clone()))].into_iter().chain(standing).chain(lines);
+        let lines = lines.filter_map(|(title, text)| Some(format!("{title:<8}  {}", text?)));
         output.answer(
             || lines.collect::<Vec<_>>().join("\n"),
             || {
                 json!({
                     "ready": is_ready, "state": state, "reported": health, "name": record.name, "swarm": swarm,
                     "options": record.options, "data_dir": record.directory, "unit": self.unit, "log": log,
+                    "problems": problems::json(&problems),
                 })
             },
         )?;
