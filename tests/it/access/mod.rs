@@ -6,6 +6,7 @@ mod lab {
     mod hostile;
     mod invite;
     mod new_secret;
+    mod slips;
     #[cfg(feature = "tls")]
     mod tls;
 }
