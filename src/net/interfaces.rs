@@ -4,11 +4,12 @@
 //! Elsewhere they lead to another node, or nowhere.
 //!
 //! **Method.** A node [ranks](Interfaces::rank) its addresses by their use, and a dialler tries those that lead to its
-//! own machine [last](Interfaces::waves). Only [`Interfaces::read`] and [`Interfaces::lacking`] do I/O.
+//! own machine [last](Interfaces::waves). Only [`Interfaces::read`], [`Interfaces::lacking`] and
+//! [`assignments`] do I/O.
 
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
-use std::net::{IpAddr, UdpSocket};
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::path::Path;
 
 use if_addrs::IfAddr;
@@ -46,6 +47,30 @@ enum InterfaceKind {
     Loopback,
 }
 
+/// An address of this machine, and its place.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Assignment {
+    pub(crate) ip: IpAddr,
+    pub(crate) interface: Option<u32>,
+    pub(crate) prefix_bits: u8,
+}
+
+/// Asks the system for all addresses, except the link-local ones of IPv6: to dial those takes the name of an interface,
+/// which a multiaddress doesn't have.
+pub(crate) fn assignments() -> io::Result<BTreeSet<Assignment>> {
+    let all = if_addrs::get_if_addrs()?.into_iter().filter(|it| it.ip().is_ipv4() || !it.is_link_local());
+    Ok(all
+        .map(|it| Assignment { ip: it.ip(), interface: it.index, prefix_bits: prefix_bits(&it.addr) })
+        .collect())
+}
+
+fn prefix_bits(address: &IfAddr) -> u8 {
+    match address {
+        IfAddr::V4(address) => address.prefixlen,
+        IfAddr::V6(address) => address.prefixlen,
+    }
+}
+
 impl Interface {
     fn contains(&self, ip: IpAddr) -> bool {
         let common_bits = match (self.ip, ip) {
@@ -61,6 +86,7 @@ impl Interfaces {
     /// Asks the system. If it doesn't tell, only loopback is known.
     pub fn read() -> Self {
         let routes = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
+        let with_default_route = with_default_route(&routes);
         let interfaces = if_addrs::get_if_addrs().unwrap_or_default().into_iter().map(|interface| {
             let name = interface.name.as_str();
             let is_bridge = || {
@@ -71,15 +97,11 @@ impl Interfaces {
                 () if interface.is_loopback() => InterfaceKind::Loopback,
                 () if interface.is_link_local() => InterfaceKind::LinkLocal,
                 () if interface.is_p2p => InterfaceKind::Tunnel,
-                () if has_default_route(&routes, name) => InterfaceKind::Default,
+                () if with_default_route.contains(&name) => InterfaceKind::Default,
                 () if is_bridge() => InterfaceKind::Bridge,
                 () => InterfaceKind::Network,
             };
-            let prefix_bits = match &interface.addr {
-                IfAddr::V4(address) => address.prefixlen,
-                IfAddr::V6(address) => address.prefixlen,
-            };
-            Interface { ip: interface.ip(), prefix_bits, kind }
+            Interface { ip: interface.ip(), prefix_bits: prefix_bits(&interface.addr), kind }
         });
         Self(interfaces.collect())
     }
@@ -109,9 +131,13 @@ impl Interfaces {
             || self.0.iter().any(|ours| ours.kind == InterfaceKind::Bridge && ours.contains(ip))
     }
 
-    /// The IPv4 addresses, without loopback.
-    pub(crate) fn ipv4(&self) -> impl Iterator<Item = IpAddr> {
-        self.0.iter().map(|interface| interface.ip).filter(|ip| ip.is_ipv4() && !ip.is_loopback())
+    /// The IPv4 addresses without loopback, and whether each is the first of its kind.
+    pub(crate) fn ipv4(&self) -> impl Iterator<Item = (Ipv4Addr, bool)> {
+        let mut kinds = BTreeSet::new();
+        self.0.iter().filter_map(move |interface| match interface.ip {
+            IpAddr::V4(ip) if !ip.is_loopback() => Some((ip, kinds.insert(interface.kind))),
+            _ => None,
+        })
     }
 
     /// Whether IPv6 leads to other machines, and IPv4 doesn't.
@@ -167,11 +193,13 @@ impl Interfaces {
 }
 
 /// Looks into Linux's table of routes, whose columns are interface, destination, five others, and mask.
-fn has_default_route(routes: &str, name: &str) -> bool {
-    routes.lines().any(|line| {
-        let columns: Vec<&str> = line.split_whitespace().collect();
-        matches!(columns[..], [interface, "00000000", _, _, _, _, _, "00000000", ..] if interface == name)
-    })
+fn with_default_route(routes: &str) -> Vec<&str> {
+    let interfaces =
+        routes.lines().filter_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [interface, "00000000", _, _, _, _, _, "00000000", ..] => Some(interface),
+            _ => None,
+        });
+    interfaces.collect()
 }
 
 #[cfg(test)]
@@ -242,9 +270,18 @@ mod tests {
     }
 
     #[test]
+    fn of_many_bridges_one_is_the_first() {
+        let mut host = laptop();
+        host.0.extend(
+            machine(&[("172.18.0.1", 16, InterfaceKind::Bridge), ("fd00::1", 64, InterfaceKind::Network)]).0,
+        );
+        assert_eq!(host.ipv4().map(|(_, is_first)| is_first).collect::<Vec<_>>(), [true, true, true, false]);
+    }
+
+    #[test]
     fn the_default_route_is_found() {
         let routes = "eth0\t00000000\t0101A8C0\t0003\t0\t0\t100\t00000000\t0\t0\t0\n\
                       br1\t000011AC\t00000000\t0001\t0\t0\t0\t0000FFFF\t0\t0\t0\n";
-        assert!(has_default_route(routes, "eth0") && !has_default_route(routes, "br1"));
+        assert_eq!(with_default_route(routes), ["eth0"]);
     }
 }

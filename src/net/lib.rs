@@ -50,7 +50,8 @@ pub use auth::access::SecretSource;
 pub use auth::budget::LinkBudget;
 pub use auth::refusals::ClientPort;
 pub use auth::ticket::{Ticket, TicketError, is_loopback};
-pub use discovery::mdns::{discovered, nearby};
+pub use discovery::claims::claims_of;
+pub use discovery::mdns::{addresses_with_peer, discovered, nearby};
 pub use identity::Identity;
 pub use interfaces::Interfaces;
 pub use link::batching::{Batching, stand_back};
@@ -306,6 +307,9 @@ pub enum NetEvent {
         /// The node.
         node: NodeId,
     },
+    /// An address given to [`Net::dial`] leads to this process, and is not dialled again.
+    #[doc(hidden)]
+    ReachedItself,
 }
 
 /// Why a [`Net`] did not start. No task is left running.
@@ -405,6 +409,8 @@ struct NetState {
     book: Mutex<Book>,
     book_changed: Notify,
     relays: Mutex<link::relay::Relays>,
+    /// Members, and where nodes of this machine have reached them.
+    reached_nearby: Mutex<BTreeSet<(NodeId, Multiaddr)>>,
     /// The last address of another machine at which a dial has met the id of this process.
     own_id_at: Mutex<Option<String>>,
     /// Set by [`Net::allow_ipv6`].
@@ -463,6 +469,7 @@ impl Net {
             }),
             book_changed: Notify::new(),
             relays: Mutex::default(),
+            reached_nearby: Mutex::default(),
             own_id_at: Mutex::default(),
             allows_ipv6: OnceLock::new(),
             dial_ended: Notify::new(),

@@ -1,15 +1,16 @@
 //! The task that owns the libp2p swarm: it dials, listens and reports, and sees no data.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::num::NonZeroU8;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt};
 use libp2p::core::muxing::StreamMuxerBox;
 use libp2p::core::transport::{Boxed, ListenerId, TransportError};
 use libp2p::core::upgrade::Version;
@@ -23,7 +24,8 @@ use tokio::time::Instant;
 
 use super::address::{ip_of, parse_listen, port_of, tcp as tcp_address, without_peer};
 use super::discovery::book::{DialFailure, DialTarget};
-use super::discovery::mdns::{Questions, ask, by_ipv4, by_ipv6};
+use super::discovery::instance::Instance;
+use super::discovery::mdns::{Questions, ask};
 use super::identity::{prologue, prologue_with};
 use super::link::connection::{AUTH_LIMIT, Connection, host, serve};
 use super::transport::arrivals::{Arrivals, Guarded};
@@ -32,6 +34,7 @@ use super::transport::cause::{
     Cause, NotConnected, STRANGER, cause_of, into_io, most_informative, other_node,
 };
 use super::transport::guest::{Reception, WithGuests};
+use super::transport::wildcard::Wildcards;
 use super::transport::{names, older};
 use super::{Interfaces, NetConfig, NetError, NetEvent, NetState, PortPolicy, Role};
 use roundtable_core::future::boxed;
@@ -48,12 +51,7 @@ const MAX_DIALS: usize = 8;
 const DIALS_CHECK: Duration = Duration::from_millis(250);
 /// Time limit for the system to report the addresses of a listener.
 const LISTEN_LIMIT: Duration = Duration::from_secs(5);
-/// How long a listener on all interfaces waits for an address that other machines can reach, if there is one. The
-/// system may report the loopback interface first, but the node announces these addresses to others.
-const INTERFACES_LIMIT: Duration = Duration::from_millis(250);
-/// After this time without a new address, all interfaces are considered known.
-const INTERFACES_QUIET: Duration = Duration::from_millis(20);
-/// Interval at which a node that discovers only by IPv4 checks whether its network has only IPv6.
+/// Interval at which a node with multicast DNS checks whether an address has moved, or its network has only IPv6.
 const NETWORK_CHECK: Duration = Duration::from_secs(5);
 /// Time limit for all links to close gracefully.
 const GOODBYE_LIMIT: Duration = Duration::from_secs(2);
@@ -77,8 +75,6 @@ const CONCURRENT_DIALS: NonZeroU8 = NonZeroU8::new(8).expect("8 is not 0");
 pub(crate) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(), NetError> {
     let keypair = config.identity.keypair();
     let us = keypair.public().to_peer_id();
-    // Also without an address of IPv4: it may come later.
-    let mdns = config.mdns.then(|| by_ipv4(us)).transpose().map_err(NetError::Mdns)?;
     let tasks = shared.tasks.clone();
     let kill = shared.kill.clone();
     let settings = libp2p::swarm::Config::with_executor(move |task| {
@@ -90,16 +86,13 @@ pub(crate) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(
     .with_max_negotiating_inbound_streams(MAX_SUBSTREAMS)
     .with_idle_connection_timeout(Duration::ZERO);
     let arrivals = Arrivals::new(config.budget.arrivals, rand::random());
-    let transport = transport(config, &shared)?;
+    let has_moved = Arc::default();
+    let transport = Wildcards::new(transport(config, &shared)?, Arc::clone(&has_moved)).boxed();
     let transport =
         Guarded { transport, arrivals: Arc::clone(&arrivals), limit: HANDSHAKE_LIMIT, has_accepted: false }
             .boxed();
-    let swarm = Swarm::new(
-        transport,
-        Behaviour::new(mdns, arrivals, AUTH_LIMIT, shared.us.has_levels()),
-        us,
-        settings,
-    );
+    let swarm =
+        Swarm::new(transport, Behaviour::new(arrivals, AUTH_LIMIT, shared.us.has_levels()), us, settings);
     // Boxed: every future that starts a node or a client would hold it.
     let mut task = Box::new(SwarmTask {
         swarm,
@@ -111,6 +104,8 @@ pub(crate) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(
             .as_ref()
             .map(|secret| prologue_with(&config.swarm_name, Some(secret.as_bytes()))),
         has_secret: config.secret.is_some(),
+        has_moved,
+        discovery: None,
         questions: config.mdns.then(Questions::default),
         dials: HashMap::new(),
         lookups: FuturesUnordered::new(),
@@ -123,8 +118,8 @@ pub(crate) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(
         shared: Arc::clone(&shared),
     });
     task.listen(&config.listen, config.port).await?;
-    if config.mdns && Interfaces::read().is_ipv6_only() {
-        task.discover_by_ipv6().map_err(NetError::Mdns)?;
+    if config.mdns {
+        task.discover(Interfaces::read().is_ipv6_only()).map_err(NetError::Mdns)?;
     }
     shared.tasks.spawn(boxed(task.run()));
     if config.role == Role::Client {
@@ -196,10 +191,13 @@ struct SwarmTask {
     has_tried_ipv6: bool,
     /// When to check the network next, and whether it had only IPv6 at the last check. `None`: no need to.
     network_check: Option<(Instant, bool)>,
+    /// Whether an address has moved since then.
+    has_moved: Arc<AtomicBool>,
     /// The Noise prologue of protocol 6, if it differs from ours.
     old_prologue: Option<Vec<u8>>,
     has_secret: bool,
-    /// `None`: multicast DNS is off.
+    /// Both are `None` if multicast DNS is off.
+    discovery: Option<Instance>,
     questions: Option<Questions>,
     dials: HashMap<ConnectionId, Dial>,
     lookups: FuturesUnordered<BoxFuture<'static, Lookup>>,
@@ -252,6 +250,7 @@ impl SwarmTask {
             let deadline = self.next_deadline();
             tokio::select! {
                 event = self.swarm.select_next_some() => self.handle(event),
+                Some(event) = async { self.discovery.as_mut()?.next().await } => self.handle_discovery(event),
                 Some(lookup) = self.lookups.next() => self.looked_up(lookup),
                 () = shared.book_changed.notified() => {}
                 () = sleep_until(deadline) => {}
@@ -313,29 +312,15 @@ impl SwarmTask {
             }
             self.handle(event);
         }
-        if parsed.iter().any(|(ip, _)| ip.is_unspecified()) {
-            self.wait_for_interfaces().await;
+        // A listener on all interfaces has its other addresses ready.
+        while let Some(event) = self.swarm.select_next_some().now_or_never() {
+            self.handle(event);
         }
         Ok(())
     }
 
-    /// Waits for the addresses of all interfaces, which the system reports one by one.
-    async fn wait_for_interfaces(&mut self) {
-        let limit = Instant::now() + INTERFACES_LIMIT;
-        loop {
-            let until =
-                if self.is_reachable() { limit.min(Instant::now() + INTERFACES_QUIET) } else { limit };
-            match tokio::time::timeout_at(until, self.swarm.select_next_some()).await {
-                Ok(event) => self.handle(event),
-                Err(_) => return,
-            }
-        }
-    }
-
-    /// Whether we listen on an address that other machines can reach.
-    fn is_reachable(&self) -> bool {
-        let listening = self.shared.listening.read().unwrap_or_else(PoisonError::into_inner);
-        listening.iter().filter_map(ip_of).any(|ip| !ip.is_loopback())
+    fn listening(&self) -> BTreeSet<Multiaddr> {
+        self.shared.listening.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Binds all addresses or none; those without a port to `port`.
@@ -381,7 +366,11 @@ impl SwarmTask {
                     } else {
                         (addresses, Vec::new())
                     };
-                    let (first, later) = if first.is_empty() { (later, first) } else { (first, later) };
+                    let (mut first, later) = if first.is_empty() { (later, first) } else { (first, later) };
+                    if let DialTarget::Node(node) = target {
+                        // These have worked, also one that is the near end of a tunnel.
+                        first.splice(..0, self.shared.also_at(node));
+                    }
                     self.dial(&first, Dial { target, later, earlier: None });
                 }
             }
@@ -444,7 +433,7 @@ impl SwarmTask {
         let Some(questions) = &mut self.questions else { return };
         let company = lock(&self.shared.book).company();
         if questions.is_due(company, Instant::now()) {
-            ask(self.swarm.behaviour().mdns6.is_enabled());
+            ask(self.discovers_by_ipv6());
         }
     }
 
@@ -479,32 +468,48 @@ impl SwarmTask {
     }
 
     /// Follows a network that has only IPv6 at two checks in a row. For a moment, that is normal: DHCP takes longer.
+    /// Discovery also begins anew after an address has moved, since libp2p has lost it then.
     fn check_network(&mut self) {
         let now = Instant::now();
         let Some((_, was_ipv6_only)) = self.network_check.filter(|(at, _)| *at <= now) else { return };
-        let is_ipv6_only = Interfaces::read().is_ipv6_only();
+        let has_ipv6 = self.discovers_by_ipv6();
+        let is_ipv6_only = !has_ipv6 && Interfaces::read().is_ipv6_only();
         self.network_check = Some((now + NETWORK_CHECK, is_ipv6_only));
-        if was_ipv6_only && is_ipv6_only {
+        let needs_ipv6 = was_ipv6_only && is_ipv6_only;
+        if needs_ipv6 {
             self.listen_on_ipv6();
-            if let Err(error) = self.discover_by_ipv6() {
-                roundtable_core::log::warn!(%error, "cannot look for other nodes by IPv6");
-            }
+        }
+        if (self.has_moved.swap(false, Ordering::Relaxed) || needs_ipv6)
+            && let Err(error) = self.discover(has_ipv6 || needs_ipv6)
+        {
+            roundtable_core::log::warn!(%error, "cannot look for other nodes at this machine's new addresses yet");
+            self.has_moved.store(true, Ordering::Relaxed);
         }
     }
 
-    fn discover_by_ipv6(&mut self) -> io::Result<()> {
-        self.network_check = None;
-        let discovery = by_ipv6(*self.swarm.local_peer_id(), self.swarm.listeners())?;
-        self.swarm.behaviour_mut().mdns6 = Some(discovery).into();
+    /// Starts multicast DNS, in place of the earlier one.
+    fn discover(&mut self, also_by_ipv6: bool) -> io::Result<()> {
+        self.discovery = Some(Instance::start(*self.swarm.local_peer_id(), self.listening(), also_by_ipv6)?);
+        // Nothing would report that these expire.
+        lock(&self.shared.book).unhint_all();
         Ok(())
+    }
+
+    fn discovers_by_ipv6(&self) -> bool {
+        self.discovery.as_ref().is_some_and(|discovery| discovery.has_ipv6)
+    }
+
+    /// Tells the node and multicast DNS that the listen addresses have changed.
+    fn report_listening(&self, event: NetEvent) {
+        self.shared.emit(event);
+        if let Some(discovery) = &self.discovery {
+            discovery.announce(self.listening());
+        }
     }
 
     fn handle(&mut self, event: SwarmEvent<BehaviourEvent>) {
         match event {
             SwarmEvent::Behaviour(BehaviourEvent::Channels(event)) => self.handle_channels(event),
-            SwarmEvent::Behaviour(BehaviourEvent::Mdns(event) | BehaviourEvent::Mdns6(event)) => {
-                self.handle_discovery(event);
-            }
             SwarmEvent::ConnectionEstablished {
                 peer_id,
                 connection_id,
@@ -548,15 +553,19 @@ impl SwarmTask {
                 {}
             SwarmEvent::NewListenAddr { address, .. } => {
                 roundtable_core::log::debug!(%address, "listening");
-                let mut listening = self.shared.listening.write().unwrap_or_else(PoisonError::into_inner);
-                if listening.insert(address.clone()) {
-                    self.shared.emit(NetEvent::NewListenAddress(address.to_string()));
+                if self
+                    .shared
+                    .listening
+                    .write()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .insert(address.clone())
+                {
+                    self.report_listening(NetEvent::NewListenAddress(address.to_string()));
                 }
             }
             SwarmEvent::ExpiredListenAddr { address, .. } => {
-                let mut listening = self.shared.listening.write().unwrap_or_else(PoisonError::into_inner);
-                if listening.remove(&address) {
-                    self.shared.emit(NetEvent::ListenAddressGone(address.to_string()));
+                if self.shared.listening.write().unwrap_or_else(PoisonError::into_inner).remove(&address) {
+                    self.report_listening(NetEvent::ListenAddressGone(address.to_string()));
                 }
             }
             SwarmEvent::ListenerClosed { reason, .. } => {

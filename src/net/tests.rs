@@ -145,6 +145,7 @@ impl Peer {
                 NetEvent::PortClosed { .. }
                     | NetEvent::Answered { .. }
                     | NetEvent::NotLinked { .. }
+                    | NetEvent::ReachedItself
                     | NetEvent::Rival { .. }
             ) {
                 return event;
@@ -700,15 +701,31 @@ async fn a_copied_identity_is_refused_and_reported_by_both() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn dialling_itself_is_not_reported() {
+async fn dialling_itself_is_no_failure() {
     let (mut a, mut b) = (start(config()).await, start(config()).await);
     a.net.dial(&format!("localhost:{}", a.port())).unwrap();
     a.net.dial(&a.address()).unwrap();
     // The first event comes after the dials to itself are resolved.
     tokio::time::sleep(Duration::from_millis(1300)).await;
+    assert_eq!(a.any_event().await, NetEvent::ReachedItself);
     link(&mut a, &mut b).await;
+    assert_eq!(a.net.only_own_address(), None);
+    assert_eq!(a.net.reached(), [(b.address(), b.id().to_string())].into());
     let event = a.event().await;
     assert!(matches!(event, NetEvent::Reached { .. }), "{event:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_dials_a_member_where_a_node_of_its_machine_has_reached_it() {
+    let (local, member) = linked_pair().await;
+    let old = r#"{"swarm":"test","node":"a","addresses":[],"secret":null}"#;
+    let old: rendezvous::Registration = serde_json::from_str(old).unwrap();
+    let mut client = start(client_config()).await;
+    client.net.dial_as(&[rendezvous::Registration { reached: local.net.reached(), ..old.clone() }, old]);
+    assert!(client.net.shared.also_at(local.id()).is_empty(), "the address is only that member's");
+    // Its announced address leads to another node.
+    client.net.request_link(member.id(), vec![local.address()]);
+    client.until_up(member.id()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -160,7 +160,8 @@ impl LocalNodes {
 
     fn register(&mut self, stage: RegisteredStage) {
         let secret = self.net.secret().map(|secret| secret.to_text().into());
-        self.update(|us| (us.stage, us.secret) = (stage, secret));
+        let reached = self.net.reached();
+        self.update(|us| (us.stage, us.secret, us.reached) = (stage, secret, reached));
     }
 
     fn update(&mut self, change: impl FnOnce(&mut Registration)) {

@@ -123,6 +123,12 @@ impl Watch {
                 firewall. Behind NAT, forward the port, and give `NodeBuilder::announce` the address at which \
                 others reach it."
                 .to_owned(),
+            NodeEvent::JoinsItself { address } => format!(
+                "{} is this node's own address, and it has no other to join, so it waits until a member finds it. \
+                 Give `NodeBuilder::join` the address of a member. To create the swarm `{swarm}` here, leave `join` \
+                 and `only_joining` out.",
+                plain_address(address)
+            ),
             NodeEvent::Expelled => format!(
                 "this node was expelled from the swarm `{swarm}`. To come back as a new node, start with a new \
                  ticket for `NodeBuilder::join`, and with an empty `data_dir` if the node has one."

@@ -1,7 +1,7 @@
 //! Finds *twins*: other processes with this node's id, such as those of a machine's cloned image.
 //!
 //! A third node refuses the second twin that connects. But the twins of a swarm of one have no third node, and libp2p
-//! hides a node's own id from its discovery. So a node without links listens to multicast DNS under another id.
+//! hides a node's own id from its discovery. So a node without links overhears multicast DNS for its id.
 //!
 //! Anyone can claim an id there, and an address may lead back to this process. So the node connects as a client: the
 //! handshake proves the id, and the node sees whether that client arrives at itself. The twin that started first prevails.
@@ -16,17 +16,14 @@ use tokio::time::{sleep, timeout};
 
 use super::inbox::Input;
 use super::{Connection, NodeRpc, new_client};
-use roundtable_client::net::{Ticket, discovered, ip_in};
-use roundtable_core::id::NodeId;
+use roundtable_client::net::{Ticket, claims_of, ip_in};
 use roundtable_core::wire::{Rival, RivalKind, Rpc};
 
 /// Pause between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Pause between two questions by multicast. A twin that starts is heard without one.
-const ASK_INTERVAL: Duration = Duration::from_secs(60);
 /// The most addresses to check.
 const MAX_SUSPECTS: usize = 8;
-/// After so many checks, the node forgets the addresses without a twin, and discovers anew.
+/// After so many checks, the node forgets the addresses without a twin, and listens anew.
 const CHECKS_PER_ROUND: usize = 30;
 
 /// Reports twins to the core, for as long as they run.
@@ -37,7 +34,7 @@ pub(super) async fn watch(rpc: NodeRpc, swarm: String, has_mdns: bool) {
         let (mut suspects, mut discovery) = (std::mem::take(&mut twins), None);
         for _ in 0..CHECKS_PER_ROUND {
             let is_alone = has_mdns && rpc.net.linked().is_empty();
-            discovery = if is_alone { discovery.or_else(|| discovered(ASK_INTERVAL).ok()) } else { None };
+            discovery = if is_alone { discovery.or_else(|| claims_of(rpc.me).ok()) } else { None };
             let _ = timeout(CHECK_INTERVAL, listen(&rpc, discovery.as_mut(), &mut suspects)).await;
             if suspects.len() < MAX_SUSPECTS {
                 suspects.extend(rpc.net.take_suspected_twin());
@@ -57,16 +54,13 @@ pub(super) async fn watch(rpc: NodeRpc, swarm: String, has_mdns: bool) {
 /// Collects the other addresses that claim this node's id. Doesn't end.
 async fn listen(
     rpc: &NodeRpc,
-    mut discovery: Option<&mut BoxStream<'static, (Option<NodeId>, String)>>,
+    mut discovery: Option<&mut BoxStream<'static, String>>,
     suspects: &mut BTreeSet<String>,
 ) {
     while let Some(discovery) = &mut discovery
-        && let Some((node, address)) = discovery.next().await
+        && let Some(address) = discovery.next().await
     {
-        if node == Some(rpc.me)
-            && suspects.len() < MAX_SUSPECTS
-            && !rpc.net.listen_addresses().contains(&address)
-        {
+        if suspects.len() < MAX_SUSPECTS && !rpc.net.listens_at(&address) {
             suspects.insert(address);
         }
     }

@@ -18,6 +18,7 @@ pub(crate) enum EventJson<'a> {
     Expecting { met: usize, expected: usize },
     Nearby { name: &'a str, swarm: String, host: &'a str },
     Unannounced { node: String, host: &'a str },
+    JoinsItself { address: &'a str },
     OnlyDialsOut,
     Created { swarm: String },
     Joined { swarm: String },

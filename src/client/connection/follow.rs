@@ -1,15 +1,17 @@
-//! Finds the swarm of a login at addresses that its ticket doesn't have.
+//! Finds a swarm at addresses that a client's ticket and view don't have.
 //!
-//! The client asks a node for the id of its swarm as a guest. The answer only chooses whom to dial: authentication
-//! still checks the secret.
+//! For a login, the client asks a node for the id of its swarm as a guest. The answer only chooses whom to dial:
+//! authentication still checks the secret.
 
 use std::time::Duration;
 
 use futures::stream::{self, Stream, StreamExt as _};
+use tokio::sync::mpsc::Receiver;
 use tokio::time::{sleep, timeout};
 
 use crate::invite::swarm_at;
-use crate::net::{Net, Ticket, nearby};
+use crate::net::rendezvous::Rendezvous;
+use crate::net::{Net, NetEvent, Ticket, nearby};
 use roundtable_core::future::boxed;
 use roundtable_core::id::SwarmId;
 use roundtable_core::wire::Rpc;
@@ -18,6 +20,8 @@ use roundtable_core::wire::Rpc;
 const KNOWN_FIRST: Duration = Duration::from_millis(300);
 /// How long one search by multicast lasts.
 const SEARCH_LIMIT: Duration = Duration::from_secs(3);
+/// The shortest time between two looks at the nodes of this machine.
+const LOOK_PAUSE: Duration = Duration::from_secs(1);
 /// The most addresses to ask in one search, and at the same time.
 const MAX_ASKED: usize = 256;
 const ASKED_AT_ONCE: usize = 32;
@@ -34,6 +38,23 @@ pub(crate) async fn follow(net: Net, name: String, swarm: SwarmId) {
                 std::future::ready(())
             }));
             let _ = timeout(SEARCH_LIMIT, search).await;
+        }
+    }
+}
+
+/// After a dial has failed, looks where the nodes of this machine have reached their members by now.
+pub(crate) async fn follow_local_nodes(
+    net: Net,
+    here: Rendezvous,
+    name: String,
+    mut events: Receiver<NetEvent>,
+) {
+    while let Some(event) = events.recv().await {
+        if matches!(event, NetEvent::NotLinked { .. }) {
+            net.dial_as(&here.nodes(&name));
+            sleep(LOOK_PAUSE).await;
+            // Dials go on failing if they need another look.
+            while events.try_recv().is_ok() {}
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::net::{
     Secret, Ticket, Unhandled, canonical,
 };
 use crate::report::view::plain_address;
-use follow::{follow, is_at};
+use follow::{follow, follow_local_nodes, is_at};
 use rendezvous::{LocalSecret, RegisteredStage, Registration, Rendezvous, meant};
 use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
@@ -145,6 +145,7 @@ impl ConnectionBuilder {
         if let Some(among) = &self.among {
             here.retain(|node| node.node.parse().is_ok_and(|node| among.contains(&node)));
         }
+        let registered = here.clone();
         let mut config = NetConfig::new(Identity::generate(), swarm.as_str());
         config.role = Role::Client;
         config.secret = self.secret.or_else(|| tickets.first()?.secret.clone());
@@ -153,7 +154,7 @@ impl ConnectionBuilder {
         let is_local =
             self.join.is_empty() && neighbours.first().is_some_and(|node| node.is_of(config.secret.as_ref()));
         if (config.secret.is_none() || is_local)
-            && let Some(rendezvous) = rendezvous
+            && let Some(rendezvous) = rendezvous.clone()
             && let Some(first) = neighbours.first().and_then(Registration::secret)
         {
             config.secret = Some(first.clone());
@@ -180,6 +181,7 @@ impl ConnectionBuilder {
         let linked = Arc::new(Notify::new());
         let (net, mut events) =
             Net::start(config, Arc::new(ClientInbound { linked: Arc::clone(&linked) })).await?;
+        net.dial_as(&registered);
         let mut following = JoinSet::new();
         if let Some(Ticket { name, swarm: Some(id), .. }) = followed {
             following.spawn(boxed(follow(net.clone(), name, id)));
@@ -214,7 +216,10 @@ impl ConnectionBuilder {
         let client = new_client(net.clone());
         client.keep_view_current();
         client.release_at_exit(net.clone());
-        Ok(Connection { net, client, local, _events: events, _following: following })
+        if let Some(rendezvous) = rendezvous {
+            following.spawn(boxed(follow_local_nodes(net.clone(), rendezvous, swarm, events)));
+        }
+        Ok(Connection { net, client, local, _following: following })
     }
 }
 
@@ -280,7 +285,6 @@ pub struct Connection {
     net: Net,
     client: Client<Net>,
     local: Vec<NodeId>,
-    _events: mpsc::Receiver<NetEvent>,
     _following: JoinSet<()>,
 }
 

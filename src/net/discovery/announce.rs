@@ -32,6 +32,12 @@ impl Net {
         listening.iter().map(ToString::to_string).collect()
     }
 
+    /// Whether this is one of the [`listen_addresses`](Self::listen_addresses).
+    #[doc(hidden)]
+    pub fn listens_at(&self, address: &str) -> bool {
+        address.parse().is_ok_and(|address| self.shared.listening().contains(&address))
+    }
+
     /// Sets the addresses at which others reach this process though it doesn't listen there, such as a forwarded port.
     /// One without a port gets the port on which it listens.
     ///
@@ -67,6 +73,12 @@ impl Net {
 impl NetState {
     fn listening(&self) -> Vec<Multiaddr> {
         self.listening.read().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
+    }
+
+    /// Whether an address is of this machine, and has a port on which this process listens.
+    pub(crate) fn is_own_port(&self, address: &Multiaddr) -> bool {
+        self.listening().iter().any(|ours| port_of(ours) == port_of(address))
+            && Interfaces::read().is_own(address)
     }
 
     /// Notes which of our addresses serves the link with a member at this address.

@@ -20,6 +20,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
+use crate::address::ip_of;
 use roundtable_core::backoff::Backoff;
 use roundtable_core::id::NodeId;
 
@@ -290,6 +291,34 @@ impl Book {
         request.and_then(|request| request.name.as_ref()).unwrap_or(address).clone()
     }
 
+    /// The requests for addresses from a user, and for those of their names.
+    fn given(&self) -> impl Iterator<Item = (&Multiaddr, &DialRequest)> {
+        self.requests.iter().filter_map(|(target, request)| match target {
+            DialTarget::Address(address) => Some((address, request)),
+            DialTarget::Node(_) => None,
+        })
+    }
+
+    /// Those addresses at which another node has answered, and the last such node.
+    pub(crate) fn reached(&self) -> impl Iterator<Item = (&Multiaddr, NodeId)> {
+        let answered = self.given().filter_map(|(address, request)| Some((address, request.answered_by?)));
+        answered.filter(|(_, node)| *node != self.us)
+    }
+
+    /// An address from a user, if all of them lead to this process.
+    pub(crate) fn only_own_address(&self) -> Option<Multiaddr> {
+        let is_us = |request: &DialRequest| request.answered_by == Some(self.us);
+        let own = self.given().filter(|(_, request)| is_us(request));
+        let own: Vec<Multiaddr> = own.map(|(address, _)| self.typed(address)).collect();
+        let may_lead_elsewhere = |(address, request): (&Multiaddr, &DialRequest)| match request.name {
+            None => !own.contains(address),
+            // `localhost` also stands for an address of IPv6, where the node doesn't listen.
+            Some(_) if request.answered_by.is_none() => !ip_of(address).is_some_and(|ip| ip.is_loopback()),
+            Some(_) => !is_us(request),
+        };
+        own.first().filter(|_| !self.given().any(may_lead_elsewhere)).cloned()
+    }
+
     /// Adds an address of `node` from discovery.
     pub(crate) fn hint(&mut self, node: NodeId, address: Multiaddr, now: Instant) {
         if node == self.us {
@@ -373,6 +402,13 @@ impl Book {
         }
     }
 
+    /// Removes all addresses from discovery, which begins anew.
+    pub(crate) fn unhint_all(&mut self) {
+        for request in self.requests.values_mut() {
+            request.hints.clear();
+        }
+    }
+
     /// Handles a new link: `node` needs no dial while it is up.
     pub(crate) fn link_up(&mut self, node: NodeId, is_member: bool, now: Instant) {
         if is_member {
@@ -451,8 +487,7 @@ impl Book {
         let typed = self.typed(address);
         let is_meant =
             |request: &&DialRequest| request.name.as_ref().or(request.addresses.first()) == Some(&typed);
-        let given = self.requests.iter().filter(|(target, _)| matches!(target, DialTarget::Address(_)));
-        let meant: Vec<_> = given.map(|(_, request)| request).filter(is_meant).collect();
+        let meant: Vec<_> = self.given().map(|(_, request)| request).filter(is_meant).collect();
         let first = meant.iter().find(|request| request.name.is_some());
         meant.iter().all(|request| request.answered_by.is_none() && request.failures > 0)
             && first.is_none_or(|first| first.addresses.contains(address))
@@ -909,6 +944,33 @@ mod tests {
         let (target, _) = book.due(now, 100).remove(0);
         book.reached_ourselves(&target, now);
         assert!(book.due(now + MAX_BACKOFF * 10, 100).is_empty());
+    }
+
+    #[test]
+    fn given_addresses_are_only_our_own_if_none_may_lead_elsewhere() {
+        let now = start();
+        let [name, own, other, loopback]: [Multiaddr; 4] =
+            ["/dns/seeds/tcp/1", "/ip4/10.0.0.1/tcp/1", "/ip4/10.0.0.2/tcp/1", "/ip6/::1/tcp/1"]
+                .map(|text| text.parse().unwrap());
+        for (given, found, expected) in [
+            (vec![&own], vec![], Some(&own)),
+            (vec![&own, &other], vec![], None),
+            (vec![&own, &loopback], vec![], None),
+            (vec![&own, &name], vec![], None),
+            (vec![&name], vec![&own], Some(&name)),
+            (vec![&name], vec![&own, &loopback], Some(&name)),
+            (vec![&name], vec![&own, &other], None),
+        ] {
+            let mut book = Book::new(node(1), 0);
+            for address in &given {
+                book.dial((*address).clone(), now);
+            }
+            book.resolved(&name, &found.iter().copied().cloned().collect::<Vec<_>>(), now);
+            assert_eq!(book.only_own_address(), None);
+            book.reached_ourselves(&DialTarget::Address(own.clone()), now);
+            assert_eq!(book.only_own_address().as_ref(), expected, "{given:?} {found:?}");
+            assert_eq!(book.reached().count(), 0);
+        }
     }
 
     #[test]

@@ -1,33 +1,37 @@
 //! Multicast DNS: finds the nodes of the local network. Every libp2p process answers, so authentication decides who is
 //! ours.
+//!
+//! **Cost.** libp2p has a socket for each of the machine's N addresses. On Linux, each of them hears all interfaces, and
+//! answers every question. So a question that loops back to this machine costs N² deliveries, and libp2p's round with one
+//! on each interface N³. Our own questions loop back only a few times in a round.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr, UdpSocket};
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
-use libp2p::core::Transport as _;
-use libp2p::core::muxing::StreamMuxerBox;
-use libp2p::core::transport::ListenerId;
-use libp2p::core::transport::dummy::DummyTransport;
+use if_watch::tokio::IfWatcher;
 use libp2p::identity::Keypair;
-use libp2p::swarm::{FromSwarm, NetworkBehaviour as _, NewListenAddr, SwarmEvent};
-use libp2p::{Multiaddr, PeerId, Swarm, mdns};
-use tokio::time::Instant;
+use libp2p::mdns;
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::book::Company;
+use super::instance::Instance;
 use crate::identity::node;
+use crate::interfaces::assignments;
 use crate::{Interfaces, address};
 use roundtable_core::id::NodeId;
 
-/// Time between two questions by multicast. By default, libp2p asks again only after five minutes, once any node has
-/// answered.
+/// Time between two questions of a search. libp2p asks again only after five minutes, once any node has answered.
 const ASK_INTERVAL: Duration = Duration::from_secs(1);
+/// Time limit for `if-watch` to list the addresses.
+const LIST_LIMIT: Duration = Duration::from_secs(1);
 
 /// libp2p's question: a header that counts one question, then the name `_p2p._udp.local`, type PTR and class IN.
 const QUESTION: &[u8] = b"\0\0\0\0\0\x01\0\0\0\0\0\0\x04_p2p\x04_udp\x05local\0\0\x0c\0\x01";
-const PORT: u16 = 5353;
+pub(super) const PORT: u16 = 5353;
 /// A node that has been alone for a time `t` asks every `t / 4`, within these bounds.
 const MIN_PAUSE: Duration = Duration::from_millis(500);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
@@ -70,40 +74,25 @@ impl Questions {
 }
 
 /// Asks on each interface. The answers come by multicast, so libp2p's discovery hears them.
+///
+/// One question that loops back makes all processes of this machine answer on all interfaces. It does so on one interface
+/// of each kind, since some carry no multicast.
 pub(crate) fn ask(also_by_ipv6: bool) {
-    for from in Interfaces::read().ipv4().chain(also_by_ipv6.then_some(Ipv6Addr::UNSPECIFIED.into())) {
-        let group: IpAddr = match from {
-            IpAddr::V4(_) => mdns::IPV4_MDNS_MULTICAST_ADDRESS.into(),
-            IpAddr::V6(_) => mdns::IPV6_MDNS_MULTICAST_ADDRESS.into(),
-        };
-        // An interface may be down or lack multicast. That is like a lost question, and `doctor` reports it.
+    // An interface may be down or lack multicast. That is like a lost question, and `doctor` reports it.
+    let send = |socket: UdpSocket, group: IpAddr| {
+        socket.set_nonblocking(true)?;
+        socket.send_to(QUESTION, (group, PORT))
+    };
+    for (from, is_first) in Interfaces::read().ipv4() {
         drop(UdpSocket::bind((from, 0)).and_then(|socket| {
-            socket.set_nonblocking(true)?;
-            socket.send_to(QUESTION, (group, PORT))
+            socket.set_multicast_loop_v4(is_first)?;
+            send(socket, mdns::IPV4_MDNS_MULTICAST_ADDRESS.into())
         }));
     }
-}
-
-/// Discovery by IPv4, for a node that is about to listen.
-pub(crate) fn by_ipv4(us: PeerId) -> io::Result<mdns::tokio::Behaviour> {
-    mdns::tokio::Behaviour::new(mdns::Config::default(), us)
-}
-
-/// Discovery by IPv6, for a node that already listens on these addresses.
-pub(crate) fn by_ipv6<'a>(
-    us: PeerId,
-    listeners: impl Iterator<Item = &'a Multiaddr>,
-) -> io::Result<mdns::tokio::Behaviour> {
-    let config = mdns::Config { enable_ipv6: true, ..mdns::Config::default() };
-    let mut discovery = mdns::tokio::Behaviour::new(config, us)?;
-    // It announces only the addresses of which it has heard.
-    for addr in listeners {
-        discovery.on_swarm_event(FromSwarm::NewListenAddr(NewListenAddr {
-            listener_id: ListenerId::next(),
-            addr,
-        }));
+    if also_by_ipv6 {
+        let socket = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0));
+        drop(socket.and_then(|socket| send(socket, mdns::IPV6_MDNS_MULTICAST_ADDRESS.into())));
     }
-    Ok(discovery)
 }
 
 /// The addresses of nodes on the local network, as multicast DNS finds them. Doesn't end.
@@ -114,30 +103,56 @@ pub fn nearby() -> io::Result<BoxStream<'static, String>> {
     Ok(discovered(ASK_INTERVAL)?.map(|(_, address)| address).boxed())
 }
 
-/// As [`nearby`], with the id that each claims. It also hears the answers to the questions of others.
+/// As [`nearby`], with the id that each claims.
 #[doc(hidden)]
-pub fn discovered(query_interval: Duration) -> io::Result<BoxStream<'static, (Option<NodeId>, String)>> {
-    let by =
-        |enable_ipv6| discovered_by(mdns::Config { query_interval, enable_ipv6, ..mdns::Config::default() });
-    // An address of IPv4 may come later.
-    let by_ipv4 = by(false)?;
-    Ok(if Interfaces::read().is_ipv6_only() { stream::select(by_ipv4, by(true)?).boxed() } else { by_ipv4 })
-}
-
-fn discovered_by(config: mdns::Config) -> io::Result<BoxStream<'static, (Option<NodeId>, String)>> {
-    let us = Keypair::generate_ed25519().public().to_peer_id();
-    let discovery = mdns::tokio::Behaviour::new(config, us)?;
-    // It only listens, so it announces nothing.
-    let nowhere = DummyTransport::<(PeerId, StreamMuxerBox)>::new().boxed();
-    let swarm = Swarm::new(nowhere, discovery, us, libp2p::swarm::Config::with_tokio_executor());
-    let found = swarm.filter_map(async |event| match event {
-        SwarmEvent::Behaviour(mdns::Event::Discovered(found)) => Some(stream::iter(found)),
-        _ => None,
-    });
+pub fn discovered(ask_interval: Duration) -> io::Result<BoxStream<'static, (Option<NodeId>, String)>> {
+    // It doesn't listen, so it announces nothing.
+    let discovery = Instance::start(
+        Keypair::generate_ed25519().public().to_peer_id(),
+        BTreeSet::new(),
+        Interfaces::read().is_ipv6_only(),
+    )?;
+    let found = stream::unfold(
+        (discovery, Instant::now() + ask_interval),
+        move |(mut discovery, mut due)| async move {
+            loop {
+                match timeout_at(due, discovery.next()).await {
+                    Ok(Some(mdns::Event::Discovered(found))) => {
+                        return Some((stream::iter(found), (discovery, due)));
+                    }
+                    Ok(Some(mdns::Event::Expired(_))) => {}
+                    Ok(None) => return None,
+                    Err(_) => {
+                        ask(discovery.has_ipv6);
+                        due = Instant::now() + ask_interval;
+                    }
+                }
+            }
+        },
+    );
     Ok(found
         .flatten()
         .map(|(peer, address)| (node(peer).ok(), address::without_peer(&address).to_string()))
         .boxed())
+}
+
+/// This machine's IPv4 addresses that have a peer, as in `10.8.0.2 peer 10.8.0.1`. libp2p's discovery takes the peer's
+/// address for its own, and so can't use them.
+#[doc(hidden)]
+pub async fn addresses_with_peer() -> BTreeSet<IpAddr> {
+    let (Ok(own), Ok(mut watcher)) = (assignments(), IfWatcher::new()) else { return BTreeSet::new() };
+    let own: BTreeSet<IpAddr> = own.iter().map(|it| it.ip).filter(IpAddr::is_ipv4).collect();
+    let mut listed = BTreeSet::new();
+    // Nothing marks the end of the list.
+    let list = async {
+        while listed.len() < own.len()
+            && let Some(Ok(if_watch::IfEvent::Up(network))) = watcher.next().await
+        {
+            listed.extend(Some(network.addr()).filter(IpAddr::is_ipv4));
+        }
+    };
+    let _ = timeout(LIST_LIMIT, list).await;
+    if listed.is_subset(&own) { BTreeSet::new() } else { &own - &listed }
 }
 
 #[cfg(test)]

@@ -3,6 +3,9 @@
 
 pub(crate) mod announce;
 pub(crate) mod book;
+pub(crate) mod claims;
+mod given;
+pub(crate) mod instance;
 pub(crate) mod mdns;
 #[doc(hidden)]
 pub mod rendezvous;

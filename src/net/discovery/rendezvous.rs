@@ -9,7 +9,7 @@
 //! or creates it. It decides and registers that under a lock, which is held for a moment. So the number of nodes and the
 //! speed of the machine don't matter. If the node ends before it has created the swarm, another one may.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -115,6 +115,9 @@ pub struct Registration {
     /// The ports at which it answers Redis and HTTP clients.
     #[serde(default)]
     pub client_ports: Vec<u16>,
+    /// The multiaddresses that it was given and at which it has reached a member, each with that member's id.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub reached: BTreeMap<String, String>,
 }
 
 /// A session, as `getsid` names it. A later one may have the same id.
@@ -426,6 +429,7 @@ mod tests {
             is_transient: false,
             started_in: None,
             client_ports: Vec::new(),
+            reached: BTreeMap::new(),
         }
     }
 

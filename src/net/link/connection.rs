@@ -230,6 +230,10 @@ impl NetState {
     /// A dial led to this process itself.
     pub(crate) fn dialled_ourselves(&self, target: &DialTarget) {
         lock(&self.book).reached_ourselves(target, Instant::now());
+        // Elsewhere, a copy of this node may have answered.
+        if matches!(target, DialTarget::Address(address) if self.is_own_port(address)) {
+            self.emit(NetEvent::ReachedItself);
+        }
         self.report_end(target);
     }
 

@@ -14,7 +14,6 @@ use libp2p::connection_limits::{self, ConnectionLimits};
 use libp2p::core::transport::PortUse;
 use libp2p::core::upgrade::{InboundUpgrade, OutboundUpgrade, UpgradeInfo};
 use libp2p::core::{Endpoint, Multiaddr};
-use libp2p::swarm::behaviour::toggle::Toggle;
 use libp2p::swarm::handler::{
     ConnectionEvent, DialUpgradeError, FullyNegotiatedInbound, FullyNegotiatedOutbound,
 };
@@ -22,7 +21,7 @@ use libp2p::swarm::{
     ConnectionDenied, ConnectionHandler, ConnectionHandlerEvent, ConnectionId, FromSwarm, NetworkBehaviour,
     StreamUpgradeError, SubstreamProtocol, THandler, THandlerInEvent, THandlerOutEvent, ToSwarm,
 };
-use libp2p::{PeerId, Stream, mdns};
+use libp2p::{PeerId, Stream};
 
 use super::arrivals::{Arrival, Arrivals, REPLACED};
 
@@ -36,26 +35,16 @@ const SILENT: &str = "it sent nothing after the handshake";
 #[derive(NetworkBehaviour)]
 pub(crate) struct Behaviour {
     limits: connection_limits::Behaviour,
-    /// libp2p discovers by one version of IP, so each has its own.
-    mdns: Toggle<mdns::tokio::Behaviour>,
-    pub(crate) mdns6: Toggle<mdns::tokio::Behaviour>,
     channels: SubstreamBehaviour,
 }
 
 impl Behaviour {
-    pub(crate) fn new(
-        mdns: Option<mdns::tokio::Behaviour>,
-        arrivals: Arc<Arrivals>,
-        deadline: Duration,
-        has_levels: bool,
-    ) -> Self {
+    pub(crate) fn new(arrivals: Arc<Arrivals>, deadline: Duration, has_levels: bool) -> Self {
         // `arrivals` limits connections before their proof, and the registry limits links.
         let limits =
             ConnectionLimits::default().with_max_established_per_peer(Some(MAX_CONNECTIONS_PER_PEER));
         Self {
             limits: connection_limits::Behaviour::new(limits),
-            mdns: mdns.into(),
-            mdns6: None.into(),
             channels: SubstreamBehaviour { arrivals, deadline, has_levels, events: VecDeque::new() },
         }
     }

@@ -7,3 +7,4 @@ pub(crate) mod guest;
 pub(crate) mod names;
 #[doc(hidden)]
 pub mod older;
+pub(crate) mod wildcard;

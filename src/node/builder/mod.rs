@@ -771,6 +771,7 @@ impl NodeBuilder {
             is_transient: self.weight == Some(0) || self.data_dir.is_none() && !self.owns_process,
             started_in: self.started_in,
             client_ports: Vec::new(),
+            reached: std::collections::BTreeMap::new(),
         };
         let beside: Vec<_> = others.into_iter().filter(|other| other.is_beside(&registration)).collect();
         if stage.is_none() && self.creates() && matches!(lock, Ok(Some(_))) && may_create(&beside) {
@@ -941,6 +942,7 @@ mod tests {
             is_transient: false,
             started_in: None,
             client_ports: Vec::new(),
+            reached: std::collections::BTreeMap::new(),
         }
     }
 

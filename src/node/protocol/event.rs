@@ -25,6 +25,11 @@ pub enum NodeEvent {
         /// The IP address of its end of the link.
         host: String,
     },
+    /// The node has no swarm and creates none, but was told to join only itself. It waits until a member finds it.
+    JoinsItself {
+        /// The address that it was given.
+        address: String,
+    },
     /// The node created a swarm.
     Created(SwarmId),
     /// The node joined a swarm.

@@ -345,6 +345,11 @@ impl Core {
         }
     }
 
+    /// Whether the node has no swarm, and gets one only from a member.
+    pub(super) fn needs_member(&self) -> bool {
+        matches!(self.stage, Stage::Searching(_)) && self.config.creation == Creation::Never
+    }
+
     /// While the node has no swarm, asks whether the network is about to report a node, beside so many linked ones.
     pub(super) fn note_untried(&mut self, has_untried: impl FnOnce(usize) -> bool) {
         if let Stage::Searching(search) = &mut self.stage {

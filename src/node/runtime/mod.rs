@@ -747,6 +747,11 @@ impl Runtime {
                 self.core.note_swarm_conflict(rival, Some(peer), self.clock.now());
             }
             NetEvent::Reached { node, .. } => self.core.reached(node),
+            NetEvent::ReachedItself if self.core.needs_member() => {
+                if let Some(address) = self.net.only_own_address() {
+                    self.event(NodeEvent::JoinsItself { address });
+                }
+            }
             NetEvent::PortClosed { node } => self.core.port_closed(node, self.clock.now()),
             NetEvent::Expelled => self.event(NodeEvent::Expelled),
             NetEvent::NotLinked { node } => self.core.not_linked(node, self.clock.now()),
@@ -755,10 +760,10 @@ impl Runtime {
             }
             NetEvent::Refused { address, reason } => self.event(NodeEvent::Refused { address, reason }),
             NetEvent::Unannounced { node, host } => self.event(NodeEvent::Unannounced { node, host }),
+            // At the start, each address has an event, and a ticket with many takes long to encode.
+            NetEvent::NewListenAddress(address) if self.core.listens_at(&address) => {}
             NetEvent::NewListenAddress(_) | NetEvent::ListenAddressGone(_) | NetEvent::AddressesRanked => {
-                if let NetEvent::NewListenAddress(address) = event
-                    && !self.core.listens_at(&address)
-                {
+                if let NetEvent::NewListenAddress(address) = event {
                     self.event(NodeEvent::Listening(address));
                 }
                 self.core.set_ticket(self.ticket());

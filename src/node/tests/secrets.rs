@@ -31,6 +31,7 @@ fn debug_shows_no_secret() {
         is_transient: false,
         started_in: None,
         client_ports: Vec::new(),
+        reached: std::collections::BTreeMap::new(),
         is_invited: false,
     });
 }

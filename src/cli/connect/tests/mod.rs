@@ -47,6 +47,7 @@ fn machine(words: &str) -> Known {
                 is_transient: kind == "app",
                 started_in: None,
                 client_ports: Vec::new(),
+                reached: std::collections::BTreeMap::new(),
             }),
             "data" | "joined-data" => {
                 let joined = Vec::from_iter((kind == "joined-data").then(|| Hidden(String::new())));

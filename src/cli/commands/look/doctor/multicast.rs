@@ -30,6 +30,8 @@ struct Probe {
     name: String,
     address: Ipv4Addr,
     is_virtual: bool,
+    /// As in `10.8.0.2 peer 10.8.0.1`.
+    has_peer: bool,
     /// Why the question was not received.
     received: Result<(), String>,
 }
@@ -53,13 +55,20 @@ pub(super) async fn check() -> Finding {
         let IpAddr::V4(address) = interface.ip() else { return None };
         is_up.then_some((interface, address))
     });
+    let with_peer = &roundtable_client::net::addresses_with_peer().await;
     let probes = there.take(MAX_INTERFACES).map(|(interface, address)| async move {
         let received = match tokio::time::timeout(RECEIVE_LIMIT, receive_own(address)).await {
             Ok(received) => received.map_err(|error| error.to_string()),
             Err(_) => Err("a firewall or the system drops it".to_owned()),
         };
         let is_virtual = is_virtual(&interface);
-        Probe { name: interface.name, address, is_virtual, received }
+        Probe {
+            name: interface.name,
+            address,
+            is_virtual,
+            has_peer: with_peer.contains(&address.into()),
+            received,
+        }
     });
     judge(&join_all(ALL_AT_ONCE, probes).await)
 }
@@ -108,12 +117,16 @@ fn judge(probes: &[Probe]) -> Finding {
         let names = probes.iter().map(|probe| format!("{} ({})", probe.name, probe.address));
         names.collect::<Vec<_>>().join(", ")
     };
-    let (unusable, usable): (Vec<_>, Vec<_>) = probes.iter().partition(|probe| probe.is_virtual);
+    let (unusable, usable): (Vec<_>, Vec<_>) =
+        probes.iter().partition(|probe| probe.is_virtual || probe.has_peer);
+    let with_peer: Vec<&Probe> = probes.iter().filter(|probe| probe.has_peer).collect();
+    let peers =
+        format!("multicast DNS can't work on an interface with a peer address: {}", named(&with_peer));
     if probes.is_empty() {
         let fix = "nodes on this machine find each other without; for others, connect it to a network";
         return Finding::note("mdns", "no network: only loopback has an address", fix);
     }
-    if usable.is_empty() {
+    if usable.is_empty() && with_peer.is_empty() {
         let text =
             format!("only virtual interfaces or VPNs, which multicast doesn't cross: {}", named(&unusable));
         return Finding::note("mdns", text, BY_ADDRESS);
@@ -127,7 +140,14 @@ fn judge(probes: &[Probe]) -> Finding {
              address",
         );
     }
-    Finding::ok("mdns", format!("multicast works on {}", named(&usable)))
+    let works = format!("multicast works on {}", named(&usable));
+    match (usable.is_empty(), with_peer.is_empty()) {
+        (_, true) => Finding::ok("mdns", works),
+        (true, false) => Finding::note("mdns", peers, BY_ADDRESS),
+        (false, false) => {
+            Finding::note("mdns", format!("{works}, but {peers}"), format!("there, {BY_ADDRESS}"))
+        }
+    }
 }
 
 #[cfg(test)]
@@ -137,14 +157,24 @@ mod tests {
 
     fn probe(name: &str, is_virtual: bool, received: Result<(), &str>) -> Probe {
         let address = Ipv4Addr::new(10, 0, 0, 7);
-        Probe { name: name.to_owned(), address, is_virtual, received: received.map_err(str::to_owned) }
+        Probe {
+            name: name.to_owned(),
+            address,
+            is_virtual,
+            has_peer: false,
+            received: received.map_err(str::to_owned),
+        }
     }
 
     #[test]
     fn what_matters_is_a_network_with_other_machines() {
         let (eth, blocked) = (|| probe("eth0", false, Ok(())), || probe("wlan0", false, Err("dropped")));
         let docker = || probe("docker0", true, Err("dropped"));
+        let ppp = || Probe { has_peer: true, ..probe("ppp0", false, Err("dropped")) };
         for (probes, level, part) in [
+            (vec![ppp(), docker()], Severity::Note, "with a peer address: ppp0 (10.0.0.7)"),
+            (vec![eth(), ppp()], Severity::Note, "works on eth0 (10.0.0.7), but"),
+            (vec![ppp(), blocked()], Severity::Problem, "through wlan0 (10.0.0.7): dropped"),
             (vec![], Severity::Note, "only loopback"),
             (vec![docker()], Severity::Note, "docker0 (10.0.0.7)"),
             (vec![eth(), docker()], Severity::Ok, "works on eth0 (10.0.0.7)"),

@@ -19,6 +19,8 @@ use roundtable_client::report::{units, unreached};
 use roundtable_core::id::NodeId;
 use roundtable_node::{MemberChange, NodeEvent};
 
+const JOINS_ITSELF: &str = "is this node's own address, and it has no other to join, so it waits until a member finds \
+    it. Give --join the address of a member. To create a swarm here, start with --lan instead of --join.";
 const DISK_HANGS: &str =
     "the disk hangs: other nodes accept writes if they are a majority, and reads continue";
 const WITHOUT_DATA: &str =
@@ -85,6 +87,7 @@ impl EventPrinter {
             | NodeEvent::NotLeft { .. }
             | NodeEvent::Unannounced { .. }
             | NodeEvent::Unreached { .. }
+            | NodeEvent::JoinsItself { .. }
             | NodeEvent::DependsOnMemory { .. }
             | NodeEvent::OnOneDisk { .. }
             | NodeEvent::Removed => Priority::Warning,
@@ -105,6 +108,7 @@ impl EventPrinter {
                  start it with --announce and the address at which others reach it.",
                 name(*node)
             ),
+            NodeEvent::JoinsItself { address } => format!("{} {JOINS_ITSELF}", plain_address(address)),
             NodeEvent::Created(swarm) => {
                 format!("created the swarm `{}` {swarm}{}", self.swarm, self.invitation())
             }
@@ -203,6 +207,7 @@ impl EventPrinter {
             NodeEvent::Looking => EventJson::Looking { name: &self.swarm },
             NodeEvent::Expecting { met, expected } => EventJson::Expecting { met: *met, expected: *expected },
             NodeEvent::Unannounced { node, host } => EventJson::Unannounced { node: node.to_string(), host },
+            NodeEvent::JoinsItself { address } => EventJson::JoinsItself { address },
             NodeEvent::Created(swarm) => EventJson::Created { swarm: swarm.to_string() },
             NodeEvent::Joined(swarm) => EventJson::Joined { swarm: swarm.to_string() },
             NodeEvent::Member { node, change, address, alive } => EventJson::Member {

@@ -1,0 +1,111 @@
+//! Runs libp2p's multicast DNS on a thread with a runtime of its own.
+//!
+//! It spawns a task for each address of the machine, and doesn't end them when it is dropped: they would go on asking, and
+//! answering with outdated addresses. Here they end with their runtime. And their work, which grows with the cube of their
+//! number, delays no task of the process.
+
+use std::collections::BTreeSet;
+use std::future::poll_fn;
+use std::io;
+use std::task::{Context, Poll};
+
+use libp2p::core::transport::ListenerId;
+use libp2p::mdns::tokio::Behaviour;
+use libp2p::mdns::{Config, Event};
+use libp2p::swarm::{ExpiredListenAddr, FromSwarm, NetworkBehaviour as _, NewListenAddr, ToSwarm};
+use libp2p::{Multiaddr, PeerId};
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::{mpsc, watch};
+
+/// Maximum number of unread events. Further ones wait in libp2p.
+const MAX_WAITING: usize = 16;
+
+/// A running discovery. It ends when it is dropped.
+#[derive(Debug)]
+pub(crate) struct Instance {
+    pub(crate) has_ipv6: bool,
+    addresses: watch::Sender<BTreeSet<Multiaddr>>,
+    events: mpsc::Receiver<Event>,
+}
+
+impl Instance {
+    /// Starts to ask, and to answer with these addresses. It always uses IPv4: such an address may come later.
+    pub(crate) fn start(us: PeerId, addresses: BTreeSet<Multiaddr>, has_ipv6: bool) -> io::Result<Self> {
+        let (addresses, to_announce) = watch::channel(addresses);
+        let (found, events) = mpsc::channel(MAX_WAITING);
+        let (tell, has_started) = std::sync::mpsc::sync_channel(1);
+        std::thread::Builder::new().name("mdns".to_owned()).spawn(move || match prepare(us, has_ipv6) {
+            Ok((runtime, behaviours)) => {
+                drop(tell.send(Ok(())));
+                runtime.block_on(run(behaviours, to_announce, found));
+            }
+            Err(error) => drop(tell.send(Err(error))),
+        })?;
+        // That takes a few system calls, none of which waits.
+        has_started.recv().map_err(io::Error::other)??;
+        Ok(Self { has_ipv6, addresses, events })
+    }
+
+    /// Answers with these addresses from now on.
+    pub(crate) fn announce(&self, addresses: BTreeSet<Multiaddr>) {
+        self.addresses.send_replace(addresses);
+    }
+
+    pub(crate) async fn next(&mut self) -> Option<Event> {
+        self.events.recv().await
+    }
+}
+
+/// libp2p discovers by one version of IP, so each has a behaviour.
+fn prepare(us: PeerId, has_ipv6: bool) -> io::Result<(Runtime, Vec<Behaviour>)> {
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let by = |enable_ipv6| {
+        let _context = runtime.enter();
+        Behaviour::new(Config { enable_ipv6, ..Config::default() }, us)
+    };
+    let behaviours =
+        [false].into_iter().chain(has_ipv6.then_some(true)).map(by).collect::<io::Result<_>>()?;
+    Ok((runtime, behaviours))
+}
+
+async fn run(
+    mut behaviours: Vec<Behaviour>,
+    mut to_announce: watch::Receiver<BTreeSet<Multiaddr>>,
+    found: mpsc::Sender<Event>,
+) {
+    let (listener_id, mut announced) = (ListenerId::next(), BTreeSet::new());
+    to_announce.mark_changed();
+    loop {
+        tokio::select! {
+            // The first answer has the addresses.
+            biased;
+            changed = to_announce.changed() => {
+                let Ok(()) = changed else { return };
+                let now = to_announce.borrow_and_update().clone();
+                for behaviour in &mut behaviours {
+                    for addr in announced.difference(&now) {
+                        behaviour.on_swarm_event(FromSwarm::ExpiredListenAddr(ExpiredListenAddr { listener_id, addr }));
+                    }
+                    for addr in now.difference(&announced) {
+                        behaviour.on_swarm_event(FromSwarm::NewListenAddr(NewListenAddr { listener_id, addr }));
+                    }
+                }
+                announced = now;
+            }
+            event = poll_fn(|context| poll_all(&mut behaviours, context)) => {
+                let Ok(()) = found.send(event).await else { return };
+            }
+        }
+    }
+}
+
+fn poll_all(behaviours: &mut [Behaviour], context: &mut Context<'_>) -> Poll<Event> {
+    for behaviour in behaviours {
+        while let Poll::Ready(request) = behaviour.poll(context) {
+            if let ToSwarm::GenerateEvent(event) = request {
+                return Poll::Ready(event);
+            }
+        }
+    }
+    Poll::Pending
+}
