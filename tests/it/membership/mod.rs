@@ -7,6 +7,7 @@ mod lab {
     mod addresses;
     mod discovery;
     mod first_start;
+    mod interfaces;
     mod joins_under_load;
     mod labels_and_events;
     mod names;
