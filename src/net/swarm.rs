@@ -5,7 +5,7 @@ use std::io;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::num::NonZeroU8;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, PoisonError, RwLockWriteGuard};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -323,6 +323,10 @@ impl SwarmTask {
         self.shared.listening.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    fn listening_mut(&self) -> RwLockWriteGuard<'_, BTreeSet<Multiaddr>> {
+        self.shared.listening.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Binds all addresses or none; those without a port to `port`.
     fn bind(&mut self, addresses: &[(IpAddr, Option<u16>)], port: u16) -> Result<Vec<ListenerId>, NetError> {
         let mut listeners = Vec::new();
@@ -553,18 +557,14 @@ impl SwarmTask {
                 {}
             SwarmEvent::NewListenAddr { address, .. } => {
                 roundtable_core::log::debug!(%address, "listening");
-                if self
-                    .shared
-                    .listening
-                    .write()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .insert(address.clone())
-                {
+                let is_new = self.listening_mut().insert(address.clone());
+                if is_new {
                     self.report_listening(NetEvent::NewListenAddress(address.to_string()));
                 }
             }
             SwarmEvent::ExpiredListenAddr { address, .. } => {
-                if self.shared.listening.write().unwrap_or_else(PoisonError::into_inner).remove(&address) {
+                let was_known = self.listening_mut().remove(&address);
+                if was_known {
                     self.report_listening(NetEvent::ListenAddressGone(address.to_string()));
                 }
             }

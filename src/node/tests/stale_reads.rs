@@ -73,14 +73,18 @@ fn a_stale_mirror_begins_on_the_first_node_and_catches_up_with_the_others() {
         client.delete("key0").await.unwrap();
         client.put("key1", "later").await.unwrap();
     });
-    nodes[1..].iter().for_each(|node| scenario.world.stop(*node));
+    for node in &nodes[1..] {
+        scenario.world.stop(*node);
+    }
     scenario.resume(nodes[0]);
     let mut mirror = scenario.run_client(10 * SECOND, |client| async move {
         assert!(client.with_deadline(SECOND).mirror("key").await.is_err());
         client.stale().mirror("key").await.unwrap()
     });
     assert_eq!((mirror.changes().now_or_never().unwrap().unwrap().len(), mirror.is_current()), (KEYS, false));
-    nodes[1..].iter().for_each(|node| scenario.resume(*node));
+    for node in &nodes[1..] {
+        scenario.resume(*node);
+    }
     scenario.run_until(20 * SECOND, "it has caught up", |_| mirror.is_current());
     let changes = mirror.changes().now_or_never().unwrap().unwrap().into_iter();
     let changes: Vec<_> = changes.map(|change| (change.key, change.after.unwrap().is_some())).collect();

@@ -168,7 +168,7 @@ pub(super) fn claim_text(parameters: &mut Parameters) -> Result<Option<String>, 
 #[ignore = "slow"]
 async fn a_wait_that_was_cut_short_says_try_again() {
     let client = roundtable_client::client::testing::Net::new().client();
-    let connection = super::connections::Connections::new(4).admit([127, 0, 0, 1].into()).unwrap();
+    let connection = super::connections::Connections::new(4).admit([127, 0, 0, 1].into());
     for (query, status) in [("lease=1h", 200), ("", 409), ("wait=1m", 409), ("wait=5m", 503)] {
         let answer =
             acquire(&client, &connection, "lock".into(), Parameters::parse(Some(query)).unwrap()).await;

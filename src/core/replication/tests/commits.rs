@@ -21,7 +21,9 @@ fn written() -> (Sim, Vec<NodeId>) {
 
 /// Crashes all nodes, and returns the number of keys that each has when it starts alone.
 fn keys_after_a_crash(sim: &mut Sim, nodes: &[NodeId]) -> Vec<usize> {
-    nodes.iter().for_each(|node| sim.crash(*node));
+    for node in nodes {
+        sim.crash(*node);
+    }
     let keys = |node: &NodeId| {
         sim.restart(*node);
         let driver = sim.driver(*node);
@@ -49,7 +51,9 @@ fn each_node_saves_all_commits_in_one_batch_and_then_rests() {
 fn reads_go_on_while_no_disk_finishes_saving_its_commits() {
     let (mut sim, nodes) = written();
     let before = sim.counts["batches"];
-    nodes.iter().for_each(|node| sim.stall(*node));
+    for node in &nodes {
+        sim.stall(*node);
+    }
     sim.run(ms(10_000));
     assert_eq!(sim.counts["batches"] - before, 3);
     let read = sim.get(nodes[0], P, b"key");

@@ -153,7 +153,6 @@ fn a_search_for_a_code_names_each_slip_and_its_advice_works() {
         (SHUT_OUT, "", "found a node at 192.168.77.1:7400 by multicast, but cannot reach it", OPEN_PORT),
     ];
     let mut rows = table.map(|(host, typed, ..)| office.row(host, &format!("4-violin-harbor {typed}")));
-    let with_ticket = office.row(SHUT_OUT, &ticket);
     for (users, (_, typed, cause, advice)) in rows.iter_mut().zip(table) {
         for (way, user) in WAYS.iter().zip(users) {
             let line = user.reads(cause, advice);
@@ -162,7 +161,8 @@ fn a_search_for_a_code_names_each_slip_and_its_advice_works() {
             user.terminal.kill();
         }
     }
-    for mut user in with_ticket {
+    // These nodes start, so the searches above would find them.
+    for mut user in office.row(SHUT_OUT, &ticket) {
         user.reads("192.168.77.1:7400: no answer within", "firewall");
         if user.terminal.output().contains("cannot join") {
             // The install goes on to start its node, which must not outlive the user.

@@ -68,13 +68,14 @@ fn a_command_gets_the_last_state_of_a_prefix_and_nothing_during_an_outage() {
     lab.has_run(1);
     lab.up_durable_with(0, &flags);
     let is_whole = |input: &[u8]| String::from_utf8_lossy(input).matches("app/").count() >= 3;
-    let runs = (2..).find(|run| {
+    let runs = (2..10).find(|run| {
         let input = lab.input_of_run(*run);
         assert!(is_whole(&input), "{}", String::from_utf8_lossy(&input));
         input == last
     });
+    assert!(runs.is_some(), "no run sees the last state");
     watch.signal(Signal::TERM);
-    assert!(watch.ended(LIMIT).success() && !lab.file("overlap").exists(), "{runs:?}");
+    assert!(watch.ended(LIMIT).success() && !lab.file("overlap").exists());
 }
 
 #[test]

@@ -28,6 +28,7 @@ async fn till() {
     let builder = if has("office") { builder.swarm("office") } else { builder };
     let builder = if has("secret") { builder.secret(Secret::from_bytes([7; 32])) } else { builder };
     let node = if has("lan") { builder.reach(Reach::Lan) } else { builder }.start().await.unwrap();
+    let mut pools = tokio::task::JoinSet::new();
     let sell = async {
         if node.ready().await.is_none() {
             return std::future::pending().await;
@@ -42,7 +43,7 @@ async fn till() {
                 say("it has saved the shard");
                 Ok(())
             });
-            tokio::spawn(pool.count(1).into_future());
+            pools.spawn(pool.count(1).into_future());
         }
         std::future::pending::<()>().await;
     };
