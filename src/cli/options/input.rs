@@ -18,11 +18,17 @@ impl ValueParserFactory for Key {
     type Parser = TryMapValueParser<OsStringValueParser, fn(OsString) -> Result<Self, String>>;
 
     fn value_parser() -> Self::Parser {
-        OsStringValueParser::new().try_map(|text| match text.into_encoded_bytes() {
+        OsStringValueParser::new().try_map(Self::of)
+    }
+}
+
+impl Key {
+    pub(crate) fn of(text: OsString) -> Result<Self, String> {
+        match text.into_encoded_bytes() {
             bytes if bytes.is_empty() => Err("it needs at least 1 byte".to_owned()),
             bytes if bytes.len() > MAX_KEY_BYTES => Err(format!("it may have {MAX_KEY_BYTES} bytes")),
             bytes => Ok(Self(bytes)),
-        })
+        }
     }
 }
 

@@ -46,9 +46,10 @@ impl Command for Incr {
             && let Some(number) = number_before_line_end(&entry.value)
         {
             let (version, key) = (entry.version, quoted(&visible(key)));
+            let ttl = entry.ttl_ms.map(|ms| format!(" --ttl {}ms", ms.max(1))).unwrap_or_default();
             let message = format!(
                 "not added: the value has a line end after its number, as `echo` writes one. Store the number alone \
-                 with `roundtable put --if-version {version} -- {key} {number}`."
+                 with `roundtable put --if-version {version}{ttl} -- {key} {number}`."
             );
             return Err(Failure::new(Failure::from(Error::NotAnInteger).code, message));
         }

@@ -82,7 +82,9 @@ fn a_command_gets_the_last_state_of_a_prefix_and_nothing_during_an_outage() {
 fn a_counter_with_a_line_end_is_refused_for_that_cause() {
     let mut lab = Lab::this_machine();
     lab.up_ready(0, &["--partitions", "1"]);
-    let incr = |value: &str| lab.try_script(0, &format!(r#"printf '{value}' | "$0" put n - && "$0" incr n"#));
+    let incr = |value: &str| {
+        lab.try_script(0, &format!(r#"printf '{value}' | "$0" put n - --ttl 1h && "$0" incr n"#))
+    };
     let other = incr(r"five\n");
     assert!(other.code != Some(0) && !other.err.contains("line end"), "{other:?}");
     for value in [r"5\n", r"5\r\n"] {
@@ -91,5 +93,6 @@ fn a_counter_with_a_line_end_is_refused_for_that_cause() {
         let advised =
             said.err.rsplit('`').nth(1).and_then(|it| it.strip_prefix("roundtable ")).expect("advice");
         assert_eq!(lab.script(0, &format!(r#""$0" {advised} >/dev/null && "$0" incr n"#)).trim(), "6");
+        assert!(lab.json(0, &["get", "n"]).expect("it exists")["ttl_ms"].is_u64());
     }
 }

@@ -3,8 +3,8 @@
 //! **Guarantee.** The last run sees the last state. Changes during a run cause one more.
 //!
 //! **Method.** The watch keeps the one key's entry, or only the names of the keys with a prefix. Those are exported for each
-//! run, so their values need no memory. The export leaves out a key of which the watch hasn't heard yet: if that key
-//! were deleted at once, the watch might never hear of it, and no run would follow.
+//! run, so their values need no memory. An export may have a key of which the watch hasn't heard yet. If that key is
+//! deleted at once, the watch may never hear of it. So another run follows such an export, also without news.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::{Steps, Watch};
+use super::{Steps, Watched};
 use crate::commands::operate::transfer::export_to;
 use crate::connect::Client;
 use crate::output::entry::readable;
@@ -25,7 +25,7 @@ use roundtable_client::client::AnyChange;
 use roundtable_core::private;
 use roundtable_core::state_machine::collection::AnyEntry;
 
-/// Pause before the input of a run is written again, after a failure.
+/// Pause before the input of a run is written again: after a failure, or if the watch is behind it.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// What the watch has told so far.
@@ -39,19 +39,21 @@ struct Seen {
     is_listed: bool,
     /// Whether a run is due.
     has_changed: bool,
+    /// Whether the last export had a key that was not among the names.
+    is_behind: bool,
 }
 
 /// The inputs of the runs.
 struct Inputs<'a> {
-    watch: &'a Watch,
+    watch: &'a Watched,
     client: &'a Client,
     seen: RefCell<Seen>,
     changed: Notify,
 }
 
-pub(super) async fn run(watch: &Watch, client: &Client, output: Output) -> Result<(), Failure> {
+pub(super) async fn run(watch: &Watched, client: &Client, output: Output) -> Result<(), Failure> {
     let inputs = Inputs { watch, client, seen: RefCell::default(), changed: Notify::new() };
-    let mut left = watch.most();
+    let mut left = watch.most;
     let next = async || {
         left = left.checked_sub(1)?;
         Some(inputs.next().await)
@@ -72,8 +74,15 @@ impl Inputs<'_> {
 
     /// Waits for a change, and then until the whole input is written.
     async fn next(&self) -> HookRun {
-        while !self.seen.borrow().is_due() {
-            self.changed.notified().await;
+        let due = async {
+            while !self.seen.borrow().is_due() {
+                self.changed.notified().await;
+            }
+        };
+        if std::mem::take(&mut self.seen.borrow_mut().is_behind) {
+            drop(tokio::time::timeout(RETRY, due).await);
+        } else {
+            due.await;
         }
         let mut said = String::new();
         loop {
@@ -91,10 +100,10 @@ impl Inputs<'_> {
     }
 
     async fn prepare(&self) -> Result<HookRun, Failure> {
-        let key = &self.watch.key.0;
+        let key = &self.watch.key;
         let mut file = private::unnamed_file().map_err(|error| unwritten(&error))?;
         let variables = if self.watch.prefix {
-            export_to(&file, self.client, key, |name| self.seen.borrow().names.contains(name)).await?;
+            export_to(&file, self.client, key, |name| self.seen.borrow_mut().note_exported(name)).await?;
             Vec::new()
         } else {
             vec![("ROUNDTABLE_KEY_VERSION", self.write_value(&file)?)]
@@ -133,7 +142,29 @@ impl Seen {
         self.has_changed = true;
     }
 
+    fn note_exported(&mut self, name: &[u8]) {
+        self.is_behind |= !self.names.contains(name);
+    }
+
     fn is_due(&self) -> bool {
         self.is_listed && self.has_changed
     }
+}
+
+#[cfg(test)]
+#[tokio::test(start_paused = true)]
+async fn a_run_gets_a_key_of_which_the_watch_never_hears_and_another_follows() {
+    let client = roundtable_client::client::testing::Net::new().client();
+    let watch = Watched { key: b"a/".to_vec(), prefix: true, most: 0, reconnects: true, command: Vec::new() };
+    let inputs = Inputs { watch: &watch, client: &client, seen: RefCell::default(), changed: Notify::new() };
+    let next = async || {
+        let run = tokio::time::timeout(10 * RETRY, inputs.next()).await.ok()?;
+        Some(std::io::read_to_string(run.input.unwrap()).unwrap().lines().count())
+    };
+    client.put("a/1", "brief").await.unwrap();
+    assert_eq!(next().await, None, "the first list is not complete");
+    inputs.seen.borrow_mut().apply(AnyChange::Listed, true);
+    assert_eq!(next().await, Some(1));
+    client.delete("a/1").await.unwrap();
+    assert_eq!([next().await, next().await], [Some(0), None]);
 }

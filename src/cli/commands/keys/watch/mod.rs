@@ -6,14 +6,14 @@ use std::ffi::OsString;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-use clap::Args;
+use clap::{ArgMatches, Args};
 use serde_json::Value;
 
 use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
 use crate::options::input::Key;
 use crate::output::entry::{entry_json, entry_line, readable};
-use crate::output::exit::Failure;
+use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
 use roundtable_client::client::{AnyChange, KeyChange, Watcher};
 use roundtable_client::report::json::{version_json, with_bytes};
@@ -42,7 +42,8 @@ missing. With --prefix, that file has all keys as `export` writes them. A run ma
 another run follows.")]
 pub(crate) struct Watch {
     /// The key
-    key: Key,
+    #[arg(required_unless_present = "command")]
+    key: Option<Key>,
     /// Watch all keys that begin with KEY
     #[arg(long)]
     prefix: bool,
@@ -57,14 +58,53 @@ pub(crate) struct Watch {
     command: Vec<OsString>,
 }
 
+/// What the arguments of a watch mean.
+#[derive(Debug, PartialEq, Eq)]
+struct Watched {
+    key: Vec<u8>,
+    prefix: bool,
+    /// The most lines or runs.
+    most: usize,
+    reconnects: bool,
+    command: Vec<OsString>,
+}
+
+impl Watch {
+    /// As with other commands, `--` may stand before the key. A command then follows a second one.
+    fn watched(&self) -> Result<Watched, String> {
+        let (Key(key), command) = match (&self.key, &self.command[..]) {
+            (Some(key), command) => (key.clone(), command),
+            (None, [key, rest @ ..]) if rest.first().is_none_or(|word| word == "--") => {
+                let key = Key::of(key.clone()).map_err(|why| format!("invalid key: {why}"))?;
+                (key, rest.get(1..).unwrap_or_default())
+            }
+            (None, _) => {
+                return Err("give the key before the command: roundtable watch KEY -- COMMAND".to_owned());
+            }
+        };
+        Ok(Watched {
+            key,
+            prefix: self.prefix,
+            most: self.count.map_or(usize::MAX, NonZeroUsize::get),
+            reconnects: self.reconnect || !command.is_empty(),
+            command: command.to_vec(),
+        })
+    }
+}
+
 impl Command for Watch {
+    fn check(&self, _: &ArgMatches) -> Result<(), String> {
+        self.watched().map(drop)
+    }
+
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let watch = self.watched().map_err(|mistake| Failure::new(Code::Usage, mistake))?;
         let session = connect(target).await?;
-        if !self.command.is_empty() {
-            return command::run(&self, &session.client, output).await;
+        if !watch.command.is_empty() {
+            return command::run(&watch, &session.client, output).await;
         }
-        let (mut steps, mut left) = (Steps::new(&self, &session.client), self.most());
-        let watch = Arc::new(self);
+        let (mut steps, mut left) = (Steps::new(&watch, &session.client), watch.most);
+        let watch = Arc::new(watch);
         while left > 0 {
             let (watch, changes) = (Arc::clone(&watch), steps.next().await?);
             // A reader that pauses must not stop the requests that are under way.
@@ -83,10 +123,10 @@ struct Steps {
 }
 
 impl Steps {
-    fn new(watch: &Watch, client: &Client) -> Self {
+    fn new(watch: &Watched, client: &Client) -> Self {
         Self {
-            watcher: Watcher::new(client.of_all_kinds(), watch.key.0.clone(), !watch.prefix),
-            reconnects: watch.reconnect || !watch.command.is_empty(),
+            watcher: Watcher::new(client.of_all_kinds(), watch.key.clone(), !watch.prefix),
+            reconnects: watch.reconnects,
             is_in_outage: false,
         }
     }
@@ -110,12 +150,7 @@ impl Steps {
     }
 }
 
-impl Watch {
-    /// The most lines or runs.
-    fn most(&self) -> usize {
-        self.count.map_or(usize::MAX, NonZeroUsize::get)
-    }
-
+impl Watched {
     /// Prints at most so many lines. Returns their number.
     fn print_some(&self, changes: Vec<KeyChange>, most: usize, output: Output) -> Result<usize, Failure> {
         let (mut lines, mut changes) = (0, changes.into_iter());
@@ -152,4 +187,23 @@ impl Watch {
 
 fn deleted_json(key: &[u8]) -> Value {
     with_bytes(&version_json(None), "key", key)
+}
+
+#[cfg(test)]
+#[test]
+fn two_dashes_may_stand_before_the_key() {
+    let watched = |line| {
+        let Watched { key, command, .. } = crate::commands::parsed::<Watch>(line).ok()?.watched().ok()?;
+        Some((String::from_utf8(key).unwrap(), command.len()))
+    };
+    for (line, key, words) in [
+        ("k", "k", 0),
+        ("-- k", "k", 0),
+        ("--prefix -- -1", "-1", 0),
+        ("k -- a b", "k", 2),
+        ("-- -1 -- a b", "-1", 2),
+    ] {
+        assert_eq!(watched(line), Some((key.to_owned(), words)), "{line}");
+    }
+    assert_eq!(["--prefix", "-- sh -c true"].map(watched), [None, None]);
 }

@@ -104,16 +104,16 @@ impl Command for Export {
     }
 }
 
-/// Exports those keys of database 0 with a prefix that are wanted.
+/// Exports the keys of database 0 with a prefix, and tells `note` each of their names.
 pub(crate) async fn export_to(
     file: &File,
     client: &Client,
     prefix: &[u8],
-    is_wanted: impl Fn(&[u8]) -> bool,
+    note: impl Fn(&[u8]),
 ) -> Result<(), Failure> {
     let out = io::BufWriter::new(Box::new(file.try_clone()?) as _);
     let mut lines = Lines { out, bar: ProgressBar::hidden(), is_terminal: false };
-    print_sorted(client, prefix, is_wanted, &mut lines).await?;
+    print_sorted(client, prefix, note, &mut lines).await?;
     Ok(lines.out.flush()?)
 }
 
@@ -125,7 +125,7 @@ async fn print(
 ) -> Result<(), Failure> {
     for database in databases {
         if *database == Database::FIRST {
-            print_sorted(client, prefix, |_| true, lines).await?;
+            print_sorted(client, prefix, |_| (), lines).await?;
         } else {
             print_by_names(client, prefix, *database, lines).await?;
         }
@@ -137,15 +137,14 @@ async fn print(
 async fn print_sorted(
     client: &Client,
     prefix: &[u8],
-    is_wanted: impl Fn(&[u8]) -> bool,
+    note: impl Fn(&[u8]),
     lines: &mut Lines,
 ) -> Result<(), Failure> {
     let mut entries =
         client.list_keys(prefix, ListOptions { limit: Some(usize::MAX), ..ListOptions::default() });
     while let Some((name, entry)) = entries.try_next().await? {
-        if is_wanted(&name) {
-            print_entry(client, &name.into(), &entry, lines).await?;
-        }
+        note(&name);
+        print_entry(client, &name.into(), &entry, lines).await?;
     }
     Ok(())
 }
