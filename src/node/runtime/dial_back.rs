@@ -17,7 +17,9 @@ use roundtable_client::report::inbound::can_be_dialled;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::Rpc as _;
 
-/// Pause between two checks, until the answer is known.
+/// Pause before the first check, and after one that has failed. The user who has started the node is still looking then.
+const FIRST_PAUSE: Duration = Duration::from_millis(750);
+/// Pause between two checks while no member can tell.
 const CHECK_INTERVAL: Duration = Duration::from_secs(4);
 /// Pause between two looks at the node's addresses afterwards.
 const ADDRESS_INTERVAL: Duration = Duration::from_secs(60);
@@ -27,6 +29,8 @@ const FAILURES: usize = 2;
 /// Reports it if this node can only dial out, once for each set of its addresses. Doesn't end.
 pub(crate) async fn watch(rpc: NodeRpc, signals: Arc<NodeSignals>) {
     let client = new_client(rpc.clone()).into();
+    // It fails only if the node has ended.
+    drop(signals.entered.subscribe().wait_for(Option::is_some).await);
     loop {
         let mut is_hidden = only_dials_out(&rpc, &client).await;
         if is_hidden {
@@ -44,13 +48,13 @@ pub(crate) async fn watch(rpc: NodeRpc, signals: Arc<NodeSignals>) {
 
 /// Waits until members on other machines can tell.
 async fn only_dials_out(rpc: &NodeRpc, client: &Client) -> bool {
-    let mut failures = 0;
+    let (mut failures, mut pause) = (0, FIRST_PAUSE);
     while failures < FAILURES {
-        sleep(CHECK_INTERVAL).await;
+        sleep(std::mem::replace(&mut pause, CHECK_INTERVAL)).await;
         let Ok(view) = client.view().await else { continue };
         match can_be_dialled(client, &view, rpc.me, &rpc.net.linked()).await {
             Some(true) => return false,
-            Some(false) => failures += 1,
+            Some(false) => (failures, pause) = (failures + 1, FIRST_PAUSE),
             None => {}
         }
     }
