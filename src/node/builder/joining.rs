@@ -91,7 +91,8 @@ impl NodeBuilder {
         if let Some(note) = &self.held_back_by {
             return Some(format!(
                 "this node has left its swarm, and creates no second one: it {waits}. Start one. To keep a node's \
-                 place, end it with `Node::shutdown`. To begin a new swarm instead, end this program and delete {}",
+                 place, end it with `Node::shutdown`. If all members have left, or to begin a new swarm, end this \
+                 program and delete {}",
                 note.display()
             ));
         }
