@@ -50,12 +50,15 @@ impl Simulation {
         let written = self.world.now;
         let idle = self.world.ms(8_000, 12_000);
         self.run_for(idle)?;
-        if let Some(node) = self.world.up().choose(&mut self.world.rng) {
+        let (nodes, paused) = (self.world.up(), self.world.now);
+        if let Some(node) = nodes.choose(&mut self.world.rng) {
             self.world.pause(*node, PAUSE);
         }
         self.run_for(PAUSE)?;
         self.settle(CONVERGED)?;
-        let added = MAX_ADDED + self.switch_off()?;
+        // In a pair, no other node takes over: a partition has no leader until both have linked and voted again.
+        let without_leader = if nodes.len() == 2 { self.world.now.since(paused) } else { Duration::ZERO };
+        let added = MAX_ADDED.max(without_leader) + self.switch_off()?;
         let least = by_clock(self.world.now.since(written), -MAX_GAIN_PPM).saturating_sub(added);
         let answers = self.ask_each(|key| Ask::Read(Query::Get { key }))?;
         let most = by_clock(self.world.now.since(asked), MAX_GAIN_PPM);
