@@ -20,6 +20,7 @@ const CRATES: &[(&str, &str)] = &[
     ("roundtable_cli::connect::logins", "roundtable::cli::login"),
     ("roundtable_core::gossip", "roundtable::membership"),
     ("roundtable_node::protocol::swarm::routing", "roundtable::node::core::swarm::requests"),
+    ("roundtable_node::protocol::same_name::copies", "roundtable::node::core::remains"),
     ("roundtable_node::protocol", "roundtable::node::core"),
     ("roundtable_node::services::jobs", "roundtable::jobs::worker"),
     ("roundtable_node::services", "roundtable"),

@@ -283,11 +283,11 @@ pub enum NetEvent {
     },
     /// A member says that this node was expelled.
     Expelled,
-    /// A connection was refused because of a conflicting swarm or node. Reported each time.
+    /// A connection was refused because of a rival: a swarm with a newer secret, or a twin. Reported each time.
     Rival {
         /// The other end of the connection.
         peer: NodeId,
-        /// The conflicting swarm or node.
+        /// That swarm or twin.
         rival: Rival,
     },
     /// This process can now be reached at this address too.

@@ -1,4 +1,5 @@
-//! Dissolves an empty swarm into another of the same name, without losing an acknowledged write.
+//! Dissolves an empty swarm into a second swarm of its name, without losing an acknowledged write.
+//! `protocol/same_name` decides when.
 //!
 //! A check that the swarm is empty is not enough: a write could be acknowledged after it. So the node that meets the
 //! other swarm seals every partition of its own, through Raft. A partition accepts the seal only while it is empty,

@@ -1,4 +1,5 @@
 //! Finds *twins*: other processes with this node's id, such as those of a machine's cloned image.
+//! `protocol/same_name` has the other kinds of rivals.
 //!
 //! A third node refuses the second twin that connects. But the twins of a swarm of one have no third node, and libp2p
 //! hides a node's own id from its discovery. So a node without links overhears multicast DNS for its id.

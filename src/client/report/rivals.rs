@@ -105,12 +105,12 @@ pub fn warning(rival: &Rival, view: Option<&SwarmView>) -> String {
     format!("{}. {}", cause(rival), cure(rival, view))
 }
 
-/// A line for each conflict, each after a line break.
+/// A line for each rival, each after a line break.
 pub fn lines(diagnosis: &Diagnosis, view: Option<&SwarmView>) -> String {
     diagnosis.rivals.iter().map(|rival| "\nWARNING: ".to_owned() + &warning(rival, view)).collect()
 }
 
-/// Adds the conflicts to a JSON report.
+/// Adds the rivals to a JSON report.
 pub fn beside(diagnosis: &Diagnosis, mut report: Value) -> Value {
     let json =
         |rival: &Rival| json!({"reason": cause(rival), "host": rival.host, "prevails": rival.prevails});

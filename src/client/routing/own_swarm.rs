@@ -11,6 +11,8 @@
 //! - or a backup of its own swarm has been restored there, to the end.
 //!
 //! A restored swarm below level 6 has no lock delay. There the client notes when it has lost its swarm: see `locks::older`.
+//!
+//! The members' side is `protocol/same_name` of the crate `roundtable-node`.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

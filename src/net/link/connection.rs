@@ -157,14 +157,14 @@ async fn authenticate(
     // Judged again: a peer may hold its verdict back until it is expelled itself.
     if introduced.and_then(|peer| shared.rights_of(&peer, &list)) == Ok(Rights::Member) {
         let host = ip_of(&connection.address);
-        let report_conflict = |kind, host, prevails| {
+        let report_rival = |kind, host, prevails| {
             shared.emit(NetEvent::Rival { peer: node, rival: Rival { kind, host, prevails } });
         };
         match (ours, theirs) {
             (_, Verdict::Expelled) => shared.emit(NetEvent::Expelled),
-            (_, Verdict::Outdated) => report_conflict(RivalKind::NewerSecret, host, true),
-            (_, Verdict::Duplicate) => report_conflict(RivalKind::Twin(us.node), None, true),
-            (Verdict::Duplicate, _) => report_conflict(RivalKind::Twin(node), host, false),
+            (_, Verdict::Outdated) => report_rival(RivalKind::NewerSecret, host, true),
+            (_, Verdict::Duplicate) => report_rival(RivalKind::Twin(us.node), None, true),
+            (Verdict::Duplicate, _) => report_rival(RivalKind::Twin(node), host, false),
             _ => {}
         }
     }

@@ -151,7 +151,7 @@ impl Member for Core {
 
     fn diagnose(&self, now: Timestamp) -> Diagnosis {
         let expelled = self.expelled.iter().copied().take(MAX_SHOWN_MEMBERS).collect();
-        Diagnosis { rivals: self.conflicts(now), expelled }
+        Diagnosis { rivals: self.rivals(now), expelled }
     }
 
     fn peers(&self, now: Timestamp) -> Vec<PeerView> {

@@ -8,12 +8,8 @@ mod event;
 mod member;
 mod member_waits;
 mod older;
-mod other_swarms;
-mod remains;
-mod search;
-mod seeds;
+mod same_name;
 mod swarm;
-mod swarm_conflicts;
 mod warnings;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -23,14 +19,11 @@ use rand::rngs::StdRng;
 use rand::{Rng, RngExt, SeedableRng};
 
 pub use event::{MemberChange, NodeEvent};
-pub(super) use other_swarms::SealPurpose;
-pub(super) use search::Creation;
-pub(super) use seeds::Seeds;
+pub(super) use same_name::{Creation, SealPurpose, Seeds};
 pub(super) use swarm::{MemberNotes, RememberedMember, TakesData};
 pub(super) use warnings::WarningLimiter;
 
 use member_waits::MemberWaits;
-use remains::Relation;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId, Version};
 use roundtable_core::level::Level;
@@ -44,9 +37,8 @@ use roundtable_core::wire::{
     Hello, JobMetrics, Labels, ListMembers, Member as _, Message, NodeRequest, PartitionStatus, Refusal,
     Request, RequestMetrics, Response, StorageStatus, SwarmState,
 };
-use search::{SearchDecision, SwarmSearch};
+use same_name::{SameName, SearchDecision, SwarmReport, SwarmSearch};
 use swarm::{JoinedSwarm, LastCopies, LeaveProgress};
-use swarm_conflicts::{SwarmConflicts, SwarmReport};
 
 /// Interval between hellos. A hello may be lost in a full queue, and a peer without it ignores this node's messages.
 /// They also carry the highest number that any partition has issued.
@@ -217,30 +209,18 @@ pub(super) struct Core {
     peers: VecMap<NodeId, Option<Hello>>,
     /// The level of the link with each of them.
     link_levels: VecMap<NodeId, Level>,
-    /// No peer is in another swarm than this one, so iterations need not look for one. `None`: not known.
-    only_swarm: Option<SwarmId>,
     stage: Stage,
-    /// Whether the swarm is not known to hold a key; see `other_swarms`.
+    /// Whether the swarm is not known to hold a key; see `same_name`.
     empty: bool,
-    next_attempt: Timestamp,
     next_hello: Timestamp,
     /// The peers whose hello waits for a ping: see [`Core::repeat_hellos`].
     unrepeated: BTreeSet<NodeId>,
-    /// Since when a partition on this node is sealed without a swarm to dissolve into.
-    sealed_since: Option<Timestamp>,
     /// Whether the last check found that all other members left without handing over data.
     deserted: bool,
-    /// Swarms of the same name that also hold data, and were reported to the user.
-    reported_apart: BTreeSet<SwarmId>,
-    swarm_conflicts: SwarmConflicts,
-    /// What the other swarms of this name are to this one.
-    relations: VecMap<SwarmId, Relation>,
+    same_name: SameName,
     member_waits: MemberWaits,
     /// The last reported date, in milliseconds of Unix time.
     unix_ms: u64,
-    /// Dissolved swarms that this node was a member of, and what they dissolved into. The node never joins them
-    /// again.
-    dissolved: VecMap<SwarmId, SwarmId>,
     /// The nodes that are shut out for good.
     expelled: BTreeSet<NodeId>,
     /// The last reported status of the disk.
@@ -272,20 +252,14 @@ impl Core {
             started: now,
             peers: VecMap::new(),
             link_levels: VecMap::new(),
-            only_swarm: None,
             stage: Stage::Searching(Box::new(search)),
             empty: true,
-            next_attempt: now,
             next_hello: now + HELLO_INTERVAL,
             unrepeated: BTreeSet::new(),
-            sealed_since: None,
             deserted: false,
-            reported_apart: BTreeSet::new(),
-            swarm_conflicts: SwarmConflicts::default(),
-            relations: VecMap::new(),
+            same_name: SameName::new(now),
             member_waits: MemberWaits::default(),
             unix_ms: 0,
-            dissolved: VecMap::new(),
             expelled: BTreeSet::new(),
             storage: None,
             requests: Vec::new(),
@@ -397,7 +371,7 @@ impl Core {
     pub(super) fn link_up(&mut self, node: NodeId, level: Level, now: Timestamp) {
         self.peers.insert(node, None);
         self.link_levels.insert(node, level);
-        self.swarm_conflicts.link_up(node);
+        self.same_name.link_up(node);
         if let Stage::Searching(search) = &mut self.stage {
             search.peer_up(node, now);
         }
@@ -427,12 +401,7 @@ impl Core {
         let message = match message {
             Message::Hello(hello) => return self.hello_from(from, hello, now),
             Message::Dissolved { from: ours, into } if Some(ours) == self.swarm_id() => {
-                if let Stage::Serving(swarm) = &mut self.stage
-                    && swarm.may_have_dissolved(from, into, now)
-                {
-                    self.dissolve(into, now);
-                }
-                return;
+                return self.hear_of_dissolving(from, into, now);
             }
             // Before a hello, it says that the peer is cut off. That concerns only a new node.
             Message::OtherSwarm { size, .. } if hello.is_none() => {
@@ -628,9 +597,7 @@ impl Core {
                 swarm.tidy_up(now);
             }
             self.repeat_hellos();
-            self.look_for_copies(now);
-            self.tell_other_swarms(now);
-            self.look_for_seals(now);
+            self.look_at_other_swarms(now);
             self.look_for_desertion(now);
         }
         if let Stage::Serving(swarm) = &mut self.stage {
@@ -649,10 +616,7 @@ impl Core {
                 SearchDecision::Wait(until) => until.min(self.next_hello),
                 SearchDecision::Create | SearchDecision::Join { .. } => now,
             },
-            Stage::Serving(swarm) => {
-                let attempt = self.swarm_to_give_way_to().map_or(Timestamp::NEVER, |_| self.next_attempt);
-                swarm.next_deadline().min(attempt).min(self.next_hello)
-            }
+            Stage::Serving(swarm) => swarm.next_deadline().min(self.dissolving_due()).min(self.next_hello),
             Stage::Left => Timestamp::NEVER,
         };
         of_stage.min(self.member_waits.next_deadline())
@@ -807,15 +771,15 @@ impl Core {
     }
 
     fn hello_from(&mut self, from: NodeId, mut hello: Hello, now: Timestamp) {
-        self.only_swarm = None;
+        self.same_name.note_hello();
         let is_older = self.is_older(from);
         // An older node's swarm can't dissolve into this one.
         hello.empty &= !is_older;
         let Some(last) = self.peers.get_mut(&from) else { return };
         let before = last.as_ref().and_then(Hello::swarm);
         let after = hello.swarm();
-        if let Some((old, into)) = after.and_then(|swarm| self.dissolved.get_key_value(&swarm)) {
-            let message = Message::Dissolved { from: *old, into: *into };
+        if let Some((old, into)) = after.and_then(|old| Some((old, self.same_name.dissolved_into(old)?))) {
+            let message = Message::Dissolved { from: old, into };
             self.outputs.push_back(Output::Send { to: from, message });
             return;
         }
@@ -880,9 +844,7 @@ impl Core {
         self.stage = Stage::Searching(Box::new(search));
         self.empty = true;
         self.deserted = false;
-        self.relations.clear();
-        self.sealed_since = None;
-        self.next_attempt = now;
+        self.same_name.forget_own_swarm(now);
         self.say_hello();
     }
 

@@ -432,7 +432,7 @@ impl Runtime {
                 }
             }
             Input::Origin { theirs, is_copy, host } => self.core.note_origin(theirs, is_copy, host, now),
-            Input::Twin(twin) => self.core.note_swarm_conflict(twin, None, now),
+            Input::Twin(twin) => self.core.note_rival(twin, None, now),
             Input::Leave => self.core.leave(now),
             Input::HandOver(done) => {
                 self.core.hand_over(now);
@@ -744,7 +744,7 @@ impl Runtime {
             NetEvent::Unreached { address, reason } => self.event(NodeEvent::Unreached { address, reason }),
             NetEvent::Answered { node } => self.core.answered(node, self.clock.now()),
             NetEvent::Rival { peer, rival } => {
-                self.core.note_swarm_conflict(rival, Some(peer), self.clock.now());
+                self.core.note_rival(rival, Some(peer), self.clock.now());
             }
             NetEvent::Reached { node, .. } => self.core.reached(node),
             NetEvent::ReachedItself if self.core.needs_member() => {

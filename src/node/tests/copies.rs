@@ -108,7 +108,7 @@ fn a_swarm_is_whole_after_any_outages_beside_its_copy() {
 
 #[test]
 #[ignore = "slow"]
-fn remains_leave_the_copy_ready_and_draw_no_new_node() {
+fn an_original_without_a_quorum_leaves_the_copy_ready_and_draws_no_new_node() {
     for seed in seeds(3) {
         let mut scenario = Scenario::new(seed);
         let original = scenario.original();
@@ -117,7 +117,7 @@ fn remains_leave_the_copy_ready_and_draw_no_new_node() {
         scenario.kill(original[1]);
         scenario.run(30 * SECOND);
         assert!(scenario.rivals(copy).iter().all(|it| !it.prevails), "seed {seed}");
-        // The new node hears the remains first.
+        // The new node hears the original first.
         scenario.world.pause(copy, SECOND / 2);
         let new = scenario.start_durable();
         scenario.run_until(5 * SECOND, "it has joined", |it| it.core(new).swarm_id().is_some());
@@ -133,12 +133,12 @@ fn the_newer_secret_of_a_stranger_prevails_only_during_an_outage() {
     let rival = Rival { kind: RivalKind::NewerSecret, host: None, prevails: true };
     let prevails = |scenario: &mut Scenario| scenario.rivals(nodes[0])[0].prevails;
     let stranger = NodeId::from_public_key([1; 32]);
-    scenario.world.with(nodes[0], |core, now| core.note_swarm_conflict(rival, Some(stranger), now));
+    scenario.world.with(nodes[0], |core, now| core.note_rival(rival, Some(stranger), now));
     assert!(!prevails(&mut scenario));
     scenario.cut(&nodes[..1], &nodes[1..]);
     scenario.run_until(20 * SECOND, "it prevails", prevails);
     scenario.world.heal();
     scenario.run_until(20 * SECOND, "the quorum is back", |it| !prevails(it));
-    scenario.world.with(nodes[0], |core, now| core.note_swarm_conflict(rival, Some(nodes[1]), now));
+    scenario.world.with(nodes[0], |core, now| core.note_rival(rival, Some(nodes[1]), now));
     assert!(prevails(&mut scenario), "a member refuses");
 }

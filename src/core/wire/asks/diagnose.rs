@@ -11,7 +11,7 @@ use crate::level::Level;
 use crate::time::Timestamp;
 use crate::wire::Refusal;
 
-/// The most conflicting swarms and nodes that a node remembers.
+/// The most rivals that a node remembers.
 pub const MAX_RIVALS: usize = 64;
 
 /// Ask for a node's [`Diagnosis`].
@@ -30,7 +30,7 @@ impl Ask for Diagnose {
 /// What a node knows to be wrong.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Diagnosis {
-    /// The conflicting swarms and nodes: one of each kind, those that prevail first.
+    /// The rivals: one of each kind, those that prevail first.
     #[serde(deserialize_with = "at_most::<_, _, MAX_RIVALS>")]
     pub rivals: Vec<Rival>,
     /// Nodes that can't come back.
@@ -38,7 +38,7 @@ pub struct Diagnosis {
     pub expelled: Vec<NodeId>,
 }
 
-/// A conflicting swarm or node: clients may take it for this swarm, though it has other keys and locks.
+/// A second swarm, a restored copy, or a twin of a node: clients may take it for this swarm, though it has other keys and locks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rival {
     /// What it is.

@@ -29,7 +29,7 @@ impl Seeds {
         Self { nodes: BTreeSet::new(), swarms, binding_until }
     }
 
-    pub(super) fn add_node(&mut self, node: NodeId) {
+    pub(in crate::protocol) fn add_node(&mut self, node: NodeId) {
         insert_bounded(&mut self.nodes, node);
     }
 

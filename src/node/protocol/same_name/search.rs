@@ -9,7 +9,7 @@
 //!
 //! A node never creates a swarm if it was told to join or that its secret is outdated, while another node on its machine
 //! does, before it has tried each discovered node, or while a node answers but doesn't let it in: that node may be in a
-//! swarm. If two nodes meet too late and both have created a swarm, `other_swarms` dissolves one of them.
+//! swarm. If two nodes meet too late and both have created a swarm, one of the two dissolves: see `dissolving`.
 //!
 //! A node that *expects* others may create a swarm only while it is linked with enough new nodes. Its hello says so, and
 //! it then listens for another window, in which it learns whether a smaller node may as well.
@@ -47,7 +47,7 @@ const MAX_WINDOWS: u32 = 10;
 pub(crate) enum Creation {
     /// Never: it was told to join.
     Never,
-    /// Only if [`Core::set_may_create`](super::Core::set_may_create) says so: of the nodes on one machine, one does.
+    /// Only if [`Core::set_may_create`](crate::protocol::Core::set_may_create) says so: of the nodes on one machine, one does.
     WhenAllowed,
     /// Once it has met this many nodes without a swarm, itself included. Those that will hold no data don't count.
     Expecting(usize),
@@ -59,7 +59,7 @@ pub(crate) enum Creation {
 
 /// One node's search for a swarm.
 #[derive(Debug)]
-pub(super) struct SwarmSearch {
+pub(in crate::protocol) struct SwarmSearch {
     me: NodeId,
     may_create: bool,
     /// If the number of new nodes decides `may_create`: how many are needed, and how many were last reported.
@@ -78,8 +78,8 @@ pub(super) struct SwarmSearch {
     /// Whether such a node was reported.
     reported_busy: bool,
     /// Whether discovery has found a node that no dial has linked or ruled out yet.
-    pub(super) has_untried: bool,
-    pub(super) seeds: Seeds,
+    pub(in crate::protocol) has_untried: bool,
+    pub(in crate::protocol) seeds: Seeds,
     /// Linked nodes, since when, and their last hello.
     peers: VecMap<NodeId, (Timestamp, Option<Hello>)>,
     /// Those of them that were cut off from their swarms when they linked.
@@ -88,7 +88,7 @@ pub(super) struct SwarmSearch {
 
 /// What to do now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum SearchDecision {
+pub(in crate::protocol) enum SearchDecision {
     /// Wait until this time, or until a peer sends something.
     Wait(Timestamp),
     /// Create a swarm.
@@ -98,7 +98,7 @@ pub(super) enum SearchDecision {
 }
 
 impl SwarmSearch {
-    pub(super) fn new(me: NodeId, may_create: bool, window: Duration, now: Timestamp) -> Self {
+    pub(in crate::protocol) fn new(me: NodeId, may_create: bool, window: Duration, now: Timestamp) -> Self {
         Self {
             me,
             may_create,
@@ -118,14 +118,19 @@ impl SwarmSearch {
     }
 
     /// The search of a node with this rule.
-    pub(super) fn by_rule(me: NodeId, creation: Creation, window: Duration, now: Timestamp) -> Self {
+    pub(in crate::protocol) fn by_rule(
+        me: NodeId,
+        creation: Creation,
+        window: Duration,
+        now: Timestamp,
+    ) -> Self {
         let expected = if let Creation::Expecting(nodes) = creation { Some((nodes, 0)) } else { None };
         Self { expected, ..Self::new(me, creation == Creation::Free, window, now) }
     }
 
     /// Counts the new nodes, if this one expects some; call it before [`decide`](Self::decide). If their number has
     /// changed, returns it with the expected one.
-    pub(super) fn count(&mut self, now: Timestamp) -> Option<(usize, usize)> {
+    pub(in crate::protocol) fn count(&mut self, now: Timestamp) -> Option<(usize, usize)> {
         let (expected, before) = self.expected?;
         let hellos = self.peers.values().filter_map(|(_, hello)| hello.as_ref());
         let met = 1 + hellos.filter(|hello| matches!(hello.state, SwarmState::Searching { .. })).count();
@@ -140,21 +145,21 @@ impl SwarmSearch {
         Some((met, expected))
     }
 
-    pub(super) fn may_create(&self) -> bool {
+    pub(in crate::protocol) fn may_create(&self) -> bool {
         self.may_create
     }
 
-    pub(super) fn set_may_create(&mut self, may_create: bool) {
+    pub(in crate::protocol) fn set_may_create(&mut self, may_create: bool) {
         self.may_create = may_create;
     }
 
     /// The swarm exists, though it refuses this node.
-    pub(super) fn never_create(&mut self) {
+    pub(in crate::protocol) fn never_create(&mut self) {
         (self.may_create, self.expected) = (false, None);
     }
 
     /// A node accepted this node's connection. Its link follows, or [`not_linked`](Self::not_linked).
-    pub(super) fn answered(&mut self, node: NodeId, now: Timestamp) {
+    pub(in crate::protocol) fn answered(&mut self, node: NodeId, now: Timestamp) {
         // Another connection may have become a link.
         if !self.peers.contains_key(&node) && self.answered.len() < MAX_BUSY {
             self.answered.insert(node, (now + HANDSHAKE_LIMIT).min(self.unproven_until));
@@ -162,12 +167,12 @@ impl SwarmSearch {
     }
 
     /// The connection to a node did not become a link.
-    pub(super) fn not_linked(&mut self, node: NodeId) {
+    pub(in crate::protocol) fn not_linked(&mut self, node: NodeId) {
         self.answered.remove(&node);
     }
 
     /// A node answered, but didn't let this node in. Returns whether to report it.
-    pub(super) fn found_busy(&mut self, node: NodeId, is_proven: bool, now: Timestamp) -> bool {
+    pub(in crate::protocol) fn found_busy(&mut self, node: NodeId, is_proven: bool, now: Timestamp) -> bool {
         self.busy.retain(|_, until| now < *until);
         // Another connection may have become a link.
         if self.peers.contains_key(&node) || self.busy.len() >= MAX_BUSY {
@@ -181,28 +186,28 @@ impl SwarmSearch {
 
     /// A new peer. On a slow machine, others may follow much later than the first: the smallest of them all is to
     /// create the swarm.
-    pub(super) fn peer_up(&mut self, node: NodeId, now: Timestamp) {
+    pub(in crate::protocol) fn peer_up(&mut self, node: NodeId, now: Timestamp) {
         self.peers.insert(node, (now, None));
         self.busy.remove(&node);
         self.answered.remove(&node);
         self.listen_until = self.listen_until.max((now + self.window).min(self.latest));
     }
 
-    pub(super) fn peer_down(&mut self, node: NodeId) {
+    pub(in crate::protocol) fn peer_down(&mut self, node: NodeId) {
         self.peers.remove(&node);
         self.cut_off.remove(&node);
     }
 
-    pub(super) fn note_cut_off(&mut self, node: NodeId) {
+    pub(in crate::protocol) fn note_cut_off(&mut self, node: NodeId) {
         self.cut_off.insert(node);
     }
 
-    pub(super) fn hello(&mut self, node: NodeId, hello: Hello, now: Timestamp) {
+    pub(in crate::protocol) fn hello(&mut self, node: NodeId, hello: Hello, now: Timestamp) {
         let since = self.peers.get(&node).map_or(now, |(since, _)| *since);
         self.peers.insert(node, (since, Some(hello)));
     }
 
-    pub(super) fn decide(&self, now: Timestamp) -> SearchDecision {
+    pub(in crate::protocol) fn decide(&self, now: Timestamp) -> SearchDecision {
         let found = self.swarm_to_join(now);
         match found {
             Some((peer, join)) if !self.cut_off.contains(&peer) => return join,

@@ -1,12 +1,13 @@
-//! Dissolves an empty swarm into another of the same name. This module decides when; the runtime does the work, at
+//! Dissolves an empty swarm into a second swarm of its name. This module decides when; the runtime does the work, at
 //! [`Output::Seal`].
 
 use std::time::Duration;
 
 use rand::RngExt;
 
-use super::{Core, NodeEvent, Output, Stage};
-use roundtable_core::id::SwarmId;
+use super::MAX_SWARMS;
+use crate::protocol::{Core, NodeEvent, Output, Stage};
+use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::ring::Growth;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Member as _, Message};
@@ -17,8 +18,6 @@ const ATTEMPT_RETRY: Duration = Duration::from_secs(2);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Age at which seals of an unfinished attempt are broken.
 const SEAL_TIMEOUT: Duration = Duration::from_secs(60);
-/// The most other swarms to remember, for dissolved and for separate ones each.
-const MAX_OTHER_SWARMS: usize = 64;
 
 /// Why a swarm is sealed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,8 +37,8 @@ impl Core {
         if sealed {
             self.dissolve(into, now);
         } else {
-            self.next_attempt = now + ATTEMPT_RETRY;
-            self.sealed_since = None;
+            self.same_name.next_attempt = now + ATTEMPT_RETRY;
+            self.same_name.sealed_since = None;
         }
     }
 
@@ -53,7 +52,7 @@ impl Core {
 
     /// Another linked swarm of the same name, and whether it is not known to hold keys.
     fn other_swarm(&self) -> Option<(SwarmId, bool)> {
-        let ours = self.swarm_id().filter(|ours| self.only_swarm != Some(*ours))?;
+        let ours = self.swarm_id().filter(|ours| self.same_name.only_swarm != Some(*ours))?;
         self.peers
             .values()
             .flatten()
@@ -65,7 +64,7 @@ impl Core {
 
     /// The swarm to dissolve into. An empty swarm gives way to one with data; of two empty ones, the one with the
     /// larger id gives way. No swarm gives way to its own copy.
-    pub(super) fn swarm_to_give_way_to(&self) -> Option<SwarmId> {
+    fn swarm_to_give_way_to(&self) -> Option<SwarmId> {
         let ours = self.swarm_id().filter(|_| self.empty)?;
         let (theirs, their_empty) = self.other_swarm().filter(|(theirs, _)| !self.may_be_copy(*theirs))?;
         let may_follow = |peer| self.config.seeds.allowed_from(peer, theirs) < Timestamp::NEVER;
@@ -73,9 +72,14 @@ impl Core {
             .then_some(theirs)
     }
 
-    pub(super) fn consider_dissolving(&mut self, now: Timestamp) {
+    /// When the next attempt to dissolve this swarm is due.
+    pub(in crate::protocol) fn dissolving_due(&self) -> Timestamp {
+        self.swarm_to_give_way_to().map_or(Timestamp::NEVER, |_| self.same_name.next_attempt)
+    }
+
+    pub(in crate::protocol) fn consider_dissolving(&mut self, now: Timestamp) {
         let Some((theirs, their_empty)) = self.other_swarm() else {
-            self.only_swarm = self.swarm_id();
+            self.same_name.only_swarm = self.swarm_id();
             return;
         };
         let has_grown = self.growth() > Growth::default();
@@ -85,18 +89,13 @@ impl Core {
         }
         let Stage::Serving(swarm) = &self.stage else { return };
         let (ours, partitions) = (swarm.id(), swarm.base());
-        if !self.empty && !their_empty && !self.reported_apart.contains(&theirs) {
-            if self.reported_apart.len() >= MAX_OTHER_SWARMS {
-                self.reported_apart.pop_first();
-            }
-            self.reported_apart.insert(theirs);
-            self.outputs.push_back(Output::Event(NodeEvent::Apart { ours, theirs }));
-            self.tell_other_swarms(now);
+        if !self.empty && !their_empty {
+            self.stay_apart(ours, theirs, now);
         }
         if let Some(into) = self.swarm_to_give_way_to()
-            && self.next_attempt <= now
+            && self.same_name.next_attempt <= now
         {
-            self.next_attempt = now + ATTEMPT_TIMEOUT;
+            self.same_name.next_attempt = now + ATTEMPT_TIMEOUT;
             let attempt = self.rng.random();
             let purpose = SealPurpose::Dissolve;
             self.outputs.push_back(Output::Seal { from: ours, partitions, into, attempt, purpose });
@@ -107,20 +106,31 @@ impl Core {
     pub(super) fn look_for_seals(&mut self, now: Timestamp) {
         let Stage::Serving(swarm) = &self.stage else { return };
         let Some(into) = swarm.sealed().filter(|_| self.swarm_to_give_way_to().is_none()) else {
-            self.sealed_since = None;
+            self.same_name.sealed_since = None;
             return;
         };
-        if now.since(*self.sealed_since.get_or_insert(now)) >= SEAL_TIMEOUT && self.next_attempt <= now {
+        if now.since(*self.same_name.sealed_since.get_or_insert(now)) >= SEAL_TIMEOUT
+            && self.same_name.next_attempt <= now
+        {
             let (from, partitions) = (swarm.id(), swarm.base());
-            self.next_attempt = now + ATTEMPT_TIMEOUT;
+            self.same_name.next_attempt = now + ATTEMPT_TIMEOUT;
             let attempt = self.rng.random();
             let purpose = SealPurpose::Break;
             self.outputs.push_back(Output::Seal { from, partitions, into, attempt, purpose });
         }
     }
 
+    /// Handles [`Message::Dissolved`] about this node's swarm.
+    pub(in crate::protocol) fn hear_of_dissolving(&mut self, peer: NodeId, into: SwarmId, now: Timestamp) {
+        if let Stage::Serving(swarm) = &mut self.stage
+            && swarm.may_have_dissolved(peer, into, now)
+        {
+            self.dissolve(into, now);
+        }
+    }
+
     /// Gives up the swarm, and tells the linked members: not all are linked with the one that sealed it.
-    pub(super) fn dissolve(&mut self, into: SwarmId, now: Timestamp) {
+    fn dissolve(&mut self, into: SwarmId, now: Timestamp) {
         let Some(from) = self.swarm_id() else { return };
         for to in self.linked_members(from) {
             self.outputs.push_back(Output::Send { to, message: Message::Dissolved { from, into } });
@@ -133,10 +143,10 @@ impl Core {
         if leaving {
             return self.left(holds);
         }
-        if self.dissolved.len() >= MAX_OTHER_SWARMS {
-            self.dissolved.pop_first();
+        if self.same_name.dissolved.len() >= MAX_SWARMS {
+            self.same_name.dissolved.pop_first();
         }
-        self.dissolved.insert(from, into);
+        self.same_name.dissolved.insert(from, into);
         self.config.seeds.add_swarm(into);
         for hello in self.peers.values_mut() {
             // The other members will dissolve as well and say so; until then, this node must not join the old swarm

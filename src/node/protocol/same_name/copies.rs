@@ -1,13 +1,13 @@
 //! What a node does beside a *copy* of its swarm: another swarm that was restored from its backup.
 //!
 //! To a node without a quorum, a disaster looks like an outage during a drill. So it never moves to the copy: it stays,
-//! and tells the operator. But it may be the remains of a lost swarm, so it doesn't count its members against the copy,
+//! and tells the operator. But its swarm may be lost for good, so it doesn't count its members against the copy,
 //! and lets new nodes look for a swarm with a quorum first.
 
 use std::net::IpAddr;
 
-use super::swarm_conflicts::SwarmReport;
-use super::{Core, Output, Stage};
+use super::SwarmReport;
+use crate::protocol::{Core, Output, Stage};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::log::warn;
 use roundtable_core::time::Timestamp;
@@ -36,13 +36,13 @@ impl Core {
     }
 
     /// Warns of the linked copies, and asks the other linked swarms whether they have become one.
-    pub(super) fn look_for_copies(&mut self, now: Timestamp) {
+    pub(in crate::protocol) fn look_for_copies(&mut self, now: Timestamp) {
         let Some(ours) = self.swarm_id() else { return };
         let linked = self.peers.iter().filter_map(|(node, hello)| Some((hello.as_ref()?.swarm()?, *node)));
         let others: VecMap<SwarmId, NodeId> = linked.filter(|(swarm, _)| *swarm != ours).collect();
-        self.relations.retain(|swarm, _| others.contains_key(swarm));
+        self.same_name.relations.retain(|swarm, _| others.contains_key(swarm));
         for (theirs, node) in others {
-            match self.relations.entry(theirs).or_insert(Relation::Unknown(None)) {
+            match self.same_name.relations.entry(theirs).or_insert(Relation::Unknown(None)) {
                 Relation::Copy { .. } => self.warn_of_copy(theirs, now),
                 _ => self.outputs.push_back(Output::AskForOrigin { node, theirs, ours }),
             }
@@ -57,7 +57,7 @@ impl Core {
         host: Option<IpAddr>,
         now: Timestamp,
     ) {
-        let Some(relation) = self.relations.get_mut(&theirs) else { return };
+        let Some(relation) = self.same_name.relations.get_mut(&theirs) else { return };
         let waiting = match *relation {
             Relation::Copy { .. } => return,
             Relation::Unknown(report) => report,
@@ -73,27 +73,29 @@ impl Core {
 
     /// Does nothing unless that swarm is a copy.
     fn warn_of_copy(&mut self, theirs: SwarmId, now: Timestamp) {
-        let Some(&Relation::Copy { host, size, was_cut_off }) = self.relations.get(&theirs) else { return };
+        let Some(&Relation::Copy { host, size, was_cut_off }) = self.same_name.relations.get(&theirs) else {
+            return;
+        };
         let is_cut_off = self.is_cut_off(now);
-        self.relations.insert(theirs, Relation::Copy { host, size, was_cut_off: is_cut_off });
-        self.swarm_conflicts.forget(RivalKind::Swarm(theirs));
+        self.same_name.relations.insert(theirs, Relation::Copy { host, size, was_cut_off: is_cut_off });
+        self.same_name.rivals.forget(RivalKind::Swarm(theirs));
         if is_cut_off && !was_cut_off {
             warn!(copy = %theirs, "this node's swarm has no quorum, and a restored copy of it runs. This node stays.");
             // The advice has changed, so the copy is news again.
-            self.swarm_conflicts.forget(RivalKind::COPY);
+            self.same_name.rivals.forget(RivalKind::COPY);
         }
         let prevails = self.is_outranked_by(theirs, size, now);
-        self.note_swarm_conflict(Rival { kind: RivalKind::COPY, host, prevails }, None, now);
+        self.note_rival(Rival { kind: RivalKind::COPY, host, prevails }, None, now);
     }
 
     /// Whether a linked swarm is a copy of this one, or has not said yet.
     pub(super) fn may_be_copy(&self, theirs: SwarmId) -> bool {
-        self.relations.get(&theirs) != Some(&Relation::Unrelated)
+        self.same_name.relations.get(&theirs) != Some(&Relation::Unrelated)
     }
 
     /// If this node is cut off, tells a peer that is no member, as a report of a swarm without members. That must precede
     /// the first hello, at which a new node would join.
-    pub(super) fn tell_stranger_of_outage(&mut self, to: NodeId, now: Timestamp) {
+    pub(in crate::protocol) fn tell_stranger_of_outage(&mut self, to: NodeId, now: Timestamp) {
         let Stage::Serving(swarm) = &self.stage else { return };
         if !swarm.members().knows(to) && self.is_cut_off(now) {
             let message = Message::OtherSwarm { swarm: swarm.id(), size: 0, host: None };

@@ -1,0 +1,108 @@
+//! Two swarms of one name that both hold data stay apart. Both sides report that, and one side stops being ready.
+//!
+//! The swarm with more members prevails, and only then the older one: a machine that boots with a new disk often has a
+//! wrong clock, and must not take a whole swarm out of its load balancer. An original that is cut off reports no members
+//! to its copy: see `copies`.
+
+use std::cmp::Reverse;
+use std::net::IpAddr;
+
+use super::MAX_SWARMS;
+use super::copies::Relation;
+use crate::protocol::{Core, NodeEvent, Output};
+use roundtable_client::net::ip_in;
+use roundtable_core::gossip::MemberState;
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{Hello, Member as _, Message, Rival, RivalKind};
+
+/// A [`Message::OtherSwarm`] and its sender.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::protocol) struct SwarmReport {
+    pub(in crate::protocol) from: NodeId,
+    pub(in crate::protocol) swarm: SwarmId,
+    pub(in crate::protocol) size: u32,
+    pub(in crate::protocol) host: Option<IpAddr>,
+}
+
+/// Of two swarms, the one with the lower rank prevails.
+fn rank(swarm: SwarmId, size: u32) -> impl Ord {
+    (Reverse(size), swarm.date(), swarm)
+}
+
+impl Core {
+    /// This swarm and a linked one both hold data. Reports that once.
+    pub(super) fn stay_apart(&mut self, ours: SwarmId, theirs: SwarmId, now: Timestamp) {
+        let reported = &mut self.same_name.reported_apart;
+        if reported.contains(&theirs) {
+            return;
+        }
+        if reported.len() >= MAX_SWARMS {
+            reported.pop_first();
+        }
+        reported.insert(theirs);
+        self.outputs.push_back(Output::Event(NodeEvent::Apart { ours, theirs }));
+        self.tell_second_swarms(now);
+    }
+
+    /// Tells the linked nodes of other swarms about this one, if both hold data.
+    pub(super) fn tell_second_swarms(&mut self, now: Timestamp) {
+        let Some(swarm) = self.swarm_id().filter(|_| !self.empty) else { return };
+        let theirs = |hello: &Hello| hello.swarm().filter(|theirs| *theirs != swarm && !hello.empty);
+        let others = self.peers.iter().filter_map(|(node, hello)| Some((*node, theirs(hello.as_ref()?)?)));
+        for (to, theirs) in others.collect::<Vec<_>>() {
+            let size = if self.may_be_copy(theirs) && self.is_cut_off(now) { 0 } else { self.size(now) };
+            let host = self.config.addresses.iter().find_map(|it| ip_in(it));
+            if self.link_level(to).reports_other_swarms() {
+                self.outputs
+                    .push_back(Output::Send { to, message: Message::OtherSwarm { swarm, size, host } });
+            } else {
+                // A node below level 3 doesn't report its swarm's size.
+                self.hear_of_swarm(SwarmReport { from: to, swarm: theirs, size: 0, host: None }, now);
+            }
+        }
+    }
+
+    /// Handles [`Message::OtherSwarm`].
+    pub(in crate::protocol) fn hear_of_swarm(&mut self, report: SwarmReport, now: Timestamp) {
+        let SwarmReport { from, swarm, size, host } = report;
+        let Some(ours) = self.joined_swarm().filter(|ours| *ours != swarm) else { return };
+        match self.same_name.relations.get_mut(&swarm) {
+            Some(Relation::Unknown(waiting)) => return *waiting = Some(report),
+            Some(Relation::Copy { size: known, .. }) => return *known = size,
+            Some(Relation::Unrelated) | None => {}
+        }
+        let prevails = self.is_outranked_by(swarm, size, now);
+        self.note_rival(Rival { kind: RivalKind::Swarm(swarm), host, prevails }, None, now);
+        // Pass on only first-hand reports, and only those of one member of that swarm, to avoid duplicates.
+        if self.linked_members(swarm).first() == Some(&from) {
+            for to in self.linked_members(ours) {
+                self.outputs
+                    .push_back(Output::Send { to, message: Message::OtherSwarm { swarm, size, host } });
+            }
+        }
+    }
+
+    pub(super) fn is_outranked_by(&self, theirs: SwarmId, size: u32, now: Timestamp) -> bool {
+        self.joined_swarm().is_some_and(|ours| rank(theirs, size) < rank(ours, self.size(now)))
+    }
+
+    fn size(&self, now: Timestamp) -> u32 {
+        let members = self.view(now).map(|view| view.members).unwrap_or_default();
+        members.iter().map(|member| u32::from(member.holds_data() && member.state != MemberState::Left)).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use roundtable_core::id::KeyRule;
+
+    #[test]
+    fn the_larger_swarm_prevails_and_then_the_older() {
+        let undated = SwarmId::new(u128::MAX);
+        let (old, new) = (undated.dated(1_000), SwarmId::new(0).dated(2_000));
+        assert_eq!((undated.date(), old.date(), old.key_rule()), (None, Some(1), KeyRule::Tag));
+        assert!([rank(new, 3), rank(undated, 1), rank(old, 1), rank(new, 1)].is_sorted());
+    }
+}
