@@ -185,6 +185,13 @@ fn only_the_modules_os_ask_which_system_they_are_on() {
 }
 
 #[test]
+fn the_command_line_reads_proc_in_one_place() {
+    let mut readers = files(&src().join("cli"));
+    readers.retain(|file| code_of(file).replace("starts_with(\"/proc\")", "").contains("\"/proc"));
+    assert_eq!(readers, [src().join("cli/machine/procfs.rs")]);
+}
+
+#[test]
 fn a_test_for_one_system_says_why() {
     for file in portable_files() {
         let text = fs::read_to_string(&file).unwrap();

@@ -32,7 +32,7 @@ pub(crate) fn set(variables: Vec<Variable>) {
     *lock(&VARIABLES) = variables;
 }
 
-/// Gives them to a command.
+/// Gives a command the variables of [`set`], and a random id for this run of it.
 pub(crate) fn pass_to(command: &mut Command) {
     command.env(RUN_VARIABLE, rand::random::<u64>().to_string());
     for (name, value) in lock(&VARIABLES).iter() {

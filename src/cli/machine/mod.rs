@@ -1,9 +1,10 @@
-//! This machine: its directories, files and signals.
+//! This machine: its directories, files, processes and signals.
 
 pub(super) mod ctrl_c;
 pub(super) mod directories;
 pub(super) mod inherited;
 pub(crate) mod ports;
+pub(super) mod procfs;
 pub(super) mod service;
 pub(super) mod session;
 pub(super) mod settings;
@@ -21,6 +22,6 @@ pub(crate) fn parse_name(text: &str) -> Result<String, String> {
 /// The host's name without its domain, if a node may have it.
 pub(crate) fn host_name() -> Option<String> {
     let asked = || String::from_utf8(std::process::Command::new("hostname").output().ok()?.stdout).ok();
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").ok().or_else(asked)?;
+    let host = procfs::host_name().or_else(asked)?;
     parse_name(host.trim().split('.').next()?).ok()
 }

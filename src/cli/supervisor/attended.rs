@@ -20,7 +20,8 @@ use tokio::signal::unix::{self, SignalKind};
 
 use super::pipeline::{self, Stops};
 use super::watchdog::{Deadlines, Watchdog};
-use super::{Daemons, Supervised, Witness, helper, orphans, parse_pid, terminal};
+use super::{Daemons, Supervised, Witness, helper, orphans, terminal};
+use crate::machine::procfs::parse_pid;
 use crate::machine::{ctrl_c, signals};
 use crate::output::exit::{Code, Failure};
 use crate::output::outlet;

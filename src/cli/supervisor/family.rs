@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getpid, kill_process_group, test_kill_process_group};
 
-use super::processes::{self, Process};
 use super::{Watchdog, marks, terminal};
+use crate::machine::procfs::{self, Process};
 use crate::output::render::printable;
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
@@ -106,7 +106,7 @@ impl Family {
 
     /// Finds new groups, and forgets those that have ended, whose ids may soon belong to others.
     fn search(&mut self) {
-        let all = processes::all();
+        let all = procfs::processes();
         let daemons: Vec<_> = all.iter().copied().filter(|process| self.is_daemon(*process)).collect();
         self.find_groups(&all, &daemons);
         self.keep_groups(|group| {

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use super::processes::Process;
+use crate::machine::procfs::Process;
 
 /// The length of either half.
 pub(super) const HALF: usize = 16;

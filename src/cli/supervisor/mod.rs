@@ -14,7 +14,6 @@ mod hook;
 mod marks;
 mod orphans;
 mod pipeline;
-mod processes;
 mod terminal;
 mod watchdog;
 mod witness;
@@ -33,7 +32,7 @@ use rustix::process::{Pid, Signal};
 use tokio::process::Child;
 use tokio_util::sync::CancellationToken;
 
-use crate::machine::inherited;
+use crate::machine::{inherited, procfs};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::note;
 pub(crate) use attended::{Attended, Launch, cannot_start};
@@ -222,9 +221,7 @@ pub(crate) fn find(typed: &str) -> Result<PathBuf, String> {
 
 /// This program once more, in a process group of its own.
 fn helper(role: &str) -> io::Result<Command> {
-    // On Linux, this works after an upgrade has replaced the program's file.
-    let running = PathBuf::from("/proc/self/exe");
-    let mut helper = Command::new(if running.exists() { running } else { std::env::current_exe()? });
+    let mut helper = Command::new(procfs::own_program().map_or_else(std::env::current_exe, Ok)?);
     helper.arg0("lock").arg(role).process_group(0);
     Ok(helper)
 }
@@ -241,10 +238,6 @@ fn with_blocked<T>(signals: &[nix::sys::signal::Signal], work: impl FnOnce() -> 
     // Both calls fail only for invalid arguments.
     let _ = before.and_then(|before| before.thread_set_mask());
     result
-}
-
-fn parse_pid(text: &str) -> Option<Pid> {
-    Pid::from_raw(text.parse().ok().filter(|id| *id > 0)?)
 }
 
 #[cfg(test)]

@@ -13,7 +13,8 @@ use rustix::fs::{FileType, fstat};
 use rustix::process::{Pid, Signal, getpid};
 use tokio::signal::unix;
 
-use super::{processes, terminal};
+use super::terminal;
+use crate::machine::procfs;
 use roundtable_core::os::is_ignored;
 
 /// Whether another program reads the output of this process.
@@ -27,13 +28,13 @@ pub(super) fn exists() -> bool {
 
 /// Whether a program of this group has opened the terminal beside another input. Only Linux shows that.
 pub(super) fn has_pager() -> bool {
-    let file = |id: Pid, number: u8| fs::read_link(format!("/proc/{id}/fd/{number}")).ok();
+    let file = |id: Pid, number: u8| fs::read_link(procfs::open_file(id, number)).ok();
     let names = [file(getpid(), 0), Some(PathBuf::from(terminal::TERMINAL))];
     let is_terminal = |id, number| file(id, number).is_some_and(|name| names.contains(&Some(name)));
     // Shells keep their own copies from 10 on.
     let is_pager = |id| !is_terminal(id, 0) && (3..10).any(|number| is_terminal(id, number));
     let group = terminal::own_group();
-    processes::all().iter().any(|process| Some(process.group) == group && is_pager(process.id))
+    procfs::processes().iter().any(|process| Some(process.group) == group && is_pager(process.id))
 }
 
 /// Signals that would stop this process together with its pipeline, while the command runs on.

@@ -20,7 +20,8 @@ use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::process::{Pid, getppid, test_kill_process_group};
 
 use super::family::{Daemons, Family};
-use super::{helper, marks, parse_pid, terminal};
+use super::{helper, marks, terminal};
+use crate::machine::procfs::parse_pid;
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
 

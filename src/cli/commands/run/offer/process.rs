@@ -21,6 +21,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::line::CommandLine;
+use crate::machine::procfs;
 use crate::supervisor::{Supervised, Watchdog, exit_code};
 use roundtable_core::compute::ProgramError;
 use roundtable_core::future::{Boxed, boxed, spawn_blocking};
@@ -199,16 +200,16 @@ async fn attend(
 /// Whether a process may still pass on what another has printed, as in `exec > >(sort)`. It is in the command's group or
 /// writes to its output, and it reads a pipe, but not the one with the record. Only Linux can rule that out.
 fn has_filter(group: Pid, own_input: Option<u64>, own_output: u64) -> bool {
-    let Ok(entries) = std::fs::read_dir("/proc") else { return true };
-    let group_of =
-        |id| nix::unistd::getpgid(Some(nix::unistd::Pid::from_raw(id))).map(nix::unistd::Pid::as_raw);
+    let Some(ids) = procfs::ids() else { return true };
+    // `rustix` has no value for the group 0, which a process of a container may have.
+    let is_in_group = |id: Pid| {
+        let its_group = nix::unistd::getpgid(Some(nix::unistd::Pid::from_raw(id.as_raw_pid())));
+        its_group.map(nix::unistd::Pid::as_raw) == Ok(group.as_raw_pid())
+    };
     let output = format!("pipe:[{own_output}]");
-    let prints =
-        |id| std::fs::read_link(format!("/proc/{id}/fd/1")).is_ok_and(|to| to.as_os_str() == &*output);
-    entries
-        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
-        .filter(|id| group_of(*id) == Ok(group.as_raw_nonzero().get()) || prints(*id))
-        .flat_map(|id| std::fs::metadata(format!("/proc/{id}/fd/0")))
+    let prints = |id| std::fs::read_link(procfs::open_file(id, 1)).is_ok_and(|to| to.as_os_str() == &*output);
+    ids.filter(|id| is_in_group(*id) || prints(*id))
+        .flat_map(|id| std::fs::metadata(procfs::open_file(id, 0)))
         .any(|input| input.file_type().is_fifo() && Some(input.ino()) != own_input)
 }
 

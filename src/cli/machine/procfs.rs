@@ -1,0 +1,128 @@
+//! What Linux shows in `/proc`, above all the processes of this machine. Other systems show nothing.
+
+use std::fmt::Display;
+use std::fs;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+
+use rustix::process::Pid;
+
+use roundtable_client::connection::rendezvous::UnixSession;
+use roundtable_core::sync::lock;
+use roundtable_core::time::{Clock, Timestamp};
+
+/// The last list of all processes, and when it was begun.
+static LISTED: Mutex<Option<(Timestamp, Arc<[Process]>)>> = Mutex::new(None);
+
+/// A process whose parent and group are in this namespace. The first process of a container is none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Process {
+    pub(crate) id: Pid,
+    pub(crate) parent: Pid,
+    pub(crate) group: Pid,
+    /// In clock ticks since the boot.
+    pub(crate) started: u64,
+    /// It has ended, but its parent has not noticed. In a container, that may never happen.
+    pub(crate) is_zombie: bool,
+}
+
+impl Process {
+    pub(crate) fn read(id: Pid) -> Option<Self> {
+        Self::parse(&read_stat(id)?)
+    }
+
+    /// Reads the text of a file `stat`.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let stat = Stat::split(text)?;
+        Some(Self {
+            id: parse_pid(stat.id)?,
+            parent: parse_pid(stat.parent)?,
+            group: parse_pid(stat.group)?,
+            started: stat.started.parse().ok()?,
+            // The state is the first thread's.
+            is_zombie: stat.state == "Z" && stat.threads == "1",
+        })
+    }
+
+    /// One of its files in `/proc`; empty if that can't be read.
+    pub(crate) fn file(self, name: &str) -> Vec<u8> {
+        fs::read(format!("/proc/{}/{name}", self.id)).unwrap_or_default()
+    }
+}
+
+/// Some fields of a file `stat`. The id of a process in another namespace is 0 there.
+struct Stat<'a> {
+    id: &'a str,
+    state: &'a str,
+    parent: &'a str,
+    group: &'a str,
+    session: &'a str,
+    threads: &'a str,
+    started: &'a str,
+}
+
+impl<'a> Stat<'a> {
+    /// Splits `ID (NAME) STATE PARENT GROUP SESSION ...`. The name may contain anything.
+    fn split(text: &'a str) -> Option<Self> {
+        let fields: Vec<_> = text.rsplit_once(") ")?.1.split(' ').collect();
+        let &[state, parent, group, session, .., threads, _, started] = fields.first_chunk::<20>()?;
+        Some(Self { id: text.split_once(' ')?.0, state, parent, group, session, threads, started })
+    }
+
+    fn session(&self) -> Option<UnixSession> {
+        Some(UnixSession { id: self.session.parse().ok()?, seen_at: self.started.parse().ok()? })
+    }
+}
+
+fn read_stat(process: impl Display) -> Option<String> {
+    Some(String::from_utf8_lossy(&fs::read(format!("/proc/{process}/stat")).ok()?).into_owned())
+}
+
+pub(crate) fn parse_pid(text: &str) -> Option<Pid> {
+    Pid::from_raw(text.parse().ok().filter(|id| *id > 0)?)
+}
+
+/// The ids of all processes. `None`: this system doesn't show them.
+pub(crate) fn ids() -> Option<impl Iterator<Item = Pid>> {
+    Some(fs::read_dir("/proc").ok()?.filter_map(|entry| parse_pid(entry.ok()?.file_name().to_str()?)))
+}
+
+/// Lists all processes. Threads that ask at the same time share a list that was begun after their calls.
+pub(crate) fn processes() -> Arc<[Process]> {
+    let asked = Clock.now();
+    let mut listed = lock(&LISTED);
+    listed.take_if(|(begun, _)| *begun <= asked);
+    let (_, all) = listed.get_or_insert_with(|| {
+        let begun = Clock.now();
+        (begun, ids().into_iter().flatten().filter_map(Process::read).collect())
+    });
+    Arc::clone(all)
+}
+
+/// The session of a process, as seen at the start of that process. `process` is an id, or `self`.
+pub(super) fn session_of(process: impl Display) -> Option<UnixSession> {
+    Stat::split(&read_stat(process)?)?.session()
+}
+
+/// The link to a file that a process has open.
+pub(crate) fn open_file(process: Pid, descriptor: u8) -> PathBuf {
+    format!("/proc/{process}/fd/{descriptor}").into()
+}
+
+/// The running program. This path works after an upgrade has replaced the program's file.
+pub(crate) fn own_program() -> Option<PathBuf> {
+    Some(PathBuf::from("/proc/self/exe")).filter(|path| path.exists())
+}
+
+/// The host's name, with a line end.
+pub(super) fn host_name() -> Option<String> {
+    fs::read_to_string("/proc/sys/kernel/hostname").ok()
+}
+
+#[cfg(test)]
+#[test]
+fn the_first_process_of_a_container_has_a_session() {
+    let text = format!("1 (a) b) S 0 0 0{} 77", " 1".repeat(15));
+    assert_eq!(Stat::split(&text).unwrap().session(), Some(UnixSession { id: 0, seen_at: 77 }));
+    assert_eq!(Process::parse(&text), None);
+}
