@@ -238,6 +238,8 @@ pub enum Mutation {
     OwnLeaseIgnored,
     /// A replica saves its commit index only with the next entry.
     CommitSavedWithEntries,
+    /// A member without data moves to a restored copy while its own swarm has no quorum.
+    MemberMovesToCopy,
 }
 
 /// Whether this fault is planted on this thread.

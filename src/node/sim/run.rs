@@ -259,6 +259,7 @@ impl Simulation {
             self.apart("overload", Self::overload)?;
             self.apart("within capacity", Self::within_capacity)?;
             self.apart("generations", Self::generations)?;
+            self.apart("copies", Self::copies)?;
             self.apart("overlay", Self::overlay)?;
         }
         self.apart("unequal machines", Self::unequal_machines)

@@ -1,4 +1,5 @@
-//! A swarm beside its restored copy, which has the same name. The lab tests their tickets and secrets.
+//! A swarm beside its restored copy, which has the same name: what its nodes report, and which swarm a new node joins.
+//! The simulator's scenario `copies` tests their clients, and the lab their tickets and secrets.
 
 use super::*;
 use roundtable_core::gossip::MemberState;
@@ -55,30 +56,13 @@ fn a_swarm_is_whole_after_any_outages_beside_its_copy() {
         let swarm = scenario.swarm_of(original[0]);
         let size = 1 + scenario.index(4);
         let copy = scenario.copy_of(&original, size);
-        let mut acknowledged = Vec::new();
-        for sequence in 0..8 {
+        for _ in 0..8 {
             scenario.disturb(&[&original[..], &copy].concat());
             let lasts = scenario.world.ms(100, 40_000);
             scenario.run(lasts);
             for node in scenario.world.up().into_iter().filter(|node| original.contains(node)) {
                 assert_eq!(scenario.core(node).swarm_id(), Some(swarm), "seed {seed}");
                 assert!(scenario.rivals(node).iter().all(|it| it.kind == RivalKind::COPY), "seed {seed}");
-                let key = format!("{node}/{sequence}");
-                let request = Request::Write {
-                    swarm,
-                    partition: partition_of(&key),
-                    origin: Origin {
-                        session: SessionId(scenario.world.rng.random()),
-                        sequence: 0,
-                        settled_below: 0,
-                    },
-                    turn: 0,
-                    operation: Operation::Put { key: key.clone().into(), value: "new".into(), ttl_ms: None },
-                    forwarded: false,
-                };
-                if let Some(Response::Reply(Reply::Written { .. })) = scenario.call(node, request) {
-                    acknowledged.push(key);
-                }
             }
         }
 
@@ -99,9 +83,6 @@ fn a_swarm_is_whole_after_any_outages_beside_its_copy() {
             );
             assert_eq!(scenario.rivals(*node), [], "seed {seed}");
             scenario.read_keys(&[*node], "old");
-        }
-        for key in acknowledged {
-            assert_eq!(scenario.get(&original, &key).as_deref(), Some("new"), "seed {seed}");
         }
     }
 }

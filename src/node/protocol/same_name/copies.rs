@@ -6,10 +6,11 @@
 
 use std::net::IpAddr;
 
-use super::SwarmReport;
-use crate::protocol::{Core, Output, Stage};
+use super::{Seeds, SwarmReport};
+use crate::protocol::{Core, HeldData, Output, Stage};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::log::warn;
+use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Member as _, Message, Rival, RivalKind};
@@ -83,6 +84,10 @@ impl Core {
             warn!(copy = %theirs, "this node's swarm has no quorum, and a restored copy of it runs. This node stays.");
             // The advice has changed, so the copy is news again.
             self.same_name.rivals.forget(RivalKind::COPY);
+        }
+        if planted(Mutation::MemberMovesToCopy) && is_cut_off && was_cut_off && self.config.weight == 0 {
+            self.config.seeds = Seeds::given([theirs].into(), false, now);
+            return self.search(HeldData::Nothing, now);
         }
         let prevails = self.is_outranked_by(theirs, size, now);
         self.note_rival(Rival { kind: RivalKind::COPY, host, prevails }, None, now);

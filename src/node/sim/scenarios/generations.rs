@@ -204,7 +204,10 @@ impl Simulation {
         })
     }
 
-    fn with_client<T: Send + 'static, F>(&mut self, work: impl FnOnce(Client) -> F) -> Result<T, Failure>
+    pub(super) fn with_client<T: Send + 'static, F>(
+        &mut self,
+        work: impl FnOnce(Client) -> F,
+    ) -> Result<T, Failure>
     where
         F: Future<Output = Result<T, Violation>> + Send + 'static,
     {
@@ -229,13 +232,13 @@ async fn release(client: Client, owner: u64) -> Result<(), Violation> {
     Ok(())
 }
 
-async fn back_up(client: Client) -> Result<Vec<u8>, Violation> {
+pub(super) async fn back_up(client: Client) -> Result<Vec<u8>, Violation> {
     let mut file = Vec::new();
     client.backup(&mut file, |_| {}).await.map_err(failed)?;
     Ok(file)
 }
 
-async fn restore(client: Client, file: Vec<u8>) -> Result<(), Violation> {
+pub(super) async fn restore(client: Client, file: Vec<u8>) -> Result<(), Violation> {
     client.restore(&mut Cursor::new(file), |_| {}).await.map(drop).map_err(failed)
 }
 

@@ -2,6 +2,7 @@
 //!
 //! - `absences`: one member dies, boots late or hangs;
 //! - `accidents`: nodes are destroyed in the middle of a change;
+//! - `copies`: a restored copy runs beside its original, through outages of both;
 //! - `early_clients`: applications start before the swarm grows, stay quiet, and cancel their calls;
 //! - `generations`: holders of locks outlive recoveries, restores and restarts in memory;
 //! - `half_there`: members lose packets, stutter or are far, and the others must serve as fast as without them;
@@ -15,6 +16,7 @@
 
 mod absences;
 mod accidents;
+mod copies;
 mod early_clients;
 mod generations;
 mod half_there;
