@@ -306,8 +306,8 @@ impl<R: Rpc> Client<R> {
     }
 
     /// A clone that waits for `wait` while a partition has no quorum, before it returns [`Error::NoQuorum`]. With
-    /// less than a failover takes (about half a second), every crash of a node causes errors; more than the deadline
-    /// has no effect.
+    /// less than a failover takes (typically 0.18 s, rarely a second), every crash of a node causes errors; more than the
+    /// deadline has no effect.
     #[must_use]
     pub fn with_quorum_wait(&self, wait: Duration) -> Self {
         self.with(|options| options.timeout = wait)

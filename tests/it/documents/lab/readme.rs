@@ -149,12 +149,15 @@ impl Reader {
         Some(())
     }
 
+    /// README sends its reader to another chapter for this.
     fn script(&mut self) {
-        let offer = self.text.reads("roundtable up --weight 0 --in-memory --program 'sum=cksum {}'");
+        let chapter = include_str!("../../../../src/docs/usage.md");
+        let mut usage = Text(chapter.split_once("## Your script on all machines").unwrap().1);
+        let offer = usage.reads("roundtable up --weight 0 --in-memory --program 'sum=cksum {}'");
         for host in 0..3 {
             self.opens(host, offer, "joined the swarm");
         }
-        let run = self.text.reads("ls /bin/*sh | roundtable job run sum --input -");
+        let run = usage.reads("ls /bin/*sh | roundtable job run sum --input -");
         within(LIMIT, "the new nodes are members without data", || {
             let view =
                 serde_json::from_str::<Value>(&self.types(0, "roundtable members --format json")).ok()?;
