@@ -57,6 +57,7 @@ async fn run() -> Result {
     let options = Options::read()?;
     let node =
         Node::builder().swarm("chat-example").reach(options.reach()).join(options.join).start().await?;
+    // The type of a node's own client names its network. `from` erases that, so other modules can take a plain `Client`.
     let client = Client::from(node.client()).with_deadline(PATIENCE).with_quorum_wait(quorum::FAILOVER);
 
     // However the chat ends, it drops its lock guards here, and the node leaves.

@@ -35,8 +35,8 @@ impl<R: Rpc> Client<R> {
     ///
     /// Each key is set as by [`Client::put`], but many times faster. If a key comes twice, its last value stays. Different
     /// keys are written in any order. The call takes at most 16,384 pairs or 8 MiB from the iterator before it writes
-    /// them, so the iterator may have any length. The deadline applies to each request, and the call slows down for
-    /// other writers.
+    /// them, so the iterator may have any length. The deadline applies to each request. The call keeps few requests
+    /// under way, so that other writers don't wait long.
     ///
     /// ```no_run
     /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::BulkError> {
@@ -84,7 +84,7 @@ impl<R: Rpc> Client<R> {
     ///
     /// Each key is deleted as by [`Client::delete`], but many times faster. That includes collections, and works while
     /// memory is full. Locks, datasets and the keys of other [databases](Client::database) stay. The deadline applies to
-    /// each request, and the call slows down for other writers.
+    /// each request. The call keeps few requests under way, so that other writers don't wait long.
     ///
     /// # Errors
     /// An empty prefix is refused, because it would delete all keys. The first failure stops the call, and the error says
