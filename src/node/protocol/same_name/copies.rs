@@ -1,7 +1,7 @@
 //! What a node does beside a *copy* of its swarm: another swarm that was restored from its backup.
 //!
 //! To a node without a quorum, a disaster looks like an outage during a drill. So it never moves to the copy: it stays,
-//! and tells the operator. But its swarm may be lost for good, so it doesn't count its members against the copy,
+//! and tells the operator. But its swarm may be lost for good, so it reports no members to the copy,
 //! and lets new nodes look for a swarm with a quorum first.
 
 use std::net::IpAddr;
