@@ -1,10 +1,11 @@
 //! Writes and deletes any number of keys, many of a partition in one entry of its log.
 //!
 //! - `batches` groups the writes, for these methods and for the command `import`.
-//! - `prefix` finds the keys to delete.
+//! - `prefix` finds the keys to delete, and `page_size` says how many at a time.
 //! - `tally` counts what is done, and makes the error.
 
 mod batches;
+mod page_size;
 mod prefix;
 mod tally;
 #[cfg(test)]

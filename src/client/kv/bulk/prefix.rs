@@ -4,7 +4,10 @@
 //! listing goes no faster than the deletes. All partitions must have sent their first page before any key is deleted: one
 //! without a quorum then stops the call while all keys are still there.
 
+use std::time::Duration;
+
 use super::batches::{Batches, BulkJob as _, CONCURRENT_SMALL_BATCHES};
+use super::page_size::{FastestTime, MAX_PAGE_BYTES, next_page_bytes};
 use super::tally::{BulkError, KeyTally, KeyWrite};
 use crate::handle::{Client, Error};
 use crate::kv::listing::{FIRST_PAGES_BYTES, ListBudget, Lister, Rest};
@@ -16,8 +19,6 @@ use roundtable_core::wire::Consistency;
 
 /// The most keys of a page. A leader remembers eight times as many for the clients that listen to events.
 const PAGE_KEYS: usize = 512;
-/// The most bytes of a page: that many keys of 32 bytes, or some of the longest.
-const PAGE_BYTES: usize = 64 * 1024;
 
 /// Keys of one partition that are to be deleted.
 struct DeletePage {
@@ -25,6 +26,8 @@ struct DeletePage {
     deletes: Vec<KeyWrite>,
     /// `None`: no keys follow.
     rest: Option<Rest>,
+    /// How much longer than the fastest page it took to list.
+    delay: Duration,
 }
 
 impl Client {
@@ -39,12 +42,15 @@ impl Client {
         let client = self.with(|options| options.consistency = Consistency::Linearizable);
         boxed(async move {
             let deletion = PrefixDeletion {
+                client: &client,
                 lister: Lister::new(&client, prefix.clone(), false, ListBudget::default()),
                 batches: Batches::new(&client),
                 tally: KeyTally::default(),
+                fastest_list: FastestTime::default(),
+                fastest_delete: FastestTime::default(),
                 progress,
             };
-            if let Err(error) = deletion.run(&client, prefix).await {
+            if let Err(error) = deletion.run(prefix).await {
                 deletion.tally.fail(error);
             }
             deletion.tally.finish()
@@ -53,39 +59,47 @@ impl Client {
 }
 
 struct PrefixDeletion<'a> {
+    client: &'a Client,
     batches: Batches,
     lister: Lister,
     tally: KeyTally,
+    fastest_list: FastestTime,
+    fastest_delete: FastestTime,
     progress: &'a (dyn Fn(u64) + Sync),
 }
 
 impl PrefixDeletion<'_> {
-    async fn run(&self, client: &Client, prefix: Vec<u8>) -> Result<(), Error> {
+    async fn run(&self, prefix: Vec<u8>) -> Result<(), Error> {
         // A prefix has the limits of a key, so an empty one is refused.
         Query::Get { key: prefix }.check()?;
-        let partitions: Vec<_> = client.known_view().await?.partitions().collect();
-        let bytes = PAGE_BYTES.min(FIRST_PAGES_BYTES / partitions.len());
+        let partitions: Vec<_> = self.client.known_view().await?.partitions().collect();
+        let bytes = MAX_PAGE_BYTES.min(FIRST_PAGES_BYTES / partitions.len());
         let lists = partitions.into_iter().map(|partition| self.list(partition, Rest::default(), bytes));
         let mut first: Vec<_> =
             try_join_all(CONCURRENT_SMALL_BATCHES, lists).await?.into_iter().flatten().collect();
         first.retain(|page| !page.deletes.is_empty() || page.rest.is_some());
         let (count, mut each) = (first.len(), Vec::new());
         for page in first {
-            each.push(self.delete_from(page, count));
+            each.push(self.delete_from(page, bytes, count));
         }
         join_all(CONCURRENT_SMALL_BATCHES, each).await;
         Ok(())
     }
 
-    /// Deletes the keys of this page, and of all that follow it in its partition, which is one of so many.
-    async fn delete_from(&self, first: DeletePage, partitions: usize) {
+    /// Deletes the keys of a page of so many bytes, and of all that follow it in its partition, which is one of so many.
+    async fn delete_from(&self, first: DeletePage, mut bytes: usize, partitions: usize) {
         let mut open = vec![first];
-        while let Some(DeletePage { partition, deletes, rest }) = open.pop() {
-            self.batches.write_to(&self.tally, partition, deletes.iter().collect(), partitions).await;
+        while let Some(DeletePage { partition, deletes, rest, mut delay }) = open.pop() {
+            if !deletes.is_empty() {
+                let began = self.client.now();
+                self.batches.write_to(&self.tally, partition, deletes.iter().collect(), partitions).await;
+                delay = delay.max(self.fastest_delete.delay_of(self.client.now().since(began)));
+            }
             drop(deletes);
             (self.progress)(self.tally.done());
             if let Some(rest) = rest.filter(|_| !self.tally.has_failed()) {
-                match self.list(partition, rest, PAGE_BYTES).await {
+                bytes = next_page_bytes(bytes, delay).max(rest.needed());
+                match self.list(partition, rest, bytes).await {
                     Ok(pages) => open.extend(pages),
                     Err(error) => self.tally.fail(error),
                 }
@@ -102,12 +116,14 @@ impl PrefixDeletion<'_> {
     ) -> Result<Vec<DeletePage>, Error> {
         let (rest, size) = (&rest, PageSize::new(PAGE_KEYS, bytes));
         let list = |partition| async move {
+            let began = self.client.now();
             let page = self.lister.page(partition, rest, size).await?;
             let delete = |(key, _)| (Key::from(key), Change::Delete { token: None });
             Ok(DeletePage {
                 partition,
                 deletes: page.entries.into_iter().map(delete).collect(),
                 rest: page.rest,
+                delay: self.fastest_list.delay_of(self.client.now().since(began)),
             })
         };
         partition.in_parts(list).await

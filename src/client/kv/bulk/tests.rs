@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 
 use futures::TryStreamExt as _;
 use futures::future::join;
@@ -9,13 +10,16 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::*;
 use crate::client::{LimitError, ListOptions, Rights};
-use crate::handle::testing::{Fault, MS, Net, NodeBehaviour};
-use roundtable_core::id::{FencingToken, SwarmId, Version};
+use crate::handle::testing::{Fault, MS, Net, NodeBehaviour, client_over};
+use roundtable_core::codec::encoded_bytes;
+use roundtable_core::id::{FencingToken, NodeId, SwarmId, Version};
 use roundtable_core::state_machine::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
-use roundtable_core::wire::Refusal;
+use roundtable_core::sync::lock;
+use roundtable_core::wire::{Refusal, Request, Response, RpcError};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -101,7 +105,7 @@ async fn history(net: Net, steps: &[Step], in_batches: bool) -> Vec<String> {
     for step in steps {
         let split = async {
             if let Some(pause) = split_after {
-                tokio::time::sleep(pause * MS).await;
+                sleep(pause * MS).await;
                 net.grow();
             }
         };
@@ -159,7 +163,7 @@ async fn the_batches_after_a_split_go_to_the_halves() {
     assert_eq!(client.put_many(pairs(3000)).await, Ok(3000));
     assert!(net.asked() - before < 10, "{}", net.asked());
     let split = async {
-        tokio::time::sleep(5 * MS).await;
+        sleep(5 * MS).await;
         assert!((1..3000).contains(&count_keys(&net)));
         net.grow();
     };
@@ -246,7 +250,7 @@ async fn a_failure_tells_how_many_are_done_and_whether_others_may_be() {
         let (net, client) = one_partition();
         let fail = async {
             while count_keys(&net) < 2000 {
-                tokio::time::sleep(MS / 2).await;
+                sleep(MS / 2).await;
             }
             net.world().chaos = Some((1, vec![fault], StdRng::seed_from_u64(1)));
         };
@@ -290,6 +294,61 @@ async fn a_stale_client_lists_the_keys_to_delete_at_their_leaders() {
     let (net, client) = one_partition();
     net.behaviour(1, NodeBehaviour::OnlyStale(Refusal::NoQuorum));
     assert_eq!(client.stale().delete_prefix("key/").await.unwrap_err().cause, Error::NoQuorum);
+}
+
+/// A client's link, with one queue for its requests and one for their answers.
+#[derive(Clone)]
+struct SlowLink {
+    net: Net,
+    /// For each direction: its bytes in a millisecond, and when its queue will be empty.
+    queues: Arc<Mutex<[(u32, Instant); 2]>>,
+    round_trip: Duration,
+}
+
+impl SlowLink {
+    async fn carry(&self, direction: usize, bytes: usize) {
+        let arrival = {
+            let (rate, free_at) = &mut lock(&self.queues)[direction];
+            *free_at = Instant::now().max(*free_at) + u32::try_from(bytes).unwrap() * MS / *rate;
+            *free_at
+        };
+        sleep_until(arrival + self.round_trip / 2).await;
+    }
+}
+
+impl Rpc for SlowLink {
+    async fn call(&self, to: NodeId, request: Request, limit: Duration) -> Result<Response, RpcError> {
+        let exchange = async {
+            self.carry(0, encoded_bytes(&request)).await;
+            let response = self.net.call(to, request, limit).await?;
+            self.carry(1, encoded_bytes(&response)).await;
+            Ok(response)
+        };
+        timeout(limit, exchange).await.unwrap_or(Err(RpcError::Lost("timed out")))
+    }
+
+    fn linked(&self) -> Vec<NodeId> {
+        self.net.linked()
+    }
+
+    fn request_link(&self, _: NodeId, _: &[String]) {}
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_prefix_is_deleted_over_a_slow_link_and_soon_over_a_long_one() {
+    const KEYS: u64 = 8000;
+    // The names have 800 KB, and pass the link in each direction.
+    for (rates, round_trip_ms, most_seconds) in
+        [([32, 32], 20, 60), ([32, 10_000], 20, 40), ([10_000, 32], 20, 40), ([10_000, 10_000], 150, 4)]
+    {
+        let net = Net::of(SwarmId(7), 32);
+        net.client().put_many((0..KEYS).map(|number| (format!("key/{number:096}"), ""))).await.unwrap();
+        let began = Instant::now();
+        let queues = Arc::new(Mutex::new(rates.map(|rate| (rate, began))));
+        let client = client_over(SlowLink { net, queues, round_trip: round_trip_ms * MS }, 2, Arc::default());
+        assert_eq!(client.delete_prefix("key/").await, Ok(KEYS), "{rates:?}");
+        assert!(began.elapsed().as_secs() < most_seconds, "{rates:?}: {:?}", began.elapsed());
+    }
 }
 
 #[test]

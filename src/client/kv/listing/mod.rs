@@ -58,7 +58,7 @@ impl Rest {
     }
 
     /// The least size of the next page. With the margin, a value that keeps growing soon fits.
-    fn needed(&self) -> usize {
+    pub(crate) fn needed(&self) -> usize {
         self.next_bytes + self.next_bytes / 4
     }
 }
