@@ -166,12 +166,11 @@ async fn a_caller_decides_nothing_but_the_record() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_two_lines_of_readme_work() {
+async fn the_two_lines_of_the_manual_work() {
     let (offer, run) = ("sum=cksum {}", "job run sum --input -");
-    let readme = include_str!("../../../README.md");
-    assert!(
-        readme.contains(&format!("--in-memory --program '{offer}'`")) && readme.contains(&format!("{run}`"))
-    );
+    let (readme, usage) = (include_str!("../../../README.md"), include_str!("../../../src/docs/usage.md"));
+    let offering = format!("--in-memory --program '{offer}'`");
+    assert!(readme.contains(&offering) && usage.contains(&offering) && usage.contains(&format!("{run}`")));
     let desk = machine();
     let _node = up(&desk, "node", "", &[offer]).await;
     desk.save("list", "/bin/sh\n/bin/ls\n");
