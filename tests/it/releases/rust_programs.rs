@@ -141,6 +141,18 @@ mod chat_0_1_7;
 #[rustfmt::skip]
 #[path = "../../released/0.1.7/interface.rs"]
 mod interface_0_1_7;
+#[rustfmt::skip]
+#[path = "../../released/0.1.8/chat/main.rs"]
+mod chat_0_1_8;
+#[rustfmt::skip]
+#[path = "../../released/0.1.8/embed.rs"]
+mod embed_0_1_8;
+#[rustfmt::skip]
+#[path = "../../released/0.1.8/interface.rs"]
+mod interface_0_1_8;
+#[rustfmt::skip]
+#[path = "../../released/0.1.8/peer.rs"]
+mod peer_0_1_8;
 
 async fn ship(builder: VisitorBuilder) -> Result<Option<PlaceView>, Box<dyn std::error::Error>> {
     let visitor: Visitor = builder.connect().await?;
