@@ -20,6 +20,7 @@
 
 mod address;
 mod auth;
+mod date;
 mod discovery;
 mod identity;
 mod interfaces;

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 use super::{Link, Rhythm};
 use crate::address::ip_of;
 use crate::auth::{self, AuthError, LocalNode, Verdict, WITHOUT_LEVELS};
+use crate::date::steady_date;
 use crate::discovery::book::{DialFailure, DialTarget};
 use crate::identity::NO_PEER;
 use crate::link;
@@ -89,7 +90,7 @@ pub(crate) async fn serve(shared: Arc<NetState>, connection: Connection, opened:
     shared.inbound.link_up(&link.info());
     shared.dial_ended.notify_waiters();
     let end = {
-        let rhythm = Rhythm::new(shared.heartbeat, shared.us.role, peer.role);
+        let rhythm = Rhythm::new(shared.heartbeat, shared.us.role, peer.role, steady_date());
         let mut running = std::pin::pin!(link::run(&link, requests, messages, &shared.inbound, rhythm));
         tokio::select! {
             reason = &mut running => reason,

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use crate::Role;
+use crate::date::until_next;
 
 /// The id of a heartbeat whose sender doesn't watch the link.
 pub(super) const UNWATCHED: u64 = 1;
@@ -36,6 +37,9 @@ impl Default for Heartbeat {
 pub(crate) struct Rhythm {
     /// Interval between two checks.
     pub(super) tick: Duration,
+    /// Time until the first check. All links of all nodes whose clocks agree tick at the same time. So an idle node wakes
+    /// once for all that it sends, and once for all that it receives.
+    pub(super) first_tick: Duration,
     /// Ticks without a write after which a heartbeat is sent.
     quiet_ticks: u32,
     /// A link is closed if nothing arrives for this time.
@@ -46,7 +50,8 @@ pub(crate) struct Rhythm {
 }
 
 impl Rhythm {
-    pub(crate) fn new(heartbeat: Heartbeat, us: Role, them: Role) -> Self {
+    /// For a link that begins at `date`.
+    pub(crate) fn new(heartbeat: Heartbeat, us: Role, them: Role, date: Duration) -> Self {
         let Heartbeat { interval, limit } = heartbeat;
         let interval = interval.max(Duration::from_millis(1));
         let (tick, quiet_ticks, silence) = match (us, them) {
@@ -54,7 +59,13 @@ impl Rhythm {
             (Role::Member, Role::Client) => (interval * 2, 1, limit * 10),
             (Role::Client, _) => (interval * 2, 5, limit * 3 / 2),
         };
-        Self { tick, quiet_ticks, limit: silence, unread_limit: limit * 10 }
+        Self {
+            tick,
+            first_tick: until_next(date, tick),
+            quiet_ticks,
+            limit: silence,
+            unread_limit: limit * 10,
+        }
     }
 }
 

@@ -24,14 +24,14 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, Interval, MissedTickBehavior};
+use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use super::auth::Peer;
@@ -595,8 +595,9 @@ enum End {
 type Tasks = JoinSet<(Channel, End)>;
 
 async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: Rhythm) -> End {
-    let Rhythm { tick, unread_limit, .. } = rhythm;
-    let mut ticks = common_ticks(tick);
+    let Rhythm { tick, first_tick, unread_limit, .. } = rhythm;
+    let mut ticks = tokio::time::interval_at(Instant::now() + first_tick, tick);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let mut last_tick = Instant::now();
     let mut pulse = Pulse::new(rhythm);
     let mut unread = [StallTimer::default(); 2];
@@ -647,23 +648,6 @@ async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: Rhythm) -> End {
             grace.get_or_insert(Instant::now() + GOODBYE_LIMIT);
         }
     }
-}
-
-/// Ticks at the same time for all links of all nodes whose clocks agree. So an idle node wakes once for all that it sends,
-/// and once for all that it receives.
-fn common_ticks(tick: Duration) -> Interval {
-    static START: LazyLock<(Instant, Duration)> =
-        LazyLock::new(|| (Instant::now(), Duration::from_millis(Clock::unix_ms())));
-    let (start, date) = *START;
-    let mut ticks = tokio::time::interval_at(Instant::now() + until_next(date + start.elapsed(), tick), tick);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    ticks
-}
-
-/// Time until the next multiple of `tick`.
-fn until_next(passed: Duration, tick: Duration) -> Duration {
-    let ahead = tick.as_nanos() - passed.as_nanos() % tick.as_nanos();
-    u64::try_from(ahead).map_or(tick, Duration::from_nanos)
 }
 
 async fn say_goodbye(link: &Link, tasks: &mut Tasks) -> String {
@@ -925,13 +909,18 @@ mod tests {
         assert!(wait().is_some());
     }
 
+    /// Its ticks fall between the whole seconds at which the tests look, whatever today's date is.
+    fn rhythm_with(them: Role) -> Rhythm {
+        Rhythm::new(Heartbeat::default(), Role::Member, them, Duration::from_millis(250))
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_request_that_crosses_a_goodbye_is_not_sent() {
         let (ours, theirs) = (link_with(Role::Member), link_with(Role::Member));
         let (requests, messages) = (tokio::io::duplex(1024), tokio::io::duplex(1024));
         let (holding, limit) = (Arc::new(Holding::default()), Duration::from_secs(30));
         let inbound: Arc<dyn Inbound> = holding.clone();
-        let rhythm = Rhythm::new(Heartbeat::default(), Role::Member, Role::Member);
+        let rhythm = rhythm_with(Role::Member);
         let crossing = async {
             tokio::time::sleep(Duration::from_secs(1)).await;
             theirs.close("it is shutting down");
@@ -958,7 +947,7 @@ mod tests {
             let (requests, messages) = (tokio::io::duplex(1024), tokio::io::duplex(1024));
             let _their_ends = (!is_closed).then_some((requests.1, messages.1));
             let inbound: Arc<dyn Inbound> = Arc::new(Nothing);
-            let rhythm = Rhythm::new(Heartbeat::default(), Role::Member, Role::Member);
+            let rhythm = rhythm_with(Role::Member);
             let (outcome, _) = tokio::join!(
                 biased;
                 link.call(b"waits", limit, limit, None),
@@ -981,7 +970,7 @@ mod tests {
             }
         };
         let inbound: Arc<dyn Inbound> = Arc::new(Nothing);
-        let rhythm = Rhythm::new(Heartbeat::default(), Role::Member, Role::Client);
+        let rhythm = rhythm_with(Role::Client);
         tokio::select! {
             end = run(&link, requests.compat(), messages.compat(), &inbound, rhythm) => end,
             () = heartbeats => panic!("the link ends first"),
@@ -993,7 +982,7 @@ mod tests {
         let (ours, theirs) = (link_with(Role::Member), link_with(Role::Member));
         let (requests, messages) = (tokio::io::duplex(1024), tokio::io::duplex(1024));
         let inbound: Arc<dyn Inbound> = Arc::new(Nothing);
-        let rhythm = Rhythm::new(Heartbeat::default(), Role::Member, Role::Member);
+        let rhythm = rhythm_with(Role::Member);
         let mut our_end = Box::pin(run(&ours, requests.0.compat(), messages.0.compat(), &inbound, rhythm));
         let mut their_end =
             Box::pin(run(&theirs, requests.1.compat(), messages.1.compat(), &inbound, rhythm));
@@ -1023,7 +1012,7 @@ mod tests {
     fn all_links_tick_at_the_same_time() {
         let tick = Duration::from_millis(500);
         for passed in [0, 1, 499, 500, 501, 1234].map(Duration::from_millis) {
-            let ahead = until_next(passed, tick);
+            let ahead = Rhythm::new(Heartbeat::default(), Role::Member, Role::Member, passed).first_tick;
             assert!(!ahead.is_zero() && ahead <= tick);
             assert_eq!((passed + ahead).as_nanos() % tick.as_nanos(), 0);
         }
