@@ -23,6 +23,7 @@ use socket2::Socket;
 use tokio::time::Instant;
 
 use super::address::{ip_of, parse_listen, port_of, tcp as tcp_address, without_peer};
+use super::date::steady_date;
 use super::discovery::book::{DialFailure, DialTarget};
 use super::discovery::instance::Instance;
 use super::discovery::mdns::{Questions, ask};
@@ -434,11 +435,11 @@ impl SwarmTask {
         }
     }
 
-    /// Repeats the question by multicast, if members are missing and it is time.
+    /// Repeats the question by multicast, if it is time.
     fn ask_again(&mut self) {
         let Some(questions) = &mut self.questions else { return };
         let company = lock(&self.shared.book).company();
-        if questions.is_due(company, Instant::now()) {
+        if questions.is_due(company, Instant::now(), steady_date()) {
             ask(self.discovers_by_ipv6());
         }
     }

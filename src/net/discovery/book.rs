@@ -94,6 +94,10 @@ pub(crate) struct Company {
     pub(crate) strangers: usize,
     /// Whether it fails to dial a member with which it should keep a link.
     pub(crate) misses_member: bool,
+    /// The members that discovery has found, and this node. Others may be on another network, or use no multicast.
+    pub(crate) nearby: usize,
+    /// How many of those have a smaller id than this node.
+    pub(crate) rank: usize,
 }
 
 #[derive(Debug, Default)]
@@ -392,7 +396,17 @@ impl Book {
     pub(crate) fn company(&self) -> Company {
         let misses_member = self.unlinked().any(|request| request.kept && request.failures > 0);
         let strangers = self.unlinked().filter(|request| !request.hints.is_empty()).count();
-        Company { linked: self.linked.len(), strangers, misses_member }
+        let (mut nearby, mut rank) = (1, 0);
+        for (target, request) in &self.requests {
+            if let DialTarget::Node(node) = target
+                && !request.hints.is_empty()
+                && (self.linked.contains(node) || self.is_spare(*node))
+            {
+                nearby += 1;
+                rank += usize::from(*node < self.us);
+            }
+        }
+        Company { linked: self.linked.len(), strangers, misses_member, nearby, rank }
     }
 
     /// Removes an address that discovery reports as expired.
@@ -767,6 +781,21 @@ mod tests {
         // The backoff starts again.
         book.failed(&DialTarget::Node(node(3)), DialFailure::Unreachable, now);
         assert!(!is_far(&book, now));
+    }
+
+    #[test]
+    fn only_members_that_answer_by_multicast_get_a_turn_to_ask() {
+        let (mut book, now) = (Book::new(node(5), 0), start());
+        let [linked, without_multicast, stranger, spare] = [1, 2, 3, 7].map(node);
+        for found in [linked, stranger, spare] {
+            book.hint(found, address(1), now);
+        }
+        for member in [linked, without_multicast] {
+            book.keep(member, vec![address(1)], now);
+            book.link_up(member, true, now);
+        }
+        book.spare(spare, vec![address(1)]);
+        assert_eq!((book.company().nearby, book.company().rank), (3, 1));
     }
 
     #[test]

@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::book::Company;
 use super::instance::Instance;
+use crate::date::until_next;
 use crate::identity::node;
 use crate::interfaces::assignments;
 use crate::{Interfaces, address};
@@ -37,24 +38,47 @@ const MIN_PAUSE: Duration = Duration::from_millis(500);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// Every stranger answers each question, so a crowded network gets fewer of them.
 const PAUSE_PER_STRANGER: Duration = Duration::from_millis(200);
+/// A node with so many links is in a swarm that can survive a failure.
+const ENOUGH_LINKS: usize = 2;
+/// Time between two questions of a whole swarm. It leaves a namesake 10 s of a minute to be dialled and reported.
+const TURN: Duration = Duration::from_secs(50);
 
 /// When a node asks again. Wi-Fi loses multicast, and libp2p falls silent once any process has answered. So a node goes
 /// on asking while it misses a member, or has too few to survive a failure.
+///
+/// A whole swarm misses nobody, but may have a namesake behind a switch that was off. So its members take turns: the
+/// date numbers the turns, and the order of ids says whose each one is. With clocks that disagree, they ask as often,
+/// but at uneven intervals.
 #[derive(Debug, Default)]
 pub(crate) struct Questions {
     misses_member: bool,
     /// Since when the node has been short of members, and when it asks next.
     schedule: Option<(Instant, Instant)>,
+    /// The number of the present turn, and when it ends.
+    turn: Option<(u128, Instant)>,
 }
 
 impl Questions {
-    /// Whether to ask now.
-    pub(crate) fn is_due(&mut self, company: Company, now: Instant) -> bool {
-        let Company { linked, strangers, misses_member } = company;
+    /// Whether to ask now. `date` is the same moment in Unix time.
+    pub(crate) fn is_due(&mut self, company: Company, now: Instant, date: Duration) -> bool {
+        let is_our_turn = self.begins_our_turn(company, now, date);
+        self.is_due_for_shortage(company, now) || is_our_turn
+    }
+
+    fn begins_our_turn(&mut self, company: Company, now: Instant, date: Duration) -> bool {
+        let number = date.as_nanos() / TURN.as_nanos();
+        let earlier = self.turn.replace((number, now + until_next(date, TURN)));
+        earlier.is_some_and(|(earlier, _)| earlier != number)
+            && company.linked >= ENOUGH_LINKS
+            && number % company.nearby as u128 == company.rank as u128
+    }
+
+    fn is_due_for_shortage(&mut self, company: Company, now: Instant) -> bool {
+        let Company { linked, strangers, misses_member, .. } = company;
         if std::mem::replace(&mut self.misses_member, misses_member) != misses_member {
             self.schedule = None;
         }
-        if linked >= 2 && !misses_member {
+        if linked >= ENOUGH_LINKS && !misses_member {
             self.schedule = None;
             return false;
         }
@@ -69,7 +93,7 @@ impl Questions {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        self.schedule.map(|(_, at)| at)
+        self.schedule.map(|(_, at)| at).into_iter().chain(self.turn.map(|(_, end)| end)).min()
     }
 }
 
@@ -165,7 +189,9 @@ mod tests {
         let mut asked = |linked, misses_member, seconds: u32| {
             let ticks = (0..seconds * 10).filter(|_| {
                 now += Duration::from_millis(100);
-                questions.is_due(Company { linked, strangers: 0, misses_member }, now)
+                // The date stands still, so no turn begins.
+                let company = Company { linked, strangers: 0, misses_member, nearby: 1, rank: 0 };
+                questions.is_due(company, now, Duration::ZERO)
             });
             ticks.count()
         };
@@ -174,5 +200,37 @@ mod tests {
         assert_eq!(asked(2, false, 3600), 0);
         assert_eq!(asked(14, true, 10), 1);
         assert!(asked(0, true, 4) > 0, "it has lost the others, too");
+    }
+
+    const DAY: Duration = Duration::from_hours(24);
+
+    /// When the members of a whole swarm ask in a day, if each wakes only at its deadlines. Each has a clock that is so far
+    /// ahead.
+    fn questions_of_a_day(clocks: &[Duration]) -> Vec<Duration> {
+        let (start, mut asked) = (Instant::now(), Vec::new());
+        for (rank, ahead) in clocks.iter().enumerate() {
+            let company =
+                Company { linked: 2, strangers: 0, misses_member: false, nearby: clocks.len(), rank };
+            let (mut questions, mut passed) = (Questions::default(), Duration::ZERO);
+            while passed < DAY {
+                asked.extend(questions.is_due(company, start + passed, *ahead + passed).then_some(passed));
+                passed = questions.next_deadline().expect("it asks again") - start;
+            }
+        }
+        asked.sort();
+        asked
+    }
+
+    #[test]
+    fn a_whole_swarm_of_any_size_asks_about_once_a_minute() {
+        for members in [1, 3, 16, 100] {
+            let asked = questions_of_a_day(&vec![Duration::from_secs(1_800_000_007); members]);
+            assert!(asked[0] <= TURN && asked[asked.len() - 1] >= DAY - TURN, "{members}");
+            assert!(asked.windows(2).all(|pair| pair[1] - pair[0] == TURN), "{members}");
+
+            let wrong_clocks: Vec<_> =
+                (0..).take(members).map(|n| Duration::from_secs(n * n * 977)).collect();
+            assert!(questions_of_a_day(&wrong_clocks).len().abs_diff(asked.len()) <= members, "{members}");
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use crate::fixtures::lab::network::address;
 use crate::fixtures::lab::script::secret_file;
@@ -153,4 +154,22 @@ fn the_clone_of_a_member_is_not_told_to_recover() {
     warns(&mut lab, 1, &format!("another process at {}", address(2)), true);
     warns(&mut lab, 2, "a data directory was copied", false);
     assert!(lab.cli(2, &["status"]).out.contains("Don't run `roundtable recover` here"));
+}
+
+#[test]
+#[ignore = "long"]
+fn two_whole_swarms_meet_long_before_libp2p_asks_again() {
+    let Some(mut lab) = machines(6) else { return };
+    let rooms = [[0, 1, 2], [3, 4, 5]];
+    lab.cut(&rooms[0], &rooms[1]);
+    for room in rooms {
+        for node in room {
+            boot(&mut lab, node, &format!("disk{node}"), &[]);
+            lab.ready(node);
+        }
+        lab.put(room[0], "room", "taken");
+        lab.members_show(room[0], "any one node may stop");
+    }
+    lab.heal();
+    within(Duration::from_secs(90), "a node warns", || (lab.heard("second swarm") > 0).then_some(()));
 }
