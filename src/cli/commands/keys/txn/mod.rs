@@ -22,6 +22,8 @@ use roundtable_core::text::Reader;
 
 /// Longest input, in bytes.
 const MAX_INPUT_BYTES: usize = 16 * MAX_PART_BYTES;
+/// The words with which a step begins.
+const VERBS: [&str; 5] = ["if", "get", "put", "del", "incr"];
 
 const HELP: &str = r#"Reads one line for each step from standard input:
   if exists KEY                    nothing happens unless all conditions hold
@@ -127,14 +129,22 @@ fn parse(input: impl Read + Send) -> Result<Vec<Step>, String> {
         if bytes > MAX_INPUT_BYTES {
             return Err(wrong(number, format!("the input is longer than {MAX_INPUT_BYTES} bytes")));
         }
-        let mut rest = Some(line.as_str());
-        while let Some(text) = rest {
-            let (step, after) = first_step(text).map_err(|mistake| wrong(number, mistake))?;
+        let parts = match split_at_carriage_returns(&line) {
+            Ok(parts) => parts,
+            Err((part, mistake)) => match as_one_step(&line) {
+                Some(step) => vec![Some(step)],
+                None if is_one_comment(&line) => vec![None],
+                None if line.contains('\r') => {
+                    return Err(wrong(number + part, format!("{mistake}; a CR outside quotes ends a line")));
+                }
+                None => return Err(wrong(number, mistake)),
+            },
+        };
+        for step in parts {
             steps.extend(step);
             if steps.len() > MAX_TRANSACTION_KEYS {
                 return Err(wrong(number, format!("a transaction has at most {MAX_TRANSACTION_KEYS} steps")));
             }
-            rest = after.strip_prefix('\r');
             number += 1;
         }
     }
@@ -142,6 +152,37 @@ fn parse(input: impl Read + Send) -> Result<Vec<Step>, String> {
         return Err("no steps on standard input; `roundtable help txn` shows them".to_owned());
     }
     Ok(steps)
+}
+
+/// Reads a line in which each CR outside quotes ends a step. A part without a step is empty, or a comment.
+///
+/// # Errors
+/// The number of parts before the mistake, and a sentence that names it.
+fn split_at_carriage_returns(line: &str) -> Result<Vec<Option<Step>>, (u64, String)> {
+    let (mut parts, mut rest) = (Vec::new(), Some(line));
+    while let Some(text) = rest {
+        let (step, after) = first_step(text).map_err(|mistake| (parts.len() as u64, mistake))?;
+        parts.push(step);
+        rest = after.strip_prefix('\r');
+    }
+    Ok(parts)
+}
+
+/// Reads a line with CR as white space: a script has put the last cell of a table with CRLF into it.
+fn as_one_step(line: &str) -> Option<Step> {
+    let (mut all, mut rest) = (Vec::new(), Some(line));
+    while let Some(text) = rest {
+        let (words, after) = words::split(text).ok()?;
+        all.extend(words);
+        rest = after.strip_prefix('\r');
+    }
+    step(&all, line).ok()
+}
+
+/// Whether a line is one comment if CR is white space, and no step would get lost in it.
+fn is_one_comment(line: &str) -> bool {
+    let begins_step = |part: &str| part.split_whitespace().next().is_some_and(|word| VERBS.contains(&word));
+    line.trim_start().starts_with('#') && !line.split('\r').any(begins_step)
 }
 
 /// Reads up to a CR outside quotes, or the end. Returns the step, if there is one, and the text from there on.
@@ -227,6 +268,30 @@ mod tests {
         let steps = parse(&b"# seats\rget a\r\rget 'b\r'\rget c"[..]);
         assert_eq!(steps, Ok(["a", "b\r", "c"].map(|key| Step::Get(key.into())).into()));
         assert!(parse(&b"get a\rput a\rget b"[..]).expect_err("no value").starts_with("line 2: `put a` is"));
+    }
+
+    #[test]
+    fn a_carriage_return_from_a_table_is_white_space() {
+        for text in [
+            "incr stock/bolt\r 5\nincr stock/nut\r 7\n",
+            "put a\r b\r --ttl 5s\r\nif value a\r b\n",
+            "# book bolt\r for today\nget\r a\n",
+        ] {
+            assert_eq!(parse(text.as_bytes()), Ok(parse(text.replace('\r', "").as_bytes()).expect("valid")));
+        }
+        assert_eq!(parse(&b"put motto\r 'a\rb'"[..]), Ok(motto("a\rb")));
+    }
+
+    #[test]
+    fn a_mistake_between_carriage_returns_is_refused_and_hides_no_step() {
+        for (text, line) in [
+            ("get a\n# seats\rput a\rget b\n", 3),
+            ("incr a\r 5\nincr b\r five\n", 3),
+            ("del a\rdel b\rdle c\r", 3),
+        ] {
+            let mistake = parse(text.as_bytes()).expect_err(text);
+            assert!(mistake.starts_with(&format!("line {line}: ")) && mistake.contains("a CR"), "{mistake}");
+        }
     }
 
     /// Parses what a shell prints for a text.
