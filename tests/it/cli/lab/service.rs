@@ -106,6 +106,24 @@ fn the_service_of_root_leaves_other_units_alone_and_shows_no_secret() {
     assert!(said.code == Some(0) && said.err.contains("`roundtable service restart`"), "{said:?}");
 }
 
+#[test]
+#[ignore = "slow"]
+fn the_first_of_three_services_blames_no_port_of_its_own() {
+    let Some(lab) = Lab::bridge(3) else { return };
+    let Some(systemd) = Systemd::new(&lab, 0) else { return };
+    let install = |hosts: &[usize]| {
+        let joins: Vec<_> = hosts.iter().map(|host| format!("--join {}", address(*host))).collect();
+        let secret = "5a".repeat(32);
+        let line =
+            format!("ROUNDTABLE_SECRET={secret} roundtable service install --expect 3 {}", joins.join(" "));
+        systemd.done(&lab, 0, &format!("{line} 2>&1"))
+    };
+    let said = install(&[0, 1, 2]);
+    assert!(said.contains("no swarm yet") && !said.contains("cannot join"), "{said}");
+    let said = install(&[1, 2]);
+    assert!(said.contains(&format!("problem: cannot join {}", address(1))), "{said}");
+}
+
 /// A machine without a network, whose user has typed these commands and written a key.
 fn machine_after(typed: &str) -> Option<(Lab, Systemd)> {
     let lab = Lab::machine_without_network()?;

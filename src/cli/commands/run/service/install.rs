@@ -103,11 +103,6 @@ impl Install {
         if !begins && (is_replaced || old_text.as_ref() != Some(&text) || record.swarm.is_none()) {
             service.control("stop").map_err(refusal)?;
         }
-        // The node would say this only in its log.
-        let obstacle = if record.swarm.is_none() { problems::of_search(&record, target).await } else { None };
-        if let Some(problem) = &obstacle {
-            note(&problem.to_string());
-        }
         let is_ready = match service.start_as(&record, &text).await {
             Ok(is_ready) => is_ready,
             Err(why) => return Err(undo(service, &why, old.zip(old_text).filter(|_| !begins)).await),
@@ -126,7 +121,8 @@ impl Install {
         let problems = if is_ready {
             problems::in_swarm(&record, problems::SETTLING).await
         } else {
-            Vec::from_iter(obstacle)
+            // Only now does the node listen: its own address may be among those that it joins.
+            Vec::from_iter(problems::of_search(&record, target).await)
         };
         let standing: String = problems.iter().map(|it| "\nproblem: ".to_owned() + &it.to_string()).collect();
         let copied = if is_copied { COPIED } else { "" };
