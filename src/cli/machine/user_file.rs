@@ -191,7 +191,7 @@ fn holds_ticket(path: &Path) -> bool {
 }
 
 fn unchanged(path: &Path, error: &io::Error) -> Failure {
-    Failure::other(format!("{}: {error}: the file was not changed", path.display()))
+    Failure::other(format!("{}: {error}: the file was not changed", path.display())).caused_by(error)
 }
 
 pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
@@ -231,7 +231,7 @@ pub(crate) fn is_stream(path: &Path) -> bool {
 }
 
 /// The path at the end of any links, which need not exist; `None`: it is an open file of a process, as `/dev/fd/3` is.
-fn followed(path: &Path) -> Option<PathBuf> {
+pub(crate) fn followed(path: &Path) -> Option<PathBuf> {
     let mut path = path.to_owned();
     for _ in 0..MAX_LINKS {
         if path.starts_with("/proc") || path.starts_with("/dev/fd") {

@@ -95,6 +95,8 @@ pub(crate) struct Failure {
     applied: &'static str,
     /// Nodes could not store or deliver blocks: it may work with more replicas of them.
     pub(crate) is_of_blocks: bool,
+    /// A disk of this machine, or the user's quota on it, had no room for a file.
+    pub(crate) lacks_room: bool,
 }
 
 /// A failure as `--format json` prints it.
@@ -109,12 +111,18 @@ impl Failure {
     /// A failure with its code and its line.
     pub(crate) fn new(code: Code, message: impl Into<String>) -> Self {
         let applied = if code == Code::Unknown { "maybe" } else { "no" };
-        Self { code, message: message.into(), applied, is_of_blocks: false }
+        Self { code, message: message.into(), applied, is_of_blocks: false, lacks_room: false }
     }
 
     /// Marks the failure of a command that had made a part of its changes.
     pub(crate) fn partly(self) -> Self {
         Self { applied: "partly", ..self }
+    }
+
+    /// Notes what kind of error a file had.
+    pub(crate) fn caused_by(self, error: &io::Error) -> Self {
+        let lacks_room = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+        Self { lacks_room, ..self }
     }
 
     /// Marks the failure of a command that stopped after `changes`, which `done` puts into words.

@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use crate::fixtures::lab::Lab;
+use crate::fixtures::lab::disk::SmallDisk;
+use crate::fixtures::lab::{LIMIT, Lab, within};
 
 #[test]
 fn the_backup_of_a_lost_swarm_stays_beside_that_of_the_next() {
@@ -26,4 +27,38 @@ fn the_backup_of_a_lost_swarm_stays_beside_that_of_the_next() {
     assert_eq!((kept, files), ("backups/.shop.rtb.roundtable.latest", 2));
     assert_eq!(night(&lab), (String::new(), 2));
     assert!(lab.script(0, &format!(r#""$0" export --from {kept}"#)).contains("price"));
+}
+
+#[test]
+fn only_the_file_of_the_restore_is_not_kept_and_a_full_volume_names_the_others() {
+    let mut lab = Lab::this_machine();
+    let volume = lab.file("volume");
+    let Some(disk) = SmallDisk::mount(&volume, 4) else { return };
+    let night = |lab: &Lab, day: &str| lab.try_script(0, &format!(r#"cd volume && "$0" backup {day}.rtb"#));
+    let hidden = |day: &str| volume.join(format!(".{day}.rtb.roundtable.latest"));
+    lab.up_ready(0, &["--partitions", "1"]);
+    for day in ["monday", "tuesday"] {
+        lab.put(0, day, "sold out");
+        assert_eq!(night(&lab, day).code, Some(0));
+    }
+    let newer = fs::read(volume.join("tuesday.rtb")).expect("a backup");
+
+    lab.kill(0);
+    lab.up(0, &["--partitions", "1", "--restore", volume.join("monday.rtb").to_str().expect("a name")]);
+    within(LIMIT, "it is restored", || (lab.cli(0, &["get", "monday"]).code == Some(0)).then_some(()));
+    for day in ["monday", "tuesday"] {
+        assert_eq!(night(&lab, day).code, Some(0));
+    }
+    assert!(!hidden("monday").exists());
+
+    disk.fill();
+    let said = night(&lab, "monday");
+    let named = format!(": .tuesday.rtb.roundtable.latest ({} B).", newer.len());
+    assert!(said.code == Some(1) && said.err.contains(&named), "{said:?}");
+    assert_eq!(fs::read(hidden("tuesday")).expect("it stays"), newer);
+
+    disk.make_room();
+    fs::create_dir(volume.join("friday.rtb")).expect("a directory");
+    let said = night(&lab, "friday");
+    assert!(said.code == Some(1) && !said.err.contains("roundtable.latest"), "{said:?}");
 }

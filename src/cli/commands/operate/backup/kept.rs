@@ -3,40 +3,98 @@
 //! After a machine was set up anew, its nightly job would replace the only copy of the lost swarm with that of an empty one.
 //! Two such files stay beside the backup: the latest, and the largest of the earlier ones. Their names are hidden, so
 //! that no loop over the directory takes them for backups of the present swarm.
+//!
+//! Only the very file from which the swarm was restored is not kept. Other files of the lost swarm may be newer.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::machine::signals::interruptible;
 use crate::machine::state::sync_name;
-use crate::machine::user_file::hidden_beside;
+use crate::machine::user_file::{followed, hidden_beside, or_stdout};
+use crate::output::advice::followed_by;
 use crate::output::exit::Failure;
 use crate::output::render::{note, visible};
 use roundtable_client::client::backup::{BackupReader, Header};
-use roundtable_core::id::SwarmId;
+use roundtable_client::client::{BackupSummary, Client};
+use roundtable_client::report::units;
 
 const LATEST: &str = ".roundtable.latest";
 const LARGEST: &str = ".roundtable.largest";
+/// Maximum number of hidden copies that an error names.
+const MAX_NAMED: usize = 16;
 
-/// Keeps the file at `path` if it is a backup of another swarm than `ours`, and says so.
-pub(super) async fn keep_if_of_other_swarm(path: &Path, ours: SwarmId) -> Result<(), Failure> {
-    let Some(header) = header_of(path).await.filter(|header| header.swarm != ours) else { return Ok(()) };
+/// Keeps the file at `path` if it is a backup of another swarm than the `new` one, and says so.
+pub(super) async fn keep_if_of_other_swarm(
+    path: &Path,
+    new: &BackupSummary,
+    client: &Client,
+) -> Result<(), Failure> {
+    let Some((header, id)) = identify(path).await.filter(|(header, _)| header.swarm != new.swarm) else {
+        return Ok(());
+    };
+    // A stale backup may lack keys that the restore has brought.
+    if let Some(id) = id.filter(|_| new.missing.is_empty()) {
+        let answer = interruptible(client.is_restored_from(header.swarm, id)).await;
+        if answer.map_err(|failure| failure.so("no backup was written"))? == Ok(true) {
+            return Ok(());
+        }
+    }
     let (shown, name) = (path.display(), visible(header.name.as_bytes()));
     let theirs = format!("a backup of another swarm, `{name}` {}", header.swarm);
     let kept = keep(path).map_err(|error| {
         Failure::other(format!(
             "no backup was written: {shown} is {theirs}, which cannot be kept beside it ({error}). Give another file."
         ))
+        .caused_by(&error)
     })?;
     note(&format!("roundtable: {shown} was {theirs}. That one is kept as {}", kept.display()));
     Ok(())
 }
 
-/// `None`: it is no ordinary file, or no backup that this program can read.
-async fn header_of(path: &Path) -> Option<Header> {
+/// The header of a backup, and the id that it claims. `None`: it is no ordinary file, or no backup that this program can
+/// read.
+async fn identify(path: &Path) -> Option<(Header, Option<u128>)> {
     fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
     let mut file = tokio::fs::File::open(path).await.ok()?;
-    Some(BackupReader::begin(&mut file).await.ok()?.header().clone())
+    let reader = BackupReader::begin(&mut file).await.ok()?;
+    Some((reader.header().clone(), reader.claimed_id().await.ok()))
+}
+
+/// If a backup to `file` has failed for lack of room, names the hidden copies that take some.
+pub(super) fn explain(mut failure: Failure, file: &Path) -> Failure {
+    let file = followed(or_stdout(file)).filter(|_| failure.lacks_room);
+    let copies = file.as_deref().and_then(Path::parent).map(hidden_copies).unwrap_or_default();
+    if copies.is_empty() {
+        return failure;
+    }
+    let name = |(bytes, path): &(u64, PathBuf)| format!("{} ({})", path.display(), units::bytes(*bytes));
+    let mut names = copies.iter().take(MAX_NAMED).map(name).collect::<Vec<_>>().join(", ");
+    if copies.len() > MAX_NAMED {
+        names = format!("{names}, and {} smaller ones", copies.len() - MAX_NAMED);
+    }
+    let advice = format!(
+        "Hidden backups of other swarms take room there: {names}. Each may be a last copy. Look at one with \
+         `roundtable export --from FILE --summary`, and move or delete those that you don't need."
+    );
+    failure.message = followed_by(&failure.message, &advice);
+    failure
+}
+
+/// The sizes and paths of the files that were kept in a directory, the largest first.
+fn hidden_copies(directory: &Path) -> Vec<(u64, PathBuf)> {
+    // The parent of a bare name is empty.
+    let entries = fs::read_dir(directory.join(".")).into_iter().flatten().flatten();
+    let copy = |entry: fs::DirEntry| {
+        let name = entry.file_name();
+        let text = name.to_string_lossy();
+        let is_kept = text.starts_with('.') && (text.ends_with(LATEST) || text.ends_with(LARGEST));
+        is_kept.then(|| Some((entry.metadata().ok()?.len(), directory.join(&name))))?
+    };
+    let mut copies: Vec<_> = entries.filter_map(copy).collect();
+    copies.sort_by(|one, other| other.cmp(one));
+    copies
 }
 
 /// Gives the file a hidden name, and returns that. It needs no room on the disk.

@@ -35,7 +35,8 @@ Saves keys with their remaining time to live and their fencing tokens, datasets,
 tickets. Locks and secrets are not saved. The file has the keys as they were at one moment; `export --from` reads it. Only you can read the file. \
 It is written as FILE.roundtable.partial and renamed when it is complete and on disk. --timeout applies to each step.
 
-If FILE is a backup of another swarm, that one is kept as .FILE.roundtable.latest. Of those that were kept earlier, the \
+If FILE is a backup of another swarm, that one is kept as .FILE.roundtable.latest, unless this swarm was restored from \
+it. Of those that were kept earlier, the \
 largest stays as .FILE.roundtable.largest.")]
 pub(crate) struct Backup {
     /// The file to write; `-` is standard output
@@ -105,13 +106,7 @@ impl Command for Backup {
         }
         let session = connect(target).await?;
         let start = Instant::now();
-        let mut file = UserFile::create(or_stdout(&self.file), Readers::Owner).await?;
-        let written = interruptible(self.write(&session, &mut file)).await;
-        let summary = written.map_err(|failure| failure.so("no backup was written"))??;
-        if let Some(replaced) = file.destination() {
-            kept::keep_if_of_other_swarm(replaced, summary.swarm).await?;
-        }
-        file.finish().await?;
+        let summary = self.save(&session).await.map_err(|failure| kept::explain(failure, &self.file))?;
         let took = start.elapsed();
         let BackupSummary {
             swarm,
@@ -185,6 +180,18 @@ impl Command for Backup {
 }
 
 impl Backup {
+    /// Writes the backup, and gives it its name.
+    async fn save(&self, session: &Session) -> Result<BackupSummary, Failure> {
+        let mut file = UserFile::create(or_stdout(&self.file), Readers::Owner).await?;
+        let written = interruptible(self.write(session, &mut file)).await;
+        let summary = written.map_err(|failure| failure.so("no backup was written"))??;
+        if let Some(replaced) = file.destination() {
+            kept::keep_if_of_other_swarm(replaced, &summary, &session.client).await?;
+        }
+        file.finish().await?;
+        Ok(summary)
+    }
+
     async fn write(&self, session: &Session, to: &mut UserFile) -> Result<BackupSummary, BackupError> {
         let bar = bar("{bar:40} {pos}/{len} partitions, {msg}");
         let progress = |progress: BackupProgress| {
@@ -262,7 +269,7 @@ impl From<BackupError> for Failure {
             BackupError::Dataset { .. } => {
                 Self::other(format!("{message}; --no-datasets leaves datasets out"))
             }
-            BackupError::Io(_) => Self::other(message),
+            BackupError::Io(error) => Self::other(message).caused_by(&error),
             _ => unlisted(),
         }
     }
