@@ -1,15 +1,15 @@
 //! Keys: a value is the body, its version the `ETag`, and conditions are the headers that HTTP has for them.
 
 use hyper::StatusCode;
-use hyper::body::{Body as _, Incoming};
 use hyper::header::{ACCEPT, HeaderMap};
 use serde_json::json;
 
 use super::HttpState;
 use super::conditions::Conditions;
 use super::locks::grant;
-use super::request::{Parameters, body};
+use super::request::Parameters;
 use super::response::{Answer, BodyJson, Problem, json_answer, raw, whole, with_entity_tag};
+use super::upload::Upload;
 use roundtable_client::client::{Client, Error, LockGrant};
 use roundtable_client::report::json::{merged, readable, version_json, with_bytes};
 use roundtable_client::report::layout::Layout;
@@ -96,12 +96,12 @@ pub(super) async fn put(
     key: Vec<u8>,
     headers: &HeaderMap,
     mut parameters: Parameters,
-    value: Incoming,
+    value: &mut Upload<'_>,
 ) -> Result<Answer, Problem> {
     let condition = Precondition::of(headers, &mut parameters)?;
     let ttl = parameters.duration("ttl")?;
     parameters.finish()?;
-    let value = body(value, MAX_VALUE_BYTES).await?;
+    let value = value.read(MAX_VALUE_BYTES).await?;
     let version = match (condition, ttl) {
         (Precondition::Always, None) => client.put(key, value).await?,
         (Precondition::Always, Some(ttl)) => client.put_with_ttl(key, value, ttl).await?,
@@ -165,9 +165,9 @@ pub(super) async fn delete_prefix(
     client: &Client,
     headers: &HeaderMap,
     mut parameters: Parameters,
-    body: &Incoming,
+    body: &Upload<'_>,
 ) -> Result<Answer, Problem> {
-    if !body.is_end_stream() {
+    if !body.is_empty() {
         return Err(Problem::bad_request("this request has no body: write the prefix behind `?prefix=`"));
     }
     let Some(prefix) = parameters.bytes("prefix").filter(|prefix| !prefix.is_empty()) else {

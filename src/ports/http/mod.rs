@@ -40,6 +40,7 @@ mod routes;
 mod shards;
 mod socket;
 mod transactions;
+mod upload;
 mod watch;
 
 use std::convert::Infallible;
@@ -70,6 +71,7 @@ use roundtable_core::hidden::Hidden;
 use roundtable_core::tcp;
 use roundtable_core::wire::Rpc;
 use socket::Socket;
+use upload::UploadBudget;
 
 /// The port of the first server on a machine.
 pub const DEFAULT_PORT: u16 = 7480;
@@ -144,6 +146,7 @@ impl Listener {
             prefixes: Arc::new(Semaphore::new(MAX_PREFIX_WATCHES)),
             changes: Arc::new(ChangeFeeds::new(client)),
             lists: ListBudget::of_port(),
+            uploads: UploadBudget::new(),
             deletions: Semaphore::new(MAX_PREFIX_DELETIONS),
             opened: opened.clone(),
             stop: stop.clone(),
@@ -227,6 +230,7 @@ struct HttpState {
     changes: Arc<ChangeFeeds>,
     /// For pages, and for the first lists of watches.
     lists: ListBudget,
+    uploads: UploadBudget,
     /// A permit for each prefix that is being deleted.
     deletions: Semaphore,
     /// Cancelled when the server begins to answer all requests.

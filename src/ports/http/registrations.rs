@@ -2,11 +2,11 @@
 //! request, through any member. A renewal doesn't touch the key, so watchers see nothing of it.
 
 use hyper::StatusCode;
-use hyper::body::Incoming;
 
 use super::locks::{claim_text, named_claim, new_claim};
-use super::request::{Parameters, body};
+use super::request::Parameters;
 use super::response::{Answer, BodyJson, Problem};
+use super::upload::Upload;
 use roundtable_client::client::{Client, DEFAULT_LEASE, Error, claim_of, failure};
 use roundtable_core::state_machine::{Claim, MAX_CLAIMS, MAX_VALUE_BYTES, Operation, RegisterIf, Reply};
 
@@ -15,13 +15,13 @@ pub(super) async fn register(
     client: &Client,
     key: Vec<u8>,
     mut parameters: Parameters,
-    value: Incoming,
+    value: &mut Upload<'_>,
 ) -> Result<Answer, Problem> {
     let lease = parameters.duration("lease")?.unwrap_or(DEFAULT_LEASE);
     let text = claim_text(&mut parameters)?.unwrap_or_else(new_claim);
     parameters.finish()?;
     let (claim, lease_ms) = (claim(&key, &text), u64::try_from(lease.as_millis()).unwrap_or(u64::MAX));
-    let value = body(value, MAX_VALUE_BYTES).await?;
+    let value = value.read(MAX_VALUE_BYTES).await?;
     match client.write(Operation::Register { key, value, claim, lease_ms, when: RegisterIf::Always }).await? {
         Reply::Written { version } => Ok(BodyJson::Registered { claim: &text, version: version.0 }.answer()),
         Reply::TooManyLocks => {

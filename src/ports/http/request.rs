@@ -1,15 +1,10 @@
-//! Reads what a request asks for: its path, its parameters and its body.
+//! Reads what a request asks for: its path and its parameters.
 
 use std::str::FromStr;
 use std::time::Duration;
 
-use hyper::body::{Body as _, Bytes, Incoming};
-
 use super::response::Problem;
 use roundtable_client::report::units::parse_positive_duration;
-
-/// Time in which a client must send the body of a request.
-const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Decodes `%41` to `A`. A plus sign stays one: in a path it means itself.
 pub(super) fn decoded(text: &str) -> Result<Vec<u8>, Problem> {
@@ -86,29 +81,6 @@ impl Parameters {
             Some((name, _)) => Err(Problem::bad_request(format!("there is no parameter `{name}` here"))),
             None => Ok(()),
         }
-    }
-}
-
-/// Reads a body of at most `limit` bytes.
-pub(super) async fn body(mut body: Incoming, limit: usize) -> Result<Vec<u8>, Problem> {
-    let mut bytes = Vec::new();
-    let read = async {
-        while let Some(frame) =
-            std::future::poll_fn(|context| std::pin::Pin::new(&mut body).poll_frame(context)).await
-        {
-            let frame =
-                frame.map_err(|error| Problem::bad_request(format!("the body broke off: {error}")))?;
-            let data: Bytes = frame.into_data().unwrap_or_default();
-            if bytes.len() + data.len() > limit {
-                return Err(Problem::too_large(limit));
-            }
-            bytes.extend_from_slice(&data);
-        }
-        Ok(())
-    };
-    match tokio::time::timeout(BODY_TIMEOUT, read).await {
-        Ok(read) => read.map(|()| bytes),
-        Err(_) => Err(Problem::too_slow(BODY_TIMEOUT)),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::StreamExt;
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Incoming;
 use hyper::header::{ALLOW, HeaderValue};
 use hyper::{Method, Request, StatusCode};
 
@@ -11,6 +11,7 @@ use super::access::{Denied, given_token};
 use super::connections::Connection;
 use super::request::{Parameters, decoded};
 use super::response::{Answer, Body, Problem, whole};
+use super::upload::Upload;
 use super::{
     HttpState, health, keys, live, locks, members, metrics, pages, registrations, shards, transactions, watch,
 };
@@ -154,6 +155,7 @@ async fn routed(
     request: Request<Incoming>,
 ) -> Result<Answer, Problem> {
     let (head, body) = request.into_parts();
+    let body = &mut Upload::new(body, &site.uploads);
     let Some(resource) = resource else {
         let why =
             format!("there is nothing at {}; /v1/openapi.json describes what there is", head.uri.path());
@@ -168,13 +170,13 @@ async fn routed(
         answer.headers_mut().extend(HeaderValue::try_from(known).ok().map(|known| (ALLOW, known)));
         return Ok(answer);
     }
-    if matches!(resource, Resource::Lock(_)) && !body.is_end_stream() {
+    if matches!(resource, Resource::Lock(_)) && !body.is_empty() {
         // `curl -d lease=5m` would get a lock with another lease.
         return Err(Problem::bad_request(
             "requests for locks have no body: write the parameters behind a `?`",
         ));
     }
-    if matches!(resource, Resource::Registration(_)) && method != Method::POST && !body.is_end_stream() {
+    if matches!(resource, Resource::Registration(_)) && method != Method::POST && !body.is_empty() {
         return Err(Problem::bad_request(
             "only POST sets the value of a registered key: this request has no body",
         ));
@@ -196,7 +198,7 @@ async fn routed(
         Resource::Members => members::list(client, parameters).await,
         Resource::MemberEvents => members::follow(site, connection.lasting()?, parameters),
         Resource::Keys if method == Method::GET => pages::list(site, client, parameters).await,
-        Resource::Keys => keys::delete_prefix(site, client, &head.headers, parameters, &body).await,
+        Resource::Keys => keys::delete_prefix(site, client, &head.headers, parameters, body).await,
         Resource::Key(key) if method == Method::GET => {
             keys::get(client, key, &head.headers, parameters).await
         }

@@ -1,11 +1,11 @@
 //! Sends a request to the owner of a key's shard, and shows the metrics of a pool.
 
 use hyper::StatusCode;
-use hyper::body::Incoming;
 
 use super::metrics;
-use super::request::{Parameters, body};
+use super::request::Parameters;
 use super::response::{Answer, Problem, raw, whole};
+use super::upload::Upload;
 use roundtable_client::client::{Client, MAX_SHARD_BODY_BYTES, Outcome, ShardError};
 
 /// Answers with what the owner has answered.
@@ -14,10 +14,10 @@ pub(super) async fn request(
     pool: &[u8],
     key: &[u8],
     parameters: Parameters,
-    request: Incoming,
+    request: &mut Upload<'_>,
 ) -> Result<Answer, Problem> {
     parameters.finish()?;
-    let request = body(request, MAX_SHARD_BODY_BYTES).await?;
+    let request = request.read(MAX_SHARD_BODY_BYTES).await?;
     let answer = client.shards(pool).request(key, request).await.map_err(problem)?;
     Ok(raw(answer))
 }

@@ -2,12 +2,12 @@
 
 use data_encoding::BASE64;
 use hyper::StatusCode;
-use hyper::body::Incoming;
 use serde::Deserialize;
 
 use super::locks::grant;
-use super::request::{Parameters, body};
+use super::request::Parameters;
 use super::response::{Answer, Problem, json_answer};
+use super::upload::Upload;
 use roundtable_client::client::{Change, Client, Condition, TransactionError};
 use roundtable_client::report::steps::{Step, commit, committed_json, key_of_condition};
 use roundtable_client::report::units::parse_positive_duration;
@@ -55,11 +55,11 @@ impl Encoding {
 pub(super) async fn run(
     client: &Client,
     mut parameters: Parameters,
-    steps: Incoming,
+    steps: &mut Upload<'_>,
 ) -> Result<Answer, Problem> {
     let grant = grant(&mut parameters)?;
     parameters.finish()?;
-    let steps = parse(&body(steps, MAX_BODY_BYTES).await?).map_err(Problem::bad_request)?;
+    let steps = parse(&steps.read(MAX_BODY_BYTES).await?).map_err(Problem::bad_request)?;
     match commit(client, grant, &steps).await {
         Ok(committed) => Ok(json_answer(StatusCode::OK, &committed_json(&steps, &committed))),
         Err(TransactionError::Store(error)) => Err(error.into()),
