@@ -30,6 +30,10 @@ mod shards;
 #[doc(hidden)]
 pub mod connection;
 mod handle;
+#[doc(hidden)]
+pub mod health;
+#[doc(hidden)]
+pub mod location;
 mod members;
 #[doc(hidden)]
 pub mod report;
@@ -143,9 +147,9 @@ pub mod api {
         DEFAULT_JOB_MEMORY, FailedRecord, Job, JobError, JobProgress, JobStage, JobSummary, MIN_JOB_MEMORY,
         ProgramsError, Sort, SortError, SortProgress, SortStage, SortSummary, UploadError,
     };
+    pub use crate::location::KeyPlacement;
     pub use crate::members::{MemberEvent, MemberEvents, Members};
     pub use crate::net::{Net, Ticket, TicketError};
-    pub use crate::report::location::KeyPlacement;
     pub use crate::signal::{hangup_signal, shutdown_signal};
     pub use roundtable_core::access::{Rights, Secret, SecretError, TicketId};
     pub use roundtable_core::compute::{

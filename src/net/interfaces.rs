@@ -132,6 +132,14 @@ impl Interfaces {
         })
     }
 
+    /// Whether two addresses of another machine are on different networks. IPv4 and IPv6 may share a cable, and all
+    /// addresses of this machine are equally near.
+    pub(crate) fn are_on_two_networks(&self, one: IpAddr, other: IpAddr) -> bool {
+        one.is_ipv4() == other.is_ipv4()
+            && [one, other].into_iter().all(|ip| self.kind(ip).is_none())
+            && !self.0.iter().any(|ours| ours.contains(one) && ours.contains(other))
+    }
+
     /// Whether IPv6 leads to other machines, and IPv4 doesn't.
     pub fn is_ipv6_only(&self) -> bool {
         let mut outward =
@@ -240,6 +248,25 @@ mod tests {
             ("127.0.0.1", "127.0.0.1", false),
         ] {
             assert_eq!(laptop().mislead(&addresses(announced), ip(seen)), expected, "{announced}");
+        }
+    }
+
+    #[test]
+    fn a_link_has_moved_only_if_it_comes_back_over_another_network() {
+        for (before, now, has_moved) in [
+            ("192.168.1.8", "10.8.0.3", true),
+            ("10.8.0.3", "192.168.1.8", true),
+            ("192.168.1.8", "192.168.1.8", false),
+            ("192.168.1.8", "192.168.1.9", false),
+            ("192.168.1.8", "fd00::8", false),
+            ("127.0.0.1", "192.168.1.7", false),
+        ] {
+            let mut hosts = crate::link::moves::LastHosts::default();
+            let [member, other] = [1, 2].map(|key| roundtable_core::id::NodeId::from_public_key([key; 32]));
+            assert_eq!(hosts.note(member, ip(before), laptop), None);
+            assert_eq!(hosts.note(other, ip(now), laptop), None);
+            assert_eq!(hosts.note(member, ip(now), laptop), has_moved.then(|| ip(before)), "{before}, {now}");
+            assert_eq!(hosts.note(member, ip(now), laptop), None);
         }
     }
 

@@ -304,6 +304,15 @@ pub enum NetEvent {
         /// The IP address of its end of the link.
         host: String,
     },
+    /// The link with a member has come back over another network than before, and stays there until it breaks.
+    LinkMoved {
+        /// The member.
+        node: NodeId,
+        /// The address of its end of the link.
+        host: std::net::IpAddr,
+        /// The address of its end of the link before.
+        before: std::net::IpAddr,
+    },
     /// A dial of this node failed, and its machine said that no process listens on the port. Reported each time.
     PortClosed {
         /// The node.
@@ -421,6 +430,7 @@ struct NetState {
     dial_ended: Notify,
     listening: RwLock<BTreeSet<Multiaddr>>,
     announced: Mutex<discovery::announce::Announced>,
+    last_hosts: Mutex<link::moves::LastHosts>,
     events: mpsc::Sender<NetEvent>,
     /// The last report about each address, so that it is not repeated.
     reported: Mutex<HashMap<String, String>>,
@@ -477,6 +487,7 @@ impl Net {
             dial_ended: Notify::new(),
             listening: RwLock::default(),
             announced: Mutex::default(),
+            last_hosts: Mutex::default(),
             events,
             revoked: OnceLock::new(),
             reported: Mutex::default(),

@@ -17,11 +17,12 @@ use crate::protocol::NodeEvent;
 use crate::rpc::NodeRpc;
 use crate::runtime::NodeSignals;
 use roundtable_client::connection::new_client;
+use roundtable_client::health::rivals::diagnose;
 use roundtable_client::invite::{SwarmNearby, swarm_at};
 use roundtable_client::net::is_loopback;
-use roundtable_client::report::rivals::{cause, diagnose};
+use roundtable_client::report::rivals::cause;
 use roundtable_client::report::unreached;
-use roundtable_client::report::view::plain_address;
+use roundtable_client::report::view::{link_moved_text, plain_address};
 use roundtable_core::future::boxed;
 use roundtable_core::wire::{Rival, RivalKind, Rpc as _};
 
@@ -60,7 +61,7 @@ struct Watch {
     signals: Arc<NodeSignals>,
 }
 
-/// Logs the obstacles until the node ends.
+/// Logs the obstacles until the node ends, and links that move to another network.
 pub(super) async fn watch(
     search: Search,
     rpc: NodeRpc,
@@ -75,6 +76,9 @@ pub(super) async fn watch(
             biased;
             event = events.recv() => {
                 let Ok(event) = event else { continue };
+                if let NodeEvent::LinkMoved { node, host, before } = event {
+                    roundtable_core::log::info!("{}", link_moved_text(node, host, before));
+                }
                 let obstacle = watch.obvious(&event);
                 if needs_look(&event) && looks.len() < MAX_LOOKS {
                     looks.push(boxed(watch.look_into(event)));

@@ -1,4 +1,4 @@
-//! Waits until a node has its replicas, and until any one node of its swarm may stop.
+//! Waits until a node has its replicas, and until every partition of its swarm has its own.
 //!
 //! Both look through the node's own client, as `roundtable members` does: the core knows nothing of them.
 
@@ -10,9 +10,9 @@ use tokio::time::sleep;
 
 use super::Node;
 use roundtable_client::client::Client;
-use roundtable_client::report::layout::Layout;
-use roundtable_client::report::may_stop::MayStop;
-use roundtable_client::report::ready::readiness;
+use roundtable_client::health::layout::Layout;
+use roundtable_client::health::ready::readiness;
+use roundtable_client::health::{Checkup, Purpose};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::ring::Ring;
 use roundtable_core::wire::{NodeStatus, SwarmView};
@@ -23,15 +23,18 @@ const MIN_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 
 impl Node {
-    /// Waits until any one node of the swarm may stop, as `roundtable members` says it: every partition has three
-    /// replicas that serve. `false`: this node has ended.
+    /// Waits until every partition has three replicas that serve, and so keeps its quorum if any one node stops. `false`:
+    /// this node has ended.
+    ///
+    /// It doesn't look for replicas that differ, or for a second swarm of the same name: only an operator can mend those.
+    /// `roundtable members` shows them, and the node logs them.
     ///
     /// The wait has no time limit, and needs three members with data. Put a timeout around it if they may never come.
     pub async fn healthy(&self) -> bool {
         let client = self.client().erased();
         self.until(|| async {
             let Ok(view) = client.view().await else { return false };
-            MayStop::look(&client, &view).await.at_once() > 0
+            Checkup::look(&client, view, Purpose::Replication).await.health().node.at_once() > 0
         })
         .await
     }

@@ -2,6 +2,8 @@
 
 pub(super) mod access;
 pub(crate) mod data;
+#[cfg(test)]
+mod health_tests;
 pub(crate) mod help;
 pub(crate) mod keys;
 pub(crate) mod locks;

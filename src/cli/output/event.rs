@@ -1,5 +1,6 @@
 //! The events that commands print with `--format json`, one on each line. Released names and keys never change.
 
+use std::net::IpAddr;
 use std::path::Path;
 
 use serde::Serialize;
@@ -27,6 +28,7 @@ pub(crate) enum EventJson<'a> {
     AnyOneNode { nodes_to_start: usize },
     DialFailed { address: &'a str, reason: &'a str },
     Unreached { address: &'a str, reason: &'a str },
+    LinkMoved { node: String, host: IpAddr, before: IpAddr },
     Busy { address: &'a str, reason: &'a str },
     Refused { address: &'a str, reason: &'a str },
     Apart { ours: String, theirs: String },
@@ -68,7 +70,7 @@ pub(crate) enum EventJson<'a> {
     // Printed by `up --background` and `service`.
     Background { pid: u32, log: &'a Path },
     Installed { unit: &'a Path, text: &'a str, log: &'a str, ready: bool, problems: Value },
-    Uninstalled { unit: &'a Path },
+    Uninstalled { unit: &'a Path, stays_member: bool, needed_in_partitions: Option<usize> },
 }
 
 impl EventJson<'_> {

@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use crate::report::layout::Layout;
+use crate::health::layout::Layout;
 use roundtable_core::dataset::BlockId;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, SwarmId};

@@ -10,7 +10,7 @@ use futures::stream::FuturesUnordered;
 
 use super::{DatasetError, Placement};
 use crate::client::{Client, Error};
-use crate::report::layout::Layout;
+use crate::health::layout::Layout;
 use roundtable_core::access::Rights;
 use roundtable_core::dataset::{BlockId, BlockInfo};
 use roundtable_core::id::NodeId;

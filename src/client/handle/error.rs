@@ -46,8 +46,10 @@ pub enum Error {
     /// of recent writers is full, which the client logs. Not applied.
     #[error("overloaded: the swarm gets more requests than it can take")]
     Overloaded,
-    /// The disk of the node that leads the key's partition is full. Not applied; reads still work.
-    #[error("storage full: the disk of the node that leads this key's partition is full")]
+    /// Too many of the key's replicas have a disk that is full or hangs. Not applied; reads still work.
+    #[error(
+        "storage full: too many of the key's replicas have a disk that is full or hangs (`roundtable members` names them)"
+    )]
     StorageFull,
     /// A node with a replica of the key's partition has reached its memory limit. Not applied. Reads, deletes, locks,
     /// and writes that need no more memory still work.

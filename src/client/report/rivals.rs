@@ -1,29 +1,13 @@
 //! Words for second swarms and twins of nodes, and for what ends them.
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 
 use super::view::name;
-use crate::client::Client;
 use crate::net::ip_in;
-use roundtable_core::id::NodeId;
-use roundtable_core::wire::{Diagnose, Diagnosis, Rival, RivalKind, SwarmView};
+use roundtable_core::wire::{Diagnosis, Rival, RivalKind, SwarmView};
 
-/// How long the node has to answer.
-const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// The first advice for a node without a quorum.
 const MAY_BE_LATE: &str = "The other nodes of this swarm may only be late: start them, or wait. ";
-
-/// Asks a node. One that runs an older binary knows nothing.
-pub async fn diagnose(client: &Client, node: NodeId) -> Diagnosis {
-    client.with_deadline(ANSWER_LIMIT).ask(node, Diagnose).await.unwrap_or_default()
-}
-
-/// Why clients should not use this node, if so.
-pub fn objection(diagnosis: &Diagnosis) -> Option<String> {
-    diagnosis.rivals.iter().find(|rival| rival.prevails).map(cause)
-}
 
 pub fn cause(rival: &Rival) -> String {
     let at = rival.host.map(|host| format!(" at {host}")).unwrap_or_default();
@@ -103,11 +87,6 @@ fn cure_beside_copy(view: Option<&SwarmView>) -> String {
 
 pub fn warning(rival: &Rival, view: Option<&SwarmView>) -> String {
     format!("{}. {}", cause(rival), cure(rival, view))
-}
-
-/// A line for each rival, each after a line break.
-pub fn lines(diagnosis: &Diagnosis, view: Option<&SwarmView>) -> String {
-    diagnosis.rivals.iter().map(|rival| "\nWARNING: ".to_owned() + &warning(rival, view)).collect()
 }
 
 /// Adds the rivals to a JSON report.

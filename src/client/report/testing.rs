@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::layout::Layout;
 use crate::client::Client;
 use crate::client::testing::client_over;
+use crate::health::layout::Layout;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::replication::Quorum;

@@ -1,16 +1,16 @@
 //! Members as text and as JSON, shared by several commands.
 
-use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::units;
-use roundtable_core::gossip::{MemberState, SMALL_SWARM};
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{MemberView, MemoryStatus, NodeStatus, SwarmView};
+use roundtable_core::wire::{MemberView, MemoryStatus, SwarmView};
 
 /// A node for people: its name if that is known, and the end of its id, as in `kitchen..9fK2aQ`.
 pub fn name(node: NodeId) -> String {
@@ -26,6 +26,11 @@ pub fn plain_address(address: &str) -> String {
         ["", _, host] => (*host).to_owned(),
         _ => address.to_owned(),
     }
+}
+
+/// The line for a link that has come back over another network.
+pub fn link_moved_text(node: NodeId, host: IpAddr, before: IpAddr) -> String {
+    format!("the link with {} now runs over another network: {host} instead of {before}", name(node))
 }
 
 /// The word for a member's state.
@@ -84,34 +89,6 @@ pub fn alive(view: &SwarmView) -> usize {
     view.members.iter().filter(counts).count()
 }
 
-/// Whether each member may ask all that hold data.
-pub fn is_small(view: &SwarmView) -> bool {
-    view.holders().count() <= SMALL_SWARM
-}
-
-/// Whether a node should be linked with another member. In a large swarm, that is known only of those that share a
-/// partition with it.
-pub fn needs_link(view: &SwarmView, status: &NodeStatus) -> impl Fn(NodeId) -> bool {
-    let is_small = alive(view) <= SMALL_SWARM;
-    move |other| is_small || status.replicas.iter().any(|replica| replica.voters.contains(&other))
-}
-
-/// Corrects the leaders of a view by what the nodes say of themselves: a leader tells no other node when it loses its
-/// quorum.
-pub fn confirm_leaders(view: &mut SwarmView, statuses: &[NodeStatus]) {
-    let answered: BTreeSet<NodeId> = statuses.iter().map(|status| status.node).collect();
-    for leader in &mut view.leaders {
-        leader.take_if(|leader| answered.contains(leader));
-    }
-    for status in statuses {
-        for replica in status.led() {
-            if let Some(leader) = view.leaders.get_mut(replica.partition.0 as usize) {
-                *leader = Some(status.node);
-            }
-        }
-    }
-}
-
 /// How many partitions each node leads.
 pub fn leads(view: &SwarmView) -> VecMap<NodeId, usize> {
     let mut leads = VecMap::new();
@@ -138,19 +115,5 @@ mod tests {
         assert_eq!(plain_address("/dns4/host/tcp/1/p2p/x"), "host:1");
         assert_eq!(plain_address("/ip4/10.0.0.7"), "10.0.0.7");
         assert_eq!(plain_address("nonsense"), "nonsense");
-    }
-
-    #[test]
-    fn a_leader_without_a_quorum_leads_nothing() {
-        use crate::report::testing::{node, replica, status, view};
-        use roundtable_core::wire::PartitionStatus;
-        let mut view = SwarmView { leaders: [1, 2, 3].map(|number| Some(node(number))).to_vec(), ..view(3) };
-        let led = |partition, has_quorum| PartitionStatus {
-            leader: Some(node(1)),
-            has_quorum,
-            ..replica(partition, &[1, 2, 3], (9, 1))
-        };
-        confirm_leaders(&mut view, &[status(1, vec![led(0, false), led(1, true)]), status(2, Vec::new())]);
-        assert_eq!(view.leaders, [None, Some(node(1)), Some(node(3))]);
     }
 }

@@ -216,7 +216,7 @@ pub enum Refusal {
     /// The encoded command exceeds the limit for an entry.
     #[error("too large")]
     TooLarge,
-    /// The leader's disk is full.
+    /// The disk of the leader is full, or those of too many followers are.
     #[error("storage full")]
     StorageFull,
     /// The proposal needs more memory, and a node with a replica of the partition is at its limit.

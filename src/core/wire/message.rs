@@ -504,7 +504,7 @@ pub enum Refusal {
     /// The node's queue is full.
     #[error("overloaded")]
     Overloaded,
-    /// The disk of the partition's leader is full.
+    /// The disk of the partition's leader is full, or those of too many followers are.
     #[error("storage full")]
     StorageFull,
     /// The node has no swarm yet, or is leaving it.

@@ -85,6 +85,11 @@ pub(crate) async fn serve(shared: Arc<NetState>, connection: Connection, opened:
     lock(&shared.book).link_up(node, peer.role == Role::Member, Instant::now());
     if peer.role == Role::Member && shared.us.role == Role::Member {
         shared.note_route(&connection.address);
+        if let Some(host) = ip_of(&connection.address)
+            && let Some(before) = lock(&shared.last_hosts).note(node, host, crate::Interfaces::read)
+        {
+            shared.emit(NetEvent::LinkMoved { node, host, before });
+        }
     }
     shared.dial_succeeded(&connection, node);
     shared.inbound.link_up(&link.info());

@@ -13,6 +13,7 @@ pub(crate) mod bulk;
 pub(crate) mod connection;
 pub(crate) mod frame;
 pub(crate) mod heartbeat;
+pub(crate) mod moves;
 pub(crate) mod outbox;
 pub(crate) mod patch;
 pub(crate) mod registry;

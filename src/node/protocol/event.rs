@@ -105,6 +105,15 @@ pub enum NodeEvent {
         /// The reason, as text.
         reason: String,
     },
+    /// The link with a member has come back over another network than before, and stays there until it breaks.
+    LinkMoved {
+        /// The member.
+        node: NodeId,
+        /// The address of its end of the link.
+        host: std::net::IpAddr,
+        /// The address of its end of the link before.
+        before: std::net::IpAddr,
+    },
     /// A node of the swarm was found, but doesn't let this node in yet: it is full or too busy. This node keeps trying
     /// and creates no second swarm.
     Busy {

@@ -12,8 +12,8 @@ use crate::protocol::NodeEvent;
 use crate::rpc::NodeRpc;
 use roundtable_client::client::Client;
 use roundtable_client::connection::new_client;
+use roundtable_client::health::inbound::can_be_dialled;
 use roundtable_client::net::{Identity, visit};
-use roundtable_client::report::inbound::can_be_dialled;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::Rpc as _;
 

@@ -759,6 +759,9 @@ impl Runtime {
                 self.core.found_busy(node, is_proven, self.clock.now(), NodeEvent::Busy { address, reason });
             }
             NetEvent::Refused { address, reason } => self.event(NodeEvent::Refused { address, reason }),
+            NetEvent::LinkMoved { node, host, before } => {
+                self.event(NodeEvent::LinkMoved { node, host, before })
+            }
             NetEvent::Unannounced { node, host } => self.event(NodeEvent::Unannounced { node, host }),
             // At the start, each address has an event, and a ticket with many takes long to encode.
             NetEvent::NewListenAddress(address) if self.core.listens_at(&address) => {}

@@ -196,7 +196,7 @@ fn members_join_and_leave_while_one_is_awaited_after_a_night() {
 #[ignore = "slow"]
 fn a_member_without_data_is_ready_while_it_can_serve_any_key() {
     use roundtable_client::Client;
-    use roundtable_client::report::ready::{Unready, readiness};
+    use roundtable_client::health::ready::{Unready, readiness};
 
     const LONG: Duration = Duration::from_secs(20);
     for seed in seeds(4) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::Scenario;
 use crate::sim::world::machine::Spot;
-use roundtable_client::report::health::Health;
+use roundtable_client::health::verdict::Health;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::ring::ReplicaCount;

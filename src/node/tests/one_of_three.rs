@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{PARTITIONS, Scenario, for_seeds, keys};
 use crate::protocol::NodeEvent;
-use roundtable_client::report::may_stop::{MayStop, Obstacle};
+use roundtable_client::health::may_stop::{MayStop, Obstacle};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::protocol::TakesData;
 use crate::sim::faults::operator::{await_ready, probe};
-use roundtable_client::report::ready::Unready;
+use roundtable_client::health::ready::Unready;
 
 const SECOND: Duration = Duration::from_secs(1);
 

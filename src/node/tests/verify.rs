@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::sim::faults::operator;
-use roundtable_client::report::differences::Differences;
-use roundtable_client::report::health::Health;
+use roundtable_client::health::differences::Differences;
+use roundtable_client::health::{Checkup, Purpose};
 use roundtable_core::state_machine::{Command, StateMachine};
 use roundtable_core::wire::Member as _;
 
@@ -68,7 +68,10 @@ fn a_replica_that_differs_is_found_unasked_and_a_recovery_mends_it() {
     scenario.run_until(310 * SECOND, "all know of it", |it| all_know(it, 1));
     assert_eq!(scenario.run_client(SECOND, verify), (1, 0));
     let health = scenario.run_client(SECOND, |client| async move {
-        Health::look(&client, &client.view().await.unwrap()).await
+        let view = client.view().await.unwrap();
+        let replicated = Checkup::look(&client, view.clone(), Purpose::Replication).await.health();
+        assert_eq!(replicated.node.at_once(), 1, "a program waits for no operator");
+        Checkup::look(&client, view, Purpose::Members).await.health()
     });
     assert_eq!(health.text(), "do not stop a node now: the replicas of 1 partition differ");
 

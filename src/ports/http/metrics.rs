@@ -5,8 +5,9 @@
 use std::fmt::{Display, Write as _};
 
 use roundtable_client::client::{CacheStats, Owner, PoolMember};
+use roundtable_client::health::problems::{Problem, ProblemKind};
+use roundtable_client::health::verdict::Health;
 use roundtable_client::net::ClientPort;
-use roundtable_client::report::health::Health;
 use roundtable_client::report::members::MemberDetails;
 use roundtable_core::wire::{
     Handicap, LATENCY_BOUNDS_US, Labels, Latency, MemberView, NodeLoad, NodeMetrics, PartitionStatus,
@@ -90,6 +91,22 @@ pub(super) fn text(metrics: &NodeMetrics, cache: CacheStats, health: Option<&Hea
             "1 while any one zone may stop.",
             u8::from(zone.may_stop == Some(true)),
         );
+    }
+    page.0
+}
+
+/// The problems of the swarm, by their kinds. The metrics of peers stand for the other kinds.
+pub(super) fn of_problems(problems: &[Problem]) -> String {
+    use ProblemKind::{Differing, Disk, Memory, Missing, NoQuorum, Rival, Unlinked};
+    let (mut page, name) = (MetricsText::default(), "roundtable_problem");
+    page.describe(
+        name,
+        "gauge",
+        "1 while the node sees a problem of this kind. `roundtable members` describes it.",
+    );
+    for kind in [Rival, NoQuorum, Differing, Disk, Memory, Missing, Unlinked] {
+        let exists = problems.iter().any(|problem| problem.kind == kind);
+        page.sample(name, &format!("{{kind=\"{}\"}}", <&str>::from(kind)), u8::from(exists));
     }
     page.0
 }
@@ -378,6 +395,7 @@ mod tests {
         judged(
             check,
             &(text(&example(), CacheStats::default(), None)
+                + &of_problems(&[])
                 + &of_certificate(1)
                 + &of_differences(0)
                 + &of_load(&NodeLoad::default())

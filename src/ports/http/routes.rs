@@ -16,11 +16,10 @@ use super::{
     HttpState, health, keys, live, locks, members, metrics, pages, registrations, shards, transactions, watch,
 };
 use roundtable_client::client::{Bearer, Error};
-use roundtable_client::report::health::Health;
+use roundtable_client::health::{Asked, Checkup, Purpose};
 use roundtable_client::report::members::MemberDetails;
-use roundtable_client::report::view::is_small;
 use roundtable_core::access::Need;
-use roundtable_core::wire::{GetLoad, GetVerification, ListPeers, Metrics, Rpc, SwarmState, SwarmView};
+use roundtable_core::wire::{GetLoad, GetVerification, ListPeers, Metrics, Rpc, SwarmState};
 
 /// The description of this interface.
 const DESCRIPTION: &str = include_str!("openapi.json");
@@ -243,13 +242,15 @@ async fn counted(site: &HttpState) -> Result<Answer, Problem> {
     let text = match metrics.status.state {
         SwarmState::Created { .. } => {
             let (view, peers) = (site.client.view().await?, site.client.ask(node, ListPeers).await?);
-            let own = if reports_health(&view) {
-                metrics::text(&metrics, cache, Some(&Health::look(&site.client, &view).await))
+            let checkup = Checkup::look(&site.client, view, Purpose::Metrics).await;
+            let own = if checkup.asked == Asked::All {
+                metrics::text(&metrics, cache, Some(&checkup.health()))
             } else {
                 metrics::of_node(&metrics, cache)
             };
             let details = MemberDetails::look(&site.client, node).await;
-            own + &metrics::of_peers(&peers.0, &view.members, &details)
+            own + &metrics::of_problems(&checkup.problems())
+                + &metrics::of_peers(&peers.0, &checkup.view.members, &details)
                 + &metrics::of_labels(&details.labels(node))
         }
         SwarmState::Searching { .. } | SwarmState::Client => metrics::text(&metrics, cache, None),
@@ -258,13 +259,6 @@ async fn counted(site: &HttpState) -> Result<Answer, Problem> {
     let text = text + &metrics::of_load(&*site.client.ask(node, GetLoad).await?);
     let certificate = site.certificate.as_ref().map(|it| metrics::of_certificate(it.expiry()));
     Ok(whole(StatusCode::OK, metrics::CONTENT_TYPE, text + &certificate.unwrap_or_default()))
-}
-
-/// Whether the node of this view asks all members for its metrics. In a large swarm, only the three with the smallest ids
-/// do: otherwise each scrape would link every member with every other.
-fn reports_health(view: &SwarmView) -> bool {
-    let before = view.holders().filter(|member| member.node < view.node);
-    is_small(view) || before.count() < 3
 }
 
 #[cfg(test)]

@@ -9,4 +9,5 @@ mod lab {
     mod procedures;
     mod recover;
     mod replacing_machines;
+    mod second_network;
 }

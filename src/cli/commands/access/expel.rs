@@ -13,7 +13,7 @@ use crate::connect::select::choose;
 use crate::connect::{Client, Target, connect};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::Output;
-use roundtable_client::report::missing::count_without_majority;
+use roundtable_client::health::missing::count_without_majority;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::units;
 use roundtable_client::report::view::name;

@@ -12,15 +12,15 @@ use crate::connect::select::{failure_of, member_named, nearest};
 use crate::connect::{Target, connect};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::Output;
-use roundtable_client::report::differences::Differences;
-use roundtable_client::report::health::Health;
+use roundtable_client::client::Client;
+use roundtable_client::health::load::LoadReport;
+use roundtable_client::health::may_stop::{MayStop, Obstacle};
+use roundtable_client::health::problems::{Problem, ProblemKind};
+use roundtable_client::health::ready::{Unready, readiness, status_after_elections};
+use roundtable_client::health::rivals::{diagnose, objection};
+use roundtable_client::health::{Checkup, Gathered, Purpose};
 use roundtable_client::report::json::ids;
-use roundtable_client::report::layout::Layout;
-use roundtable_client::report::load::LoadReport;
-use roundtable_client::report::may_stop::{MayStop, Obstacle, statuses};
-use roundtable_client::report::missing::QuorumLoss;
 use roundtable_client::report::plural::counted;
-use roundtable_client::report::ready::{Unready, readiness, status_after_elections};
 use roundtable_client::report::units;
 use roundtable_client::report::view::{memory_text, missing_json, missing_text, name};
 use roundtable_client::report::{names, rivals};
@@ -52,62 +52,65 @@ impl Command for Status {
         };
         let status =
             status_after_elections(client, node).await.map_err(|error| failure_of(&session, node, error))?;
-        let diagnosis = rivals::diagnose(client, node).await;
-        let served = match rivals::objection(&diagnosis) {
-            Some(why) => Err(Failure::other(why)),
-            None => readiness(client, &status).await.map_err(Failure::from),
-        };
-        let has_swarm = matches!(status.state, SwarmState::Created { .. });
-        let view = if has_swarm { client.view_of(node).await.ok() } else { None };
-        let warnings = rivals::lines(&diagnosis, view.as_ref());
-        let text = |members: &[MemberView], disk_hangs| {
-            status_text(&status, &served, members, disk_hangs) + &warnings
-        };
-        let json = |members: &[MemberView], disk_hangs| {
-            rivals::beside(&diagnosis, status_json(&status, served.is_ok(), members, disk_hangs))
-        };
-        let Some(view) = view else {
-            output.answer(|| text(&[], false), || json(&[], false))?;
-            return served;
-        };
-        let (statuses, layout, load, delay) = tokio::join!(
-            statuses(client, &view),
-            Layout::look(client, &view),
-            LoadReport::look(client, node),
-            lock_delay::left(client)
-        );
-        let differences = Differences::look(client, &statuses).await;
-        let health = Health::judge_with(&view, &statuses, &layout, &differences);
-        let loss = QuorumLoss {
-            members: &view.members,
-            statuses: &statuses,
-            layout: &layout,
-            diagnosis: &diagnosis,
-        };
-        let is_out = totals(&status).without_quorum > 0
-            || matches!(health.node, MayStop::Needed(Obstacle::NoQuorum(_)));
-        let advice = if is_out { loss.advice() + "\n" } else { String::new() };
-        let locks = delay.map(|left| format!("WARNING: {}\n{}\n", lock_delay::text(left), lock_delay::CURE));
-        let locks = locks.unwrap_or_default();
-        output.answer(
-            || {
-                format!(
-                    "{}{}{}{}\n{locks}{advice}{}",
-                    text(&view.members, layout.disk_hangs),
-                    load.warning(),
-                    load.memory_warning(&status.memory),
-                    differences.warning(),
-                    health.text()
-                )
-            },
-            || {
-                let mut report = json(&view.members, layout.disk_hangs);
-                report["lock_delay_seconds"] = delay.unwrap_or_default().as_secs_f64().into();
-                load.beside(differences.beside(health.beside(report)))
-            },
-        )?;
+        let StatusAnswer { text, json, served } = answer(client, &status).await;
+        output.answer(|| text, || json)?;
         served
     }
+}
+
+/// What `status` prints, and how it ends.
+pub(crate) struct StatusAnswer {
+    pub(crate) text: String,
+    pub(crate) json: Value,
+    served: Result<(), Failure>,
+}
+
+/// Judges the node that has given this status, and its swarm.
+pub(crate) async fn answer(client: &Client, status: &NodeStatus) -> StatusAnswer {
+    let diagnosis = diagnose(client, status.node).await;
+    let served = match objection(&diagnosis) {
+        Some(why) => Err(Failure::other(why)),
+        None => readiness(client, status).await.map_err(Failure::from),
+    };
+    let has_swarm = matches!(status.state, SwarmState::Created { .. });
+    let view = if has_swarm { client.view_of(status.node).await.ok() } else { None };
+    let Some(view) = view else {
+        let problems = Problem::of_rivals(&diagnosis, None);
+        let text = status_text(status, &served, &[], false) + &problems_text(&problems);
+        let mut json = rivals::beside(&diagnosis, status_json(status, served.is_ok(), &[], false));
+        json["problems"] = json!(problems);
+        return StatusAnswer { text, json, served };
+    };
+    let known = Gathered { diagnosis: Some(diagnosis), ..Gathered::default() };
+    let (checkup, load, delay) = tokio::join!(
+        Checkup::complete(client, view, Purpose::Status, known),
+        LoadReport::look(client, status.node),
+        lock_delay::left(client)
+    );
+    let (members, disk_hangs) = (&checkup.view.members, checkup.layout.disk_hangs);
+    let health = checkup.health();
+    let is_out =
+        totals(status).without_quorum > 0 || matches!(health.node, MayStop::Needed(Obstacle::NoQuorum(_)));
+    let advice = if is_out { checkup.quorum_loss().advice() + "\n" } else { String::new() };
+    let locks = delay.map(|left| format!("WARNING: {}\n{}\n", lock_delay::text(left), lock_delay::CURE));
+    let text = format!(
+        "{}{}{}{}\n{}{advice}{}",
+        status_text(status, &served, members, disk_hangs),
+        problems_text(&checkup.problems()),
+        load.warning(),
+        load.memory_warning(&status.memory),
+        locks.unwrap_or_default(),
+        health.text()
+    );
+    let mut json = status_json(status, served.is_ok(), members, disk_hangs);
+    json["lock_delay_seconds"] = delay.unwrap_or_default().as_secs_f64().into();
+    StatusAnswer { text, json: load.beside(checkup.beside(json)), served }
+}
+
+/// A line for each problem, each after a line break. The advice for a lost quorum has its own line, also in an election.
+fn problems_text(problems: &[Problem]) -> String {
+    let shown = problems.iter().filter(|problem| problem.kind != ProblemKind::NoQuorum);
+    shown.map(|problem| "\n".to_owned() + &problem.to_string()).collect()
 }
 
 /// Sums over a node's replicas.
@@ -402,7 +405,7 @@ mod tests {
     use roundtable_core::wire::{MemoryStatus, PartitionStatus};
 
     fn verdict(status: &NodeStatus) -> Result<(), Failure> {
-        Ok(roundtable_client::report::ready::serves(status)?)
+        Ok(roundtable_client::health::ready::serves(status)?)
     }
 
     #[test]

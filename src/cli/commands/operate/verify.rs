@@ -7,7 +7,7 @@ use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::Output;
-use roundtable_client::report::differences::Differences;
+use roundtable_client::health::differences::Differences;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::plural::some_of;
 use roundtable_client::report::units;

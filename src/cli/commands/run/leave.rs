@@ -14,11 +14,8 @@ use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use roundtable_client::client::Error;
-use roundtable_client::report::layout::Layout;
-use roundtable_client::report::may_stop::statuses;
-use roundtable_client::report::missing::{self, QuorumLoss};
+use roundtable_client::health::{Checkup, Purpose, missing};
 use roundtable_client::report::plural::counted;
-use roundtable_client::report::rivals::diagnose;
 use roundtable_client::report::units;
 use roundtable_client::report::view::{missing_text, name};
 use roundtable_core::gossip::MemberState;
@@ -127,13 +124,9 @@ impl Leave {
             ))),
             Err(Error::NoQuorum) => {
                 let (status, view) = (client.status(node).await?, client.view_of(node).await?);
-                let (statuses, layout, diagnosis) = &tokio::join!(
-                    statuses(client, &view),
-                    Layout::look(client, &view),
-                    diagnose(client, node)
-                );
-                let advice = QuorumLoss { members: &view.members, statuses, layout, diagnosis }.advice();
-                Err(Failure::new(Code::NoQuorum, without_quorum(&status, &view.members, &advice)))
+                let checkup = Checkup::look(client, view, Purpose::Quorum).await;
+                let advice = checkup.quorum_loss().advice();
+                Err(Failure::new(Code::NoQuorum, without_quorum(&status, &checkup.view.members, &advice)))
             }
             Err(error) => Err(failure_of(session, node, error)),
         }

@@ -15,13 +15,12 @@ use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use roundtable_client::client::{Client, Error, LockError};
-use roundtable_client::report::differences::Differences;
-use roundtable_client::report::may_stop::statuses;
-use roundtable_client::report::units::{self, parse_duration};
+use roundtable_client::health::stopping::{StopSafety, loss_warning, stop_safety};
+use roundtable_client::health::{Checkup, Purpose};
+use roundtable_client::report::units::parse_duration;
 use roundtable_client::report::view::name;
-use roundtable_client::report::votes::SwarmVotes;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{Describe, SwarmState};
+use roundtable_core::wire::SwarmState;
 
 /// Interval between checks of the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -72,11 +71,7 @@ impl Command for Stop {
             },
         )?;
         if let Some(count @ 1..) = needed_in {
-            note(&format!(
-                "the swarm needs {}: until it is back, there is no quorum in {}; `stop --when-safe` would have waited",
-                name(node),
-                units::partitions(count)
-            ));
+            note(&format!("{}; `stop --when-safe` would have waited", loss_warning(node, count)));
         }
         let soon = client.with_deadline(ANSWER_LIMIT);
         let has_restarted = loop {
@@ -112,16 +107,10 @@ impl Command for Stop {
     }
 }
 
-/// Whether the swarm lets one of two voters give up its vote when it stops.
-async fn hands_over(client: &Client, node: NodeId) -> bool {
-    client.ask(node, Describe).await.is_ok_and(|it| it.facts.level.has_sole_voters())
-}
-
 /// How many partitions lose their quorum with the node; `None`: not known.
 async fn lost_without(client: &Client, node: NodeId) -> Option<usize> {
     let view = client.view_of(node).await.ok()?;
-    let (statuses, hands_over) = tokio::join!(statuses(client, &view), hands_over(client, node));
-    Some(SwarmVotes::new(view.swarm, &statuses).lost_without(node, hands_over))
+    Some(Checkup::look(client, view, Purpose::Quorum).await.lost_by_stop())
 }
 
 fn refusal(node: NodeId, why: &str) -> Failure {
@@ -130,25 +119,11 @@ fn refusal(node: NodeId, why: &str) -> Failure {
 
 /// Why the node should not stop yet.
 async fn obstacle(client: &Client, node: NodeId) -> Result<Option<String>, Failure> {
-    let (view, own) = tokio::try_join!(client.view_of(node), client.status(node))?;
-    if view.members.iter().all(|member| member.node == node || !member.holds_data()) {
-        return Err(refusal(node, "no other member holds data; start one, or leave out --when-safe"));
+    match stop_safety(client, node).await? {
+        StopSafety::Safe => Ok(None),
+        StopSafety::NotYet(why) => Ok(Some(why)),
+        StopSafety::Never(why) => Err(refusal(node, why)),
     }
-    let (mut statuses, hands_over) = tokio::join!(statuses(client, &view), hands_over(client, node));
-    let has_replicas = !own.replicas.is_empty();
-    if statuses.iter().all(|status| status.node != node) {
-        statuses.push(own);
-    }
-    if Differences::look(client, &statuses).await.count() > 0 {
-        return Err(refusal(node, "replicas differ; `roundtable verify` shows which, and what to do"));
-    }
-    if let Some(other) = statuses.iter().find(|it| has_replicas && it.leaving && it.node != node) {
-        return Ok(Some(format!("{} is leaving, and its replicas move", name(other.node))));
-    }
-    let count = SwarmVotes::new(view.swarm, &statuses).at_risk_without(node, hands_over);
-    Ok((count > 0).then(|| {
-        format!("the swarm needs it in {}; `roundtable members` shows why", units::partitions(count))
-    }))
 }
 
 /// Takes the maintenance lock if the node may stop. Otherwise says why not.

@@ -16,7 +16,7 @@ use crate::sim::faults::operator::await_ready;
 use crate::sim::run::{CONVERGED, Failure, Simulation};
 use crate::sim::workloads::calls::{Ask, Done};
 use crate::sim::world::machine::Spot;
-use roundtable_client::report::health::{DomainVerdict, Health};
+use roundtable_client::health::verdict::{DomainVerdict, Health};
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
 use roundtable_core::ring::{Domain, ReplicaCount};

@@ -26,8 +26,10 @@ use clock::MachineClock;
 use disk::Disk;
 use machine::{Forwarded, Machine, Spot};
 use network::{Lane, Network, SILENCE_MS, Transmission};
-use roundtable_client::report::health::Health;
-use roundtable_client::report::layout::Layout;
+use roundtable_client::health::Checkup;
+use roundtable_client::health::differences::Differences;
+use roundtable_client::health::layout::Layout;
+use roundtable_client::health::verdict::Health;
 use roundtable_core::codec::encoded_bytes;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
@@ -539,7 +541,7 @@ impl World {
     pub(crate) fn health(&self, node: NodeId) -> Option<Health> {
         let ((view, statuses), core) = (self.reports(node)?, self.core(node)?);
         let layout = Layout::of(core.describe(self.now).ok()?, core.policy().ok()?.replicas());
-        Some(Health::judge(&view, &statuses, &layout))
+        Some(Checkup::of(view, statuses, layout, Differences::of([core.verification()])).health())
     }
 
     /// Describes every replica of every group, one per line.

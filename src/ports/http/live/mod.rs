@@ -3,6 +3,7 @@
 //! One task looks at the swarm for all pages, once a second while any is open. Otherwise it only looks who is a member,
 //! so that the next page knows what happened before.
 
+mod headline;
 mod history;
 mod snapshot;
 
@@ -20,11 +21,10 @@ use super::response::{Answer, Problem, event, json_answer, whole};
 use super::{HttpState, locks};
 use history::History;
 use roundtable_client::client::{Client, Error};
+use roundtable_client::health::{Purpose, RepeatedCheckup};
 use roundtable_client::report::json::{summary_json, with_bytes};
-use roundtable_client::report::layout::Layout;
 use roundtable_client::report::members::MemberDetails;
 use roundtable_client::report::names::named_view;
-use roundtable_client::report::peers::PeerHealth;
 use roundtable_core::future::join_all;
 use roundtable_core::id::PartitionId;
 use roundtable_core::time::Clock;
@@ -73,9 +73,10 @@ impl Feed {
     /// Looks at the swarm until the future is dropped.
     pub(super) async fn run(self) {
         let mut history = History::default();
+        let mut checkups = RepeatedCheckup::new(Purpose::Page);
         loop {
             let pause = if self.latest.receiver_count() > 0 {
-                let look = self.look(&mut history).await;
+                let look = self.look(&mut checkups, &mut history).await;
                 self.latest.send_replace(Some(Arc::new(look)));
                 INTERVAL
             } else {
@@ -94,17 +95,14 @@ impl Feed {
         }
     }
 
-    async fn look(&self, history: &mut History) -> Value {
+    async fn look(&self, checkups: &mut RepeatedCheckup, history: &mut History) -> Value {
         let client = self.client.with_deadline(ANSWER_LIMIT);
         let view = match named_view(&client).await {
             Ok(view) => view,
             Err(error) => return json!({"at": Clock::unix_ms(), "error": error.to_string()}),
         };
-        let (metrics, layout, details) = tokio::join!(
-            metrics(&client, &view),
-            Layout::look(&client, &view),
-            MemberDetails::look(&client, view.node)
-        );
+        let (metrics, details) =
+            tokio::join!(metrics(&client, &view), MemberDetails::look(&client, view.node));
         // Only leaders count locks, so the count is complete only if all leaders have answered.
         let all_count = view.leaders.iter().flatten().count() == view.partitions as usize
             && metrics.len() == view.members.iter().filter(|member| member.state.is_present()).count();
@@ -113,12 +111,12 @@ impl Feed {
         let stale = client.stale();
         let contents = contents(&stale, has_locks);
         let statuses: Vec<_> = metrics.iter().map(|metrics| metrics.status.clone()).collect();
-        let (contents, peers) = tokio::join!(
+        let (contents, checkup) = tokio::join!(
             tokio::time::timeout(ANSWER_LIMIT, contents),
-            PeerHealth::look(&client, &view, &statuses)
+            checkups.look(&client, view, Some(statuses))
         );
-        let contents = Contents { details, peers, ..contents.unwrap_or_default() };
-        snapshot(&view, &layout, &metrics, &contents, history, Clock::unix_ms())
+        let contents = Contents { details, ..contents.unwrap_or_default() };
+        snapshot(&checkup, &metrics, &contents, history, Clock::unix_ms())
     }
 
     /// One snapshot.

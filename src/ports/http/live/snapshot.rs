@@ -5,14 +5,14 @@ use std::collections::{BTreeSet, VecDeque};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::headline::headline;
 use super::history::{Event, History, Point};
-use roundtable_client::report::health::Health;
+use roundtable_client::health::Checkup;
+use roundtable_client::health::layout::Layout;
+use roundtable_client::health::peers::MemberHealth;
 use roundtable_client::report::json::ids;
-use roundtable_client::report::layout::Layout;
-use roundtable_client::report::may_stop::{MayStop, Obstacle, one_or_two};
 use roundtable_client::report::members::{MemberDetails, labels_json};
-use roundtable_client::report::peers::{MemberHealth, PeerHealth};
-use roundtable_client::report::units::{self, partitions};
+use roundtable_client::report::units;
 use roundtable_client::report::view::{name, plain_address, standing};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::vec_map::VecMap;
@@ -22,7 +22,6 @@ use roundtable_core::wire::{MemoryStatus, NodeMetrics, NodeStatus, PartitionStat
 #[derive(Debug, Default)]
 pub(super) struct Contents {
     pub(super) details: MemberDetails,
-    pub(super) peers: PeerHealth,
     pub(super) locks: Option<Vec<Value>>,
     pub(super) datasets: Option<Vec<Value>>,
 }
@@ -99,28 +98,29 @@ struct JobJson {
 
 /// Combines a node's view with what all members tell of themselves.
 pub(super) fn snapshot(
-    view: &SwarmView,
-    layout: &Layout,
+    checkup: &Checkup,
     metrics: &[NodeMetrics],
     contents: &Contents,
     history: &mut History,
     now_ms: u64,
 ) -> Value {
+    let Checkup { view, layout, .. } = checkup;
     let statuses: Vec<NodeStatus> = metrics.iter().map(|metrics| metrics.status.clone()).collect();
     let groups = groups(view, &statuses);
     let leaders = groups.iter().filter_map(|(partition, group)| Some((*partition, group.leader?)));
     history.note_members(view, &contents.details, now_ms);
     history.note_leaders(leaders.collect(), now_ms);
     history.note_requests(metrics, now_ms);
-    let health = Health::judge(view, &statuses, layout);
-    let (level, sentence) = sentence(&health, layout, &statuses, &groups);
-    health.beside(json!(SnapshotJson {
+    let answering: BTreeSet<NodeId> = statuses.iter().map(|status| status.node).collect();
+    let voters = groups.values().flat_map(|group| &group.voters).copied();
+    let (level, sentence) = headline(checkup, &voters.filter(|node| !answering.contains(node)).collect());
+    checkup.beside(json!(SnapshotJson {
         at: now_ms,
         swarm: SwarmJson { name: &view.name, id: view.swarm.to_string(), partitions: view.partitions },
         answered_by: view.node.to_string(),
         level,
         sentence,
-        members: members(view, metrics, contents, &groups, history),
+        members: members(checkup, metrics, contents, &groups, history),
         ring: ring(view, layout, &groups),
         jobs: jobs(metrics),
         locks: contents.locks.as_deref(),
@@ -173,100 +173,8 @@ fn groups(view: &SwarmView, statuses: &[NodeStatus]) -> VecMap<PartitionId, Part
         .collect()
 }
 
-/// The page's headline: a level (`good`, `care` or `bad`), and a sentence that says whether a node may stop.
-fn sentence(
-    health: &Health,
-    layout: &Layout,
-    statuses: &[NodeStatus],
-    groups: &VecMap<PartitionId, PartitionState>,
-) -> (&'static str, String) {
-    let answering: BTreeSet<NodeId> = statuses.iter().map(|status| status.node).collect();
-    let voters = groups.values().flat_map(|group| &group.voters).copied();
-    let missing: BTreeSet<NodeId> = voters.filter(|node| !answering.contains(node)).collect();
-    let returning: BTreeSet<NodeId> =
-        missing.iter().copied().filter(|node| layout.may_return(*node)).collect();
-    let missing = (!missing.is_empty()).then(|| named(&missing));
-    match health.node.clone() {
-        MayStop::Any(_) => healthy(health),
-        MayStop::OnlyOne(_) => ("care", format!("Working: {}", health.node.text())),
-        MayStop::Needed(Obstacle::NoQuorum(count)) => {
-            let verb = if count == 1 { "has" } else { "have" };
-            let advice = match missing {
-                Some(missing) if returning.is_empty() => {
-                    format!("{missing} kept the data in memory; `roundtable recover` shows what is left")
-                }
-                Some(_) => format!("start {} again", named(&returning)),
-                None => "a new leader is being elected".to_owned(),
-            };
-            ("bad", format!("{} {verb} no quorum: {advice}", partitions(count)))
-        }
-        MayStop::Needed(Obstacle::Few(1)) => {
-            ("care", "Working, but there is only one node: with three, any one may stop".to_owned())
-        }
-        MayStop::Needed(Obstacle::Few(count)) => {
-            ("care", format!("Working, but there are only {count} nodes: with three, any one may stop"))
-        }
-        MayStop::Needed(Obstacle::Unlinked(nodes)) => {
-            ("care", format!("Working, but do not stop a node: {nodes} have no link with each other"))
-        }
-        MayStop::Needed(Obstacle::Copying(count)) => {
-            ("care", format!("Working, but do not stop a node yet: {} still to be copied", partitions(count)))
-        }
-        MayStop::Needed(Obstacle::TooLarge(count, nodes)) => {
-            ("care", format!("Working, but {nodes} has no room for a replica of {}", partitions(count)))
-        }
-        MayStop::Needed(Obstacle::OneDisk(nodes)) => {
-            ("care", format!("Working, but writes are on one disk until {nodes} is back"))
-        }
-        // Without a missing node, a disk is full or damaged.
-        MayStop::Needed(Obstacle::Missing(_, nodes)) => {
-            let why =
-                missing.map_or_else(|| format!("see {nodes}"), |missing| format!("{missing} is missing"));
-            ("care", format!("Working, but do not stop another node: {why}"))
-        }
-        MayStop::Needed(Obstacle::Differing(count)) => {
-            ("bad", format!("The replicas of {} differ", partitions(count)))
-        }
-        MayStop::Unasked => ("care", MayStop::Unasked.text()),
-        MayStop::Unknown(nodes) => {
-            let missing = missing.unwrap_or(nodes);
-            ("care", format!("Do not stop a node now: {missing} does not answer"))
-        }
-    }
-}
-
-/// The sentence if any one node may stop. On a single machine or in a single zone, nobody expects more.
-fn healthy(health: &Health) -> (&'static str, String) {
-    let domains = [("machine", Some(&health.machine)), ("zone", health.zone.as_ref())];
-    let mut may_stop = one_or_two(health.node.at_once(), "node");
-    for (word, verdict) in domains {
-        match verdict.filter(|verdict| verdict.count > 1) {
-            Some(verdict) if verdict.may_stop == Some(true) => {
-                let domains =
-                    if health.node.at_once() > 1 { &one_or_two(verdict.at_once, word) } else { word };
-                may_stop = format!("{may_stop} or {domains}");
-            }
-            Some(verdict) => return ("care", format!("Any {may_stop} may stop, but {}", verdict.text)),
-            None => {}
-        }
-    }
-    match &health.no_room {
-        Some(warning) => ("care", format!("Any {may_stop} may stop, but there is {warning}")),
-        None => ("good", format!("Healthy: any {may_stop} may stop now")),
-    }
-}
-
-/// Nodes by their names. Their cards on the page say more.
-fn named(nodes: &BTreeSet<NodeId>) -> String {
-    let names = units::first_few(nodes.iter().copied().map(name));
-    match names.split_last() {
-        Some((last, rest)) if !rest.is_empty() => format!("{} and {last}", rest.join(", ")),
-        _ => names.concat(),
-    }
-}
-
 fn members<'a>(
-    view: &'a SwarmView,
+    checkup: &Checkup,
     metrics: &'a [NodeMetrics],
     contents: &Contents,
     groups: &VecMap<PartitionId, PartitionState>,
@@ -274,7 +182,7 @@ fn members<'a>(
 ) -> Vec<MemberJson<'a>> {
     let led = |node: NodeId| groups.values().filter(|group| group.leader == Some(node)).count();
     let mut members = Vec::new();
-    for member in &view.members {
+    for member in &checkup.view.members {
         let counted = metrics.iter().find(|metrics| metrics.status.node == member.node);
         let status = counted.map(|metrics| &metrics.status);
         let disk = status.and_then(|status| status.storage.as_ref()).map(|disk| DiskJson {
@@ -289,7 +197,7 @@ fn members<'a>(
             state: standing(member),
             stopped: contents.details.has_stopped(member.node),
             labels: labels_json(&contents.details.labels(member.node)),
-            health: contents.peers.of(member.node),
+            health: checkup.peers.of(member.node),
             answers: status.is_some(),
             since_ms: member.since_ms,
             address: member.addresses.first().map(|address| plain_address(address)),
@@ -350,8 +258,10 @@ fn jobs(metrics: &[NodeMetrics]) -> Vec<JobJson> {
 mod tests {
     use super::*;
     use crate::http::metrics::example;
+    use roundtable_client::health::differences::Differences;
     use roundtable_client::report::testing::{node, replica, status, view};
     use roundtable_core::gossip::MemberState;
+    use roundtable_core::wire::StorageStatus;
 
     /// Three members with one partition on each of them.
     fn swarm() -> (SwarmView, Vec<NodeMetrics>) {
@@ -365,7 +275,9 @@ mod tests {
     }
 
     fn look((view, metrics): &(SwarmView, Vec<NodeMetrics>)) -> Value {
-        snapshot(view, &Layout::default(), metrics, &Contents::default(), &mut History::default(), 1_000)
+        let statuses = metrics.iter().map(|metrics| metrics.status.clone()).collect();
+        let checkup = Checkup::of(view.clone(), statuses, Layout::default(), Differences::default());
+        snapshot(&checkup, metrics, &Contents::default(), &mut History::default(), 1_000)
     }
 
     #[test]
@@ -387,15 +299,31 @@ mod tests {
         let mut swarm = swarm();
         swarm.1.truncate(1);
         swarm.1[0].status.replicas[0].has_quorum = false;
+        swarm.1[0].status.links.clear();
         for member in &mut swarm.0.members[1..] {
             member.state = MemberState::Dead;
         }
         let look = look(&swarm);
         let missing = [name(node(2)), name(node(3))];
         let sentence = look["sentence"].as_str().unwrap();
-        assert!(sentence.starts_with("1 partition has no quorum: start .."), "{sentence}");
+        assert!(
+            sentence.starts_with("1 partition has no quorum: check the network, or start .."),
+            "{sentence}"
+        );
         assert!(missing.iter().all(|name| sentence.contains(name)), "{sentence}");
         assert_eq!((&look["level"], &look["ring"][0]["leader"]), (&json!("bad"), &Value::Null));
+    }
+
+    #[test]
+    fn a_full_disk_needs_care_and_a_majority_of_them_is_bad() {
+        let mut swarm = swarm();
+        for (at, level, words) in [(2, "care", "is full"), (1, "bad", "No writes in 1 partition")] {
+            swarm.1[at].status.storage = Some(StorageStatus { full: true, ..StorageStatus::default() });
+            let look = look(&swarm);
+            assert_eq!(look["level"], level);
+            assert!(look["sentence"].as_str().unwrap().contains(words), "{look}");
+            assert_eq!(look["problems"].as_array().unwrap().len(), 3 - at);
+        }
     }
 
     #[test]

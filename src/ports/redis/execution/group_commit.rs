@@ -281,8 +281,8 @@ mod tests {
     #[cfg(feature = "lua")]
     use roundtable_client::client::MAX_DEADLINE;
     use roundtable_client::client::testing::{MS, Net, NodeBehaviour};
-    use roundtable_client::report::layout::Layout;
-    use roundtable_client::report::location::KeyLocation;
+    use roundtable_client::health::layout::Layout;
+    use roundtable_client::location::KeyLocation;
     use roundtable_core::wire::Refusal;
 
     /// Commits a pipeline on keys of its own, and returns when that was done.

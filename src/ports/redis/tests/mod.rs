@@ -23,8 +23,8 @@ use super::server::{Password, ServerState};
 use super::session::Session;
 use roundtable_client::client::Client;
 use roundtable_client::client::testing::{MS, Net, NodeBehaviour};
-use roundtable_client::report::layout::Layout;
-use roundtable_client::report::location::KeyLocation;
+use roundtable_client::health::layout::Layout;
+use roundtable_client::location::KeyLocation;
 use roundtable_core::time::Clock;
 use roundtable_core::wire::Refusal;
 

@@ -124,6 +124,46 @@ fn the_first_of_three_services_blames_no_port_of_its_own() {
     assert!(said.contains(&format!("problem: cannot join {}", address(1))), "{said}");
 }
 
+#[test]
+#[ignore = "slow"]
+fn a_removal_says_what_it_costs_and_its_advice_ends_the_membership() {
+    let Some(lab) = Lab::bridge(3) else { return };
+    let Some(machines) = (0..3).map(|host| Systemd::new(&lab, host)).collect::<Option<Vec<_>>>() else {
+        return;
+    };
+    let run = |host: usize, typed: &str| machines[host].done(&lab, host, typed);
+    for host in 0..3 {
+        let secret = "5a".repeat(32);
+        run(host, &format!("ROUNDTABLE_SECRET={secret} roundtable service install --lan --partitions 1"));
+    }
+    let members_show = |words: &str| {
+        within(LIMIT, words, || {
+            machines[0].types(&lab, 0, "roundtable members").out.contains(words).then_some(())
+        });
+    };
+    members_show("any one node may stop");
+    run(0, "roundtable put greeting hello");
+
+    let first = run(2, "roundtable service remove 2>&1");
+    assert!(first.contains("stays a member") && !first.contains("quorum"), "{first}");
+    let remove = first.split('`').find(|span| span.starts_with("roundtable remove ")).expect(&first);
+    members_show("stopped");
+    let second = run(1, "roundtable service remove 2>&1");
+    assert!(second.contains("there is no quorum in 1 partition"), "{second}");
+    assert!(second.contains("`roundtable up` and then `roundtable leave`.\n"), "{second}");
+
+    let mut again = machines[1].begins(&lab, 1, "roundtable up");
+    again.says("back in the swarm", LIMIT);
+    run(0, &format!("{GET}; {remove} --timeout 60s"));
+    run(1, "roundtable leave");
+    assert_eq!(run(0, GET), "hello");
+
+    // Where no node answers, it can't know what is left.
+    machines[0].cut_power();
+    let last = run(0, "roundtable service remove 2>&1");
+    assert!(last.contains("stays a member") && last.contains("`roundtable remove NODE`"), "{last}");
+}
+
 /// A machine without a network, whose user has typed these commands and written a key.
 fn machine_after(typed: &str) -> Option<(Lab, Systemd)> {
     let lab = Lab::machine_without_network()?;

@@ -51,6 +51,8 @@ fn the_page_shows_a_crash_and_finds_a_key() {
     let ring = browser.says(RING, "three nodes lead", |ring| {
         ring.len() == 32 && "ABC".chars().all(|letter| ring.contains(letter))
     });
+    let problems = "document.getElementById('problems')";
+    assert_eq!(browser.value(&format!("{problems}.hidden")), true);
     let about = "document.getElementById('about').textContent";
     browser.says(about, "the page names its node", |text| text.contains(", as first.."));
     let cards = "document.getElementById('members').textContent";
@@ -76,6 +78,9 @@ fn the_page_shows_a_crash_and_finds_a_key() {
     browser.says(SENTENCE, "the sentence tells", |text| text.contains("o not stop"));
     browser.says(RING, "the ring changes", |now| now != ring && !now.contains('!'));
     measured("the page shows a crash", since(killed), SHOWN_LIMIT);
+    browser.says(&format!("{problems}.innerText"), "the problem is listed with its advice", |text| {
+        text.contains("(down for") && text.contains("roundtable members")
+    });
     browser.keep("crash");
 
     // The page never shows old as new.

@@ -111,6 +111,20 @@ fn a_full_disk_stops_writes_and_nothing_else() {
     }
     let refused = lab.cli(0, &["put", "small", "x"]);
     assert!(refused.err.contains("storage full"), "{}", refused.err);
+    assert!(
+        refused.err.contains("`roundtable members`") && !refused.err.contains("leads"),
+        "{}",
+        refused.err
+    );
+    within(LIMIT, "`members` names each full disk", || {
+        (lab.cli(0, &["members"]).out.matches("is full, so").count() == NODES).then_some(())
+    });
+    let doctor = lab.cli(0, &["doctor", "--timeout", "60s"]).out;
+    let is_own = |line: &str| line.starts_with("problem") && line.contains("is full, so");
+    assert!(
+        doctor.lines().filter(|line| is_own(line)).count() <= 1 && !doctor.contains("--data-dir"),
+        "{doctor}"
+    );
     load.goes_on(SOME);
 
     let roomy = now();

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::Finding;
 use crate::connect::{Target, connection};
 use crate::machine::state;
-use roundtable_client::report::may_stop::statuses;
+use roundtable_client::health::may_stop::statuses;
 use roundtable_client::report::units;
 use roundtable_core::future::{ALL_AT_ONCE, join_all, spawn_blocking};
 use roundtable_core::time::Clock;
@@ -31,6 +31,8 @@ const SLOW: Duration = Duration::from_millis(50);
 const LITTLE_SPACE: u64 = 1 << 30;
 /// With less space, a new node does not start.
 const NO_SPACE: u64 = 64 << 20;
+/// It advises no other directory: a node that has its data here would begin there with nothing.
+const FREE_SPACE: &str = "free space on this disk";
 
 /// What was read of a disk.
 #[derive(Debug, Clone, Copy)]
@@ -134,15 +136,19 @@ fn judge(directory: &Path, reading: io::Result<DiskReading>) -> Finding {
     let DiskReading { write, free_bytes, in_memory } = match reading {
         Ok(reading) => reading,
         Err(error) => {
-            let text = format!("cannot write to {directory}: {error}");
-            return Finding::problem("disk", text, "choose a directory of yours with --data-dir DIR");
+            let fix = match error.kind() {
+                io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => FREE_SPACE,
+                io::ErrorKind::TimedOut => "the disk hangs: check it, and the kernel's log",
+                _ => "choose a directory of yours with --data-dir DIR",
+            };
+            return Finding::problem("disk", format!("cannot write to {directory}: {error}"), fix);
         }
     };
     let free = units::bytes(free_bytes);
     let write = (write, units::duration(write));
     if free_bytes < NO_SPACE {
         let text = format!("only {free} free in {directory}: a node cannot keep data there");
-        return Finding::problem("disk", text, "free some space, or choose another disk with --data-dir DIR");
+        return Finding::problem("disk", text, FREE_SPACE);
     }
     if write.0 > SLOW {
         let text = format!("a synced write takes {} in {directory}: so does each write of a client", write.1);
@@ -188,6 +194,16 @@ mod tests {
         assert!(level == Severity::Problem && text.contains("1.0 MiB free"), "{text}");
         let (level, text) = judged(Err(io::ErrorKind::PermissionDenied.into()));
         assert!(level == Severity::Problem && text.contains("permission denied"), "{text}");
+    }
+
+    #[test]
+    fn a_disk_that_is_full_or_hangs_is_no_reason_to_leave_the_data_behind() {
+        use io::ErrorKind::{QuotaExceeded, StorageFull, TimedOut};
+        let errors = [StorageFull, QuotaExceeded, TimedOut].map(|kind| Err(kind.into()));
+        for reading in errors.into_iter().chain([Ok(DiskReading { free_bytes: 0, ..GOOD })]) {
+            let finding = judge(Path::new("/data"), reading);
+            assert!(finding.level == Severity::Problem && !finding.fix.unwrap().contains("--data-dir"));
+        }
     }
 
     #[test]

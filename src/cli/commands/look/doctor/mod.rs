@@ -8,7 +8,7 @@ mod disk;
 mod files;
 mod multicast;
 mod nearby;
-mod swarm;
+pub(crate) mod swarm;
 
 use std::path::PathBuf;
 
@@ -25,7 +25,7 @@ use crate::output::render::Output;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Checks the clock, the limit of open files, the disk, multicast DNS, and the connections with the nodes of the \
-swarm. It notes other swarms of that name on the network, and nodes there that it can't reach. To check the \
+swarm. It shows the swarm's problems, as `members` does. It notes other swarms of that name on the network, and nodes there that it can't reach. To check the \
 connection with a node elsewhere, give --server. The command writes a file of 60 KiB to the disk, \
 removes it, and changes nothing else.
 
@@ -90,7 +90,7 @@ impl Severity {
 
 /// What a check found. The fields are the keys of its JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-struct Finding {
+pub(crate) struct Finding {
     level: Severity,
     check: &'static str,
     text: String,

@@ -8,22 +8,16 @@ use crate::commands::locks::lock_delay;
 use crate::connect::cause::{OPEN_PORT, fix_for};
 use crate::connect::{Target, advising_login, connection, described, secret};
 use roundtable_client::client::{Client, Error};
+use roundtable_client::health::problems::{Problem, ProblemKind, needs_link};
+use roundtable_client::health::rivals::diagnose;
+use roundtable_client::health::{Checkup, Gathered, Purpose};
 use roundtable_client::net::{Interfaces, Ticket, is_loopback};
-use roundtable_client::report::health::Health;
-use roundtable_client::report::inbound::dials;
-use roundtable_client::report::layout::Layout;
-use roundtable_client::report::may_stop::{MayStop, Obstacle, statuses};
-use roundtable_client::report::missing::QuorumLoss;
 use roundtable_client::report::names::named_view;
-use roundtable_client::report::peers::PeerHealth;
-use roundtable_client::report::problems::{Problem, ProblemKind, problems};
-use roundtable_client::report::rivals;
 use roundtable_client::report::units::first_few;
-use roundtable_client::report::view::needs_link;
 use roundtable_client::report::view::{name, plain_address};
 use roundtable_core::future::join_all;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{Diagnosis, MemberView, NodeStatus, SwarmView};
+use roundtable_core::wire::{MemberView, NodeStatus, SwarmView};
 use roundtable_node::{ConnectError, Connection};
 
 /// Members that are dialled, all at the same time.
@@ -41,7 +35,7 @@ struct NotReached {
     fix: &'static str,
 }
 
-/// The answers of a swarm.
+/// What the checks of connections go by.
 struct SwarmReading {
     view: SwarmView,
     statuses: Vec<NodeStatus>,
@@ -86,60 +80,49 @@ pub(super) async fn check(target: &Target, reached: &mut Reached) -> Vec<Finding
         Err(error) => return vec![Finding::problem("swarm", described(&error), fix_for(cause.as_ref()))],
     };
     let client = connection.client().erased().with_deadline(target.timeout);
-    let reading = read(&connection, &client, &target).await;
-    let diagnosis = match reading.as_ref().map(|it| it.view.node).ok().or(connection.linked_node()) {
-        Some(node) => rivals::diagnose(&client, node).await,
-        None => Diagnosis::default(),
-    };
-    let mut findings = Vec::new();
-    match &reading {
-        Ok(reading @ SwarmReading { view, statuses, here, .. }) => {
-            let (dials, mut peers) =
-                tokio::join!(dials(&client, view, statuses, here), PeerHealth::look(&client, view, statuses));
-            peers.note_dials(&dials);
-            let links = links(reading);
-            let mut standing = problems(&diagnosis, Some(view), statuses, &peers);
-            // That check has more exact words for the nodes of this machine.
-            standing.retain(|it| it.kind != ProblemKind::Unlinked || links.level != Severity::Problem);
-            findings.extend([reach(reading), links]);
-            findings.extend(dialled(&dials));
-            findings.extend(standing.into_iter().map(|problem| finding(problem, &dials)));
-            let delay = lock_delay::left(&client).await;
-            findings
-                .extend(delay.map(|left| Finding::note("locks", lock_delay::text(left), lock_delay::CURE)));
-            findings.push(version(&reading.statuses));
-            findings.extend(quorum(reading, &Layout::look(&client, &reading.view).await, &diagnosis));
-        }
+    let (checkup, reading) = match read(&connection, &client, &target).await {
+        Ok(read) => read,
         Err(error) => {
-            let standing = problems(&diagnosis, None, &[], &PeerHealth::default());
-            findings.extend(standing.into_iter().map(|problem| finding(problem, &[])));
+            let rivals = match connection.linked_node() {
+                Some(node) => Problem::of_rivals(&diagnose(&client, node).await, None),
+                None => Vec::new(),
+            };
+            reached.has_rival = !rivals.is_empty();
             let fix = "`roundtable status` shows how the node is";
-            findings.push(Finding::problem("swarm", format!("a node was reached, but: {error}"), fix));
+            let silent = Finding::problem("swarm", format!("a node was reached, but: {error}"), fix);
+            return rivals.into_iter().map(|problem| finding(problem, &[], &[])).chain([silent]).collect();
         }
-    }
-    *reached = Reached { has_rival: !diagnosis.rivals.is_empty(), view: reading.ok().map(|it| it.view) };
+    };
+    let links = links(&reading);
+    let mut standing = checkup.problems();
+    // That check has more exact words for the nodes of this machine.
+    standing.retain(|it| it.kind != ProblemKind::Unlinked || links.level != Severity::Problem);
+    let mut findings = vec![reach(&reading), links];
+    findings.extend(dialled(&checkup.dials));
+    findings.extend(standing.into_iter().map(|problem| finding(problem, &reading.here, &checkup.dials)));
+    let delay = lock_delay::left(&client).await;
+    findings.extend(delay.map(|left| Finding::note("locks", lock_delay::text(left), lock_delay::CURE)));
+    findings.push(version(&reading.statuses));
+    *reached = Reached { has_rival: !checkup.diagnosis.rivals.is_empty(), view: Some(checkup.view) };
     findings
 }
 
-/// A problem if partitions have no quorum, and it is more than an election.
-fn quorum(
-    SwarmReading { view, statuses, .. }: &SwarmReading,
-    layout: &Layout,
-    diagnosis: &Diagnosis,
-) -> Option<Finding> {
-    let MayStop::Needed(Obstacle::NoQuorum(count)) = Health::judge(view, statuses, layout).node else {
-        return None;
-    };
-    let loss = QuorumLoss { members: &view.members, statuses, layout, diagnosis };
-    let text = format!("{} without a quorum", counted(count, "partition"));
-    (!loss.missing().is_empty()).then(|| Finding::problem("quorum", text, loss.advice()))
+/// The checkup of a swarm, from a machine with the nodes `here`.
+pub(crate) async fn checkup(client: &Client, view: SwarmView, here: &[NodeId]) -> Checkup {
+    Checkup::complete(client, view, Purpose::Doctor, Gathered { here: here.to_vec(), ..Gathered::default() })
+        .await
 }
 
-/// A standing problem of the swarm fails the command only if this machine has a part in it. `dials` are of its nodes.
-fn finding(Problem { kind, text, advice }: Problem, dials: &[(NodeId, bool)]) -> Finding {
+/// A standing problem fails the command only if it concerns every machine, or if a node `here` has a part in it. `dials`
+/// are of those nodes.
+pub(crate) fn finding(problem: Problem, here: &[NodeId], dials: &[(NodeId, bool)]) -> Finding {
+    let Problem { kind, text, advice, nodes } = problem;
+    let is_here = here.iter().any(|node| nodes.contains(node));
     match kind {
         ProblemKind::Rival => Finding::problem("swarm", text, advice),
-        ProblemKind::OnlyDialsOut(node) if dials.contains(&(node, false)) => {
+        ProblemKind::NoQuorum => Finding::problem("quorum", text, advice),
+        ProblemKind::Differing | ProblemKind::Disk if is_here => Finding::problem("members", text, advice),
+        ProblemKind::OnlyDialsOut if nodes.iter().any(|node| dials.contains(&(*node, false))) => {
             Finding::problem("inbound", text + ": it only dials out", advice)
         }
         _ => Finding::note("members", text, advice),
@@ -152,25 +135,24 @@ fn dialled(dials: &[(NodeId, bool)]) -> impl Iterator<Item = Finding> {
     nodes.map(|(node, _)| Finding::ok("inbound", format!("other machines can dial {}", name(*node))))
 }
 
-async fn read(connection: &Connection, client: &Client, target: &Target) -> Result<SwarmReading, Error> {
+async fn read(
+    connection: &Connection,
+    client: &Client,
+    target: &Target,
+) -> Result<(Checkup, SwarmReading), Error> {
     let (view, secret) = (named_view(client).await?, connection.secret());
     let dials = view.holders().take(MAX_DIALLED).map(|member| async {
         let ticket = Ticket::of_node(&view.name, Some(view.swarm), secret.as_ref(), &member.addresses);
         (member.node, dial(member, ticket, target).await)
     });
     let dialled = join_all(MAX_DIALLED, dials).await;
-    let mut statuses = statuses(client, &view).await;
-    for node in connection.local_nodes() {
-        let is_without_data = view.members.iter().any(|member| member.node == *node && !member.holds_data());
-        if is_without_data && statuses.iter().all(|status| status.node != *node) {
-            statuses.extend(client.status(*node).await);
-        }
-    }
     let (here, interfaces) = (connection.local_nodes().to_vec(), Interfaces::read());
+    let checkup = checkup(client, view.clone(), &here).await;
+    let statuses = [&checkup.statuses[..], &checkup.without_data].concat();
     let elsewhere = view.members.iter().filter(|member| !here.contains(&member.node));
     let misleading = elsewhere.filter(|member| member.addresses.iter().all(|it| interfaces.is_inward(it)));
     let misleading = misleading.map(|member| member.node).collect();
-    Ok(SwarmReading { view, statuses, here, dialled, misleading })
+    Ok((checkup, SwarmReading { view, statuses, here, dialled, misleading }))
 }
 
 /// Connects to a member by its own addresses only. At a loopback address, another node may answer.
@@ -367,12 +349,15 @@ mod tests {
     }
 
     #[test]
-    fn a_member_elsewhere_that_only_dials_out_is_a_note() {
-        let level = |number| {
-            let kind = ProblemKind::OnlyDialsOut(node(number));
-            finding(Problem { kind, text: String::new(), advice: String::new() }, &[(node(1), false)]).level
-        };
-        assert_eq!([1, 2].map(level), [Severity::Problem, Severity::Note]);
+    fn what_is_wrong_on_another_machine_is_a_note() {
+        for kind in [ProblemKind::OnlyDialsOut, ProblemKind::Disk, ProblemKind::Differing] {
+            let level = |number| {
+                let problem =
+                    Problem { nodes: [node(number)].into(), ..Problem::new(kind, String::new(), "") };
+                finding(problem, &[node(1)], &[(node(1), false)]).level
+            };
+            assert_eq!([1, 2].map(level), [Severity::Problem, Severity::Note]);
+        }
     }
 
     #[test]

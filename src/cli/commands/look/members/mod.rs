@@ -14,25 +14,19 @@ use crate::connect::{Target, connect};
 use crate::output::advice::aimed;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, Table, wrapped};
-use roundtable_client::client::UpgradeStatus;
-use roundtable_client::report::differences::Differences;
-use roundtable_client::report::health::Health;
+use roundtable_client::client::{Client, UpgradeStatus};
+use roundtable_client::health::peers::{MemberHealth, PeerHealth};
+use roundtable_client::health::problems::{Problem, ProblemKind, unlinked};
+use roundtable_client::health::{Checkup, Purpose};
 use roundtable_client::report::json::ids;
-use roundtable_client::report::layout::Layout;
-use roundtable_client::report::may_stop::statuses;
 use roundtable_client::report::members::{MemberDetails, labels_json};
 use roundtable_client::report::names::{self, named_view};
-use roundtable_client::report::peers::{MemberHealth, PeerHealth};
 use roundtable_client::report::plural::some_of;
-use roundtable_client::report::problems::{Problem, ProblemKind, problems, unlinked};
-use roundtable_client::report::rivals;
-use roundtable_client::report::view::{
-    alive, confirm_leaders, leads, memory_text, name, plain_address, standing,
-};
+use roundtable_client::report::view::{alive, leads, memory_text, name, plain_address, standing};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::ring::{DEFAULT_REPLICAS, Domain, DomainName, MAX_PARTITIONS};
-use roundtable_core::wire::{Labels, MemberView, MemoryStatus, NodeStatus, SwarmView};
+use roundtable_core::wire::{Labels, MemberInfo, MemberView, MemoryStatus, NodeStatus, SwarmView};
 
 /// The columns that a narrow terminal goes without, the least important first.
 const SPARE_COLUMNS: [&str; 6] = ["PROGRAM", "LEADS", "PING", "MEMORY", "LABELS", "ADDRESS"];
@@ -93,42 +87,31 @@ impl Command for Members {
         if self.watch {
             return watch::run(members.watch(), &self.command, output).await;
         }
-        let mut view = named_view(&session.client).await?;
-        let shown = if self.label.is_empty() {
-            Shown { details: MemberDetails::look(&session.client, view.node).await, is_chosen: false }
-        } else {
-            Shown { details: MemberDetails::of(members.list().await?), is_chosen: true }
-        };
-        let (statuses, layout) =
-            tokio::join!(statuses(&session.client, &view), Layout::look(&session.client, &view));
-        confirm_leaders(&mut view, &statuses);
-        let (upgrade, peers, differences) = tokio::join!(
-            session.client.upgrade_of(&view, &statuses),
-            PeerHealth::look(&session.client, &view, &statuses),
-            Differences::look(&session.client, &statuses)
-        );
-        let health = Health::judge_with(&view, &statuses, &layout, &differences);
-        let diagnosis = rivals::diagnose(&session.client, view.node).await;
-        output.answer(
-            || {
-                let listing = listing(&view, &shown, &statuses, Some((&upgrade, &peers)), output);
-                let notes = cut_off_text(&view, &shown.details)
-                    + &crowded_text(&view)
-                    + &problems_text(&problems(&diagnosis, Some(&view), &statuses, &peers))
-                    + &differences.warning();
-                listing + &fitted(&format!("{notes}\n{}", health.text()), output)
-            },
-            || {
-                rivals::beside(
-                    &diagnosis,
-                    differences.beside(
-                        health.beside(members_json(&view, &shown, &statuses, &upgrade, &layout, &peers)),
-                    ),
-                )
-            },
-        )?;
-        Ok(())
+        let chosen = if self.label.is_empty() { None } else { Some(members.list().await?) };
+        let (text, json) = answer(&session.client, chosen, output).await?;
+        Ok(output.answer(|| text, || json)?)
     }
+}
+
+/// The answer as text and as JSON. `chosen`: the members with the labels that were asked for.
+pub(crate) async fn answer(
+    client: &Client,
+    chosen: Option<Vec<MemberInfo>>,
+    output: Output,
+) -> Result<(String, Value), Failure> {
+    let view = named_view(client).await?;
+    let shown = match chosen {
+        Some(members) => Shown { details: MemberDetails::of(members), is_chosen: true },
+        None => Shown { details: MemberDetails::look(client, view.node).await, is_chosen: false },
+    };
+    let checkup = Checkup::look(client, view, Purpose::Members).await;
+    let Checkup { view, statuses, peers, .. } = &checkup;
+    let upgrade = client.upgrade_of(view, statuses).await;
+    let notes =
+        cut_off_text(view, &shown.details) + &crowded_text(view) + &problems_text(&checkup.problems());
+    let text = listing(view, &shown, statuses, Some((&upgrade, peers)), output)
+        + &fitted(&format!("{notes}\n{}", checkup.health().text()), output);
+    Ok((text, checkup.beside(members_json(&checkup, &shown, &upgrade))))
 }
 
 /// The members as a table.
@@ -272,14 +255,8 @@ struct MemberJson<'a> {
     health: MemberHealth,
 }
 
-fn members_json(
-    view: &SwarmView,
-    shown: &Shown,
-    statuses: &[NodeStatus],
-    upgrade: &UpgradeStatus,
-    layout: &Layout,
-    peers: &PeerHealth,
-) -> Value {
+fn members_json(checkup: &Checkup, shown: &Shown, upgrade: &UpgradeStatus) -> Value {
+    let Checkup { view, statuses, layout, peers, .. } = checkup;
     let leads = leads(view);
     let members = shown
         .of(view)

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use roundtable_client::health::is_small;
 use roundtable_client::report::units::first_few;
-use roundtable_client::report::view::{is_small, name};
+use roundtable_client::report::view::name;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::ring::PolicyChange;
 use roundtable_core::wire::{NodeStatus, SwarmView};

@@ -13,10 +13,9 @@ use crate::connect::{Client, Target, connect};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, visible};
 use roundtable_client::blocks::incomplete_on;
-use roundtable_client::report::layout::Layout;
-use roundtable_client::report::missing::{QuorumLoss, count_without_majority};
+use roundtable_client::health::missing::count_without_majority;
+use roundtable_client::health::{Checkup, Gathered, Purpose};
 use roundtable_client::report::names::{learn_from, named_view};
-use roundtable_client::report::rivals::diagnose;
 use roundtable_client::report::units;
 use roundtable_client::report::view::name;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
@@ -110,13 +109,13 @@ async fn check_copies(
 ) -> Result<(), Failure> {
     let stuck = count_without_majority(client, view, statuses, Some(node), ANSWER_LIMIT).await;
     if stuck > 0 {
-        let (layout, diagnosis) = tokio::join!(Layout::look(client, view), diagnose(client, view.node));
-        let loss = QuorumLoss { members: &view.members, statuses, layout: &layout, diagnosis: &diagnosis };
+        let known = Gathered { statuses: Some(statuses.to_vec()), ..Gathered::default() };
+        let checkup = Checkup::complete(client, view.clone(), Purpose::Quorum, known).await;
         let message = format!(
             "not removed: no quorum in {} without {}; {}",
             units::partitions(stuck),
             name(node),
-            loss.advice()
+            checkup.quorum_loss().advice()
         );
         return Err(Failure::new(Code::NoQuorum, message));
     }

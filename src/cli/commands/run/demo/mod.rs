@@ -21,8 +21,8 @@ use crate::output::render::{Output, note, write_line};
 use member::Member;
 use roundtable_client::client::{Lock, LockError, MAX_DEADLINE};
 use roundtable_client::connection::rendezvous::running_here;
-use roundtable_client::report::layout::Layout;
-use roundtable_client::report::may_stop::MayStop;
+use roundtable_client::health::layout::Layout;
+use roundtable_client::health::{Checkup, Purpose};
 use roundtable_client::report::units::duration;
 use roundtable_client::report::view::leads;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
@@ -198,7 +198,9 @@ async fn copied(client: &Client) -> Result<SwarmView, Failure> {
         loop {
             let view = client.view().await?;
             let all_led = view.leaders.iter().all(Option::is_some);
-            if all_led && MayStop::look(client, &view).await.at_once() > 0 {
+            if all_led
+                && Checkup::look(client, view.clone(), Purpose::Replication).await.health().node.at_once() > 0
+            {
                 return Ok(view);
             }
             sleep(POLL_INTERVAL).await;

@@ -140,7 +140,7 @@ impl Install {
                     record.command("remove")
                 )
             },
-            || EventJson::Installed { unit, text: &text, log, ready: is_ready, problems: problems::json(&problems) }.json(),
+            || EventJson::Installed { unit, text: &text, log, ready: is_ready, problems: serde_json::json!(problems) }.json(),
         )?)
     }
 

@@ -2,7 +2,8 @@
 
 mod install;
 mod options;
-mod problems;
+pub(crate) mod problems;
+mod remove;
 mod systemd;
 
 use std::path::{Path, PathBuf};
@@ -63,7 +64,7 @@ replaces all its earlier values.")]
     Status,
     /// Stop the service's node if it runs, and start it
     Restart,
-    /// Stop the service and remove it; the node's data stays
+    /// Stop the service and remove it; its node stays a member of the swarm, and keeps its data
     Remove,
 }
 
@@ -97,7 +98,7 @@ impl Command for Service {
             Action::Install(install) => install.run(&service, known.current(), target, output).await,
             Action::Status => service.status(target, output).await,
             Action::Restart => service.restart(output).await,
-            Action::Remove => service.remove(output),
+            Action::Remove => service.remove(output).await,
         }
     }
 }
@@ -247,7 +248,7 @@ impl NodeService {
                 json!({
                     "ready": is_ready, "state": state, "reported": health, "name": record.name, "swarm": swarm,
                     "options": record.options, "data_dir": record.directory, "unit": self.unit, "log": log,
-                    "problems": problems::json(&problems),
+                    "problems": problems,
                 })
             },
         )?;
@@ -267,43 +268,6 @@ impl NodeService {
         };
         let is_ready = self.start().await.map_err(failure)?;
         Ok(output.answer(|| state(is_ready).to_owned(), || EventJson::Restarted.json())?)
-    }
-
-    fn remove(&self, output: Output) -> Result<(), Failure> {
-        if !self.is_installed()? {
-            return Err(self.not_installed());
-        }
-        let continues =
-            self.record().ok().flatten().is_none_or(|it| it.end.is_none() && it.directory.is_some());
-        let data = if continues {
-            "\nits data stays. `roundtable up` continues with it, with --data-dir if you gave one."
-        } else {
-            ""
-        };
-        let stopped = self.manager.control(&["disable", "--now", &self.name]);
-        stopped.map_err(|why| Failure::other(format!("not removed: {why}")))?;
-        // systemd would go on listing a unit that has failed. For other units, this may fail.
-        drop(self.control("reset-failed"));
-        let failure = |why: &dyn std::fmt::Display| {
-            Failure::other(format!(
-                "the service is stopped and disabled, but not all of it is removed: {why}"
-            ))
-            .partly()
-        };
-        match fs::remove_dir_all(&self.directory) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failure(&error)),
-            _ => fs::remove_file(&self.unit).map_err(|error| failure(&error))?,
-        }
-        self.manager.control(&["daemon-reload"]).map_err(|why| failure(&why))?;
-        let lingers = if self.manager.is_of_machine {
-            ""
-        } else {
-            "\nlingering stays on for your other services. `loginctl disable-linger` ends it."
-        };
-        Ok(output.answer(
-            || format!("stopped the node and removed {}{data}{lingers}", self.unit.display()),
-            || EventJson::Uninstalled { unit: &self.unit }.json(),
-        )?)
     }
 }
 

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::POLL_INTERVAL;
@@ -14,13 +13,11 @@ use crate::machine::service::Record;
 use crate::options::given::given;
 use roundtable_client::client::Client;
 use roundtable_client::connection::GIVE_A_TICKET;
+use roundtable_client::health::problems::{Problem, ProblemKind};
+use roundtable_client::health::rivals::diagnose;
+use roundtable_client::health::{Checkup, Gathered, Purpose};
 use roundtable_client::net::Cause;
-use roundtable_client::report::inbound::{dials, elsewhere};
-use roundtable_client::report::may_stop::statuses;
 use roundtable_client::report::names;
-use roundtable_client::report::peers::PeerHealth;
-use roundtable_client::report::problems::{Problem, ProblemKind, problems};
-use roundtable_client::report::rivals::diagnose;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
 use roundtable_node::{ConnectError, Connection};
@@ -34,7 +31,7 @@ pub(super) const SETTLING: Duration = Duration::from_secs(3);
 /// they are still there after `patience`.
 pub(super) async fn in_swarm(record: &Record, patience: Duration) -> Vec<Problem> {
     let until = Instant::now() + patience;
-    let Some((connection, node)) = reach(record).await else { return Vec::new() };
+    let Some((connection, node)) = reach(record, ANSWER_LIMIT).await else { return Vec::new() };
     let client = connection.client().erased().with_deadline(ANSWER_LIMIT);
     loop {
         let (problems, is_complete) = look(&client, node).await;
@@ -45,13 +42,14 @@ pub(super) async fn in_swarm(record: &Record, patience: Duration) -> Vec<Problem
     }
 }
 
-async fn reach(record: &Record) -> Option<(Connection, NodeId)> {
+/// Connects to the service's node, if it runs and answers within `limit`.
+pub(super) async fn reach(record: &Record, limit: Duration) -> Option<(Connection, NodeId)> {
     let directory = record.option("runtime-dir").map(PathBuf::from);
     let known = Known::read(directory.as_deref(), None);
     let is_ours = |swarm: &&Swarm| swarm.service.as_ref().is_some_and(|it| it.unit == record.unit);
     let swarm = known.swarms.iter().find(is_ours)?;
     let node = swarm.service_node().or(swarm.nodes.first())?.node.parse().ok()?;
-    let mut builder = Connection::builder().swarm(&swarm.name).among(vec![node]).timeout(ANSWER_LIMIT);
+    let mut builder = Connection::builder().swarm(&swarm.name).among(vec![node]).timeout(limit);
     if let Some(directory) = directory {
         builder = builder.runtime_directory(directory);
     }
@@ -59,18 +57,12 @@ async fn reach(record: &Record) -> Option<(Connection, NodeId)> {
 }
 
 /// The problems, and whether a member on another machine has tried to dial the node, if there is any.
-async fn look(client: &Client, node: NodeId) -> (Vec<Problem>, bool) {
+pub(crate) async fn look(client: &Client, node: NodeId) -> (Vec<Problem>, bool) {
     let (view, diagnosis) = tokio::join!(names::named_view(client), diagnose(client, node));
-    let Ok(view) = view else { return (problems(&diagnosis, None, &[], &PeerHealth::default()), false) };
-    let statuses = statuses(client, &view).await;
-    // No member needs to dial a node without data.
-    let is_without_data = view.members.iter().any(|member| member.node == node && !member.holds_data());
-    let asked =
-        if is_without_data || elsewhere(&view, node).next().is_none() { Vec::new() } else { vec![node] };
-    let (dials, mut peers) =
-        tokio::join!(dials(client, &view, &statuses, &asked), PeerHealth::look(client, &view, &statuses));
-    peers.note_dials(&dials);
-    (problems(&diagnosis, Some(&view), &statuses, &peers), dials.len() == asked.len())
+    let Ok(view) = view else { return (Problem::of_rivals(&diagnosis, None), false) };
+    let known = Gathered { here: vec![node], diagnosis: Some(diagnosis), ..Gathered::default() };
+    let checkup = Checkup::complete(client, view, Purpose::Service, known).await;
+    (checkup.problems(), !checkup.lacks_dial(node))
 }
 
 /// Why no member answers at the addresses that the service joins, if so.
@@ -103,10 +95,5 @@ pub(super) async fn of_search(record: &Record, target: &Target) -> Option<Proble
         [] => format!("cannot join yet: no address of --join has answered within {ANSWER_LIMIT:?}"),
         reasons => format!("cannot join {}", reasons.join("; ").replace(&format!(". {GIVE_A_TICKET}"), "")),
     };
-    Some(Problem { kind: ProblemKind::NoMember, text, advice })
-}
-
-/// The problems in a JSON answer.
-pub(super) fn json(problems: &[Problem]) -> Value {
-    problems.iter().map(|problem| json!({"text": problem.text, "fix": problem.advice})).collect()
+    Some(Problem::new(ProblemKind::NoMember, text, &advice))
 }

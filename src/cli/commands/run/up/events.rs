@@ -10,11 +10,11 @@ use crate::output::event::EventJson;
 use crate::output::exit::unlisted;
 use crate::output::journal::Priority;
 use crate::output::render::Output;
+use roundtable_client::health::inbound::CURE;
 use roundtable_client::net::UnknownHost;
-use roundtable_client::report::inbound::CURE;
 use roundtable_client::report::json::ids;
 use roundtable_client::report::plural::counted;
-use roundtable_client::report::view::{name, plain_address};
+use roundtable_client::report::view::{link_moved_text, name, plain_address};
 use roundtable_client::report::{units, unreached};
 use roundtable_core::id::NodeId;
 use roundtable_node::{MemberChange, NodeEvent};
@@ -127,6 +127,7 @@ impl EventPrinter {
             }
             NodeEvent::DialFailed { address, reason } => dial_failure(address, reason),
             NodeEvent::Unreached { address, reason } => unreached::warning(address, reason),
+            NodeEvent::LinkMoved { node, host, before } => link_moved_text(*node, *host, *before),
             NodeEvent::Busy { address, reason } => format!(
                 "found the swarm `{}` at {}, but it does not let this node in yet: {reason}. This node is still \
                  trying.",
@@ -219,6 +220,9 @@ impl EventPrinter {
             },
             NodeEvent::DialFailed { address, reason } => EventJson::DialFailed { address, reason },
             NodeEvent::Unreached { address, reason } => EventJson::Unreached { address, reason },
+            NodeEvent::LinkMoved { node, host, before } => {
+                EventJson::LinkMoved { node: node.to_string(), host: *host, before: *before }
+            }
             NodeEvent::Busy { address, reason } => EventJson::Busy { address, reason },
             NodeEvent::Refused { address, reason } => EventJson::Refused { address, reason },
             NodeEvent::Apart { ours, theirs } => {

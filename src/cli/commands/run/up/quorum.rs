@@ -2,15 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use roundtable_client::report::layout::Layout;
-use roundtable_client::report::may_stop::statuses;
-use roundtable_client::report::missing::QuorumLoss;
+use roundtable_client::health::replicas::Replicas;
+use roundtable_client::health::{Checkup, Purpose};
 use roundtable_client::report::names::named_view;
-use roundtable_client::report::replicas::Replicas;
-use roundtable_client::report::rivals::diagnose;
 use roundtable_client::report::units;
-use roundtable_client::report::view::is_small;
-use roundtable_client::report::votes::SwarmVotes;
 use roundtable_core::id::NodeId;
 use roundtable_core::replication::Quorum;
 use roundtable_core::wire::NodeStatus;
@@ -28,16 +23,14 @@ pub(crate) struct Cure {
 }
 
 pub(crate) async fn cure(node: &Node) -> Cure {
-    let (client, statuses) = (node.client().erased(), ask(node).await);
+    let client = node.client().erased();
     let Ok(view) = named_view(&client).await else { return Cure::default() };
-    let layout = Layout::look(&client, &view).await;
-    let diagnosis = diagnose(&client, node.id()).await;
-    let loss =
-        QuorumLoss { members: &view.members, statuses: &statuses, layout: &layout, diagnosis: &diagnosis };
+    let checkup = Checkup::look(&client, view, Purpose::Quorum).await;
+    let (loss, view) = (checkup.quorum_loss(), &checkup.view);
     let absent = loss.missing();
     let returning = absent.iter().filter(|node| loss.may_start(**node)).count();
     Cure {
-        to_start: Some(missing(&statuses)).filter(|count| *count <= returning).unwrap_or(0),
+        to_start: Some(missing(&checkup.statuses)).filter(|count| *count <= returning).unwrap_or(0),
         text: (!absent.is_empty()).then(|| loss.advice()),
         has_met_none: view.members.iter().all(|member| member.node == view.node || member.since_ms.is_none()),
     }
@@ -45,7 +38,9 @@ pub(crate) async fn cure(node: &Node) -> Cure {
 
 /// What the other nodes can't do while this one is stopped; `None`: they have a quorum without it.
 pub(crate) async fn loss_without(node: &Node) -> Option<String> {
-    let lost = SwarmVotes::new(node.swarm()?, &ask(node).await).lost_without(node.id(), false);
+    // Without a swarm, the node has no view.
+    let client = node.swarm().map(|_| node.client().erased())?;
+    let lost = Checkup::look(&client, client.view().await.ok()?, Purpose::Quorum).await.lost_by_end();
     (lost > 0).then(|| {
         format!(
             "until it is back, the other nodes have no quorum in {}, and refuse reads and writes there. To remove \
@@ -53,24 +48,6 @@ pub(crate) async fn loss_without(node: &Node) -> Option<String> {
             units::partitions(lost)
         )
     })
-}
-
-/// The statuses of the members. In a large swarm, only as far as they concern this node's partitions: all nodes may ask
-/// at once.
-async fn ask(node: &Node) -> Vec<NodeStatus> {
-    let client = node.client().erased();
-    // The node may have no swarm yet.
-    let Ok(mut view) = client.view().await else { return Vec::new() };
-    if is_small(&view) {
-        return statuses(&client, &view).await;
-    }
-    let own = client.status(node.id()).await.map(|status| status.replicas).unwrap_or_default();
-    view.members.retain(|member| own.iter().any(|replica| replica.voters.contains(&member.node)));
-    let mut statuses = statuses(&client, &view).await;
-    for status in &mut statuses {
-        status.replicas.retain(|replica| own.iter().any(|ours| ours.partition == replica.partition));
-    }
-    statuses
 }
 
 fn missing(statuses: &[NodeStatus]) -> usize {

@@ -10,7 +10,9 @@ use crate::output::advice::aimed;
 use crate::output::progress::Live;
 use crate::output::render::Output;
 use roundtable_client::client::Client;
-use roundtable_client::report::may_stop::{MayStop, MayStopWatch, Obstacle};
+use roundtable_client::health::may_stop::{MayStop, Obstacle};
+use roundtable_client::health::watch::MayStopWatch;
+use roundtable_client::health::{Purpose, RepeatedCheckup};
 use roundtable_client::report::members::MemberDetails;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::view::{alive, name, plain_address};
@@ -72,6 +74,7 @@ struct View {
     output: Output,
     live: Live,
     looks: Interval,
+    checkups: RepeatedCheckup,
     /// The members at the last update.
     members: Vec<(NodeId, &'static str)>,
 }
@@ -80,7 +83,14 @@ impl View {
     fn new(client: Client, output: Output) -> Self {
         let mut looks = interval(POLL_INTERVAL);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self { client, output, live: Live::new(ProgressDrawTarget::stdout()), looks, members: Vec::new() }
+        Self {
+            client,
+            output,
+            live: Live::new(ProgressDrawTarget::stdout()),
+            looks,
+            checkups: RepeatedCheckup::new(Purpose::Up),
+            members: Vec::new(),
+        }
     }
 
     /// Shows the swarm for as long as this runs.
@@ -102,8 +112,8 @@ impl View {
             self.live.show(text(&view, &details, "checking whether a node may stop now", self.output));
             self.members = members;
         }
-        let verdict = MayStop::look_briefly(&self.client, &view).await;
-        self.live.show(text(&view, &details, &verdict.short(), self.output));
+        let checkup = self.checkups.look(&self.client, view, None).await;
+        self.live.show(text(&checkup.view, &details, &checkup.health().node.short(), self.output));
     }
 }
 

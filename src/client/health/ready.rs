@@ -13,18 +13,21 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 
+use super::checkup::refuses_writes;
 use super::layout::Layout;
 use super::may_stop::statuses;
-use super::plural::some_of;
-use super::view::{is_small, missing_text};
+use super::purpose::is_small;
+use super::rivals::{diagnose, objection};
 use super::votes::SwarmVotes;
-use super::{names, units};
 use crate::client::{Client, Error};
+use crate::report::plural::some_of;
+use crate::report::view::missing_text;
+use crate::report::{names, units};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::ring::DEFAULT_REPLICAS;
 use roundtable_core::wire::{
-    GetStartPhase, MemberView, NodeStatus, NoteReady, StartPhase, SwarmState, SwarmView,
+    Describe, GetStartPhase, MemberView, NodeStatus, NoteReady, StartPhase, SwarmState, SwarmView,
 };
 
 /// How long a probe waits for an election, and the pause between its looks.
@@ -75,6 +78,28 @@ pub async fn status_after_elections(client: &Client, node: NodeId) -> Result<Nod
         }
         tokio::time::sleep(ELECTION_PAUSE).await;
     }
+}
+
+/// The answer to `/readyz`: whether a member should get requests; both with the reason.
+pub async fn should_get_requests(client: &Client, node: NodeId) -> Result<String, String> {
+    let status = status_after_elections(client, node).await.map_err(|error| error.to_string())?;
+    // A disk that is only full is no reason to send clients elsewhere.
+    if refuses_writes(&status) && client.ask(node, Describe).await.is_ok_and(|it| it.disk_hangs) {
+        return Err("the disk of the node hangs".to_owned());
+    }
+    if let Some(why) = objection(&diagnose(client, node).await) {
+        return Err(why);
+    }
+    match status.state {
+        _ if status.leaving => return Err("the node is leaving the swarm".to_owned()),
+        SwarmState::Created { .. } => {}
+        SwarmState::Searching { joining: true } => return Err("the node is joining a swarm".to_owned()),
+        SwarmState::Searching { .. } | SwarmState::Client => {
+            return Err("the node is looking for other nodes".to_owned());
+        }
+    }
+    readiness(client, &status).await.map_err(|why| why.to_string())?;
+    Ok(format!("the node serves {}", units::partitions(status.replicas.len())))
 }
 
 /// Whether the node that has given this status is ready.
@@ -173,7 +198,7 @@ async fn look_at_start(
     }
     let is_here = |node| own.links.contains(&node) || votes.statuses.contains_key(&node);
     // A full disk takes no replica, and is no reason to send clients elsewhere.
-    let is_full = own.storage.as_ref().is_some_and(|disk| disk.full);
+    let is_full = refuses_writes(own);
     let lacks_vote = |partition: &PartitionId| match votes.of(*partition) {
         None => given.contains(partition) && own.replicas.iter().all(|it| it.partition != *partition),
         Some(it) if is_full || it.leader.too_large_for.contains(&own.node) => false,

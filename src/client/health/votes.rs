@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use super::checkup::refuses_writes;
 use super::replicas::Replicas;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::replication::Quorum;
@@ -55,8 +56,7 @@ impl<'a> SwarmVotes<'a> {
     }
 
     fn can_store(&self, node: NodeId, replicas: &Replicas<'_>) -> bool {
-        replicas.on(node).is_some_and(|replica| !replica.damaged)
-            && self.statuses[&node].storage.as_ref().is_none_or(|storage| !storage.full)
+        replicas.on(node).is_some_and(|replica| !replica.damaged) && !refuses_writes(self.statuses[&node])
     }
 
     /// `None`: no node that has answered leads the partition with a quorum.

@@ -3,9 +3,9 @@
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::json::NamedBytes;
-use super::layout::Layout;
 use crate::client::{Client, Error};
+use crate::health::layout::Layout;
+use crate::report::json::NamedBytes;
 use roundtable_core::id::{KeyRule, NodeId, PartitionId};
 use roundtable_core::ring::RingPosition;
 use roundtable_core::wire::{Rpc, SwarmView};

@@ -1,7 +1,7 @@
 //! Tells whether the other members have the memory to rebuild the replicas of any one that is lost.
 
-use super::units;
-use super::view::name;
+use crate::report::units;
+use crate::report::view::name;
 use roundtable_core::wire::{MemoryStatus, NodeStatus};
 
 /// A warning if the other members lack the memory to rebuild a lost node's replicas. With no more members than

@@ -1,7 +1,6 @@
 //! Tells how many nodes may stop now: what an operator needs to know before a restart or an upgrade.
 //!
-//! [`MayStop::look`] asks every member for its status; `MayStop::judge` combines the answers, without I/O. A node may
-//! stop if each partition keeps a majority of its voters without it. `votes` says which voters count.
+//! A node may stop if each partition keeps a majority of its voters without it. `votes` says which voters count.
 
 use std::collections::BTreeSet;
 use std::mem::discriminant;
@@ -10,23 +9,17 @@ use std::time::Duration;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::layout::replica_count;
-use super::units;
-use super::view::{is_small, missing_text, name};
+use super::checkup::refuses_writes;
 use super::votes::{PartitionVotes, SwarmVotes};
 use crate::client::Client;
-use roundtable_core::backoff::Backoff;
-use roundtable_core::gossip::MemberState;
+use crate::report::units;
+use crate::report::view::{alive, missing_text, name};
 use roundtable_core::id::NodeId;
 use roundtable_core::ring::ReplicaCount;
 use roundtable_core::wire::{NodeStatus, PartitionStatus, SwarmView};
 
 /// How long a member has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
-/// First pause between two checks of a [`MayStopWatch`]; doubles up to [`MAX_PAUSE`] while nothing changes.
-const MIN_PAUSE: Duration = Duration::from_secs(2);
-/// Longest pause between two checks.
-const MAX_PAUSE: Duration = Duration::from_secs(60);
 
 /// Whether any one node may stop.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,6 +43,8 @@ pub enum Obstacle {
     NoQuorum(usize),
     /// This many partitions have lost a replica already, on these nodes (as text).
     Missing(usize, String),
+    /// Partitions lack a replica only because the disks of these nodes (as text) are full or hang.
+    Disks(String),
     /// Two voters of a partition have no link with each other: these nodes (as text).
     Unlinked(String),
     /// This many partitions have fewer replicas than there are nodes to hold them.
@@ -58,8 +53,8 @@ pub enum Obstacle {
     TooLarge(usize, String),
     /// The only voter goes on without these nodes (as text), which have stopped.
     OneDisk(String),
-    /// There are only this many nodes.
-    Few(usize),
+    /// There are only this many nodes with data. The words say so, if other members run too.
+    Few(usize, &'static str),
     /// The replicas of this many partitions differ.
     Differing(usize),
 }
@@ -70,26 +65,16 @@ pub async fn statuses(client: &Client, view: &SwarmView) -> Vec<NodeStatus> {
 }
 
 impl MayStop {
-    /// Asks all members that are alive.
-    pub async fn look(client: &Client, view: &SwarmView) -> Self {
-        let replicas = replica_count(client, view.node).await.unwrap_or_default();
-        Self::judge(view, &statuses(client, view).await, replicas)
-    }
-
-    /// Like [`look`](Self::look), but cheap enough for every member to repeat. In a large swarm, it asks only the node whose view this is.
-    pub async fn look_briefly(client: &Client, view: &SwarmView) -> Self {
-        if is_small(view) {
-            return Self::look(client, view).await;
-        }
-        let replicas = client.status(view.node).await.map(|status| status.replicas).unwrap_or_default();
-        match replicas.iter().filter(|replica| !replica.has_quorum).count() {
+    /// What one node's status tells in a swarm that is too large to ask all members.
+    pub(super) fn judge_alone(own: Option<&NodeStatus>) -> Self {
+        match own.iter().flat_map(|status| &status.replicas).filter(|replica| !replica.has_quorum).count() {
             0 => Self::Unasked,
             count => Self::Needed(Obstacle::NoQuorum(count)),
         }
     }
 
     /// Combines a node's view of the swarm with the statuses of its members.
-    pub(crate) fn judge(view: &SwarmView, statuses: &[NodeStatus], wanted: ReplicaCount) -> Self {
+    pub(super) fn judge(view: &SwarmView, statuses: &[NodeStatus], wanted: ReplicaCount) -> Self {
         let votes = SwarmVotes::new(view.swarm, statuses);
         let statuses = &votes.statuses;
         let there: BTreeSet<NodeId> = view.holders().map(|member| member.node).collect();
@@ -141,6 +126,10 @@ impl MayStop {
             return Self::Needed(Obstacle::NoQuorum(without_quorum));
         } else if too_large > 0 {
             Obstacle::TooLarge(too_large, named(&too_small.into_iter().collect::<Vec<_>>()))
+        } else if short > 0
+            && missing.iter().all(|node| statuses.get(node).is_some_and(|it| refuses_writes(it)))
+        {
+            Obstacle::Disks(named(&missing.into_iter().collect::<Vec<_>>()))
         } else if short > 0 {
             Obstacle::Missing(short, named(&missing.into_iter().collect::<Vec<_>>()))
         } else if let Some([one, other]) = unlinked {
@@ -148,7 +137,7 @@ impl MayStop {
         } else if copying > 0 {
             Obstacle::Copying(copying)
         } else if few > 0 {
-            Obstacle::Few(there.len())
+            Obstacle::Few(there.len(), which_count(view))
         } else {
             return Self::Any(wanted.minority());
         };
@@ -165,16 +154,16 @@ impl MayStop {
     }
 
     /// Whether the answer stays the same until the membership changes.
-    fn is_settled(&self) -> bool {
+    pub(super) fn is_settled(&self) -> bool {
         match self {
             Self::Any(_) | Self::Unasked => true,
-            Self::Needed(why) | Self::OnlyOne(why) => matches!(why, Obstacle::Few(_) | Obstacle::OneDisk(_)),
+            Self::Needed(why) | Self::OnlyOne(why) => matches!(why, Obstacle::Few(..) | Obstacle::OneDisk(_)),
             Self::Unknown(_) => false,
         }
     }
 
     /// Whether both differ at most in numbers and times.
-    fn is_like(&self, other: &Self) -> bool {
+    pub(super) fn is_like(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Needed(why), Self::Needed(other)) | (Self::OnlyOne(why), Self::OnlyOne(other)) => {
                 discriminant(why) == discriminant(other)
@@ -189,8 +178,8 @@ impl MayStop {
             Self::Any(count) => {
                 format!("any {} may stop now: every partition keeps a quorum", one_or_two(*count, "node"))
             }
-            Self::OnlyOne(Obstacle::Few(count)) => {
-                format!("{}: there are only {count}; with 5, any two may stop", self.short())
+            Self::OnlyOne(Obstacle::Few(count, which)) => {
+                format!("{}: there are only {count}{which}; with 5, any two may stop", self.short())
             }
             Self::OnlyOne(why) => format!("{}: {}", self.short(), why.text()),
             Self::Unasked => "`roundtable members` says whether a node may stop".to_owned(),
@@ -219,8 +208,9 @@ impl MayStop {
                 format!("no room for a replica of {}", units::partitions(*count))
             }
             Self::Needed(Obstacle::OneDisk(_)) => "writes are on one disk until the other is back".to_owned(),
+            Self::Needed(Obstacle::Disks(_)) => "a disk is full or hangs".to_owned(),
             Self::Needed(Obstacle::Unlinked(_)) => "two nodes have no link with each other".to_owned(),
-            Self::Needed(why @ (Obstacle::Few(_) | Obstacle::Differing(_))) => why.text(),
+            Self::Needed(why @ (Obstacle::Few(..) | Obstacle::Differing(_))) => why.text(),
             Self::Unknown(_) => "not every node answers".to_owned(),
         };
         format!("do not stop a node now: {why}")
@@ -242,6 +232,11 @@ impl MayStop {
 pub(super) struct MayStopJson<'a> {
     pub(super) may_stop: Option<bool>,
     pub(super) reason: &'a str,
+}
+
+/// The words after a count of nodes with data, if that is lower than the count of living members.
+pub(super) fn which_count(view: &SwarmView) -> &'static str {
+    if alive(view) > view.holders().count() { " with data" } else { "" }
 }
 
 /// `one node`, or `two nodes`.
@@ -268,6 +263,7 @@ impl Obstacle {
                 "{} would lose the quorum, because a replica is missing or refuses writes on {nodes}",
                 units::partitions(*count)
             ),
+            Self::Disks(nodes) => format!("the disk is full or hangs on {nodes}"),
             Self::Unlinked(nodes) => {
                 format!("{nodes} have no link with each other; run `roundtable doctor` there")
             }
@@ -281,63 +277,8 @@ impl Obstacle {
             ),
             Self::OneDisk(nodes) => format!("writes are on one disk until {nodes} is back"),
             Self::Differing(count) => format!("the replicas of {} differ", units::partitions(*count)),
-            Self::Few(1) => "there is only one; with 3, any one may stop".to_owned(),
-            Self::Few(count) => format!("there are only {count}; with 3, any one may stop"),
-        }
-    }
-}
-
-/// Checks again after each change of the membership, until the answer is settled.
-#[derive(Debug)]
-pub struct MayStopWatch {
-    client: Client,
-    /// The pause before the next check; `None`: no check is needed.
-    backoff: Option<Backoff>,
-    reported: Option<Report>,
-}
-
-/// An answer of a [`MayStopWatch`].
-#[derive(Debug)]
-struct Report {
-    verdict: MayStop,
-    /// Whether a quorum is lost while a member with data is dead. That needs other advice than an election.
-    lacks_members: bool,
-}
-
-impl Report {
-    fn new(verdict: MayStop, view: &SwarmView) -> Self {
-        let lacks_members = matches!(verdict, MayStop::Needed(Obstacle::NoQuorum(_)))
-            && view.members.iter().any(|member| member.holds_data() && member.state == MemberState::Dead);
-        Self { verdict, lacks_members }
-    }
-
-    fn is_news_after(&self, last: &Self) -> bool {
-        !last.verdict.is_like(&self.verdict) || (self.lacks_members && !last.lacks_members)
-    }
-}
-
-impl MayStopWatch {
-    pub fn new(client: Client) -> Self {
-        Self { client, backoff: None, reported: None }
-    }
-
-    /// Notes a change of the membership.
-    pub fn note_change(&mut self) {
-        self.backoff = Some(Backoff::new(MIN_PAUSE, MAX_PAUSE));
-    }
-
-    /// Waits for an answer that differs from the last one. Nothing is lost if the future is dropped.
-    pub async fn next(&mut self) -> MayStop {
-        loop {
-            let Some(mut backoff) = self.backoff else { return std::future::pending().await };
-            tokio::time::sleep(backoff.advance()).await;
-            let Ok(view) = super::names::named_view(&self.client).await else { continue };
-            let verdict = MayStop::look_briefly(&self.client, &view).await;
-            self.backoff = (!verdict.is_settled()).then_some(backoff);
-            let report = Report::new(verdict, &view);
-            if self.reported.as_ref().is_none_or(|last| report.is_news_after(last)) {
-                return self.reported.insert(report).verdict.clone();
-            }
+            Self::Few(1, which) => format!("there is only one{which}; with 3, any one may stop"),
+            Self::Few(count, which) => format!("there are only {count}{which}; with 3, any one may stop"),
         }
     }
 }
@@ -346,6 +287,7 @@ impl MayStopWatch {
 mod tests {
     use super::*;
     use crate::report::testing::{joint_replica, member, node, replica, status, view};
+    use roundtable_core::gossip::MemberState;
     use roundtable_core::wire::StorageStatus;
 
     /// A swarm of two partitions with these voters.
@@ -395,8 +337,8 @@ mod tests {
             assert!(judge(&five).text().contains("a replica is missing"));
         }
         assert_eq!(judge(&swarm(&all, [&all, &all[..3]])), MayStop::OnlyOne(Obstacle::Copying(1)));
-        assert_eq!(judge(&swarm(&all[..4], [&all[..4]; 2])), MayStop::OnlyOne(Obstacle::Few(4)));
-        assert_eq!(judge(&swarm(&all[..2], [&all[..2]; 2])), MayStop::Needed(Obstacle::Few(2)));
+        assert_eq!(judge(&swarm(&all[..4], [&all[..4]; 2])), MayStop::OnlyOne(Obstacle::Few(4, "")));
+        assert_eq!(judge(&swarm(&all[..2], [&all[..2]; 2])), MayStop::Needed(Obstacle::Few(2, "")));
     }
 
     #[test]
@@ -443,13 +385,15 @@ mod tests {
     fn members_without_data_count_for_nothing() {
         let mut swarm = swarm(&[1, 2], [&[1, 2], &[1, 2]]);
         swarm.0.members.push(roundtable_core::wire::MemberView { weight: 0, on_ring: false, ..member(3) });
-        assert_eq!(judge(&swarm), MayStop::Needed(Obstacle::Few(2)));
+        assert_eq!(judge(&swarm), MayStop::Needed(Obstacle::Few(2, " with data")));
+        let text = judge(&swarm).short();
+        assert!(text.contains("there are only 2 with data") && text.len() <= 80, "{text}");
     }
 
     #[test]
     fn one_or_two_nodes_are_all_needed() {
-        assert_eq!(judge(&swarm(&[1], [&[1], &[1]])), MayStop::Needed(Obstacle::Few(1)));
-        assert_eq!(judge(&swarm(&[1, 2], [&[1, 2], &[1, 2]])), MayStop::Needed(Obstacle::Few(2)));
+        assert_eq!(judge(&swarm(&[1], [&[1], &[1]])), MayStop::Needed(Obstacle::Few(1, "")));
+        assert_eq!(judge(&swarm(&[1, 2], [&[1, 2], &[1, 2]])), MayStop::Needed(Obstacle::Few(2, "")));
     }
 
     #[test]
@@ -468,7 +412,9 @@ mod tests {
         assert!(short(judge(&damaged)));
         let mut full = healthy();
         full.1[1].storage = Some(StorageStatus { full: true, ..StorageStatus::default() });
-        assert!(short(judge(&full)));
+        assert_eq!(judge(&full), MayStop::Needed(Obstacle::Disks(name(node(2)))));
+        full.1[2].replicas[0].has_quorum = false;
+        assert!(short(judge(&full)), "a disk is not the only reason");
     }
 
     #[test]
@@ -500,16 +446,6 @@ mod tests {
             status.replicas[0].has_quorum = false;
         }
         assert_eq!(judge(&swarm), MayStop::Needed(Obstacle::NoQuorum(1)));
-    }
-
-    #[test]
-    fn an_outage_is_reported_once_even_if_the_last_check_saw_an_election() {
-        let (mut view, _) = swarm(&[1, 2, 3], [&[1, 2, 3], &[1, 2, 3]]);
-        let election = Report::new(MayStop::Needed(Obstacle::NoQuorum(1)), &view);
-        view.members[2].state = MemberState::Dead;
-        let outage = Report::new(MayStop::Needed(Obstacle::NoQuorum(2)), &view);
-        assert!(outage.is_news_after(&election));
-        assert!(!outage.is_news_after(&outage) && !election.is_news_after(&outage));
     }
 
     #[test]

@@ -34,7 +34,7 @@ pub struct MemberHealth {
 
 impl PeerHealth {
     /// Asks the node whose view this is, and those with replicas. One that runs an older binary knows nothing.
-    pub async fn look(client: &Client, view: &SwarmView, statuses: &[NodeStatus]) -> Self {
+    pub(super) async fn look(client: &Client, view: &SwarmView, statuses: &[NodeStatus]) -> Self {
         let client = &client.with_deadline(ANSWER_LIMIT);
         let others = statuses.iter().filter(|it| it.node != view.node && !it.replicas.is_empty());
         let nodes: Vec<NodeId> = others.map(|status| status.node).chain([view.node]).collect();

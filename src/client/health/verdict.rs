@@ -1,18 +1,18 @@
 //! Tells how many nodes, machines or zones may stop now.
 //!
-//! A machine or zone may stop if no partition has more voters there than nodes may stop ([`MayStop`]).
+//! A machine or zone may stop if no partition has more voters there than nodes may stop ([`MayStop`]). Where a node
+//! can't tell its machine, the zones answer for the machines.
 
 use std::collections::BTreeSet;
 
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::differences::Differences;
 use super::layout::Layout;
-use super::may_stop::{MayStop, MayStopJson, Obstacle, one_or_two, statuses};
-use super::view::name;
-use super::{room, units};
-use crate::client::Client;
+use super::may_stop::{MayStop, MayStopJson, Obstacle, one_or_two, which_count};
+use super::{Asked, Checkup, room};
+use crate::report::units;
+use crate::report::view::name;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::ring::{Domain, DomainName};
 use roundtable_core::vec_map::VecMap;
@@ -43,38 +43,31 @@ pub struct DomainVerdict {
     pub only: Option<DomainName>,
 }
 
-impl Health {
-    /// Asks all members that are alive.
-    pub async fn look(client: &Client, view: &SwarmView) -> Self {
-        let (statuses, layout) = tokio::join!(statuses(client, view), Layout::look(client, view));
-        Self::judge_with(view, &statuses, &layout, &Differences::look(client, &statuses).await)
-    }
-
-    /// Combines what a node knows of the swarm with the statuses of its members.
-    pub fn judge(view: &SwarmView, statuses: &[NodeStatus], layout: &Layout) -> Self {
-        Self::judge_with(view, statuses, layout, &Differences::default())
-    }
-
-    /// Like [`judge`](Self::judge). While replicas differ, no node may stop: it may have the only right copy.
-    pub fn judge_with(
-        view: &SwarmView,
-        statuses: &[NodeStatus],
-        layout: &Layout,
-        differences: &Differences,
-    ) -> Self {
-        let mut node = MayStop::judge(view, statuses, layout.replicas);
+impl Checkup {
+    /// The verdict. While replicas differ, no node may stop: it may have the only right copy.
+    pub fn health(&self) -> Health {
+        let Self { view, statuses, layout, differences, .. } = self;
+        let mut node = match self.asked {
+            Asked::All => MayStop::judge(view, statuses, layout.replicas),
+            Asked::Voters | Asked::OwnNode => {
+                MayStop::judge_alone(statuses.iter().find(|it| it.node == view.node))
+            }
+        };
         if differences.count() > 0 && !matches!(node, MayStop::Needed(Obstacle::NoQuorum(_))) {
             node = MayStop::Needed(Obstacle::Differing(differences.count()));
         }
         let reports = Reports { view, statuses, layout, node: &node };
         let has_zones = reports.present().any(|node| Domain::Zone.of(node, &layout.hosts).is_some());
-        let (machine, zone) =
-            (reports.verdict(Domain::Machine), has_zones.then(|| reports.verdict(Domain::Zone)));
+        let zone = has_zones.then(|| reports.verdict(Domain::Zone));
+        let by_zones = zone.as_ref().and_then(|zone| reports.machines_by_zones(zone));
+        let machine = by_zones.unwrap_or_else(|| reports.verdict(Domain::Machine));
         let no_room =
             room::warning(statuses, layout.replicas.get()).filter(|_| matches!(node, MayStop::Any(_)));
-        Self { node, machine, zone, no_room }
+        Health { node, machine, zone, no_room }
     }
+}
 
+impl Health {
     /// Lines of text; the last is about nodes. If a node is needed, that says it all.
     pub fn text(&self) -> String {
         let domains = self.zone.iter().chain([&self.machine]).filter(|_| self.node.at_once() > 0);
@@ -123,7 +116,7 @@ impl Reports<'_> {
 
     fn verdict(&self, kind: Domain) -> DomainVerdict {
         let (word, hosts) = (kind.word(), &self.layout.hosts);
-        let count = self.present().filter_map(|node| kind.of(node, hosts)).collect::<BTreeSet<_>>().len();
+        let count = self.count(kind);
         let refusal = |may_stop, why: &str| DomainVerdict {
             may_stop,
             at_once: 0,
@@ -168,12 +161,51 @@ impl Reports<'_> {
             .filter(|(_, most)| *most > self.node.at_once())
             .map(|(partition, _)| *partition)
             .collect();
+        let which = which_count(self.view);
         let why = match count {
-            1 => format!("there is only one; with 3 {word}s, any one may stop"),
-            2 => format!("there are only 2; with 3 {word}s, any one may stop"),
+            1 => format!("there is only one{which}; with 3 {word}s, any one may stop"),
+            2 => format!("there are only 2{which}; with 3 {word}s, any one may stop"),
             _ => format!("{} would lose the quorum; {}", units::partitions(crowded.len()), self.advice(kind)),
         };
         refusal(Some(false), &why)
+    }
+
+    /// The verdict for machines that follows from that for zones, as long as each machine lies within one zone. `None`:
+    /// all nodes tell their machines, some name no zone, or not even a node may stop.
+    fn machines_by_zones(&self, zone: &DomainVerdict) -> Option<DomainVerdict> {
+        let hosts = &self.layout.hosts;
+        let unknown = self.present().find(|node| Domain::Machine.of(*node, hosts).is_none())?;
+        let may_stop = zone.may_stop.filter(|_| self.node.at_once() > 0)?;
+        let mut firsts: VecMap<&DomainName, NodeId> = VecMap::new();
+        let split = self.present().find_map(|node| {
+            let first = *firsts.entry(Domain::Machine.of(node, hosts)?).or_insert(node);
+            (Domain::Zone.of(first, hosts) != Domain::Zone.of(node, hosts)).then_some([first, node])
+        });
+        let why = match split {
+            None if may_stop => {
+                let text = format!("any {} may stop now", one_or_two(zone.at_once, "machine"));
+                return Some(DomainVerdict { text, ..zone.clone() });
+            }
+            None => "not every zone may stop".to_owned(),
+            Some([one, other]) => format!(
+                "{} and {} name different zones on one machine; give them the same --zone",
+                name(one),
+                name(other)
+            ),
+        };
+        let text = format!("do not stop a machine now: {} cannot tell its machine, and {why}", name(unknown));
+        Some(DomainVerdict {
+            may_stop: None,
+            at_once: 0,
+            text,
+            count: self.count(Domain::Machine),
+            only: None,
+        })
+    }
+
+    /// How many machines or zones are known.
+    fn count(&self, kind: Domain) -> usize {
+        self.present().filter_map(|node| kind.of(node, &self.layout.hosts)).collect::<BTreeSet<_>>().len()
     }
 
     /// A zone in which no partition has more voters than nodes may stop.
@@ -227,6 +259,7 @@ impl Reports<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::health::differences::Differences;
     use crate::report::testing::{node, replica, status, view};
     use roundtable_core::level::Level;
     use roundtable_core::ring::Host;
@@ -246,11 +279,9 @@ mod tests {
         let host = |at| Host { machine: named(machines, at), zone: named(zones, at), ..Host::default() };
         let hosts = numbers.clone().enumerate().map(|(at, number)| (node(number), host(at))).collect();
         let statuses: Vec<_> = numbers.clone().map(status).collect();
-        Health::judge(
-            &view,
-            &statuses,
-            &Layout { hosts, level: if spreads { Level::TWO } else { Level::ONE }, ..Layout::default() },
-        )
+        let level = if spreads { Level::TWO } else { Level::ONE };
+        Checkup::of(view, statuses, Layout { hosts, level, ..Layout::default() }, Differences::default())
+            .health()
     }
 
     #[test]
@@ -271,6 +302,23 @@ mod tests {
                 health.text()
             );
             assert_eq!(health.beside(json!({}))["any_one_zone"], Value::Null);
+        }
+    }
+
+    #[test]
+    fn zones_answer_for_a_node_that_cannot_tell_its_machine() {
+        for (machines, zones, may_stop, text) in [
+            ("ab ", "xyz", Some(true), "any one machine may stop now"),
+            ("    ", "xyzx", Some(true), "any one machine may stop now"),
+            ("ab ", "xy", None, "start every node with --zone"),
+            ("ab ", "xyy", None, "not every zone may stop"),
+            ("aa ", "xyz", None, "name different zones on one machine"),
+            ("aab", "xyz", Some(false), "there are only 2"),
+        ] {
+            let machine = health(machines, zones, true).machine;
+            assert_eq!(machine.may_stop, may_stop, "`{machines}` in {zones}");
+            assert!(machine.text.contains(text), "{}", machine.text);
+            assert_eq!(machine.at_once, usize::from(may_stop == Some(true)));
         }
     }
 

@@ -5,15 +5,14 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::plural::counted;
-use super::units;
-use super::view::name;
 use crate::client::{Client, Error};
+use crate::report::plural::counted;
+use crate::report::view::name;
 use roundtable_core::future::join_all;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::replication::StateDigest;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{GetVerification, NodeStatus, ReplicaDigests, SwarmView, Verify};
+use roundtable_core::wire::{GetVerification, NodeStatus, ReplicaDigests, SwarmView, Verification, Verify};
 
 /// How long a member has to say what it knows.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
@@ -25,16 +24,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_ROUNDS: usize = 3;
 
 /// The partitions whose replicas differ.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Differences(VecMap<PartitionId, ReplicaDigests>);
 
 impl Differences {
     /// Asks the members that have given these statuses what they have found. An older binary has found nothing.
-    pub async fn look(client: &Client, statuses: &[NodeStatus]) -> Self {
+    pub(super) async fn look(client: &Client, statuses: &[NodeStatus]) -> Self {
         let client = &client.with_deadline(ANSWER_LIMIT);
         let answers =
             join_all(CONCURRENT_MEMBERS, statuses.iter().map(|it| client.ask(it.node, GetVerification)));
-        Self(answers.await.into_iter().flatten().flat_map(|answer| answer.differing).collect())
+        Self::of(answers.await.into_iter().flatten())
+    }
+
+    pub fn of(answers: impl IntoIterator<Item = Verification>) -> Self {
+        Self(answers.into_iter().flat_map(|answer| answer.differing).collect())
     }
 
     /// Lets the leaders compare all replicas now. Also returns the partitions of which not all voters were compared.
@@ -78,15 +81,9 @@ impl Differences {
         self.0.len()
     }
 
-    /// A warning after a line break, if any replicas differ.
-    pub fn warning(&self) -> String {
-        if self.0.is_empty() {
-            return String::new();
-        }
-        format!(
-            "\nWARNING: the replicas of {} differ, so writes may be lost; `roundtable verify` shows which, and what to do",
-            units::partitions(self.count())
-        )
+    /// The nodes that hold those replicas.
+    pub(super) fn nodes(&self) -> BTreeSet<NodeId> {
+        self.0.values().flat_map(|digests| &digests.0).map(|(node, _)| *node).collect()
     }
 
     /// A line for each partition.

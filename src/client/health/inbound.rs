@@ -32,10 +32,10 @@ pub async fn can_be_dialled(
 }
 
 /// [`can_be_dialled`] for each of the nodes that run `here`, as far as members elsewhere can tell.
-pub async fn dials(
+pub(super) async fn dials(
     client: &Client,
     view: &SwarmView,
-    statuses: &[NodeStatus],
+    statuses: &[&NodeStatus],
     here: &[NodeId],
 ) -> Vec<(NodeId, bool)> {
     let checks = statuses.iter().filter(|status| here.contains(&status.node)).map(|status| async {
@@ -46,7 +46,7 @@ pub async fn dials(
 }
 
 /// The members on other machines than that of the member `node`.
-pub fn elsewhere(view: &SwarmView, node: NodeId) -> impl Iterator<Item = NodeId> {
+pub(super) fn elsewhere(view: &SwarmView, node: NodeId) -> impl Iterator<Item = NodeId> {
     let ips = |member: &MemberView| member.addresses.iter().filter_map(|it| ip_in(it)).collect::<Vec<_>>();
     let own = view.members.iter().find(|member| member.node == node).map(ips);
     let is_elsewhere = move |member: &&MemberView| {

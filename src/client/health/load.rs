@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::plural::counted;
-use super::units;
 use crate::client::Client;
+use crate::report::plural::counted;
+use crate::report::units;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{GetLoad, MemoryStatus, NodeLoad};
 

@@ -1,0 +1,21 @@
+//! The second swarms and twins that a node has met. `report::rivals` has the words for them.
+
+use std::time::Duration;
+
+use crate::client::Client;
+use crate::report::rivals::cause;
+use roundtable_core::id::NodeId;
+use roundtable_core::wire::{Diagnose, Diagnosis};
+
+/// How long the node has to answer.
+const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+
+/// Asks a node. One that runs an older binary knows nothing.
+pub async fn diagnose(client: &Client, node: NodeId) -> Diagnosis {
+    client.with_deadline(ANSWER_LIMIT).ask(node, Diagnose).await.unwrap_or_default()
+}
+
+/// Why clients should not use this node, if so.
+pub fn objection(diagnosis: &Diagnosis) -> Option<String> {
+    diagnosis.rivals.iter().find(|rival| rival.prevails).map(cause)
+}
