@@ -27,7 +27,6 @@ use super::date::steady_date;
 use super::discovery::book::{DialFailure, DialTarget};
 use super::discovery::instance::Instance;
 use super::discovery::mdns::{Questions, ask};
-use super::identity::{prologue, prologue_with};
 use super::link::connection::{AUTH_LIMIT, Connection, host, serve};
 use super::transport::arrivals::{Arrivals, Guarded};
 use super::transport::behaviour::{Behaviour, BehaviourEvent, ChannelsEvent, NotOpened};
@@ -35,6 +34,7 @@ use super::transport::cause::{
     Cause, NotConnected, STRANGER, cause_of, into_io, most_informative, other_node,
 };
 use super::transport::guest::{Reception, WithGuests};
+use super::transport::noise::Noise;
 use super::transport::wildcard::Wildcards;
 use super::transport::{names, older};
 use super::{Interfaces, NetConfig, NetError, NetEvent, NetState, PortPolicy, Role};
@@ -100,10 +100,6 @@ pub(crate) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(
         port_guards: Vec::new(),
         has_tried_ipv6: config.listen.iter().any(|text| parse_listen(text).is_ok_and(|(ip, _)| ip.is_ipv6())),
         network_check: config.mdns.then(|| (Instant::now() + NETWORK_CHECK, false)),
-        old_prologue: config
-            .secret
-            .as_ref()
-            .map(|secret| prologue_with(&config.swarm_name, Some(secret.as_bytes()))),
         has_secret: config.secret.is_some(),
         has_moved,
         discovery: None,
@@ -145,8 +141,8 @@ fn transport(
     shared: &Arc<NetState>,
 ) -> Result<Boxed<(PeerId, StreamMuxerBox)>, NetError> {
     let noise = noise::Config::new(&config.identity.keypair())
-        .map_err(|error| NetError::Transport(error.to_string()))?
-        .with_prologue(prologue(&config.swarm_name, config.secret.as_ref()));
+        .map_err(|error| NetError::Transport(error.to_string()))?;
+    let noise = Noise { config: noise, prologue: shared.access.prologue.clone() };
     let mut yamux = yamux::Config::default();
     yamux.set_max_num_streams(MAX_SUBSTREAMS);
     let guests = config.guests.as_ref();
@@ -194,8 +190,6 @@ struct SwarmTask {
     network_check: Option<(Instant, bool)>,
     /// Whether an address has moved since the last check.
     has_moved: Arc<AtomicBool>,
-    /// The Noise prologue of protocol 6, if it differs from ours.
-    old_prologue: Option<Vec<u8>>,
     has_secret: bool,
     /// Both are `None` if multicast DNS is off.
     discovery: Option<Instance>,
@@ -659,7 +653,7 @@ impl SwarmTask {
         roundtable_core::log::debug!(?target, reason, ?error, "dial failed");
         self.shared.failed(target, failure);
         let (shared, target, address) = (Arc::clone(&self.shared), target.clone(), address.map(without_peer));
-        let check = address.clone().zip(self.old_prologue.clone()).filter(|_| may_be_old);
+        let check = address.clone().zip(self.shared.access.prologue.of_protocol_6()).filter(|_| may_be_old);
         let report = move |reason: &str| match (target, address) {
             (DialTarget::Address(typed), _) => shared.dial_failed(&typed, failure, reason),
             (DialTarget::Node(_), Some(address)) if failure == DialFailure::Stranger => {

@@ -58,6 +58,8 @@ pub(super) enum Input {
     AttemptEnded { from: SwarmId, into: SwarmId, result: AttemptResult },
     /// Whether this node may create the swarm.
     MayCreate(bool),
+    /// Take this secret, unless the node has had a swarm. The sender is dropped without an answer then.
+    TakeSecret(roundtable_client::net::Secret, oneshot::Sender<()>),
     /// A member has said whether it has a data directory.
     HasDisk { node: NodeId, is_durable: bool },
     /// Another swarm has said whether it was restored from a backup of this one.

@@ -5,23 +5,29 @@
 //! live node of this machine is in the swarm, no other one creates it again, however slow the machine is. If there are
 //! two swarms all the same, for example because somebody emptied the directory, their members link after a while, and
 //! one of the swarms dissolves.
+//!
+//! Swarms with different secrets never link. So a node that only waits, and was given no secret, takes that of a member
+//! that starts later. A node that has created a swarm with a new secret keeps both, and warns of the other swarm.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rand::seq::IndexedRandom;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::inbox::Input;
 use super::runtime::NodeSignals;
 use crate::protocol::NodeEvent;
 use roundtable_client::connection::rendezvous::{
-    Registered, RegisteredStage, Registration, Rendezvous, may_create,
+    Registered, RegisteredStage, Registration, Rendezvous, later_secret_giver, may_create, namesakes,
 };
 use roundtable_client::net::Net;
+use roundtable_client::report;
 use roundtable_core::backoff::Backoff;
+use roundtable_core::id::SwarmId;
 use roundtable_core::wire::Rpc;
 
 /// Members to ask for a link at a time: few, so that many nodes that start together don't keep each other busy.
@@ -36,6 +42,8 @@ const OTHERS_INTERVAL: Duration = Duration::from_secs(30);
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this time without an answer, the node reports what it waits for.
 const SILENCE: Duration = Duration::from_secs(5);
+/// The most namesakes that a node warns of.
+const MAX_WARNINGS: usize = 64;
 
 /// A node's view of the other nodes on its machine, and its registration for them.
 #[derive(Debug)]
@@ -45,6 +53,8 @@ pub(super) struct LocalNodes {
     pub(super) net: Net,
     /// Whether the node creates the swarm if no other node does.
     pub(super) creates: bool,
+    /// Whether it takes the secret of a member that registers later. That ends when it enters a swarm.
+    pub(super) takes_later_secret: bool,
 }
 
 impl LocalNodes {
@@ -65,8 +75,10 @@ impl LocalNodes {
         let mut waiting_since = Some(Instant::now());
         let mut last_look = Instant::now();
         let mut backoff = Backoff::new(FIRST_PAUSE, MAX_PAUSE);
+        let mut warned_of = BTreeSet::new();
         loop {
             let joined = *swarm.borrow_and_update();
+            self.takes_later_secret &= joined.is_none();
             match (joined, self.stage()) {
                 (Some(swarm), _) => self.register(RegisteredStage::Member(swarm)),
                 (None, RegisteredStage::Member(_)) => {
@@ -80,7 +92,14 @@ impl LocalNodes {
             let is_alone = joined.is_none() || Rpc::linked(&self.net).is_empty();
             if is_alone || last_look.elapsed() >= OTHERS_INTERVAL {
                 last_look = Instant::now();
-                let others = self.others();
+                if self.takes_later_secret {
+                    self.take_later_secret(&inputs).await;
+                }
+                let all = self.all();
+                if let Some(ours) = joined {
+                    warn_of_namesakes(&all, ours, &mut warned_of);
+                }
+                let others = self.beside(all);
                 self.ask_for_links(&others);
                 if joined.is_none() {
                     self.creates &= !signals.without_data.load(Ordering::Relaxed);
@@ -151,11 +170,42 @@ impl LocalNodes {
         }
     }
 
+    /// Takes the secret of a member that has started after this node, unless its own is in use.
+    async fn take_later_secret(&mut self, inputs: &mpsc::Sender<Input>) {
+        let us = self.registered.registration().clone();
+        if later_secret_giver(&us, &self.all()).is_none() {
+            return;
+        }
+        // So no new node creates a swarm with the old secret meanwhile. If this fails, the node looks again soon.
+        let Ok(Some(_lock)) = self.rendezvous.lock(&us.swarm, LOCK_TIMEOUT).await else { return };
+        let all = self.all();
+        let Some(giver) = later_secret_giver(&us, &all) else { return };
+        let (Some(secret), (done, is_taken)) = (giver.secret(), oneshot::channel()) else { return };
+        if inputs.send(Input::TakeSecret(secret, done)).await.is_ok() && is_taken.await.is_ok() {
+            self.update(|us| {
+                us.secret.clone_from(&giver.secret);
+                us.is_secret_made_up = giver.is_secret_made_up;
+            });
+            roundtable_core::log::warn!(
+                "this node has taken the secret of a member that started later on this machine, and joins its swarm. \
+                 Tickets and codes that this node gave out before are void: get new ones."
+            );
+        }
+    }
+
+    /// The nodes of this name on this machine, whatever their secrets are.
+    fn all(&self) -> Vec<Registration> {
+        self.rendezvous.nodes(&self.registered.registration().swarm)
+    }
+
+    /// Those of the nodes that look for this node's swarm, or are in it.
+    fn beside(&self, mut nodes: Vec<Registration>) -> Vec<Registration> {
+        nodes.retain(|other| other.is_beside(self.registered.registration()));
+        nodes
+    }
+
     fn others(&self) -> Vec<Registration> {
-        let us = self.registered.registration();
-        let mut others = self.rendezvous.nodes(&us.swarm);
-        others.retain(|other| other.is_beside(us));
-        others
+        self.beside(self.all())
     }
 
     fn register(&mut self, stage: RegisteredStage) {
@@ -176,6 +226,21 @@ impl crate::Node {
     #[doc(hidden)]
     pub fn register_client_ports(&self, ports: Vec<u16>) {
         self.signals.client_ports.send_replace(ports);
+    }
+}
+
+/// Warns of each namesake of the swarm `ours` once.
+fn warn_of_namesakes(nodes: &[Registration], ours: SwarmId, warned_of: &mut BTreeSet<[SwarmId; 2]>) {
+    for pair in namesakes(nodes) {
+        let mut swarms = [pair.made_up.0, pair.other.0];
+        swarms.sort_unstable();
+        if swarms.contains(&ours) && warned_of.len() < MAX_WARNINGS && warned_of.insert(swarms) {
+            roundtable_core::log::warn!(
+                "{}. {}",
+                report::namesakes::text(pair),
+                report::namesakes::advice(pair)
+            );
+        }
     }
 }
 

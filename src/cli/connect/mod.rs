@@ -220,6 +220,7 @@ fn how_to_reach(choice: &Choice, known: &Known) -> String {
             "No node of it is left here. `roundtable up --join CODE` adds one.".to_owned()
         }
         None if let Some(advice) = crate::machine::service::advice_beside_package() => advice.to_owned(),
+        None if let Some(advice) = crate::machine::service::advice_under_sudo() => advice,
         // The name may be mistyped, and `up` would create a swarm for it.
         None if choice.name != DEFAULT_SWARM && !known.swarms.is_empty() => {
             "This machine knows no swarm of that name. Check it, or use `roundtable login` for a swarm elsewhere."

@@ -10,6 +10,12 @@ use roundtable_core::hidden::Hidden;
 use roundtable_core::os::or_plain_sync;
 use roundtable_core::private;
 
+/// The id of the user who has run this process as root, by `sudo`.
+pub(super) fn caller_of_sudo() -> Option<u32> {
+    let caller = std::env::var("SUDO_UID").ok()?.parse().ok()?;
+    (caller != 0 && rustix::process::geteuid().is_root()).then_some(caller)
+}
+
 /// The state directory of this user; `None` if there is no home directory.
 ///
 /// `sudo -E` passes on the home of its user. Files of root would lock that user out, so root takes its own home, unless
@@ -17,9 +23,8 @@ use roundtable_core::private;
 pub(crate) fn directory() -> Option<PathBuf> {
     let named = of_environment()?;
     let owner = |path: &Path| Some(path.metadata().ok()?.uid());
-    let caller = std::env::var("SUDO_UID").ok().and_then(|id| id.parse().ok()).filter(|id| *id != 0);
-    let is_of_caller = rustix::process::geteuid().is_root()
-        && caller.is_some()
+    let caller = caller_of_sudo();
+    let is_of_caller = caller.is_some()
         && named.ancestors().find_map(owner) == caller
         && nodes_in(&named).all(|node| owner(&node) != Some(0));
     if !is_of_caller {

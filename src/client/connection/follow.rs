@@ -3,6 +3,7 @@
 //! For a login, the client asks a node for the id of its swarm as a guest. The answer only chooses whom to dial:
 //! authentication still checks the secret.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{self, Stream, StreamExt as _};
@@ -10,10 +11,10 @@ use tokio::sync::mpsc::Receiver;
 use tokio::time::{sleep, timeout};
 
 use crate::invite::swarm_at;
-use crate::net::rendezvous::Rendezvous;
+use crate::net::rendezvous::{LocalSecret, Rendezvous};
 use crate::net::{Net, NetEvent, Ticket, nearby};
 use roundtable_core::future::boxed;
-use roundtable_core::id::SwarmId;
+use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::wire::Rpc;
 
 /// How long the known addresses have before the client asks by multicast.
@@ -22,6 +23,8 @@ const KNOWN_FIRST: Duration = Duration::from_millis(300);
 const SEARCH_LIMIT: Duration = Duration::from_secs(3);
 /// The shortest time between two looks at the nodes of this machine.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
+/// Pause between two looks at nodes of this machine that wait for their swarm.
+const WAITING_PAUSE: Duration = Duration::from_millis(250);
 /// The most addresses to ask in one search, and at the same time.
 const MAX_ASKED: usize = 256;
 const ASKED_AT_ONCE: usize = 32;
@@ -55,6 +58,23 @@ pub(crate) async fn follow_local_nodes(
             sleep(LOOK_PAUSE).await;
             // Dials go on failing if they need another look.
             while events.try_recv().is_ok() {}
+        }
+    }
+}
+
+/// A client has the secret of these nodes, which are in no swarm yet. They may take that of a member that starts later, and
+/// the client then does too. Ends when one of them is a member.
+pub(crate) async fn follow_waiting_nodes(net: Net, here: Rendezvous, name: String, waiting: Vec<NodeId>) {
+    loop {
+        sleep(WAITING_PAUSE).await;
+        let (mut nodes, ours) = (here.nodes(&name), net.secret());
+        if nodes.iter().any(|node| node.is_member() && node.is_of(ours.as_ref())) {
+            return;
+        }
+        nodes.retain(|node| node.node.parse().is_ok_and(|node| waiting.contains(&node)));
+        if let Some(first) = nodes.iter().find(|node| node.is_member()).and_then(|node| node.secret()) {
+            let source = LocalSecret { rendezvous: here, swarm: name, first: first.clone() };
+            return net.replace_secret(first, Some(Arc::new(source)));
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::net::{
     Secret, Ticket, Unhandled, canonical,
 };
 use crate::report::view::plain_address;
-use follow::{follow, follow_local_nodes, is_at};
+use follow::{follow, follow_local_nodes, follow_waiting_nodes, is_at};
 use rendezvous::{LocalSecret, RegisteredStage, Registration, Rendezvous, meant};
 use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
@@ -150,6 +150,9 @@ impl ConnectionBuilder {
         config.role = Role::Client;
         config.secret = self.secret.or_else(|| tickets.first()?.secret.clone());
         let mut neighbours = neighbours(here, &given, config.secret.as_ref())?;
+        let may_follow = config.secret.is_none()
+            && self.join.is_empty()
+            && !neighbours.iter().any(Registration::is_member);
         // A service keeps the secret with which it began, also after `secret rotate`; its node knows the present one.
         let is_local =
             self.join.is_empty() && neighbours.first().is_some_and(|node| node.is_of(config.secret.as_ref()));
@@ -185,6 +188,9 @@ impl ConnectionBuilder {
         let mut following = JoinSet::new();
         if let Some(Ticket { name, swarm: Some(id), .. }) = followed {
             following.spawn(boxed(follow(net.clone(), name, id)));
+        }
+        if let Some(here) = rendezvous.clone().filter(|_| may_follow && has_secret) {
+            following.spawn(boxed(follow_waiting_nodes(net.clone(), here, swarm.clone(), local.clone())));
         }
         let mut reasons = Vec::new();
         let reach = async {

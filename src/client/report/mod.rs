@@ -4,6 +4,7 @@
 pub mod json;
 pub mod members;
 pub mod names;
+pub mod namesakes;
 pub mod plural;
 pub mod rivals;
 pub mod steps;

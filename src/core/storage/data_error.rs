@@ -39,6 +39,16 @@ pub enum DataError {
         /// The missing file or directory.
         path: PathBuf,
     },
+    /// The file with the node's identity or its swarm is damaged, so the node can't go on as the member that it was.
+    #[error(
+        "{} is damaged, and nothing was changed. Move that directory aside, and keep it: it may have the last copy of \
+         some keys. Then start a new node with an empty directory, and let it join the other members",
+        path.display()
+    )]
+    Damaged {
+        /// The file.
+        path: PathBuf,
+    },
     /// A file with unexpected contents.
     #[error("{path} has unexpected contents. The file is damaged, or from another version")]
     Contents {

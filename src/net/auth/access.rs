@@ -1,13 +1,15 @@
 //! The access list of this process: it decides about new connections, and ends links that it no longer allows.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::watch;
 
+use crate::transport::noise::Prologue;
 use crate::{Net, NetConfig, NetState};
 use roundtable_core::access::{AccessList, Secret};
 use roundtable_core::id::NodeId;
+use roundtable_core::sync::lock;
 
 /// Stands in for the secret of an open swarm. There, authentication only proves that both ends speak this protocol.
 const OPEN: Secret = Secret::from_bytes([0; 32]);
@@ -23,7 +25,8 @@ pub trait SecretSource: fmt::Debug + Send + Sync {
 pub(crate) struct Access {
     pub(crate) list: watch::Sender<Arc<AccessList>>,
     is_open: bool,
-    source: Option<Arc<dyn SecretSource>>,
+    pub(crate) prologue: Prologue,
+    source: Mutex<Option<Arc<dyn SecretSource>>>,
 }
 
 impl Access {
@@ -32,13 +35,15 @@ impl Access {
         Self {
             list: watch::Sender::new(Arc::new(config.access.clone().unwrap_or_else(blank))),
             is_open: config.secret.is_none(),
-            source: config.secret_source.clone(),
+            prologue: Prologue::new(&config.swarm_name, config.secret.clone()),
+            source: Mutex::new(config.secret_source.clone()),
         }
     }
 
     /// The list by which to accept a node.
     pub(crate) fn towards(&self, node: NodeId) -> Arc<AccessList> {
-        match self.source.as_ref().and_then(|source| source.secret_for(node)) {
+        let source = lock(&self.source).clone();
+        match source.and_then(|source| source.secret_for(node)) {
             Some(secret) => Arc::new(AccessList::new(secret)),
             None => Arc::clone(&self.list.borrow()),
         }
@@ -79,6 +84,22 @@ impl Net {
                 }
             }
             *list = Arc::new(new);
+        });
+    }
+
+    /// Takes the secret of another swarm, and cuts all links. Only for a process that has never been in a swarm.
+    ///
+    /// # Panics
+    /// If it began without a secret.
+    #[doc(hidden)]
+    pub fn replace_secret(&self, secret: Secret, source: Option<Arc<dyn SecretSource>>) {
+        let NetState { access, registry, .. } = &*self.shared;
+        assert!(!access.is_open, "an open process has no secret to replace");
+        *lock(&access.source) = source;
+        access.prologue.set_secret(secret.clone());
+        access.list.send_modify(|list| {
+            registry.links().into_iter().for_each(|link| link.cut(SHUT_OUT));
+            *list = Arc::new(AccessList::new(secret));
         });
     }
 

@@ -97,6 +97,9 @@ pub struct Registration {
     pub addresses: Vec<String>,
     /// The swarm's secret as text; `None`: an open swarm.
     pub secret: Option<Hidden<String>>,
+    /// Whether this node, or the one of this machine that it has the secret from, has made it up since its start.
+    #[serde(default)]
+    pub is_secret_made_up: bool,
     /// Whether the node is in the swarm.
     #[serde(default)]
     pub stage: RegisteredStage,
@@ -192,6 +195,47 @@ impl SecretSource for LocalSecret {
         let ours = nodes.iter().filter(|other| other.is_of(Some(&self.first)));
         ours.min_by_key(|other| other.node != node)?.secret()
     }
+}
+
+/// The node whose secret a new node takes, of the `others` on this machine. One that was told to join an address has no
+/// secret, and doesn't know whether the swarm there has one.
+pub fn secret_giver(others: &[Registration]) -> Option<&Registration> {
+    others.iter().find(|node| node.secret.is_some() || node.stage != RegisteredStage::Looking)
+}
+
+/// The member whose secret a waiting node takes in place of its own, as a later start would. `None`: a swarm with its own
+/// secret exists or is being created, or that member's swarm is open.
+pub fn later_secret_giver<'a>(us: &Registration, others: &'a [Registration]) -> Option<&'a Registration> {
+    let is_in_use = others.iter().any(|other| other.is_beside(us) && other.stage != RegisteredStage::Looking);
+    secret_giver(others).filter(|giver| !is_in_use && giver.is_member() && giver.secret().is_some())
+}
+
+/// Two swarms of one name on this machine that can't meet, because one has made up a secret. Each has a member here.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Namesakes<'a> {
+    pub made_up: (SwarmId, &'a Registration),
+    pub other: (SwarmId, &'a Registration),
+}
+
+/// The namesakes among the nodes of one name. Swarms whose secrets were all given are meant to be apart.
+pub fn namesakes(nodes: &[Registration]) -> Vec<Namesakes<'_>> {
+    let mut swarms: BTreeMap<SwarmId, &Registration> = BTreeMap::new();
+    for node in nodes {
+        if let RegisteredStage::Member(swarm) = node.stage {
+            let shown = swarms.entry(swarm).or_insert(node);
+            if node.is_secret_made_up {
+                *shown = node;
+            }
+        }
+    }
+    let mut swarms: Vec<_> = swarms.into_iter().collect();
+    swarms.sort_by_key(|(_, node)| !node.is_secret_made_up);
+    let mut pairs = Vec::new();
+    for (at, &made_up) in swarms.iter().enumerate().filter(|(_, (_, node))| node.is_secret_made_up) {
+        let others = swarms[at + 1..].iter().filter(|(_, other)| !other.is_beside(made_up.1));
+        pairs.extend(others.map(|&other| Namesakes { made_up, other }));
+    }
+    pairs
 }
 
 /// Whether a node may create a swarm beside these other nodes.
@@ -380,6 +424,7 @@ mod tests {
             node,
             addresses: vec![],
             secret: None,
+            is_secret_made_up: false,
             stage,
             is_invited: false,
             is_transient: false,
@@ -393,6 +438,55 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let rendezvous = Rendezvous::open(Some(directory.path().join("run"))).unwrap();
         (directory, rendezvous)
+    }
+
+    /// A node at this stage, whose secret is of this byte, or which has none.
+    fn with_secret(node: &str, stage: RegisteredStage, secret: Option<u8>) -> Registration {
+        let secret = secret.map(|byte| Hidden(Secret::from_bytes([byte; 32]).to_text()));
+        Registration { secret, stage, ..registration("default", node) }
+    }
+
+    #[test]
+    fn a_waiting_node_takes_only_the_secret_of_a_member_and_only_while_its_own_is_unused() {
+        use RegisteredStage::{Creating, Looking, Member};
+        let us = with_secret("us", Looking, Some(1));
+        let (old, new) = (Member(SwarmId(7)), Member(SwarmId(8)));
+        for (others, takes) in [
+            (&[(old, Some(2))][..], true),
+            (&[(old, Some(2)), (Looking, Some(1))], true),
+            (&[], false),
+            (&[(Looking, Some(2))], false),
+            (&[(Creating, Some(2))], false),
+            (&[(old, None)], false),
+            (&[(old, Some(1))], false),
+            (&[(old, Some(2)), (new, Some(1))], false),
+            (&[(old, Some(2)), (Creating, Some(1))], false),
+        ] {
+            let nodes: Vec<_> =
+                others.iter().map(|(stage, secret)| with_secret("other", *stage, *secret)).collect();
+            assert_eq!(later_secret_giver(&us, &nodes).is_some(), takes, "{others:?}");
+        }
+    }
+
+    #[test]
+    fn two_swarms_are_namesakes_only_if_one_has_made_up_its_secret() {
+        let member = |node, swarm, secret, is_secret_made_up| Registration {
+            is_secret_made_up,
+            ..with_secret(node, RegisteredStage::Member(SwarmId(swarm)), secret)
+        };
+        let found = |nodes: &[Registration]| -> Vec<_> {
+            namesakes(nodes).iter().map(|pair| [pair.made_up.0.0, pair.other.0.0]).collect()
+        };
+        let (old, new) = (member("a", 1, Some(1), false), member("b", 2, Some(2), true));
+        assert_eq!(found(&[old.clone(), member("c", 2, Some(2), false), new.clone()]), [[2, 1]]);
+        assert_eq!(found(&[member("a", 1, None, false), new.clone()]), [[2, 1]]);
+        assert_eq!(found(&[member("a", 1, Some(1), true), new.clone()]), [[1, 2]]);
+        let waits = Registration { stage: RegisteredStage::Looking, ..new.clone() };
+        for other in [member("b", 2, Some(2), false), member("b", 2, Some(1), true), waits] {
+            assert!(found(&[old.clone(), other]).is_empty());
+        }
+        let released = r#"{"swarm":"default","node":"a","addresses":[],"secret":null}"#;
+        assert!(!serde_json::from_str::<Registration>(released).unwrap().is_secret_made_up);
     }
 
     #[test]

@@ -92,6 +92,7 @@ pub(crate) async fn serve(shared: Arc<NetState>, connection: Connection, opened:
         }
     }
     shared.dial_succeeded(&connection, node);
+    roundtable_core::log::debug!(?node, "link up");
     shared.inbound.link_up(&link.info());
     shared.dial_ended.notify_waiters();
     let end = {

@@ -5,6 +5,7 @@ pub(crate) mod behaviour;
 pub(crate) mod cause;
 pub(crate) mod guest;
 pub(crate) mod names;
+pub(crate) mod noise;
 #[doc(hidden)]
 pub mod older;
 pub(crate) mod wildcard;

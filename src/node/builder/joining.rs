@@ -11,6 +11,11 @@ use roundtable_client::net::{Secret, Ticket, canonical};
 use roundtable_client::report::view::plain_address;
 use roundtable_core::access::AccessList;
 
+/// The way out for a node with `join`. Its own directory may not tell: the last member to leave keeps no note.
+const IF_ALL_HAVE_LEFT: &str = "If all members have left that swarm, none creates it again. To begin a new swarm, end \
+    a program that has no `join`, delete the file `left` in its `data_dir`, and start it. If the new swarm has another \
+    secret, give `join` its ticket.";
+
 impl NodeBuilder {
     /// Lets a program's node wait for the swarm that its directory has left, unless the options mean another one.
     pub(super) fn await_former(&mut self, data: &Data, tickets: &[Ticket]) -> Option<FormerSwarm> {
@@ -28,6 +33,7 @@ impl NodeBuilder {
             self.held_back_by = Some(data.former_path());
         }
         self.only_joins = true;
+        self.has_left = true;
         let former = former?;
         self.secret = match self.given_secret(tickets) {
             Some(given) => Some(latest(given, former.access.as_ref())),
@@ -96,7 +102,7 @@ impl NodeBuilder {
                 note.display()
             ));
         }
-        Some(match self.creation(tickets, false) {
+        let wait = match self.creation(tickets, false) {
             Creation::Never if !self.join.is_empty() && reach_of(seeds) == Reach::ThisMachine => format!(
                 "this node {waits}, and `join` has only loopback addresses. If the swarm is on another machine, \
                  start a member there with `reach(Reach::Lan)` or --lan, and join with its new ticket. Otherwise \
@@ -110,7 +116,9 @@ impl NodeBuilder {
             ),
             Creation::Never => format!("this node {waits}. Start one, or check the network."),
             Creation::WhenAllowed | Creation::Free | Creation::AtOnce => return None,
-        })
+        };
+        let may_have_left = self.has_left || self.data_dir.is_some() && !self.join.is_empty();
+        Some(if may_have_left { format!("{wait} {IF_ALL_HAVE_LEFT}") } else { wait })
     }
 }
 
@@ -189,11 +197,13 @@ mod tests {
             (Node::builder(), &[NEAR, FAR], "`shop` at 127.0.0.1:7400, 192.168.1.7:7400. Start one"),
             (Node::builder().only_joining(), &[], "`shop`. Start one"),
             (Node::builder().weight(0), &[], "the weight 0"),
+            (Node::builder().data_dir("data"), &[FAR], "delete the file `left`"),
             (Node::builder().expect(three), &[FAR], "3 new nodes"),
         ] {
             let said = wait(builder, seeds).unwrap();
             assert!(said.contains(words), "{said}");
         }
+        assert!(!wait(Node::builder(), &[FAR]).unwrap().contains("left"));
         assert_eq!(wait(Node::builder(), &[]), None);
         assert_eq!(wait(Node::builder().owning_the_process(), &[FAR]), None);
     }

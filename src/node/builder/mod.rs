@@ -1,6 +1,7 @@
 //! Configures and starts a node.
 
 mod joining;
+mod secret;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,6 +14,7 @@ use rand::RngExt;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
+use self::secret::ChosenSecret;
 use super::data::{BLOCKS, Data, FormerSwarm, LastStart, OpenedData, PreviousSwarm};
 use super::inbox::{Inlet, inlet};
 use super::local_nodes::LocalNodes;
@@ -105,6 +107,8 @@ pub struct NodeBuilder {
     only_joins: bool,
     /// The note of a former swarm, if nothing else keeps the node from creating one.
     held_back_by: Option<PathBuf>,
+    /// Its directory has left the swarm that it looks for.
+    has_left: bool,
     backup: Option<u128>,
     announce: Vec<String>,
     mdns: Option<bool>,
@@ -161,6 +165,7 @@ impl Default for NodeBuilder {
             expect: None,
             only_joins: false,
             held_back_by: None,
+            has_left: false,
             backup: None,
             announce: Vec::new(),
             mdns: None,
@@ -268,6 +273,9 @@ impl NodeBuilder {
     ///
     /// Use it in programs that must never begin with empty data. Otherwise a new node that finds no member, for example
     /// because its cable is not in yet, creates a second swarm with its own keys and locks.
+    ///
+    /// Without [`secret`](Self::secret), [`join`](Self::join) or [`open`](Self::open), a new node takes the secret of a member
+    /// on this machine, also of one that starts later. A [ticket](Node::ticket) from before that is void.
     pub fn only_joining(mut self) -> Self {
         self.only_joins = true;
         self
@@ -476,8 +484,9 @@ impl NodeBuilder {
             let (registered, secret) = self.register(&rendezvous, me, &swarm, stage, choose).await;
             (registered.map(|registered| (rendezvous, registered)), secret)
         } else {
-            (None, choose(&[]))
+            (None, choose(&[]).secret)
         };
+        let takes_later_secret = kept.is_none() && secret.is_some() && self.leaves_secret_to_machine();
         let programs = self.all_programs(secret.is_none())?;
         let reach = self.choose_reach(before.as_ref(), &joined, secret.is_some());
 
@@ -530,8 +539,14 @@ impl NodeBuilder {
             Core::new(me, core_config, kept.map(|kept| kept.resume), rand::rng().random(), Clock.now());
         let local_nodes = registered.map(|(rendezvous, registered)| {
             core.set_may_create(registered.registration().stage == RegisteredStage::Creating);
-            LocalNodes { rendezvous, registered, net: net.clone(), creates: self.creates() }
-                .listening_at(listening)
+            LocalNodes {
+                rendezvous,
+                registered,
+                net: net.clone(),
+                creates: self.creates(),
+                takes_later_secret,
+            }
+            .listening_at(listening)
         });
         let (rpc, signals) = (inlet.rpc(net), Arc::new(signals(&core)));
         let runtime = Runtime::new(core, swarm.clone(), inbox, rpc.clone(), net_events, Arc::clone(&signals))
@@ -762,16 +777,17 @@ impl NodeBuilder {
         me: NodeId,
         swarm: &str,
         (stage, is_invited): (Option<RegisteredStage>, bool),
-        choose_secret: impl FnOnce(&[Registration]) -> Option<Secret>,
+        choose_secret: impl FnOnce(&[Registration]) -> ChosenSecret,
     ) -> (Option<Registered>, Option<Secret>) {
         let lock = rendezvous.lock(swarm, LOCK_TIMEOUT).await;
         let others = rendezvous.nodes(swarm);
-        let secret = choose_secret(&others);
+        let ChosenSecret { secret, is_made_up } = choose_secret(&others);
         let mut registration = Registration {
             swarm: swarm.to_owned(),
             node: me.to_string(),
             addresses: Vec::new(),
             secret: secret.as_ref().map(|secret| Hidden(secret.to_text())),
+            is_secret_made_up: is_made_up,
             stage: stage.unwrap_or(RegisteredStage::Looking),
             is_invited,
             is_transient: self.weight == Some(0) || self.data_dir.is_none() && !self.owns_process,
@@ -890,34 +906,6 @@ impl NodeBuilder {
             .inspect_err(|error| roundtable_core::log::warn!(%error, "no runtime directory: local commands will not find this node"))
             .ok()
     }
-
-    fn choose_secret(
-        &self,
-        kept: Option<&PreviousSwarm>,
-        tickets: &[Ticket],
-        local_nodes: &[Registration],
-    ) -> Option<Secret> {
-        if self.open {
-            return None;
-        }
-        let latest = |given| joining::latest(given, kept.and_then(|kept| kept.access.as_ref()));
-        if let Some(secret) = &self.secret {
-            return Some(latest(secret));
-        }
-        if let Some(ticket) = tickets.first() {
-            return ticket.secret.as_ref().map(latest);
-        }
-        if let Some(kept) = kept {
-            return kept.secret.clone();
-        }
-        // A node that was told to join an address has no secret and doesn't know whether the swarm there has one.
-        let knows = |node: &&Registration| node.secret.is_some() || node.stage != RegisteredStage::Looking;
-        if let Some(local_node) = local_nodes.iter().find(knows) {
-            return local_node.secret();
-        }
-        // Without a secret, an address alone only leads into an open swarm.
-        self.join.is_empty().then(Secret::random)
-    }
 }
 
 fn signals(core: &Core) -> NodeSignals {
@@ -942,40 +930,5 @@ fn warn_unless_private(directory: &std::path::Path) {
              or change it, or choose a directory below %LOCALAPPDATA%.",
             directory.display()
         );
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use roundtable_core::id::SwarmId;
-
-    fn local_node(stage: RegisteredStage, secret: Option<&Secret>) -> Registration {
-        Registration {
-            swarm: DEFAULT_SWARM.to_owned(),
-            node: String::new(),
-            addresses: Vec::new(),
-            secret: secret.map(|secret| Hidden(secret.to_text())),
-            stage,
-            is_invited: false,
-            is_transient: false,
-            started_in: None,
-            client_ports: Vec::new(),
-            reached: std::collections::BTreeMap::new(),
-        }
-    }
-
-    #[test]
-    fn a_node_that_still_looks_for_its_swarm_makes_no_other_one_open() {
-        let choose = |local_nodes: &[Registration]| {
-            NodeBuilder::default().choose_secret(None, &[], local_nodes).map(|secret| secret.to_text())
-        };
-        // It was started with `--join` and an address.
-        let waiting = local_node(RegisteredStage::Looking, None);
-        assert!(choose(std::slice::from_ref(&waiting)).is_some());
-        let secret = Secret::random();
-        let member = |secret| local_node(RegisteredStage::Member(SwarmId(1)), secret);
-        assert_eq!(choose(&[member(None)]), None, "an open swarm");
-        assert_eq!(choose(&[waiting, member(Some(&secret))]), Some(secret.to_text()));
     }
 }

@@ -225,9 +225,9 @@ impl Data {
             save_at: None,
             holding: TaskTracker::new(),
         };
-        let file = data.load_swarm()?;
-        data.check_parts(file.as_ref().map(|file| file.swarm))?;
-        let mut identity = data.identity()?;
+        let file = data.load_swarm().map_err(or_damaged)?;
+        data.check_parts(file.as_ref().map(|file| file.swarm)).map_err(or_damaged)?;
+        let mut identity = data.identity().map_err(or_damaged)?;
         let Some(mut file) = file else {
             return Ok(OpenedData { data, identity, swarm: None });
         };
@@ -767,6 +767,18 @@ impl Data {
             }
             self.save_soon();
         }
+    }
+}
+
+/// If the file of the node or of its swarm is damaged: an error with the next step.
+fn or_damaged(error: DataError) -> DataError {
+    match error {
+        DataError::File(FileError::Damaged { path })
+            if path.ends_with(IDENTITY_FILE) || path.ends_with(SWARM_FILE) =>
+        {
+            DataError::Damaged { path }
+        }
+        other => other,
     }
 }
 

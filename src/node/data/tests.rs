@@ -48,6 +48,22 @@ fn names(home: &TempDir) -> Vec<String> {
 }
 
 #[tokio::test]
+async fn a_damaged_file_of_the_node_or_its_swarm_comes_with_advice_and_stays() {
+    for file in [SWARM_FILE, IDENTITY_FILE] {
+        let home = TempDir::new().unwrap();
+        voted(&home).await;
+        fs::write(home.path().join(file), "").unwrap();
+        let before = names(&home);
+        let error = open(&home).expect_err(file);
+        assert!(matches!(&error, DataError::Damaged { path } if path.ends_with(file)), "{error}");
+        assert!(error.to_string().contains("aside, and keep it"), "{error}");
+        assert_eq!(names(&home), before);
+    }
+    let other = or_damaged(FileError::Damaged { path: "data/level".into() }.into());
+    assert!(matches!(other, DataError::File(_)));
+}
+
+#[tokio::test]
 async fn a_missing_part_is_reported_and_nothing_is_lost() {
     for part in [OURS.to_string(), SWARM_FILE.to_owned(), IDENTITY_FILE.to_owned()] {
         let (home, elsewhere) = (TempDir::new().unwrap(), TempDir::new().unwrap());

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join_all;
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -15,7 +16,7 @@ use super::Runtime;
 use crate::NodeEvent;
 use crate::inbox::Respond;
 use roundtable_client::net::Net;
-use roundtable_core::access::{AccessList, ListError};
+use roundtable_core::access::{AccessList, ListError, Secret};
 use roundtable_core::future::boxed;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
@@ -145,6 +146,16 @@ impl Runtime {
         }
         members.retain(|node| !list.is_expelled(*node) && self.core.shares_swarm_with(*node) != Some(false));
         Ok(members)
+    }
+
+    /// Takes the secret of another swarm, and says so, unless the node has had a swarm.
+    pub(super) fn take_secret(&mut self, secret: Secret, done: oneshot::Sender<()>) {
+        if self.core.swarm_id().is_none() && self.signals.entered.borrow().is_none() {
+            self.net.replace_secret(secret, None);
+            self.core.set_ticket(self.ticket());
+            // The node may be ending.
+            let _ = done.send(());
+        }
     }
 
     /// Goes by this list from now on. The future ends when it is saved.

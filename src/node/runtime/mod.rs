@@ -426,6 +426,7 @@ impl Runtime {
                 while self.relays.try_join_next().is_some() {}
             }
             Input::MayCreate(may_create) => self.core.set_may_create(may_create),
+            Input::TakeSecret(secret, done) => self.take_secret(secret, done),
             Input::HasDisk { node, is_durable } => {
                 if let Some(swarm) = self.core.serving() {
                     swarm.note_disk_of(node, is_durable);

@@ -32,6 +32,7 @@ fn debug_shows_no_secret() {
         started_in: None,
         client_ports: Vec::new(),
         reached: std::collections::BTreeMap::new(),
+        is_secret_made_up: false,
         is_invited: false,
     });
 }

@@ -7,4 +7,5 @@ mod lab {
     mod console_blocks;
     mod guide;
     mod readme;
+    mod recipes;
 }

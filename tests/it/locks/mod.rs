@@ -7,6 +7,7 @@ mod planted_short_leases;
 mod lab {
     mod command_endings;
     mod contention;
+    mod freeing;
     mod holders;
     mod lock_command;
 }

@@ -1,5 +1,6 @@
 //! Nodes find each other, join and leave.
 
+mod any_order;
 mod joining;
 mod sparse_links;
 
@@ -11,6 +12,7 @@ mod lab {
     mod joins_under_load;
     mod labels_and_events;
     mod names;
+    mod namesakes;
     mod second_swarms;
     mod unequal_peers;
 }

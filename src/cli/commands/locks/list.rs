@@ -1,4 +1,4 @@
-//! `locks`: shows holders and waiters of locks.
+//! `locks`: shows holders and waiters of locks. `free` has its option to end a grant.
 
 use std::time::Duration;
 
@@ -6,6 +6,7 @@ use clap::Args;
 use futures::TryStreamExt as _;
 
 use crate::commands::Command;
+use crate::commands::locks::free::free;
 use crate::commands::locks::lock_delay;
 use crate::connect::{Client, Target, connect};
 use crate::options::input::Key;
@@ -14,16 +15,30 @@ use crate::output::render::{Output, note, printable};
 use roundtable_client::client::{ClaimView, LockView};
 use roundtable_client::report::json::{lock_json, mode};
 use roundtable_client::report::units;
+use roundtable_core::id::FencingToken;
 
 /// Show holders and waiters of locks
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Prints a line for each holder and each waiter: name, state, token, mode, lease and note, separated by \
-tabs. Exit code 3: the given lock is free.")]
+tabs. Exit code 3: the given lock is free, or has no holder with the token of --free.
+
+Use --free only if you know that the holder is gone, as with a job that was cancelled:
+  roundtable locks deploy                     shows the holder's token
+  roundtable locks deploy --free 12 --force   lets the next waiter in
+
+A holder, leader or owner of shards that still lives may run on for its whole lease, beside the next one. Only its \
+writes under the lock, as with --holding, fail at once.")]
 pub(crate) struct Locks {
     /// Show only this lock
     #[arg(value_name = "LOCK")]
     name: Option<Key>,
+    /// End the grant with this token. Without --force, only show its holder and the safe ways to end it
+    #[arg(long, value_name = "TOKEN", requires = "name")]
+    free: Option<u64>,
+    /// With --free: you know that the holder is gone
+    #[arg(long, requires = "free")]
+    force: bool,
 }
 
 impl Command for Locks {
@@ -31,6 +46,9 @@ impl Command for Locks {
         let session = connect(target).await?;
         let client = &session.client;
         if let Some(Key(name)) = self.name {
+            if let Some(token) = self.free {
+                return free(client, name, FencingToken(token), self.force, output).await;
+            }
             let Some(lock) = client.lock_state(name.as_slice()).await? else {
                 let delay =
                     delay(client, &name).await.map(|text| format!(", but {text}")).unwrap_or_default();
@@ -85,7 +103,7 @@ mod tests {
 
     use super::*;
     use roundtable_client::client::{Claim, LockMode};
-    use roundtable_core::id::{FencingToken, SessionId, Version};
+    use roundtable_core::id::{SessionId, Version};
 
     #[test]
     fn holders_and_waiters_are_a_line_each() {

@@ -18,6 +18,9 @@ Examples:
   roundtable lock nightly -- ./backup.sh
   roundtable lock pool -n 3 --wait 1m -- ./crunch
 
+--wait limits the wait for the lock, and --timeout doesn't: it applies to each request to the swarm. Neither limits the \
+command. For that, run `timeout 2h ./backup.sh` as the command.
+
 The command finds the lock's name in ROUNDTABLE_LOCK_NAME and the fencing token in \
 ROUNDTABLE_LOCK_TOKEN. The exit code is that of the command. Exit code 8: the lock was not acquired, \
 the command was not run. Exit code 9: the lock was lost; the command and its children got SIGTERM and, \

@@ -1,6 +1,7 @@
 //! Commands that hold a lock, a registration or a shard while another program runs.
 
 pub(crate) mod elect;
+mod free;
 mod hold;
 pub(crate) mod list;
 pub(crate) mod lock;

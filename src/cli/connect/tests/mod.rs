@@ -43,6 +43,7 @@ fn machine(words: &str) -> Known {
                 addresses: ticket.addresses,
                 secret,
                 stage: RegisteredStage::Member(swarm.unwrap()),
+                is_secret_made_up: false,
                 is_invited: kind == "joined-node",
                 is_transient: kind == "app",
                 started_in: None,

@@ -20,6 +20,7 @@ use super::directories::LOCK_FILE;
 use super::state;
 use crate::output::advice::followed_by;
 use crate::output::exit::{Code, Failure};
+use crate::output::render::visible;
 use roundtable_client::connection::rendezvous::{RegisteredStage, Rendezvous};
 use roundtable_client::net::Secret;
 use roundtable_core::hidden::Hidden;
@@ -253,4 +254,16 @@ pub(crate) fn advice_beside_package() -> Option<&'static str> {
     ((runs || is_enabled) && !is_ours(Path::new(OF_PACKAGE))).then_some(
         "The package's node belongs to the user roundtable: put `sudo -u roundtable` before the command.",
     )
+}
+
+/// The advice for root under `sudo`, who sees none of the caller's nodes. With `up`, both could hold a lock of one name.
+pub(crate) fn advice_under_sudo() -> Option<String> {
+    state::caller_of_sudo()?;
+    let user =
+        std::env::var("SUDO_USER").map_or_else(|_| "your user".to_owned(), |name| visible(name.as_bytes()));
+    Some(format!(
+        "Under sudo, commands don't find the nodes of {user}. To use that swarm, run `roundtable invite` without sudo, and \
+         then `sudo roundtable login CODE`; for a node without --lan, add `--server 127.0.0.1`. \
+         `roundtable up` would give root another swarm, with its own keys and locks."
+    ))
 }

@@ -351,3 +351,58 @@ fn beside_the_package_root_is_advised_sudo_and_not_a_second_swarm() {
     let said = systemd.root_types(&lab, 0, &format!("{enable}; roundtable members")).err;
     assert!(said.contains("`sudo -u roundtable`") && !said.contains("roundtable up"), "{said}");
 }
+
+#[test]
+#[ignore = "slow"]
+fn under_sudo_root_is_advised_into_the_swarm_of_the_caller() {
+    for (options, server) in [("--lan", ""), ("", "--server 127.0.0.1")] {
+        let Some(lab) = Lab::bridge(1) else { return };
+        let Some(systemd) = Systemd::new(&lab, 0) else { return };
+        systemd.done(
+            &lab,
+            0,
+            &format!("roundtable service install --partitions 1 {options}; roundtable put greeting hello"),
+        );
+        let as_root = |variables: &str, typed: &str| {
+            let home = "mkdir -p -m 700 root/run; export HOME=$PWD/root XDG_RUNTIME_DIR=$PWD/root/run";
+            systemd.root_types(&lab, 0, &format!("{home} {variables}; roundtable {typed} 2>&1"))
+        };
+        let sudo = |typed: &str| as_root("SUDO_USER=ann SUDO_UID=1000", typed);
+        assert!(as_root("", "get greeting").out.contains("`roundtable up` starts one"));
+        for typed in ["lock nightly -- true", "doctor"] {
+            let said = sudo(typed).out;
+            let steps = [
+                "of ann",
+                "`roundtable invite`",
+                "`sudo roundtable login CODE`",
+                "`--server 127.0.0.1`",
+                "`roundtable up`",
+            ];
+            assert!(steps.map(|step| said.find(step).expect(&said)).is_sorted(), "{said}");
+        }
+        let mut invite = systemd.begins(&lab, 0, "roundtable invite --format json");
+        let shown: serde_json::Value = serde_json::from_str(&invite.says("\"code\"", LIMIT)).unwrap();
+        let said = sudo(&format!("login {} {server}", shown["code"].as_str().unwrap()));
+        assert_eq!((said.code, sudo("get greeting").out.as_str()), (Some(0), "hello"), "{said:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_service_with_a_damaged_file_says_how_to_join_again() {
+    let Some(mut lab) = Lab::bridge(2) else { return };
+    let Some(systemd) = Systemd::new(&lab, 1) else { return };
+    lab.up_ready(0, &["--lan", "--partitions", "1"]);
+    lab.put(0, "greeting", "hello");
+    let join = format!("--join {}", lab.cli(0, &["ticket"]).out.trim());
+    systemd.done(&lab, 1, &format!("roundtable service install --weight 0 {join}"));
+    for file in ["node", "swarm"] {
+        systemd.cut_power();
+        fs::write(systemd.home.join(".local/state/roundtable/1").join(file), "").unwrap();
+        systemd.boot(&lab, 1, "Move that directory aside");
+        let again =
+            format!("mv .local/state/roundtable/1 {file}.old; roundtable service install --new {join}");
+        systemd.done(&lab, 1, &again);
+        assert_eq!(systemd.done(&lab, 1, GET), "hello");
+    }
+}

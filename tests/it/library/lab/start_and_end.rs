@@ -12,7 +12,8 @@ use crate::fixtures::swarm::client_of;
 
 /// The variable that makes [`till`] run. It has the data directory.
 const DIRECTORY: &str = "ROUNDTABLE_TEST_TILL";
-/// The variable with its options: `lan`, `leave`, `pool`, `secret`, `office` for a swarm of that name, and what it joins.
+/// The variable with its options: `idle`, `lan`, `leave`, `memory`, `pool`, `secret`, `office` for a swarm of that name, and what it
+/// joins.
 const OPTIONS: &str = "ROUNDTABLE_TEST_TILL_OPTIONS";
 
 /// Not a test by itself: a program that takes a receipt number, and logs its warnings.
@@ -21,9 +22,11 @@ async fn till() {
     let Some((directory, options)) = setting(DIRECTORY).zip(setting(OPTIONS)) else { return };
     tracing_subscriber::fmt().with_max_level(LevelFilter::WARN).with_ansi(false).init();
     let has = |option| options.split_whitespace().any(|it| it == option);
-    let join =
-        options.split_whitespace().filter(|it| !["lan", "leave", "pool", "secret", "office"].contains(it));
-    let builder = Node::builder().partitions(2).data_dir(directory).join(join);
+    let join = options
+        .split_whitespace()
+        .filter(|it| !["idle", "lan", "leave", "memory", "pool", "secret", "office"].contains(it));
+    let builder = Node::builder().partitions(2).join(join);
+    let builder = if has("memory") { builder } else { builder.data_dir(directory) };
     let builder = builder.runtime_directory(setting("ROUNDTABLE_RUNTIME_DIR").unwrap());
     let builder = if has("office") { builder.swarm("office") } else { builder };
     let builder = if has("secret") { builder.secret(Secret::from_bytes([7; 32])) } else { builder };
@@ -34,7 +37,9 @@ async fn till() {
             return std::future::pending().await;
         }
         say(&format!("reach {:?}, node {}, ticket {}", node.reach(), node.id(), node.ticket()));
-        say(&format!("receipt {}.", client_of(&node).increment("receipts", 1).await.unwrap()));
+        if !has("idle") {
+            say(&format!("receipt {}.", client_of(&node).increment("receipts", 1).await.unwrap()));
+        }
         if has("pool") {
             let pool = client_of(&node).shards("carts").serve(async |mut shard| {
                 say("it owns the shard");
@@ -204,4 +209,36 @@ fn a_program_warns_of_a_node_that_it_finds_and_cannot_reach() {
     let line = lab.till(1, "lan").says("found a node at 192.168.77.1:7400 by multicast", LIMIT);
     assert!(line.contains("WARN") && line.contains("allow TCP port 7400"), "{line}");
     assert!(!lab.node(0).output().contains("found a node"), "{}", lab.node(0).output());
+}
+
+#[test]
+#[ignore = "slow"]
+fn after_all_have_left_the_program_that_joins_names_the_way_out_too() {
+    let Some(lab) = Lab::bridge(2) else { return };
+    let joins = format!("idle leave secret {}", address(0));
+    let mut tills = [lab.till(0, "idle lan leave secret"), lab.till(1, &joins)];
+    lab.wait_for_voters(2);
+    tills.iter_mut().for_each(switch_off);
+
+    let (mut first, mut second) = (lab.till(0, "idle lan leave secret"), lab.till(1, &joins));
+    second.says("end a program that has no `join`, delete the file `left` in its `data_dir`", LIMIT);
+    first.kill();
+    std::fs::remove_file(lab.file("till0/left")).unwrap();
+    let _first = lab.till(0, "idle lan leave secret");
+    second.says(", ticket rt1", LIMIT);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_shutdown_in_memory_says_what_it_waits_for() {
+    let Some(lab) = Lab::bridge(2) else { return };
+    let mut tills = [0, 1].map(|host| lab.till(host, "lan memory secret"));
+    lab.wait_for_voters(2);
+    tills[0].says("receipt ", LIMIT);
+    lab.cut(&[0], &[1]);
+    within(LIMIT, "the quorum is lost", || (lab.cli(0, &["status"]).code == Some(5)).then_some(()));
+    tills[0].signal(Signal::TERM);
+    tills[0].says("has not ended yet: it waits for missing members", LIMIT);
+    lab.heal();
+    assert!(tills[0].ended(LIMIT).success());
 }

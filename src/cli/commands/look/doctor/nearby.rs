@@ -1,5 +1,5 @@
-//! Whether the local network has other swarms of this name, or nodes that this machine can't reach. Either may be meant
-//! so, and is only a note.
+//! Whether this machine or the local network has other swarms of this name, or nodes that this machine can't reach. Either
+//! may be meant so, and is only a note.
 
 use super::Finding;
 use super::swarm::Reached;
@@ -7,12 +7,22 @@ use crate::connect::Target;
 use crate::connect::cause::how_to_join;
 use crate::connect::choice::Choice;
 use crate::connect::known::Swarm;
+use roundtable_client::connection::rendezvous::{Rendezvous, namesakes};
 use roundtable_client::invite::{LOOK_WINDOW, Neighbours, SwarmNearby, look_around};
 use roundtable_client::net::is_loopback;
-use roundtable_client::report::unreached;
+use roundtable_client::report::{self, unreached};
 
 /// The most swarms to name, and the most unreached nodes.
 const MAX_NAMED: usize = 3;
+
+/// The swarms of this name on this machine that can't meet, because one has made up its secret.
+pub(super) fn on_this_machine(target: &Target) -> Vec<Finding> {
+    let name = target.choose().map_or_else(|_| target.swarm.clone(), |(choice, _)| choice.name);
+    let nodes =
+        Rendezvous::open(target.runtime_dir.clone()).map(|here| here.nodes(&name)).unwrap_or_default();
+    let note = |pair| Finding::note("nearby", report::namesakes::text(pair), report::namesakes::advice(pair));
+    namesakes(&nodes).into_iter().take(MAX_NAMED).map(note).collect()
+}
 
 /// Looks by multicast, unless the swarm's nodes here listen on this machine only. Other checks report a failure.
 pub(super) async fn look(target: &Target) -> Option<(Choice, Neighbours)> {

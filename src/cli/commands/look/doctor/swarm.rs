@@ -7,6 +7,7 @@ use super::{Finding, Severity};
 use crate::commands::locks::lock_delay;
 use crate::connect::cause::{OPEN_PORT, fix_for};
 use crate::connect::{Target, advising_login, connection, described, secret};
+use crate::machine::service::{advice_beside_package, advice_under_sudo};
 use roundtable_client::client::{Client, Error};
 use roundtable_client::health::problems::{Problem, ProblemKind, needs_link};
 use roundtable_client::health::rivals::diagnose;
@@ -74,7 +75,10 @@ pub(super) async fn check(target: &Target, reached: &mut Reached) -> Vec<Finding
             }
             let fix =
                 "`roundtable up` starts one; to check the way to a node elsewhere, give --server ADDRESS";
-            let fix = crate::machine::service::advice_beside_package().unwrap_or(fix);
+            let fix = advice_beside_package()
+                .map(str::to_owned)
+                .or_else(advice_under_sudo)
+                .unwrap_or(fix.to_owned());
             return vec![Finding::note("swarm", described(&error), fix)];
         }
         Err(error) => return vec![Finding::problem("swarm", described(&error), fix_for(cause.as_ref()))],

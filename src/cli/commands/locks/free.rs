@@ -1,0 +1,70 @@
+//! `locks NAME --free TOKEN --force`: ends a grant whose holder is gone.
+//!
+//! No node can know that it is gone, so only a person may say so. The command releases the holder's claim, as any client
+//! with the right to write the lock's name could. The token names the grant, so a repeat never frees the next holder.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::connect::Client;
+use crate::output::exit::{Code, Failure};
+use crate::output::render::{Output, note, printable};
+use roundtable_client::client::{ClaimView, Error};
+use roundtable_client::report::json::with_bytes;
+use roundtable_client::report::units;
+use roundtable_core::id::FencingToken;
+
+pub(super) async fn free(
+    client: &Client,
+    name: Vec<u8>,
+    token: FencingToken,
+    is_forced: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let shown = printable(&name);
+    let not_held = || {
+        let message = format!(
+            "not freed: no holder of `{shown}` has the token {token}. `roundtable locks` shows the holders."
+        );
+        Failure::new(Code::NotFound, message)
+    };
+    let holders = client.lock_state(name.as_slice()).await?.map(|lock| lock.holders).unwrap_or_default();
+    let holder = holders.iter().find(|holder| holder.token == Some(token)).ok_or_else(not_held)?;
+    if !is_forced {
+        return Err(Failure::new(Code::Usage, safe_ways(&shown, holder)));
+    }
+    match client.release_claim(name.clone(), holder.claim).await {
+        Ok(true) => {}
+        Ok(false) => return Err(not_held()),
+        Err(Error::Unknown) => {
+            let message =
+                format!("no answer came, so `{shown}` may be freed. It is safe to repeat this command.");
+            return Err(Failure::new(Code::Unknown, message));
+        }
+        Err(error) => return Err(error.into()),
+    }
+    output.answer(
+        || format!("freed `{shown}` from the token {token}"),
+        || with_bytes(&json!({"freed": true, "token": token.0}), "name", &name),
+    )?;
+    note(&format!(
+        "if that holder still runs, it may go on for {}, beside the next one. Only its writes under the lock fail at once.",
+        lease(holder)
+    ));
+    Ok(())
+}
+
+/// Says who holds a lock, and how else its grant can end.
+fn safe_ways(name: &str, holder: &ClaimView) -> String {
+    let by = if holder.note.is_empty() { String::new() } else { format!(" by {}", printable(&holder.note)) };
+    format!(
+        "not freed: `{name}` is held{by}, for {} more unless the holder renews it. It is safe to wait for that, to end the \
+         holder on its machine, or to `roundtable revoke` its ticket and then wait. If you know that it is gone, add --force.",
+        lease(holder)
+    )
+}
+
+fn lease(holder: &ClaimView) -> String {
+    units::duration(Duration::from_millis(holder.lease_ms))
+}

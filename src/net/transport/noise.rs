@@ -1,0 +1,81 @@
+//! The Noise handshake, whose prologue follows the secret that the process has at that moment.
+
+use std::sync::{Arc, Mutex};
+
+use futures::{AsyncRead, AsyncWrite};
+use libp2p::core::UpgradeInfo;
+use libp2p::core::upgrade::{InboundConnectionUpgrade, OutboundConnectionUpgrade};
+use libp2p::noise;
+
+use crate::identity::{prologue, prologue_with};
+use roundtable_core::access::Secret;
+use roundtable_core::sync::lock;
+
+/// What both ends of a handshake must agree on. Clones share it.
+#[derive(Clone)]
+pub(crate) struct Prologue {
+    swarm_name: String,
+    /// `None`: the swarm is open.
+    secret: Arc<Mutex<Option<Secret>>>,
+}
+
+impl Prologue {
+    pub(crate) fn new(swarm_name: &str, secret: Option<Secret>) -> Self {
+        Self { swarm_name: swarm_name.to_owned(), secret: Arc::new(Mutex::new(secret)) }
+    }
+
+    pub(crate) fn set_secret(&self, secret: Secret) {
+        *lock(&self.secret) = Some(secret);
+    }
+
+    fn current(&self) -> Vec<u8> {
+        prologue(&self.swarm_name, lock(&self.secret).as_ref())
+    }
+
+    /// The prologue of protocol 6, if it differs from ours.
+    pub(crate) fn of_protocol_6(&self) -> Option<Vec<u8>> {
+        lock(&self.secret).as_ref().map(|secret| prologue_with(&self.swarm_name, Some(secret.as_bytes())))
+    }
+}
+
+/// libp2p's handshake, which would keep one prologue for good.
+#[derive(Clone)]
+pub(crate) struct Noise {
+    pub(crate) config: noise::Config,
+    pub(crate) prologue: Prologue,
+}
+
+impl Noise {
+    fn now(self) -> noise::Config {
+        self.config.with_prologue(self.prologue.current())
+    }
+}
+
+impl UpgradeInfo for Noise {
+    type Info = <noise::Config as UpgradeInfo>::Info;
+    type InfoIter = <noise::Config as UpgradeInfo>::InfoIter;
+
+    fn protocol_info(&self) -> Self::InfoIter {
+        self.config.protocol_info()
+    }
+}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> InboundConnectionUpgrade<T> for Noise {
+    type Output = <noise::Config as InboundConnectionUpgrade<T>>::Output;
+    type Error = noise::Error;
+    type Future = <noise::Config as InboundConnectionUpgrade<T>>::Future;
+
+    fn upgrade_inbound(self, socket: T, info: Self::Info) -> Self::Future {
+        self.now().upgrade_inbound(socket, info)
+    }
+}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> OutboundConnectionUpgrade<T> for Noise {
+    type Output = <noise::Config as OutboundConnectionUpgrade<T>>::Output;
+    type Error = noise::Error;
+    type Future = <noise::Config as OutboundConnectionUpgrade<T>>::Future;
+
+    fn upgrade_outbound(self, socket: T, info: Self::Info) -> Self::Future {
+        self.now().upgrade_outbound(socket, info)
+    }
+}

@@ -1,0 +1,58 @@
+//! A node starts before the durable node of its machine, which comes back with its own secret.
+
+use crate::fixtures::lab::{LIMIT, Lab, within};
+
+const WARNING: &str = "two swarms `default` run on this machine";
+
+/// A machine whose node 0 has written a key, and has stopped.
+fn after_the_first_day() -> Option<Lab> {
+    let mut lab = Lab::machine_without_network()?;
+    lab.up_durable_with(0, &["--partitions", "1"]);
+    lab.ready(0);
+    lab.put(0, "greeting", "hello");
+    lab.terminate(0);
+    Some(lab)
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_waiting_node_says_that_its_ticket_is_void_and_a_command_follows_it() {
+    let Some(mut lab) = after_the_first_day() else { return };
+    lab.up(1, &["--weight", "0"]);
+    lab.says(1, "waits for a node that holds data");
+    let mut early =
+        lab.start_script(0, "early", r#"ROUNDTABLE_LOG=debug exec "$0" get greeting --timeout 60s"#);
+    early.says("link up", LIMIT);
+    lab.up_durable_with(0, &[]);
+    early.says("hello", LIMIT);
+    lab.says(1, "gave out before are void");
+    let ticket = lab.script(0, r#""$0" ticket"#);
+    assert_eq!(lab.script(0, &format!(r#""$0" get greeting --server {}"#, ticket.trim())), "hello");
+    assert_eq!(lab.heard(WARNING), 0);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_swarm_with_a_new_secret_is_reported_once_and_the_advice_loses_no_key() {
+    let Some(mut lab) = after_the_first_day() else { return };
+    lab.up_ready(1, &["--partitions", "1"]);
+    lab.put(1, "new", "key");
+    lab.up_durable_with(0, &[]);
+    lab.says(0, WARNING);
+    let warning = lab.says(1, WARNING);
+    let doctor = lab.cli(0, &["doctor", "--timeout", "20s"]).out;
+    assert!(doctor.lines().any(|line| line.starts_with("note") && line.contains(WARNING)), "{doctor}");
+    let status = lab.cli(0, &["status"]);
+    assert!(status.code == Some(0) && !status.out.contains("WARNING"), "{status:?}");
+
+    let export = warning.split('`').find_map(|span| span.strip_prefix("roundtable export")).expect(&warning);
+    lab.script(0, &format!(r#""$0" export{export}"#));
+    assert_eq!(lab.heard(WARNING), 2);
+    lab.terminate(1);
+    lab.up(1, &[]);
+    lab.says(1, "joined the swarm");
+    within(LIMIT, "commands reach the one swarm", || {
+        (lab.try_script(0, r#""$0" import FILE"#).code == Some(0)).then_some(())
+    });
+    assert_eq!([lab.get(0, "greeting"), lab.get(0, "new")], ["hello", "key"]);
+}
