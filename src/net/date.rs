@@ -1,16 +1,16 @@
 //! The date by which nodes do things at the same time, or in turns, without a message.
 
 use std::sync::LazyLock;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use roundtable_core::time::Clock;
+use roundtable_core::time::{Clock, Timestamp};
 
 /// Unix time that never jumps: the date at the first call, plus the time since then.
 pub(crate) fn steady_date() -> Duration {
-    static START: LazyLock<(Instant, Duration)> =
-        LazyLock::new(|| (Instant::now(), Duration::from_millis(Clock::unix_ms())));
+    static START: LazyLock<(Timestamp, Duration)> =
+        LazyLock::new(|| (Clock.now(), Duration::from_millis(Clock::unix_ms())));
     let (start, date) = *START;
-    date + start.elapsed()
+    date + Clock.now().since(start)
 }
 
 /// Time until the next multiple of `period`.

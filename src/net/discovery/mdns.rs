@@ -225,8 +225,8 @@ mod tests {
     fn a_whole_swarm_of_any_size_asks_about_once_a_minute() {
         for members in [1, 3, 16, 100] {
             let asked = questions_of_a_day(&vec![Duration::from_secs(1_800_000_007); members]);
-            assert!(asked[0] <= TURN && asked[asked.len() - 1] >= DAY - TURN, "{members}");
-            assert!(asked.windows(2).all(|pair| pair[1] - pair[0] == TURN), "{members}");
+            assert!(asked[0] <= TURN && asked[asked.len() - 1] + TURN >= DAY, "{members}");
+            assert!(asked.windows(2).all(|pair| pair[0] + TURN == pair[1]), "{members}");
 
             let wrong_clocks: Vec<_> =
                 (0..).take(members).map(|n| Duration::from_secs(n * n * 977)).collect();

@@ -539,14 +539,8 @@ impl NodeBuilder {
             Core::new(me, core_config, kept.map(|kept| kept.resume), rand::rng().random(), Clock.now());
         let local_nodes = registered.map(|(rendezvous, registered)| {
             core.set_may_create(registered.registration().stage == RegisteredStage::Creating);
-            LocalNodes {
-                rendezvous,
-                registered,
-                net: net.clone(),
-                creates: self.creates(),
-                takes_later_secret,
-            }
-            .listening_at(listening)
+            let (net, creates) = (net.clone(), self.creates());
+            LocalNodes { rendezvous, registered, net, creates, takes_later_secret }.listening_at(listening)
         });
         let (rpc, signals) = (inlet.rpc(net), Arc::new(signals(&core)));
         let runtime = Runtime::new(core, swarm.clone(), inbox, rpc.clone(), net_events, Arc::clone(&signals))

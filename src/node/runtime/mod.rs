@@ -761,7 +761,7 @@ impl Runtime {
             }
             NetEvent::Refused { address, reason } => self.event(NodeEvent::Refused { address, reason }),
             NetEvent::LinkMoved { node, host, before } => {
-                self.event(NodeEvent::LinkMoved { node, host, before })
+                self.event(NodeEvent::LinkMoved { node, host, before });
             }
             NetEvent::Unannounced { node, host } => self.event(NodeEvent::Unannounced { node, host }),
             // At the start, each address has an event, and a ticket with many takes long to encode.

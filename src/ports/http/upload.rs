@@ -65,6 +65,7 @@ impl UploadBudget {
             Ok(permit) = self.free.acquire_many(bytes) => Room::InBudget { _permit: permit },
             () = self.lane.notified() => {
                 let (lane, (until_answered, answered)) = (Arc::clone(&self.lane), oneshot::channel());
+                #[expect(clippy::disallowed_methods, reason = "the task ends with its request at the latest")]
                 tokio::spawn(async move {
                     drop(timeout(Duration::from_secs(bytes.into()) / LANE_BYTES_PER_SECOND, answered).await);
                     lane.notify_last();

@@ -37,6 +37,25 @@ fn a_download_to_a_full_disk_keeps_the_old_file() {
     assert_eq!(fs::read(&file).expect("it is there"), b"before");
 }
 
+fn all_full_disks_are_named(lab: &Lab) {
+    let refused = lab.cli(0, &["put", "small", "x"]);
+    assert!(refused.err.contains("storage full"), "{}", refused.err);
+    assert!(
+        refused.err.contains("`roundtable members`") && !refused.err.contains("leads"),
+        "{}",
+        refused.err
+    );
+    within(LIMIT, "`members` names each full disk", || {
+        (lab.cli(0, &["members"]).out.matches("is full, so").count() == NODES).then_some(())
+    });
+    let doctor = lab.cli(0, &["doctor", "--timeout", "60s"]).out;
+    let is_own = |line: &str| line.starts_with("problem") && line.contains("is full, so");
+    assert!(
+        doctor.lines().filter(|line| is_own(line)).count() <= 1 && !doctor.contains("--data-dir"),
+        "{doctor}"
+    );
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_full_disk_stops_writes_and_nothing_else() {
@@ -109,22 +128,7 @@ fn a_full_disk_stops_writes_and_nothing_else() {
     for node in 0..NODES {
         lab.is_full(node);
     }
-    let refused = lab.cli(0, &["put", "small", "x"]);
-    assert!(refused.err.contains("storage full"), "{}", refused.err);
-    assert!(
-        refused.err.contains("`roundtable members`") && !refused.err.contains("leads"),
-        "{}",
-        refused.err
-    );
-    within(LIMIT, "`members` names each full disk", || {
-        (lab.cli(0, &["members"]).out.matches("is full, so").count() == NODES).then_some(())
-    });
-    let doctor = lab.cli(0, &["doctor", "--timeout", "60s"]).out;
-    let is_own = |line: &str| line.starts_with("problem") && line.contains("is full, so");
-    assert!(
-        doctor.lines().filter(|line| is_own(line)).count() <= 1 && !doctor.contains("--data-dir"),
-        "{doctor}"
-    );
+    all_full_disks_are_named(&lab);
     load.goes_on(SOME);
 
     let roomy = now();
