@@ -92,6 +92,7 @@ pub mod client {
     pub use crate::kv::collections::{Database, Hash, List, Set, SortedSet, Take};
     pub use crate::kv::listing::{ListBudget, ListOptions};
     pub use crate::kv::mirror::{Mirror, MirrorBuilder, MirrorChange};
+    pub use crate::kv::moment::{MAX_ATOMIC_SCAN_BYTES, Marks, ScanError, collect_listing};
     pub use crate::kv::values::{AttemptValues, Contents, HeldValues, Update, Values};
     pub use crate::kv::watch::Watcher;
     pub use crate::kv::watch::{Changes, KeyChange};
@@ -135,8 +136,8 @@ pub mod api {
         Leader, Leadership, LimitError, List, Lock, LockError, LockGuard, LockMode, LockView, MAX_DEADLINE,
         Mirror, MirrorBuilder, MirrorChange, NodeProgram, Outcome, RESTORE_LEAP, Registration,
         RegistrationBuilder, RestoreError, RestoreProgress, RestoreSummary, RestoredTickets, RwLock,
-        Semaphore, Set, SortedSet, Take, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus,
-        Values,
+        ScanError, Semaphore, Set, SortedSet, Take, Transaction, TransactionError, Update, UpgradeError,
+        UpgradeStatus, Values,
     };
     pub use crate::client::{
         Erasable, Owner, PoolMember, Serve, Shard, ShardError, ShardRequest, ShardResult, Shards,

@@ -240,6 +240,10 @@ pub enum Mutation {
     CommitSavedWithEntries,
     /// A member without data moves to a restored copy while its own swarm has no quorum.
     MemberMovesToCopy,
+    /// An atomic scan lists the keys before all partitions record their changes.
+    ListingBeforeLastMark,
+    /// An atomic scan takes a wait that has ended without an answer for a clean check.
+    UnchangedIsClean,
 }
 
 /// Whether this fault is planted on this thread.

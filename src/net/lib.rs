@@ -622,6 +622,12 @@ impl Net {
         lock(&self.shared.cause).clone()
     }
 
+    /// For how long every address that this process dials has rejected its secret. A closed port rejects nothing.
+    #[doc(hidden)]
+    pub fn rejected_for(&self) -> Duration {
+        lock(&self.shared.book).rejected_for(Instant::now())
+    }
+
     /// Whether discovery has found a node that no dial has linked or ruled out yet.
     #[doc(hidden)]
     pub fn has_untried(&self) -> bool {

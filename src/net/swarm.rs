@@ -31,7 +31,7 @@ use super::link::connection::{AUTH_LIMIT, Connection, host, serve};
 use super::transport::arrivals::{Arrivals, Guarded};
 use super::transport::behaviour::{Behaviour, BehaviourEvent, ChannelsEvent, NotOpened};
 use super::transport::cause::{
-    Cause, NotConnected, STRANGER, cause_of, into_io, most_informative, other_node,
+    Cause, NotConnected, STRANGER, are_all_strangers, cause_of, into_io, most_informative, other_node,
 };
 use super::transport::guest::{Reception, WithGuests};
 use super::transport::noise::Noise;
@@ -643,7 +643,9 @@ impl SwarmTask {
                     }
                     self.shared.note_cause(cause.clone());
                     may_be_old = matches!(cause, Cause::Stranger);
-                    (cause.failure(), Some(address), cause.to_string())
+                    let failure =
+                        if are_all_strangers(errors) { DialFailure::Rejected } else { cause.failure() };
+                    (failure, Some(address), cause.to_string())
                 }
                 None => (DialFailure::Unreachable, None, "no address to dial".to_owned()),
             },
@@ -656,7 +658,7 @@ impl SwarmTask {
         let check = address.clone().zip(self.shared.access.prologue.of_protocol_6()).filter(|_| may_be_old);
         let report = move |reason: &str| match (target, address) {
             (DialTarget::Address(typed), _) => shared.dial_failed(&typed, failure, reason),
-            (DialTarget::Node(_), Some(address)) if failure == DialFailure::Stranger => {
+            (DialTarget::Node(_), Some(address)) if failure.is_stranger() => {
                 shared.refused(&address.to_string(), reason);
             }
             (DialTarget::Node(node), Some(address)) if failure == DialFailure::NoAnswer => {

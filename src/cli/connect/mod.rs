@@ -6,6 +6,7 @@ pub(super) mod choice;
 pub(super) mod code;
 pub(super) mod known;
 pub(super) mod logins;
+pub(super) mod outages;
 pub(super) mod saved;
 pub(super) mod search;
 pub(super) mod select;
@@ -33,7 +34,7 @@ use crate::output::render::{Format, note};
 use choice::{Choice, Source};
 use known::{Known, Swarm};
 pub(super) use roundtable_client::client::Client;
-use roundtable_client::client::{Error, LockError};
+use roundtable_client::client::{Error, LockError, ScanError};
 use roundtable_client::connection::GIVE_A_TICKET;
 use roundtable_client::net::{Secret, SecretError, Ticket};
 use roundtable_client::report::units::first_few;
@@ -330,6 +331,18 @@ impl From<LockError> for Failure {
             }
             error => Self::new(Code::NotAcquired, format!("{error}; `roundtable locks` shows the holders")),
         }
+    }
+}
+
+impl From<ScanError> for Failure {
+    fn from(error: ScanError) -> Self {
+        let (code, advice) = match error {
+            ScanError::Store(error) => return error.into(),
+            ScanError::KeptChanging => (Code::Conflict, "Use a longer prefix, or a longer --timeout."),
+            ScanError::TooLarge => (Code::Failed, "Use a longer prefix, or `roundtable export --atomic`."),
+            _ => (Code::Failed, "Try again, or use a longer --timeout."),
+        };
+        Self::new(code, format!("{error}: nothing was printed. {advice}"))
     }
 }
 

@@ -33,6 +33,18 @@ pub(crate) fn entry_line(key: &[u8], entry: &AnyEntry) -> String {
     format!("{}\t{}\t{}", printable(key), entry.version, printable(&readable(entry)))
 }
 
+/// Explains why no key begins with this prefix, if it looks like a pattern. A wider `del` is never advised.
+pub(crate) fn note_if_pattern(prefix: &[u8]) {
+    let typed = super::render::visible(prefix);
+    if let Some((before, _)) = typed.split_once('*') {
+        let meant =
+            if before.is_empty() { String::new() } else { format!(" {}", super::advice::quoted(before)) };
+        super::render::note(&format!(
+            "no key begins with `{typed}`: this is a prefix, not a pattern; try `roundtable scan{meant}`"
+        ));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

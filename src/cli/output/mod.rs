@@ -10,3 +10,4 @@ pub(super) mod log;
 pub(super) mod outlet;
 pub(super) mod progress;
 pub(super) mod render;
+pub(super) mod spool;

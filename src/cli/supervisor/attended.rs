@@ -105,8 +105,9 @@ impl Launch {
         }
         let wants_terminal = lock.is_some() && self.has_input && io::stdin().is_terminal();
         let stops = Stops::default();
+        let phase = Phase::Starting;
         let mut attended =
-            Attended { command, lock, lease, grace, changes, stops, phase: Phase::Starting, wants_terminal };
+            Attended { command, lock, lease, grace, changes, stops, phase, wants_terminal, reaps: adopts };
         if wants_terminal && pipeline::exists() {
             attended.stops.catch(Signal::TTIN);
             attended.stops.catch(Signal::TTOU);
@@ -140,9 +141,16 @@ pub(crate) struct Attended<'a> {
     stops: Stops,
     phase: Phase,
     wants_terminal: bool,
+    /// Whether this process gets orphans, and has no other command whose status it could take.
+    reaps: bool,
 }
 
 impl Attended<'_> {
+    /// For the only command of this process. The orphans don't become the command's, so they outlive it.
+    pub(super) fn reap_as_first_process(&mut self) {
+        self.reaps |= orphans::is_first_process();
+    }
+
     /// See [`Supervised::signal`].
     pub(crate) fn signal(&mut self, signal: Signal) {
         self.command.signal(signal);
@@ -240,11 +248,11 @@ impl Attended<'_> {
 
     /// Reaps the other children of this process.
     fn reap(&mut self) {
-        let Supervised { witness, family, group, .. } = &mut self.command;
+        let Supervised { witness, watchdog, group, .. } = &mut self.command;
         if let Some(witness) = witness {
             witness.look();
         }
-        if let Daemons::Adopted(watchdog) = &family.daemons {
+        if self.reaps {
             orphans::reap(&[Some(*group), watchdog.id(), witness.as_ref().and_then(Witness::id)]);
         }
     }

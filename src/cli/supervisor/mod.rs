@@ -37,7 +37,7 @@ use crate::output::exit::{Code, Failure};
 use crate::output::render::note;
 pub(crate) use attended::{Attended, Launch, cannot_start};
 use family::{Daemons, Family};
-pub(crate) use hook::{HookRun, run_hook};
+pub(crate) use hook::{HookRun, HookRuns, run_hook};
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
 use watchdog::Deadlines;

@@ -1,13 +1,34 @@
 //! Keeps the descendants of this process's only command, as a *subreaper*: Linux makes their orphans our children.
 //!
 //! Unlike a mark, no program can erase that. Other systems have no subreapers.
+//!
+//! The first process of a container gets all orphans without asking, and must reap them too.
 
-use rustix::process::Pid;
+use std::io;
+
+use rustix::process::{Pid, getpid};
+use tokio::signal::unix::{SignalKind, signal};
+
+pub(super) fn is_first_process() -> bool {
+    getpid().is_init()
+}
+
+/// Reaps every child that exits, if this is the first process. Only for a time in which it has no child of its own.
+pub(super) async fn reap_as_first_process() -> io::Result<()> {
+    if is_first_process() {
+        let mut exits = signal(SignalKind::child())?;
+        reap(&[]);
+        while exits.recv().await.is_some() {
+            reap(&[]);
+        }
+    }
+    Ok(())
+}
 
 /// Adopts orphans from now on. Returns whether the system can do that.
 #[cfg(target_os = "linux")]
 pub(super) fn adopt() -> bool {
-    rustix::process::set_child_subreaper(Some(rustix::process::getpid())).is_ok()
+    rustix::process::set_child_subreaper(Some(getpid())).is_ok()
 }
 
 /// Reaps the orphans that have exited. It stops at one of our `own` children, whose owner needs its status.

@@ -10,9 +10,10 @@ use futures::stream::{self, Stream, StreamExt as _};
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{sleep, timeout};
 
+use super::NODES_TO_DIAL;
 use crate::invite::swarm_at;
-use crate::net::rendezvous::{LocalSecret, Rendezvous};
-use crate::net::{Net, NetEvent, Ticket, nearby};
+use crate::net::rendezvous::{LocalSecret, RegisteredStage, Registration, Rendezvous};
+use crate::net::{Net, NetEvent, Secret, Ticket, nearby};
 use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::wire::Rpc;
@@ -45,21 +46,47 @@ pub(crate) async fn follow(net: Net, name: String, swarm: SwarmId) {
     }
 }
 
-/// After a dial has failed, looks where the nodes of this machine have reached their members by now.
+/// After a dial has failed, looks where the nodes of this machine have reached their members by now. A client that has
+/// `dialled` those nodes, and was given no address, also looks where they listen by now.
 pub(crate) async fn follow_local_nodes(
     net: Net,
     here: Rendezvous,
     name: String,
+    mut dialled: Option<Vec<String>>,
     mut events: Receiver<NetEvent>,
 ) {
     while let Some(event) = events.recv().await {
         if matches!(event, NetEvent::NotLinked { .. }) {
-            net.dial_as(&here.nodes(&name));
+            let nodes = here.nodes(&name);
+            net.dial_as(&nodes);
+            if let Some(dialled) = dialled.as_mut().filter(|_| net.linked().is_empty()) {
+                replace_dials(&net, dialled, durable_addresses(nodes, net.secret().as_ref()));
+            }
             sleep(LOOK_PAUSE).await;
             // Dials go on failing if they need another look.
             while events.try_recv().is_ok() {}
         }
     }
+}
+
+/// Where some members with this secret listen. A swarm in memory is left out: the client would follow a new one, and find
+/// all its keys gone.
+fn durable_addresses(nodes: Vec<Registration>, secret: Option<&Secret>) -> Vec<String> {
+    let is_ours = |node: &Registration| {
+        node.is_of(secret) && matches!(node.stage, RegisteredStage::Member(swarm) if !swarm.seems_in_memory())
+    };
+    nodes.into_iter().filter(is_ours).take(NODES_TO_DIAL).flat_map(|node| node.addresses).collect()
+}
+
+/// Dials these addresses in place of the earlier ones, unless there are none.
+fn replace_dials(net: &Net, dialled: &mut Vec<String>, addresses: Vec<String>) {
+    if addresses.is_empty() {
+        return;
+    }
+    // An invalid address is neither dialled nor undialled.
+    dialled.iter().filter(|it| !addresses.contains(it)).for_each(|it| drop(net.undial(it)));
+    addresses.iter().filter(|it| !dialled.contains(it)).for_each(|it| drop(net.dial(it)));
+    *dialled = addresses;
 }
 
 /// A client has the secret of these nodes, which are in no swarm yet. They may take that of a member that starts later, and
@@ -72,7 +99,7 @@ pub(crate) async fn follow_waiting_nodes(net: Net, here: Rendezvous, name: Strin
             return;
         }
         nodes.retain(|node| node.node.parse().is_ok_and(|node| waiting.contains(&node)));
-        if let Some(first) = nodes.iter().find(|node| node.is_member()).and_then(|node| node.secret()) {
+        if let Some(first) = nodes.iter().find(|node| node.is_member()).and_then(Registration::secret) {
             let source = LocalSecret { rendezvous: here, swarm: name, first: first.clone() };
             return net.replace_secret(first, Some(Arc::new(source)));
         }

@@ -192,12 +192,13 @@ impl ConnectionBuilder {
         if let Some(here) = rendezvous.clone().filter(|_| may_follow && has_secret) {
             following.spawn(boxed(follow_waiting_nodes(net.clone(), here, swarm.clone(), local.clone())));
         }
-        let mut reasons = Vec::new();
+        let (mut reasons, mut dialled) = (Vec::new(), Vec::new());
         let reach = async {
             for addresses in dials {
                 for address in &addresses {
                     net.dial(address).map_err(|error| StartError::Address(error.to_string()))?;
                 }
+                dialled.extend(addresses);
                 let first_link = first_link(&linked, &mut events, &mut reasons);
                 if tokio::time::timeout(DIAL_MORE_AFTER, first_link).await.is_ok() {
                     return Ok(());
@@ -223,7 +224,8 @@ impl ConnectionBuilder {
         client.keep_view_current();
         client.release_at_exit(net.clone());
         if let Some(rendezvous) = rendezvous {
-            following.spawn(boxed(follow_local_nodes(net.clone(), rendezvous, swarm, events)));
+            let dialled = self.join.is_empty().then_some(dialled);
+            following.spawn(boxed(follow_local_nodes(net.clone(), rendezvous, swarm, dialled, events)));
         }
         Ok(Connection { net, client, local, _following: following })
     }
@@ -322,6 +324,12 @@ impl Connection {
     #[doc(hidden)]
     pub fn id(&self) -> NodeId {
         self.net.node_id()
+    }
+
+    /// Its links.
+    #[doc(hidden)]
+    pub fn net(&self) -> &Net {
+        &self.net
     }
 
     /// The secret with which the connection is admitted.

@@ -123,6 +123,8 @@ pub(crate) struct World {
     leases: BTreeMap<PartitionId, LeaseTable>,
     /// The index of the last change of each partition's contents.
     changed: BTreeMap<PartitionId, u64>,
+    /// Whether a watch of a prefix learns that its partition has not changed. Any other watch must list the keys again.
+    is_recording: bool,
     /// The responses to requests that have waited in a table of leases.
     served: BTreeMap<u64, Response>,
     held: BTreeMap<u64, Request>,
@@ -165,6 +167,7 @@ impl Net {
             asked: Vec::new(),
             leases: BTreeMap::new(),
             changed: BTreeMap::new(),
+            is_recording: false,
             served: BTreeMap::new(),
             held: BTreeMap::new(),
             blocked: BlockedClients::default(),
@@ -208,6 +211,12 @@ impl Net {
     /// The nodes read as released ones do.
     pub fn refuse_level_six(&self) {
         self.world().level = Level::FIVE;
+    }
+
+    /// Lets the checks of atomic scans pass in partitions that don't change.
+    pub fn recording(self) -> Self {
+        self.world().is_recording = true;
+        self
     }
 
     /// Raises all partitions to the latest level.
@@ -847,10 +856,13 @@ impl Net {
             self.world().blocked.cancel(tag);
             return Ok(Response::Unchanged);
         }
-        if let Watch::Prefix { .. } = &watch {
-            // No changes are recorded, so the watcher lists the keys again and again.
+        if let Watch::Prefix { after, .. } = &watch {
+            // No keys are recorded, so the watcher lists them again and again.
             sleep(100 * MS).await;
-            let answer = Answer::Changes { position: Position { term: 1, index: 0 }, changes: None };
+            let index = self.world().changed.get(&partition).copied().unwrap_or(0);
+            let position = Position { term: 1, index };
+            let changes = (self.world().is_recording && *after == Some(position)).then(Vec::new);
+            let answer = Answer::Changes { position, changes };
             return Ok(self.world().too_late(&request).unwrap_or(Response::Answer { answer, stale: false }));
         }
         for _ in 0..timeout_ms {

@@ -177,7 +177,7 @@ impl<R: Rpc> Client<R> {
     ///
     /// A scan is not a snapshot: each page of each partition is linearizable by itself. A key that exists during the
     /// whole scan is returned exactly once. The deadline applies to each page. The stream ends after its first error.
-    /// It fetches little at first, and more the longer you read.
+    /// It fetches little at first, and more the longer you read. [`Client::scan_atomic`] reads at one moment.
     pub fn scan<P>(&self, prefix: impl IntoBytes<P>) -> Entries {
         self.scan_after(prefix, Vec::new())
     }

@@ -2,6 +2,7 @@
 
 // These come first on the page of `Client`.
 mod keys;
+pub(super) mod moment;
 pub(super) mod watch;
 
 pub(super) mod any_kind;

@@ -353,7 +353,7 @@ impl Watcher {
 }
 
 /// A stale listing could miss a change from before the leader began to record changes.
-fn linearizable(mut client: Client) -> Client {
+pub(super) fn linearizable(mut client: Client) -> Client {
     client.options.consistency = Consistency::Linearizable;
     client
 }

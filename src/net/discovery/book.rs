@@ -84,6 +84,14 @@ pub(crate) enum DialFailure {
     /// The process that answered doesn't belong to our swarm. If the node is known only from discovery, it probably
     /// never will.
     Stranger,
+    /// As `Stranger`, and certainly because it doesn't accept this process's secret.
+    Rejected,
+}
+
+impl DialFailure {
+    pub(crate) fn is_stranger(self) -> bool {
+        matches!(self, Self::Stranger | Self::Rejected)
+    }
 }
 
 /// The members that a node has around it.
@@ -122,6 +130,8 @@ struct DialRequest {
     failures: u32,
     /// Time of the first of these failures.
     failing_since: Option<Instant>,
+    /// The first and the last of the latest failures, as far as all of them were rejections.
+    rejected: Option<(Instant, Instant)>,
     /// Whether it was ever linked, foreign or silent. A dial that crosses with another one, or breaks, shows nothing.
     is_tried: bool,
     /// Whether it has ever accepted a connection or been linked, or was reported as unreached.
@@ -518,7 +528,9 @@ impl Book {
             }
             request.is_tried |= failure != DialFailure::Unreachable;
             let failing = now.duration_since(*request.failing_since.get_or_insert(now));
-            let (is_stranger, is_discovered) = (failure == DialFailure::Stranger, !request.is_requested(now));
+            let (is_stranger, is_discovered) = (failure.is_stranger(), !request.is_requested(now));
+            let first_rejection = request.rejected.map_or(now, |(first, _)| first);
+            request.rejected = (failure == DialFailure::Rejected).then_some((first_rejection, now));
             let most = match target {
                 DialTarget::Address(_) if !is_isolated => MAX_ADDRESS_BACKOFF,
                 DialTarget::Node(_) if is_stranger && !request.kept => MAX_STRANGER_BACKOFF,
@@ -533,6 +545,18 @@ impl Book {
             request.failures += 1;
             request.next_dial = Some(now + backoff.mul_f64(jitter));
         }
+    }
+
+    /// For how long every target has done nothing but reject this process's secret.
+    pub(crate) fn rejected_for(&self, now: Instant) -> Duration {
+        let names: BTreeSet<_> = self.requests.values().filter_map(|request| request.name.as_ref()).collect();
+        // The addresses of a name answer for it.
+        let is_dialled = |(target, request): &(&DialTarget, &DialRequest)| {
+            request.is_live(now) && !matches!(target, DialTarget::Address(name) if names.contains(name))
+        };
+        let rejections = self.requests.iter().filter(is_dialled).map(|(_, request)| request.rejected);
+        let common = rejections.reduce(|a, b| a.zip(b).map(|(a, b)| (a.0.max(b.0), a.1.min(b.1)))).flatten();
+        common.filter(|_| self.is_isolated()).map_or(Duration::ZERO, |(first, last)| last - first.min(last))
     }
 
     /// The dials that are due, while fewer than `most` are in progress; half of these for nodes known only from discovery,
@@ -635,6 +659,7 @@ impl DialRequest {
     fn reset_failures(&mut self) {
         self.failures = 0;
         self.failing_since = None;
+        self.rejected = None;
     }
 
     /// Maximum wait until the next dial of a kept node.
@@ -695,6 +720,32 @@ mod tests {
         };
         assert_eq!(reported(now), [0; 0]);
         assert_eq!(reported(now + UNREACHED_AFTER), [5, 6, 7]);
+    }
+
+    #[test]
+    fn a_secret_counts_as_rejected_only_while_every_target_rejects_it() {
+        let (now, mut book) = (start(), Book::of_client(node(0), 0));
+        let at = |seconds| now + Duration::from_secs(seconds);
+        let name: Multiaddr = "/dns/oak/tcp/1".parse().unwrap();
+        book.dial(name.clone(), now);
+        book.resolved(&name, &[address(1)], now);
+        book.keep(node(2), vec![address(2)], now);
+        let (first, second) = (DialTarget::Address(address(1)), DialTarget::Node(node(2)));
+        for (seconds, of_second, rejected_for) in [
+            (0, DialFailure::NoAnswer, 0),
+            (10, DialFailure::Stranger, 0),
+            (20, DialFailure::Rejected, 0),
+            (30, DialFailure::Rejected, 10),
+            (40, DialFailure::Unreachable, 0),
+            (50, DialFailure::Rejected, 0),
+            (55, DialFailure::Rejected, 5),
+        ] {
+            book.failed(&first, DialFailure::Rejected, at(seconds));
+            book.failed(&second, of_second, at(seconds));
+            assert_eq!(book.rejected_for(at(seconds + 3)).as_secs(), rejected_for, "after {seconds} s");
+        }
+        book.link_up(node(3), true, at(60));
+        assert_eq!(book.rejected_for(at(60)), Duration::ZERO);
     }
 
     #[test]

@@ -208,7 +208,7 @@ impl NetState {
     pub(crate) fn dial_failed(&self, address: &Multiaddr, failure: DialFailure, reason: &str) {
         let typed = lock(&self.book).typed(address).to_string();
         match failure {
-            DialFailure::Stranger => self.refused(&typed, reason),
+            DialFailure::Stranger | DialFailure::Rejected => self.refused(&typed, reason),
             _ if !lock(&self.book).is_worth_reporting(address) => {}
             DialFailure::Unreachable | DialFailure::NoAnswer => {
                 self.emit_once(&typed, reason, |address, reason| NetEvent::DialFailed { address, reason });
@@ -271,7 +271,11 @@ impl NetState {
 
     /// Reports that the other end doesn't belong to our swarm.
     pub(crate) fn refuse(&self, connection: &Connection, reason: &str) {
-        self.not_linked(connection, DialFailure::Stranger, reason);
+        self.refuse_as(connection, DialFailure::Stranger, reason);
+    }
+
+    fn refuse_as(&self, connection: &Connection, failure: DialFailure, reason: &str) {
+        self.not_linked(connection, failure, reason);
         match &connection.target {
             Some(DialTarget::Address(_)) => {}
             Some(DialTarget::Node(_)) => self.refused(&connection.address.to_string(), reason),
@@ -308,13 +312,14 @@ impl NetState {
                     self.refuse(connection, "this ticket was revoked");
                 }
                 (_, Verdict::Outdated) => {
-                    self.refuse(connection, "the swarm's secret has changed. Get a new ticket or code");
+                    let reason = "the swarm's secret has changed. Get a new ticket or code";
+                    self.refuse_as(connection, DialFailure::Rejected, reason);
                 }
                 (_, Verdict::OnlyClient) => {
                     self.refuse(connection, "this ticket is for clients, not for nodes");
                 }
                 (_, Verdict::WrongSecret) if self.us.role == Role::Client => {
-                    self.refuse(connection, UNKNOWN_TICKET);
+                    self.refuse_as(connection, DialFailure::Rejected, UNKNOWN_TICKET);
                 }
                 (Verdict::WrongSecret, _) | (_, Verdict::WrongSecret) => {
                     self.refuse(connection, "it has another secret");

@@ -115,6 +115,13 @@ pub(crate) fn most_informative(
     })
 }
 
+/// Whether each of these addresses has led to a process with another secret or swarm name.
+pub(crate) fn are_all_strangers(errors: &[(Multiaddr, TransportError<io::Error>)]) -> bool {
+    errors
+        .iter()
+        .all(|(_, error)| matches!(error, TransportError::Other(it) if cause_of(it) == Cause::Stranger))
+}
+
 /// Finds the cause in nested errors, some of which are visible only in their text.
 pub(crate) fn cause_of(error: &io::Error) -> Cause {
     let mut kind = None;

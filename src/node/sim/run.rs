@@ -24,6 +24,7 @@ use super::workloads::calls::{Ask, Calls, Done};
 use super::workloads::claimants;
 use super::workloads::clients::{Clients, ELEMENT};
 use super::workloads::contenders::{Contenders, LOCKS};
+use super::workloads::listings::Listings;
 use super::workloads::transactors::Transactors;
 use super::workloads::workers::Workers;
 use super::workloads::{caches, engine, pool, registry};
@@ -353,6 +354,8 @@ impl Simulation {
         // The faults that these applications find have their own tests, so a search for another fault skips them.
         if !is_searching() {
             self.start_application("cached reads", caches::read_and_write);
+            let listings = Listings { jitter_ms: 20, stages: self.scenario.has(Feature::Stages) };
+            self.start_application("atomic scans", |rpc, rng, closing| listings.run(rpc, rng, closing));
             if self.scenario.has(Feature::Stages) {
                 self.start_application("transfers by the engine", engine::transfer_in_storm);
             }

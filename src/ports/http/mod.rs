@@ -31,6 +31,7 @@ mod live;
 mod locks;
 mod members;
 mod metrics;
+mod moment;
 mod pages;
 mod refusal;
 mod registrations;
@@ -146,13 +147,14 @@ impl Listener {
             prefixes: Arc::new(Semaphore::new(MAX_PREFIX_WATCHES)),
             changes: Arc::new(ChangeFeeds::new(client)),
             lists: ListBudget::of_port(),
+            moments: Arc::new(Semaphore::new(moment::BUDGET_BYTES)),
             uploads: UploadBudget::new(),
             deletions: Semaphore::new(MAX_PREFIX_DELETIONS),
             opened: opened.clone(),
             stop: stop.clone(),
         };
         let mut tasks = JoinSet::new();
-        let feed = stop.clone().run_until_cancelled_owned(site.feed.clone().run());
+        let feed = stop.clone().run_until_cancelled_owned(boxed(site.feed.clone().run()));
         tasks.spawn(boxed(async move {
             feed.await;
         }));
@@ -230,6 +232,8 @@ struct HttpState {
     changes: Arc<ChangeFeeds>,
     /// For pages, and for the first lists of watches.
     lists: ListBudget,
+    /// A permit for each byte that the answers of atomic listings may still take.
+    moments: Arc<Semaphore>,
     uploads: UploadBudget,
     /// A permit for each prefix that is being deleted.
     deletions: Semaphore,

@@ -7,9 +7,9 @@ use hyper::StatusCode;
 use hyper::body::Bytes;
 use serde_json::json;
 
-use super::HttpState;
 use super::request::Parameters;
 use super::response::{Answer, Body, JSON, Problem, whole};
+use super::{HttpState, moment};
 use roundtable_client::client::{Client, Error, ListOptions};
 use roundtable_client::report::json::entry_json;
 use roundtable_core::state_machine::collection::AnyEntry;
@@ -34,8 +34,15 @@ pub(super) async fn list(
         Some(last) => last,
         None => parameters.bytes("after").unwrap_or_default(),
     };
-    let left = parameters.number("limit")?.unwrap_or(DEFAULT_PAGE).clamp(1, MAX_PAGE);
+    let is_atomic = parameters.flag("atomic")?;
+    let default = if is_atomic { MAX_PAGE } else { DEFAULT_PAGE };
+    let left = parameters.number("limit")?.unwrap_or(default).clamp(1, MAX_PAGE);
     parameters.finish()?;
+    if is_atomic && !after.is_empty() {
+        return Err(Problem::bad_request("an atomic listing has no pages: leave out `page` and `after`"));
+    } else if is_atomic {
+        return moment::list(site, client, &prefix, left).await;
+    }
     // One more shows whether a page follows.
     let options = ListOptions { after, limit: Some(left + 1), names_only: false, budget: site.lists.clone() };
     let mut page = KeyPage { entries: Some(client.list_keys(&prefix, options)), left, bytes: 0, last: None };

@@ -10,4 +10,5 @@ mod lab {
     mod service;
     mod several_swarms;
     mod variables;
+    mod watches;
 }

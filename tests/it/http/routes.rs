@@ -194,6 +194,23 @@ async fn keys_are_listed_page_by_page() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_atomic_listing_is_whole_or_refused() {
+    let machine = machine();
+    let node = start(on(&machine)).await;
+    let server = serve(&node).await;
+    client_of(&node).put_many((0..150).map(|number| (format!("db/{number}"), "v"))).await.unwrap();
+    let list = async |more| ask(&server, &format!("GET /v1/kv?prefix=db/&{more}"), &[], "").await;
+    assert_eq!(list("atomic=true").await.body, list("limit=150").await.body);
+    assert_eq!(list("atomic=true&limit=150").await.status, 200);
+    for (more, why) in
+        [("atomic=true&limit=149", "more than 149 keys"), ("atomic=true&after=db/1", "no pages")]
+    {
+        let answer = list(more).await;
+        assert!(answer.status == 400 && answer.body.contains(why), "{answer:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_prefix_is_deleted_only_by_a_request_that_means_all_of_it() {
     let machine = machine();
     let node = start(on(&machine).partitions(4)).await;

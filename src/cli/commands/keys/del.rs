@@ -7,7 +7,7 @@ use super::holding::Holding;
 use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
 use crate::options::input::Key;
-use crate::output::entry::not_found;
+use crate::output::entry::{not_found, note_if_pattern};
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::counting;
 use crate::output::render::Output;
@@ -44,7 +44,10 @@ impl Command for Del {
         let session = connect(target).await?;
         let (client, key) = (&session.client, self.key.0);
         if self.prefix {
-            let count = delete_all(client, key).await?;
+            let count = delete_all(client, key.clone()).await?;
+            if count == 0 {
+                note_if_pattern(&key);
+            }
             output.answer(
                 || format!("deleted {}", counted(count, "key")),
                 || json!({"deleted": count > 0, "count": count}),

@@ -340,6 +340,16 @@ impl<'a> Call<'a> {
         }
     }
 
+    /// Runs a wait of this length, until a leader answers. Further waits have what is left of the deadline.
+    pub(crate) async fn wait_once(&mut self, length: Duration) -> Result<CallOutcome, Error> {
+        if self.remaining().is_zero() {
+            return Err(Error::TimedOut);
+        }
+        (self.only_slice, self.last) = (Some(length), Error::TimedOut);
+        self.asked.tried.clear();
+        self.run().await
+    }
+
     /// Repeats a wait that has failed, until a leader answers.
     pub(crate) async fn resume(&mut self) -> Result<CallOutcome, Error> {
         if planted(Mutation::OutageCountedFromWait) {

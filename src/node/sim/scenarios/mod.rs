@@ -6,6 +6,7 @@
 //! - `early_clients`: applications start before the swarm grows, stay quiet, and cancel their calls;
 //! - `generations`: holders of locks outlive recoveries, restores and restarts in memory;
 //! - `half_there`: members lose packets, stutter or are far, and the others must serve as fast as without them;
+//! - `moments`: atomic scans run beside transactions, through failovers and a growth;
 //! - `outages`: whole machines and zones stop, whenever the health report allows it;
 //! - `overlay`: a switch reboots, a disk is rolled back, a laptop wakes, and all lists must come to equal the truth;
 //! - `overload`: a greedy client writes more than network or disk can take, and the others must not suffer;
@@ -20,6 +21,8 @@ mod copies;
 mod early_clients;
 mod generations;
 mod half_there;
+#[cfg(test)]
+mod moments;
 mod outages;
 mod overlay;
 mod overload;

@@ -11,19 +11,18 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::sim::run::{Options, Simulation};
+use crate::sim::workloads::pieces::commit_in_pieces;
 use crate::sim::world::library::{Seen, TICK};
 use crate::sim::world::network::LinkConditions;
 use crate::sim::world::rpc::SimulatedRpc;
 use crate::sim::{Feature, Scenario};
 use roundtable_client::client::{
-    AnyChange, ChangeFeeds, Client, Coordinator, ListBudget, MAX_DEADLINE, Next, PartitionRef, Parts, Watcher,
+    AnyChange, ChangeFeeds, Client, ListBudget, MAX_DEADLINE, PartitionRef, Parts, Watcher,
 };
 use roundtable_core::future::{ALL_AT_ONCE, boxed, join_all};
 use roundtable_core::mutation::{Mutation, finds_in_seeds};
 use roundtable_core::state_machine::logged::Change;
-use roundtable_core::state_machine::{
-    Answer, Database, Key, PageSize, PartitionTime, Query, Reply, Stamp, Transacted, TransactionId, Watch,
-};
+use roundtable_core::state_machine::{Answer, Database, Key, PageSize, Query, Stamp, Watch};
 use roundtable_core::sync::lock;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -62,33 +61,7 @@ async fn stage(client: &Client, keys: &Keys, change: &Change, random: u64) -> Op
             .changes
             .extend(keys.iter().map(|key| (key.clone(), change.clone())));
     }
-    let home = *keys.keys().next()?;
-    let Ok(Answer::HomeClock(clock)) = client.read_at(home, Query::HomeClock).await else { return None };
-    let expiry = PartitionTime(clock.time.0 + 10_000);
-    let id = TransactionId { expiry, home: home.span.id(), generation: clock.generation, random };
-    let mut coordinator = Coordinator::staged(id, home.span, parts, PIECES).unwrap();
-    let write =
-        async |span, operation| match client.write_at(PartitionRef { span, ..home }, 0, operation).await {
-            Ok(Reply::Transaction(reply)) => Some(reply),
-            _ => None,
-        };
-    loop {
-        for (span, operation) in coordinator.prepares() {
-            match write(span, operation).await.map(|reply| coordinator.prepared(span, reply)) {
-                Some(Next::Wait | Next::Prepare) => {}
-                Some(Next::Commit) => {
-                    let reply = write(home.span, coordinator.commit()).await;
-                    return matches!(reply, Some(Transacted::Committed { .. })).then_some(());
-                }
-                Some(Next::Release(_)) | None => {
-                    for (span, operation) in coordinator.release().collect::<Vec<_>>() {
-                        write(span, operation).await;
-                    }
-                    return None;
-                }
-            }
-        }
-    }
+    commit_in_pieces(client, keys.keys().next()?.swarm, parts, PIECES, random).await
 }
 
 /// Every query about several keys.

@@ -37,7 +37,7 @@ fn cached_reads_and_backups_occur_and_violate_nothing() {
         }
         let report = run(&quick(seed));
         assert!(report.operations >= 400, "{report:?}");
-        assert!(report.counts["cached reads"] > 0, "{report:?}");
+        assert!(report.counts["cached reads"] > 0 && report.counts["atomic scans"] > 0, "{report:?}");
         backups += report.counts.get("backups of one moment").unwrap_or(&0);
     }
     assert!(backups > 0 || seeds(2).count() < 2, "no backup found its moment");

@@ -44,6 +44,7 @@ fn a_command_gets_each_value_exactly_and_tells_a_missing_key_from_an_empty_one()
     lab.output_of(0, &["del", "key"]);
     assert_eq!(lab.input_of_run(4), b"\n");
     assert!(watch.ended(LIMIT).success() && watch.output().contains("the command failed for `key`"));
+    assert_eq!(watch.output().matches("still watching").count(), 3);
     lab.has_run(4);
 }
 

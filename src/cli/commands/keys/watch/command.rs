@@ -5,6 +5,8 @@
 //! **Method.** The watch keeps the one key's entry, or only the names of the keys with a prefix. Those are exported for each
 //! run, so their values need no memory. An export may have a key of which the watch hasn't heard yet. If that key is
 //! deleted at once, the watch may never hear of it. So another run follows such an export, also without news.
+//!
+//! An export that is not of one moment is repeated without news too, but the command runs again only when one has passed.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -14,19 +16,22 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use super::listings::{Listings, Proof, Reader};
 use super::{Steps, Watched};
-use crate::commands::operate::transfer::export_to;
-use crate::connect::Client;
+use crate::connect::Session;
 use crate::output::entry::readable;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, note, printable};
-use crate::supervisor::{HookRun, run_hook};
-use roundtable_client::client::AnyChange;
-use roundtable_core::private;
+use crate::output::spool::{spool, unwritten};
+use crate::supervisor::{HookRun, HookRuns, run_hook};
+use roundtable_client::client::{AnyChange, Client};
+use roundtable_core::backoff::Backoff;
 use roundtable_core::state_machine::collection::AnyEntry;
 
 /// Pause before the input of a run is written again: after a failure, or if the watch is behind it.
 const RETRY: Duration = Duration::from_secs(1);
+/// The longest pause between two exports that only look for one moment.
+const MAX_RETRY: Duration = Duration::from_secs(60);
 
 /// What the watch has told so far.
 #[derive(Default)]
@@ -37,58 +42,89 @@ struct Seen {
     names: BTreeSet<Vec<u8>>,
     /// Whether the first list is complete.
     is_listed: bool,
-    /// Whether a run is due.
-    has_changed: bool,
+    /// The number of changes so far.
+    changes: u64,
+    /// How many of them the last input has.
+    written: u64,
     /// Whether the last export had a key that was not among the names.
     is_behind: bool,
+}
+
+/// What the watch tells the runs.
+#[derive(Default)]
+struct News {
+    seen: RefCell<Seen>,
+    changed: Notify,
 }
 
 /// The inputs of the runs.
 struct Inputs<'a> {
     watch: &'a Watched,
-    client: &'a Client,
-    seen: RefCell<Seen>,
-    changed: Notify,
+    news: &'a News,
+    listings: Listings<'a>,
 }
 
-pub(super) async fn run(watch: &Watched, client: &Client, output: Output) -> Result<(), Failure> {
-    let inputs = Inputs { watch, client, seen: RefCell::default(), changed: Notify::new() };
-    let mut left = watch.most;
-    let next = async || {
-        left = left.checked_sub(1)?;
-        Some(inputs.next().await)
-    };
-    run_hook(&watch.command, output, inputs.follow(), next).await
-}
-
-impl Inputs<'_> {
-    async fn follow(&self) -> Result<(), Failure> {
-        let mut steps = Steps::new(self.watch, self.client);
+pub(super) async fn run(watch: &Watched, session: &Session, output: Output) -> Result<(), Failure> {
+    let (news, mut steps) = (News::default(), Steps::new(watch, session));
+    let follow = async {
         loop {
             for change in steps.next().await? {
-                self.seen.borrow_mut().apply(change.into(), self.watch.prefix);
-                self.changed.notify_one();
+                news.seen.borrow_mut().apply(change.into(), watch.prefix);
+                news.changed.notify_one();
             }
+        }
+    };
+    run_hook(&watch.command, watch.most, output, follow, Inputs::new(watch, &news, &session.client)).await
+}
+
+impl Reader for News {
+    fn begin(&self) {
+        let mut seen = self.seen.borrow_mut();
+        (seen.written, seen.is_behind) = (seen.changes, false);
+    }
+
+    fn note_key(&self, name: &[u8]) {
+        let mut seen = self.seen.borrow_mut();
+        seen.is_behind |= !seen.names.contains(name);
+    }
+}
+
+impl HookRuns for Inputs<'_> {
+    async fn changed(&mut self) {
+        while !self.news.seen.borrow().is_due() {
+            self.news.changed.notified().await;
         }
     }
 
     /// Waits for a change, and then until the whole input is written.
-    async fn next(&self) -> HookRun {
-        let due = async {
-            while !self.seen.borrow().is_due() {
-                self.changed.notified().await;
+    async fn next(&mut self) -> Option<HookRun> {
+        let Seen { written: of_last_run, is_behind, .. } = *self.news.seen.borrow();
+        let mut pauses = Backoff::new(RETRY, MAX_RETRY);
+        loop {
+            if is_behind || self.listings.is_busy() {
+                drop(tokio::time::timeout(pauses.advance(), self.changed()).await);
+            } else {
+                self.changed().await;
             }
-        };
-        if std::mem::take(&mut self.seen.borrow_mut().is_behind) {
-            drop(tokio::time::timeout(RETRY, due).await);
-        } else {
-            due.await;
+            let (run, proof) = self.prepare_patiently().await;
+            if is_behind || self.news.seen.borrow().written > of_last_run || proof == Proof::OneMoment {
+                self.listings.warn_once(&proof);
+                return Some(run);
+            }
         }
+    }
+}
+
+impl<'a> Inputs<'a> {
+    fn new(watch: &'a Watched, news: &'a News, client: &'a Client) -> Self {
+        Self { watch, news, listings: Listings::new(client, &watch.key) }
+    }
+
+    async fn prepare_patiently(&mut self) -> (HookRun, Proof) {
         let mut said = String::new();
         loop {
-            self.seen.borrow_mut().has_changed = false;
             match self.prepare().await {
-                Ok(run) => return run,
+                Ok(prepared) => return prepared,
                 Err(failure) if failure.message == said => {}
                 Err(failure) => {
                     note(&format!("roundtable: the command waits for its input: {}", failure.text()));
@@ -99,33 +135,28 @@ impl Inputs<'_> {
         }
     }
 
-    async fn prepare(&self) -> Result<HookRun, Failure> {
-        let key = &self.watch.key;
-        let mut file = private::unnamed_file().map_err(|error| unwritten(&error))?;
-        let variables = if self.watch.prefix {
-            export_to(&file, self.client, key, |name| self.seen.borrow_mut().note_exported(name)).await?;
-            Vec::new()
+    async fn prepare(&mut self) -> Result<(HookRun, Proof), Failure> {
+        let (mut file, proof, variable) = if self.watch.prefix {
+            let (file, proof) = self.listings.next(self.news).await?;
+            let value = if proof == Proof::OneMoment { "1" } else { "" };
+            (file, proof, ("ROUNDTABLE_ATOMIC", value.to_owned()))
         } else {
-            vec![("ROUNDTABLE_KEY_VERSION", self.write_value(&file)?)]
+            let file = spool()?;
+            self.news.begin();
+            let version = self.write_value(&file)?;
+            (file, Proof::OneMoment, ("ROUNDTABLE_KEY_VERSION", version))
         };
         file.rewind()?;
-        Ok(HookRun { cause: format!("`{}`", printable(key)), variables, input: Some(file) })
+        let cause = format!("`{}`", printable(&self.watch.key));
+        Ok((HookRun { cause, variables: vec![variable], input: Some(file) }, proof))
     }
 
     /// Returns the key's version, which is empty if the key is missing.
     fn write_value(&self, mut file: &File) -> Result<String, Failure> {
-        let Some(entry) = &self.seen.borrow().entry else { return Ok(String::new()) };
+        let Some(entry) = &self.news.seen.borrow().entry else { return Ok(String::new()) };
         file.write_all(&readable(entry)).map_err(|error| unwritten(&error))?;
         Ok(entry.version.to_string())
     }
-}
-
-fn unwritten(error: &std::io::Error) -> Failure {
-    let directory = std::env::temp_dir();
-    Failure::other(format!(
-        "cannot write a file in {}: {error}. TMPDIR chooses another directory.",
-        directory.display()
-    ))
 }
 
 impl Seen {
@@ -139,32 +170,68 @@ impl Seen {
             }
             AnyChange::Listed => self.is_listed = true,
         }
-        self.has_changed = true;
-    }
-
-    fn note_exported(&mut self, name: &[u8]) {
-        self.is_behind |= !self.names.contains(name);
+        self.changes += 1;
     }
 
     fn is_due(&self) -> bool {
-        self.is_listed && self.has_changed
+        self.is_listed && self.changes > self.written
     }
 }
 
 #[cfg(test)]
-#[tokio::test(start_paused = true)]
-async fn a_run_gets_a_key_of_which_the_watch_never_hears_and_another_follows() {
-    let client = roundtable_client::client::testing::Net::new().client();
-    let watch = Watched { key: b"a/".to_vec(), prefix: true, most: 0, reconnects: true, command: Vec::new() };
-    let inputs = Inputs { watch: &watch, client: &client, seen: RefCell::default(), changed: Notify::new() };
-    let next = async || {
-        let run = tokio::time::timeout(10 * RETRY, inputs.next()).await.ok()?;
-        Some(std::io::read_to_string(run.input.unwrap()).unwrap().lines().count())
-    };
-    client.put("a/1", "brief").await.unwrap();
-    assert_eq!(next().await, None, "the first list is not complete");
-    inputs.seen.borrow_mut().apply(AnyChange::Listed, true);
-    assert_eq!(next().await, Some(1));
-    client.delete("a/1").await.unwrap();
-    assert_eq!([next().await, next().await], [Some(0), None]);
+mod tests {
+    use super::*;
+    use roundtable_client::client::testing::{self, Net};
+
+    fn prefix() -> Watched {
+        Watched { key: b"a/".to_vec(), prefix: true, most: 0, reconnects: true, command: Vec::new() }
+    }
+
+    /// The number of keys of the next run, and its `ROUNDTABLE_ATOMIC`.
+    async fn next(inputs: &mut Inputs<'_>) -> Option<(usize, String)> {
+        let mut run = tokio::time::timeout(10 * MAX_RETRY, inputs.next()).await.ok()??;
+        let keys = std::io::read_to_string(run.input.unwrap()).unwrap().lines().count();
+        Some((keys, run.variables.remove(0).1))
+    }
+
+    fn atomic(keys: usize) -> (usize, String) {
+        (keys, "1".to_owned())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_run_gets_a_key_of_which_the_watch_never_hears_and_another_follows() {
+        let (client, watch, news) = (Net::new().recording().client(), prefix(), News::default());
+        let mut inputs = Inputs::new(&watch, &news, &client);
+        client.put("a/1", "brief").await.unwrap();
+        assert_eq!(next(&mut inputs).await, None, "the first list is not complete");
+        news.seen.borrow_mut().apply(AnyChange::Listed, true);
+        assert_eq!(next(&mut inputs).await, Some(atomic(1)));
+        client.delete("a/1").await.unwrap();
+        assert_eq!([next(&mut inputs).await, next(&mut inputs).await], [Some(atomic(0)), None]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_busy_prefix_gets_one_attempt_for_each_change_and_a_last_run_when_it_rests() {
+        let (net, watch, news) = (Net::new(), prefix(), News::default());
+        let client = net.client();
+        let mut inputs = Inputs::new(&watch, &news, &client);
+        for limit in [2 * RETRY, 250 * testing::MS] {
+            news.seen.borrow_mut().apply(AnyChange::Listed, true);
+            let run = tokio::time::timeout(limit, next(&mut inputs)).await;
+            assert_eq!(run, Ok(Some((0, String::new()))));
+        }
+        assert_eq!(next(&mut inputs).await, None, "no listing has passed");
+        drop(net.recording());
+        assert_eq!([next(&mut inputs).await, next(&mut inputs).await], [Some(atomic(0)), None]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn below_level_six_each_change_gets_one_run_that_is_not_atomic() {
+        let (net, watch, news) = (Net::new().recording(), prefix(), News::default());
+        net.refuse_level_six();
+        let client = net.client();
+        let mut inputs = Inputs::new(&watch, &news, &client);
+        news.seen.borrow_mut().apply(AnyChange::Listed, true);
+        assert_eq!([next(&mut inputs).await, next(&mut inputs).await], [Some((0, String::new())), None]);
+    }
 }

@@ -1,6 +1,7 @@
 //! `watch`: prints a key's value each time it changes, or all changes of keys with a prefix.
 
 mod command;
+mod listings;
 
 use std::ffi::OsString;
 use std::num::NonZeroUsize;
@@ -10,9 +11,10 @@ use clap::{ArgMatches, Args};
 use serde_json::Value;
 
 use crate::commands::Command;
-use crate::connect::{Client, Target, connect};
+use crate::connect::outages::{AtOutage, Follower};
+use crate::connect::{Session, Target, connect};
 use crate::options::input::Key;
-use crate::output::entry::{entry_json, entry_line, readable};
+use crate::output::entry::{entry_json, entry_line, note_if_pattern, readable};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
 use roundtable_client::client::{AnyChange, KeyChange, Watcher};
@@ -33,12 +35,16 @@ key is not shown. Ctrl-C or --count ends the watch.
 With --prefix, it prints a line for each existing key, then one for each change. A line has key, version and value, \
 separated by tabs; a deleted key has the version `deleted`.
 
-A watch survives a failover. An outage longer than --timeout ends it, unless you give --reconnect.
+A watch survives a failover. An outage longer than --timeout ends it, unless you give --reconnect. Any watch ends with exit \
+code 6 when all nodes that it knows reject its secret.
 
 A command runs once at the start, then after each change, one run at a time. Changes during a run cause one more run, \
 so the last run sees the last state. If it fails, the watch goes on, as it does through any outage. Its standard input \
 is a complete file with the key's exact value. ROUNDTABLE_KEY_VERSION has the version, and is empty if the key is \
-missing. With --prefix, that file has all keys as `export` writes them. A run may then see half of a transaction, and \
+missing. With --count 1, the exit code is that of the command.
+
+With --prefix, that file has all keys as `export` writes them, so each run fetches the whole prefix. ROUNDTABLE_ATOMIC \
+is 1 if the keys are of one moment. It is empty if they kept changing: the run may then see half of a transaction, and \
 another run follows.")]
 pub(crate) struct Watch {
     /// The key
@@ -101,9 +107,9 @@ impl Command for Watch {
         let watch = self.watched().map_err(|mistake| Failure::new(Code::Usage, mistake))?;
         let session = connect(target).await?;
         if !watch.command.is_empty() {
-            return command::run(&watch, &session.client, output).await;
+            return command::run(&watch, &session, output).await;
         }
-        let (mut steps, mut left) = (Steps::new(&watch, &session.client), watch.most);
+        let (mut steps, mut left) = (Steps::new(&watch, &session), watch.most);
         let watch = Arc::new(watch);
         while left > 0 {
             let (watch, changes) = (Arc::clone(&watch), steps.next().await?);
@@ -115,38 +121,30 @@ impl Command for Watch {
     }
 }
 
-/// The changes of a watch. It says when an outage begins and ends.
+/// The changes of a watch.
 struct Steps {
-    watcher: Watcher,
-    reconnects: bool,
-    is_in_outage: bool,
+    changes: Follower<Watcher>,
+    /// The prefix, until the first change.
+    unmatched: Option<Vec<u8>>,
 }
 
 impl Steps {
-    fn new(watch: &Watched, client: &Client) -> Self {
+    fn new(watch: &Watched, session: &Session) -> Self {
+        let watcher = Watcher::new(session.client.of_all_kinds(), watch.key.clone(), !watch.prefix);
+        let at_outage = if watch.reconnects { AtOutage::WaitAndTell } else { AtOutage::End };
         Self {
-            watcher: Watcher::new(client.of_all_kinds(), watch.key.clone(), !watch.prefix),
-            reconnects: watch.reconnects,
-            is_in_outage: false,
+            changes: Follower::new(watcher, at_outage, session),
+            unmatched: watch.prefix.then(|| watch.key.clone()),
         }
     }
 
     /// Waits for at least one change.
     async fn next(&mut self) -> Result<Vec<KeyChange>, Failure> {
-        loop {
-            if self.watcher.is_current() && std::mem::take(&mut self.is_in_outage) {
-                note("roundtable: reconnected, and up to date");
-            }
-            match self.watcher.step().await {
-                Err(error) if self.reconnects && Watcher::survives(&error) => {
-                    if !std::mem::replace(&mut self.is_in_outage, true) {
-                        note(&format!("roundtable: {error}: reconnecting"));
-                    }
-                }
-                Ok(changes) if changes.is_empty() => {}
-                changes => return Ok(changes?),
-            }
+        let changes = self.changes.next().await?;
+        if let Some(prefix) = self.unmatched.take().filter(|_| changes == [KeyChange::Listed]) {
+            note_if_pattern(&prefix);
         }
+        Ok(changes)
     }
 }
 

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::commands::Command;
 use crate::commands::operate::upgrade::{level_text, version_json, version_text};
+use crate::connect::outages::{AtOutage, Follower};
 use crate::connect::{Target, connect};
 use crate::output::advice::aimed;
 use crate::output::exit::Failure;
@@ -85,7 +86,8 @@ impl Command for Members {
         let members =
             labels.fold(session.client.members(), |members, (name, value)| members.label(name, value));
         if self.watch {
-            return watch::run(members.watch(), &self.command, output).await;
+            let events = Follower::new(members.watch(), AtOutage::WaitAndTell, &session);
+            return watch::run(events, &self.command, output).await;
         }
         let chosen = if self.label.is_empty() { None } else { Some(members.list().await?) };
         let (text, json) = answer(&session.client, chosen, output).await?;

@@ -6,10 +6,10 @@ use std::ffi::OsString;
 
 use tokio::sync::mpsc;
 
+use crate::connect::outages::Follower;
 use crate::output::exit::Failure;
-use crate::output::render::{Output, note, visible};
-use crate::supervisor::{HookRun, run_hook};
-use roundtable_client::client::Watcher;
+use crate::output::render::{Output, visible};
+use crate::supervisor::{HookRun, HookRuns, run_hook};
 use roundtable_client::report::members::event_json;
 use roundtable_client::report::view::plain_address;
 use roundtable_client::{MemberEvent, MemberEvents, MemberInfo, NodeId, Presence};
@@ -17,16 +17,17 @@ use roundtable_client::{MemberEvent, MemberEvents, MemberInfo, NodeId, Presence}
 /// The most events that wait for the command. Later changes are merged until there is room.
 const MAX_WAITING: usize = 1024;
 
-pub(super) async fn run(events: MemberEvents, command: &[OsString], output: Output) -> Result<(), Failure> {
+pub(super) async fn run(
+    events: Follower<MemberEvents>,
+    command: &[OsString],
+    output: Output,
+) -> Result<(), Failure> {
     let (queue, mut waiting) = mpsc::channel(MAX_WAITING);
     let hosts = RefCell::default();
     let watch = follow(events, queue, &hosts);
     if !command.is_empty() {
-        let next = async || {
-            let event = waiting.recv().await?;
-            Some(run_for(&event, hosts.borrow().text()))
-        };
-        return run_hook(command, output, watch, next).await;
+        return run_hook(command, usize::MAX, output, watch, Events { waiting, first: None, hosts: &hosts })
+            .await;
     }
     let print = async {
         while let Some(event) = waiting.recv().await {
@@ -42,27 +43,39 @@ pub(super) async fn run(events: MemberEvents, command: &[OsString], output: Outp
     }
 }
 
-/// Queues the events, through all outages. The hosts don't wait in that queue.
+/// Queues the events. The hosts don't wait in that queue.
 async fn follow(
-    mut events: MemberEvents,
+    mut events: Follower<MemberEvents>,
     queue: mpsc::Sender<MemberEvent>,
     hosts: &RefCell<LivingHosts>,
 ) -> Result<(), Failure> {
-    let mut is_in_outage = false;
-    while let Some(event) = events.next().await {
-        let was_in_outage = std::mem::replace(&mut is_in_outage, event.is_err());
-        match event {
-            Ok(event) => {
-                hosts.borrow_mut().apply(&event);
-                // The receiver lives as long as this runs.
-                drop(queue.send(event).await);
-            }
-            Err(error) if !Watcher::survives(&error) => return Err(error.into()),
-            Err(error) if !was_in_outage => note(&format!("roundtable: {error}: reconnecting")),
-            Err(_) => {}
+    loop {
+        let event = events.next().await?;
+        hosts.borrow_mut().apply(&event);
+        // The receiver lives as long as this runs.
+        drop(queue.send(event).await);
+    }
+}
+
+/// The events that wait for the command.
+struct Events<'a> {
+    waiting: mpsc::Receiver<MemberEvent>,
+    /// The next one, if it was taken from the queue.
+    first: Option<MemberEvent>,
+    hosts: &'a RefCell<LivingHosts>,
+}
+
+impl HookRuns for Events<'_> {
+    async fn changed(&mut self) {
+        if self.first.is_none() {
+            self.first = self.waiting.recv().await;
         }
     }
-    Ok(())
+
+    async fn next(&mut self) -> Option<HookRun> {
+        self.changed().await;
+        Some(run_for(&self.first.take()?, self.hosts.borrow().text()))
+    }
 }
 
 fn lines(event: &MemberEvent) -> String {

@@ -1,11 +1,12 @@
 //! `export`: prints keys as JSON Lines.
 
+use std::cell::Cell;
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{self, Write as _};
+use std::io::{self, BufRead as _, Seek as _, Write as _};
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{ArgMatches, Args};
 use futures::TryStreamExt as _;
 use indicatif::ProgressBar;
 
@@ -14,9 +15,11 @@ use super::saved;
 use super::writer::named;
 use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
-use crate::output::exit::Failure;
+use crate::output::entry::note_if_pattern;
+use crate::output::exit::{Code, Failure};
 use crate::output::progress::counting;
 use crate::output::render::{Output, harmless_json};
+use crate::output::spool::spool;
 use roundtable_client::client::{Error, ListOptions, unexpected};
 use roundtable_client::report::plural::counted;
 use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
@@ -36,8 +39,8 @@ Examples:
   roundtable export --from monday.rtb --summary
 
 Each line has a key, its value and the time that it has left to live, for `import`. Bytes that are not UTF-8 are \
-in Base64. An export from a swarm is not a snapshot, and no export has versions or fencing tokens: for those, use \
-`backup`. The keys are sorted only if they come from database 0 of a running swarm.")]
+in Base64. Without --atomic, an export from a swarm is not a snapshot. No export has versions or fencing tokens: for \
+those, use `backup`. The keys are sorted only if they come from database 0 of a running swarm.")]
 pub(crate) struct Export {
     /// Print only keys that begin with this
     #[arg(default_value = "", hide_default_value = true)]
@@ -51,6 +54,9 @@ pub(crate) struct Export {
     /// Only check the backup, and say what it holds and when it was taken
     #[arg(long, requires = "from", conflicts_with = "database")]
     summary: bool,
+    /// Print the keys as they were at one moment, by way of a file in TMPDIR. Exit code 4: they kept changing until --timeout
+    #[arg(long, conflicts_with = "from")]
+    atomic: bool,
 }
 
 fn databases(text: &str) -> Result<Box<[Database]>, &'static str> {
@@ -68,12 +74,24 @@ pub(super) struct Lines {
 impl Lines {
     pub(super) fn print(&mut self, key: &Key, shown: Shown<'_>) -> io::Result<()> {
         self.bar.inc((!shown.continues).into());
-        let line = line::line(key, shown)?;
+        self.write(line::line(key, shown)?)
+    }
+
+    fn write(&mut self, line: String) -> io::Result<()> {
         writeln!(self.out, "{}", if self.is_terminal { harmless_json(&line) } else { line })
     }
 }
 
 impl Command for Export {
+    fn check(&self, _: &ArgMatches) -> Result<(), String> {
+        if self.atomic && *self.database != [Database::FIRST] {
+            return Err(
+                "--atomic reads only database 0. For one moment of the others, use `backup`".to_owned()
+            );
+        }
+        Ok(())
+    }
+
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let prefix = self.prefix.as_encoded_bytes();
         if let Some(file) = self.from.as_ref().filter(|_| self.summary) {
@@ -87,6 +105,7 @@ impl Command for Export {
         };
         let printed = match &self.from {
             Some(file) => saved::print(file, prefix, &self.database, &mut lines).await,
+            None if self.atomic => print_atomic(&connect(target).await?.client, prefix, &mut lines).await,
             None => print(&connect(target).await?.client, prefix, &self.database, &mut lines).await,
         };
         printed.map_err(|failure| match lines.bar.position() {
@@ -100,8 +119,30 @@ impl Command for Export {
             }
             _ => failure,
         })?;
+        if lines.bar.position() == 0 {
+            note_if_pattern(prefix);
+        }
         Ok(lines.out.flush()?)
     }
+}
+
+/// Prints nothing until an export into a file is of one moment.
+async fn print_atomic(client: &Client, prefix: &[u8], lines: &mut Lines) -> Result<(), Failure> {
+    let export = |reader: Client| async move {
+        let (file, keys) = (spool()?, Cell::new(0));
+        match export_to(&file, &reader, prefix, |_| keys.set(keys.get() + 1)).await {
+            // A large collection may have changed: then the check fails, and the export begins again.
+            Err(failure) if failure.code == Code::Failed => Ok(Err(failure)),
+            exported => exported.map(|()| Ok((file, keys.get()))),
+        }
+    };
+    let (mut file, keys) = client.at_one_moment(prefix, export).await??;
+    file.rewind()?;
+    for line in io::BufReader::new(file).lines() {
+        lines.write(line?)?;
+    }
+    lines.bar.inc(keys);
+    Ok(())
 }
 
 /// Exports the keys of database 0 with a prefix, and tells `note` each of their names.

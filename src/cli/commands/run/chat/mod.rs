@@ -286,7 +286,7 @@ impl Talk {
             }
             ChatInput::Scan { prefix } => scan(client, prefix).await?,
             ChatInput::Watch { prefix } => {
-                self.watches.begin(client, prefix, self.setting.screen.clone()).await?
+                self.watches.begin(&self.session, prefix, self.setting.screen.clone()).await?
             }
             ChatInput::Unwatch { prefix } => self.watches.end(prefix.as_deref())?,
             ChatInput::Room { name } => return self.go_to(name).await,

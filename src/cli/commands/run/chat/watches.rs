@@ -1,12 +1,11 @@
 //! The prefixes that the user of a chat watches.
 
-use std::time::Duration;
-
 use tokio::task::JoinSet;
 
 use super::room;
 use super::screen::Screen;
-use crate::connect::Client;
+use crate::connect::Session;
+use crate::connect::outages::{AtOutage, Follower};
 use crate::output::entry::readable;
 use crate::output::exit::Failure;
 use crate::output::render::visible;
@@ -18,8 +17,6 @@ use roundtable_core::vec_map::VecMap;
 const MAX_WATCHES: usize = 16;
 /// Characters of a value that are shown.
 const MAX_SHOWN_CHARS: usize = 200;
-/// Pause before a watch goes on after an outage.
-const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// The task of each watch, by its prefix. Dropping it ends all of them.
 #[derive(Default)]
@@ -29,7 +26,7 @@ impl Watches {
     /// Shows each change of the keys with this prefix from now on.
     pub(super) async fn begin(
         &mut self,
-        client: &Client,
+        session: &Session,
         prefix: String,
         screen: Screen,
     ) -> Result<String, Failure> {
@@ -38,23 +35,24 @@ impl Watches {
                 "not watched: a chat has at most {MAX_WATCHES} watches; /unwatch ends one"
             )));
         }
-        let mut watcher = Watcher::new(client.of_all_kinds(), prefix.clone().into_bytes(), false);
+        let mut watcher = Watcher::new(session.client.of_all_kinds(), prefix.clone().into_bytes(), false);
         // It lists the keys first.
         while !watcher.is_current() {
             watcher.step().await?;
         }
         let shows_chat = prefix.starts_with(room::PREFIX);
+        // The chat reports outages by itself.
+        let mut watch = Follower::new(watcher, AtOutage::WaitSilently, session);
         let mut task = JoinSet::new();
         task.spawn(boxed(async move {
             let ended = loop {
-                match watcher.step().await {
+                match watch.next().await {
                     Ok(changes) => {
                         for line in changes.into_iter().filter_map(|change| line(change.into(), shows_chat)) {
                             drop(screen.show(&line).await);
                         }
                     }
-                    Err(error) if Watcher::survives(&error) => tokio::time::sleep(RETRY_AFTER).await,
-                    Err(error) => break error,
+                    Err(failure) => break failure.text(),
                 }
             };
             // A closed screen ends the chat elsewhere.

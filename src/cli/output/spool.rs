@@ -1,0 +1,21 @@
+//! A temporary file, for output that is of no use until it is complete.
+
+use std::fs::File;
+use std::io;
+
+use super::exit::Failure;
+use roundtable_core::private;
+
+/// An empty, private file, which goes when it is closed.
+pub(crate) fn spool() -> Result<File, Failure> {
+    private::unnamed_file().map_err(|error| unwritten(&error))
+}
+
+/// The failure to write such a file.
+pub(crate) fn unwritten(error: &io::Error) -> Failure {
+    let directory = std::env::temp_dir();
+    Failure::other(format!(
+        "cannot write a file in {}: {error}. TMPDIR chooses another directory.",
+        directory.display()
+    ))
+}
