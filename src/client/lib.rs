@@ -77,7 +77,7 @@ pub mod client {
         BackupError, BackupProgress, BackupSummary, FileError, RESTORE_LEAP, RestoreError, RestoreProgress,
         RestoreSummary,
     };
-    pub use crate::handle::into_bytes::{Borrowed, IntoBytes, Owned};
+    pub use crate::handle::into_bytes::{Borrowed, IntoBytes, IntoPair, Owned};
     #[cfg(any(test, feature = "testing"))]
     #[doc(hidden)]
     pub use crate::handle::testing;
@@ -86,7 +86,10 @@ pub mod client {
     pub use crate::handle::{KeyError, KeyErrorKind};
     pub use crate::kv::Entries;
     pub use crate::kv::any_kind::AnyChange;
-    pub use crate::kv::bulk::{Batches, BulkError, BulkJob, BulkWrite, WriteOutcome};
+    pub use crate::kv::bulk::{
+        Batches, BulkError, BulkJob, BulkWrite, MAX_ROUND_BYTES, MAX_ROUND_WRITES, WriteOutcome,
+        keep_failure, shortened,
+    };
     pub use crate::kv::cache::CacheStats;
     pub use crate::kv::change_feed::ChangeFeeds;
     pub use crate::kv::collections::{Database, Hash, List, Set, SortedSet, Take};
@@ -132,9 +135,9 @@ pub mod api {
         AccessChanged, AnyRpc, Attempt, AttemptValues, BackupError, BackupProgress, BackupSummary, BulkError,
         CacheStats, Change, Changes, Claim, ClaimView, Client, Committed, Condition, Contents,
         DEFAULT_DEADLINE, DEFAULT_LEASE, DEFAULT_TIMEOUT, Database, Election, Entries, Entry, Error,
-        FileError, GrowError, Hash, Held, HeldValues, IntoBytes, KeyChange, KeyError, KeyErrorKind, Kind,
-        Leader, Leadership, LimitError, List, Lock, LockError, LockGuard, LockMode, LockView, MAX_DEADLINE,
-        Mirror, MirrorBuilder, MirrorChange, NodeProgram, Outcome, RESTORE_LEAP, Registration,
+        FileError, GrowError, Hash, Held, HeldValues, IntoBytes, IntoPair, KeyChange, KeyError, KeyErrorKind,
+        Kind, Leader, Leadership, LimitError, List, Lock, LockError, LockGuard, LockMode, LockView,
+        MAX_DEADLINE, Mirror, MirrorBuilder, MirrorChange, NodeProgram, Outcome, RESTORE_LEAP, Registration,
         RegistrationBuilder, RestoreError, RestoreProgress, RestoreSummary, RestoredTickets, RwLock,
         ScanError, Semaphore, Set, SortedSet, Take, Transaction, TransactionError, Update, UpgradeError,
         UpgradeStatus, Values,

@@ -44,3 +44,26 @@ impl IntoBytes<Borrowed> for &Vec<u8> {
 pub(crate) fn bytes_of<How>(value: impl IntoBytes<How>) -> Vec<u8> {
     IntoBytes::bytes_of(value)
 }
+
+/// A key with its value, for [`Client::put_many`](crate::Client::put_many): a tuple of two [`IntoBytes`], or a reference to
+/// a tuple of text or bytes. The compiler infers `K` and `V`.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` can't be a key with its value",
+    label = "expected a tuple of text or bytes, such as `(&str, String)`, or a reference to one"
+)]
+pub trait IntoPair<K, V> {
+    /// The bytes of the key, and those of the value.
+    fn bytes_of(pair: Self) -> (Vec<u8>, Vec<u8>);
+}
+
+impl<K, V, Key: IntoBytes<K>, Value: IntoBytes<V>> IntoPair<K, V> for (Key, Value) {
+    fn bytes_of((key, value): Self) -> (Vec<u8>, Vec<u8>) {
+        (bytes_of(key), bytes_of(value))
+    }
+}
+
+impl<Key: AsRef<[u8]>, Value: AsRef<[u8]>> IntoPair<Borrowed, Borrowed> for &(Key, Value) {
+    fn bytes_of((key, value): Self) -> (Vec<u8>, Vec<u8>) {
+        (key.as_ref().to_vec(), value.as_ref().to_vec())
+    }
+}

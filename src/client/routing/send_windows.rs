@@ -23,8 +23,9 @@ use roundtable_core::wire::{Response, RpcError};
 const TARGET: Duration = Duration::from_millis(250);
 /// The same for bulk writes. Other clients' writes wait behind them, so they keep a node busy and build no longer queue.
 const BULK_TARGET: Duration = Duration::from_millis(2);
-/// A node that answers a bulk write this fast is near. Two batches keep it busy, so its bulk window stays narrowest.
-const NEAR: Duration = Duration::from_millis(10);
+/// The widest bulk window for a lone write of 1 ms. It grows with the square of that time, because the batches get longer
+/// and more. Up to 6 ms, it stays narrowest: two short batches keep such a node busy.
+const BULK_BYTES_AT_ONE_MS: usize = 3 * 1024;
 /// The most writes under way at one node: three quarters of the requests that a link takes.
 const MAX_WRITES: usize = 3072;
 /// With so many queues, a new one replaces those that are idle.
@@ -44,13 +45,10 @@ struct AnswerTimes {
     rounds: [(Timestamp, Duration); 3],
     /// Whether the last write that ended got an answer. `None`: none has ended yet.
     is_answering: Option<bool>,
-    /// Whether any write took less than [`NEAR`].
-    is_near: bool,
 }
 
 impl AnswerTimes {
     fn note(&mut self, sent: Timestamp, now: Timestamp) {
-        self.is_near |= now.since(sent) < NEAR;
         if sent >= self.round_began {
             self.rounds.rotate_right(1);
             self.rounds[0] = (self.round_began, Duration::ZERO);
@@ -74,7 +72,6 @@ impl AnswerTimes {
 pub struct SendWindows {
     queues: Mutex<VecMap<NodeId, Queue>>,
     limits: QueueLimits,
-    is_for_bulk: bool,
     clock: Clock,
     /// Is called for each write that is refused here.
     pub(crate) on_refusal: Arc<OnceLock<Box<dyn Fn() + Send + Sync>>>,
@@ -96,16 +93,17 @@ pub struct SendPermit<'a> {
 impl SendWindows {
     /// If more than `waiting_bytes` wait for all nodes together, the last of the longest line is refused.
     pub fn new(clock: Clock, waiting_bytes: usize) -> Self {
-        let limits = QueueLimits { target: TARGET, writes: MAX_WRITES, waiting_bytes };
-        Self { queues: Mutex::default(), limits, is_for_bulk: false, clock, on_refusal: Arc::default() }
+        let limits = QueueLimits { target: TARGET, writes: MAX_WRITES, waiting_bytes, widest: None };
+        Self { queues: Mutex::default(), limits, clock, on_refusal: Arc::default() }
     }
 
     /// Further windows of the same sender, for its bulk writes.
     pub(crate) fn for_bulk(&self) -> Self {
+        let widest =
+            |lone: Duration| BULK_BYTES_AT_ONE_MS * usize::try_from(lone.as_millis().pow(2)).unwrap_or(0);
         Self {
             queues: Mutex::default(),
-            limits: QueueLimits { target: BULK_TARGET, ..self.limits },
-            is_for_bulk: true,
+            limits: QueueLimits { target: BULK_TARGET, widest: Some(widest), ..self.limits },
             clock: Arc::clone(&self.clock),
             on_refusal: Arc::clone(&self.on_refusal),
         }
@@ -121,6 +119,13 @@ impl SendWindows {
         let Ok(Ok(pass)) = tokio::time::timeout(limit, passed).await else { return Err(self.refuse(to)) };
         (permit.pass, permit.waiting) = (Some(pass), None);
         Ok(permit)
+    }
+
+    /// How long a write to this node takes if it waits for no other. Without writes to it, the fastest node stands in.
+    pub(crate) fn lone_time(&self, node: Option<NodeId>) -> Duration {
+        let queues = lock(&self.queues);
+        let fastest = || queues.values().map(|queue| queue.writes.lone_time()).min().unwrap_or_default();
+        node.and_then(|node| queues.get(&node)).map_or_else(fastest, |queue| queue.writes.lone_time())
     }
 
     fn answers(&self, of: NodeId) -> AnswerTimes {
@@ -210,8 +215,7 @@ impl Drop for SendPermit<'_> {
                 answers.note(pass.since(), now);
             }
             answers.is_answering = self.is_answered.or(answers.is_answering);
-            let narrows = self.windows.is_for_bulk && answers.is_near;
-            queue.finish(pass, if narrows { WriteEnd::Overloaded } else { self.end }, now);
+            queue.finish(pass, self.end, now);
         }
         while let Some((pass, sender)) = queue.pop(now) {
             sender.send(pass).expect("a permit leaves the queue before its receiver is dropped");
@@ -259,6 +263,7 @@ mod tests {
                 under_way.update(|count| count - 1);
                 permit.finish(&Ok(Response::Reply(Reply::Advanced)));
             };
+            batch(0).await;
             futures::future::join_all((0..64).map(batch)).await;
             assert!(
                 if stays { most.get() == 1 } else { most.get() >= 8 },

@@ -3,22 +3,40 @@
 //! Listings and Redis pipelines are fastest in large batches, which would time out on a slow link. So their window starts
 //! small, and follows the delivery rate: the bytes that arrived during a batch, divided by its time. A longer batch that
 //! ends meanwhile has sent most of its bytes before, so the rate is at most the sum of the batches' own rates.
+//!
+//! On a long path, a small window delivers little, and would grow slowly. But if many batches arrive right after the fastest
+//! one could, they have met no queue. A window with a low floor grows by that too.
 
 use std::time::Duration;
 
+use super::ATTEMPT_TIMEOUT;
 use crate::time::Timestamp;
 
-/// The first window, and the smallest: a quarter of a second at 4 Mbit/s.
-const MIN_BYTES: usize = 128 * 1024;
-/// How much longer than the fastest one a batch should take: half of the time after which a request is sent again.
-const TARGET: Duration = Duration::from_millis(500);
-/// A window has at most so many times the bytes that its rate was measured with.
-const MAX_GROWTH: usize = 16;
+/// How much longer than the fastest one a batch should take.
+const TARGET: Duration = ATTEMPT_TIMEOUT.checked_div(2).unwrap();
+
+/// What a [`BatchWindow`] may assume.
+#[derive(Debug, Clone, Copy)]
+pub struct BatchLimits {
+    /// The first window, and the smallest, in bytes.
+    pub floor: usize,
+    /// The most that the target allows for the time of the fastest batch.
+    pub longest_path: Duration,
+    /// A window has at most so many times the bytes that its rate was measured with.
+    pub max_growth: usize,
+    /// Whether it also grows when batches have met no queue.
+    pub grows_without_queue: bool,
+}
+
+/// The limits of listings and Redis pipelines. The floor takes a quarter of a second at 4 Mbit/s.
+const USUAL: BatchLimits =
+    BatchLimits { floor: 128 * 1024, longest_path: TARGET, max_growth: 16, grows_without_queue: false };
 
 /// The window of batches that share a path. They may overlap.
 #[derive(Debug)]
 pub struct BatchWindow {
     bytes: usize,
+    limits: BatchLimits,
     /// The bytes of all batches so far. It wraps around.
     delivered: usize,
     /// The sum of their rates, in bytes per second. It wraps around too.
@@ -36,11 +54,20 @@ pub struct BatchStart {
 
 impl Default for BatchWindow {
     fn default() -> Self {
-        Self { bytes: MIN_BYTES, delivered: 0, rates: 0, shortest: Duration::MAX }
+        Self::new(USUAL)
     }
 }
 
 impl BatchWindow {
+    pub fn new(limits: BatchLimits) -> Self {
+        Self { bytes: limits.floor, limits, delivered: 0, rates: 0, shortest: Duration::MAX }
+    }
+
+    /// Another measurement has shown that no batch can be faster now, whatever earlier ones were.
+    pub fn note_path(&mut self, time: Duration) {
+        self.shortest = self.shortest.max(time);
+    }
+
     /// The bytes that may be under way.
     pub fn bytes(&self) -> usize {
         self.bytes
@@ -57,13 +84,21 @@ impl BatchWindow {
         let rate_of = |bytes: usize| bytes as u128 * 1_000_000 / took.as_micros().max(1);
         self.rates = self.rates.wrapping_add(rate_of(bytes));
         self.shortest = self.shortest.min(took);
-        let (delivered, target) =
-            (self.delivered.wrapping_sub(start.delivered), TARGET + self.shortest.min(TARGET));
+        let (delivered, target) = (
+            self.delivered.wrapping_sub(start.delivered),
+            TARGET + self.shortest.min(self.limits.longest_path),
+        );
         let rate = rate_of(delivered).min(self.rates.wrapping_sub(start.rates));
-        let fits = usize::try_from(rate * target.as_millis() / 1000);
-        let fits = fits.unwrap_or(usize::MAX).min(delivered.saturating_mul(MAX_GROWTH));
+        let mut fits = rate * target.as_millis() / 1000;
+        if self.limits.grows_without_queue {
+            // Only the others count: the time of a batch that is alone may be all transfer.
+            let queue = took.saturating_sub(self.shortest) + TARGET / 4;
+            fits = fits.max((delivered - bytes) as u128 * TARGET.as_micros() / queue.as_micros());
+        }
+        let fits =
+            usize::try_from(fits).unwrap_or(usize::MAX).min(delivered.saturating_mul(self.limits.max_growth));
         // A batch that was in time may just have been small.
-        self.bytes = fits.max(if took <= target { self.bytes } else { MIN_BYTES });
+        self.bytes = fits.max(if took <= target { self.bytes } else { self.limits.floor });
     }
 }
 

@@ -33,9 +33,11 @@ use crate::state_machine::Operation;
 use crate::time::Timestamp;
 use crate::vec_map::VecMap;
 use crate::wire::{Refusal, Response};
-pub use batch::{BatchStart, BatchWindow};
+pub use batch::{BatchLimits, BatchStart, BatchWindow};
 use window::Window;
 
+/// A client sends a request again after this time without an answer. Large requests get more.
+pub const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// What a write costs beside its bytes: its entry, its messages and its answer.
 const WRITE_BYTES: usize = 256;
 /// A node's time for one key of a batch, as the bytes of a value that take as long.
@@ -93,7 +95,7 @@ impl Demand {
 
     /// How long a node lets the write wait: half of the time after which its client sends it again.
     pub fn queue_timeout(&self) -> Duration {
-        (Duration::from_secs(1) + allowance(self.cost)) / 2
+        (ATTEMPT_TIMEOUT + allowance(self.cost)) / 2
     }
 
     fn lane(&self) -> Lane {
@@ -172,6 +174,9 @@ pub struct QueueLimits {
     pub writes: usize,
     /// Beyond this, [`WriteQueue::overflow`] takes waiting writes out.
     pub waiting_bytes: usize,
+    /// The widest window for the time of a lone write. Such a window can't drive itself up. So it begins wide, takes the time
+    /// of a probe as that of a lone write, and opens again if that has doubled, as with a disk that gets slow under load.
+    pub widest: Option<fn(Duration) -> usize>,
 }
 
 /// The writes under way, and those that wait, each as a `T`.
@@ -201,7 +206,7 @@ impl<T> WriteQueue<T> {
     pub fn new(limits: QueueLimits) -> Self {
         Self {
             limits,
-            window: Window::new(limits.target),
+            window: Window::new(limits.target, limits.widest),
             passes: 0,
             by_class: [0; 3],
             by_partition: Vec::new(),
@@ -216,6 +221,11 @@ impl<T> WriteQueue<T> {
     /// Whether no write waits, and none is under way.
     pub fn is_idle(&self) -> bool {
         self.passes == 0 && self.lanes.is_empty()
+    }
+
+    /// The time of a write that waits for no other, as last measured.
+    pub fn lone_time(&self) -> Duration {
+        self.window.alone()
     }
 
     /// The cost of the writes that wait.

@@ -4,8 +4,12 @@ use super::*;
 use crate::id::SessionId;
 use crate::mutation::finds;
 
-const LIMITS: QueueLimits =
-    QueueLimits { target: Duration::from_millis(100), writes: usize::MAX, waiting_bytes: MAX_WAITING_BYTES };
+const LIMITS: QueueLimits = QueueLimits {
+    target: Duration::from_millis(100),
+    writes: usize::MAX,
+    waiting_bytes: MAX_WAITING_BYTES,
+    widest: None,
+};
 const NOW: Timestamp = Timestamp::ZERO;
 
 fn put(client: u128, partition: u32, bytes: usize) -> Demand {
@@ -179,7 +183,7 @@ fn a_full_queue_drops_the_last_write_of_the_greediest_client() {
 
 #[test]
 fn a_window_narrows_after_a_refusal_and_when_it_is_not_used() {
-    let mut window = Window::new(LIMITS.target);
+    let mut window = Window::new(LIMITS.target, None);
     let first = window.bytes();
     window.adapt(1 << 20, Duration::ZERO, false);
     assert_eq!(window.bytes(), first, "nothing waits");
@@ -193,7 +197,7 @@ fn a_window_narrows_after_a_refusal_and_when_it_is_not_used() {
 #[test]
 fn a_probe_goes_on_while_writes_drain_and_gives_up_without_them() {
     let at = |ms| NOW + Duration::from_millis(ms);
-    let mut window = Window::new(LIMITS.target);
+    let mut window = Window::new(LIMITS.target, None);
     let whole = window.bytes();
     window.note_time(Duration::ZERO, true);
     window.probe(at(0), true, at(120));

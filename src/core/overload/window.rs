@@ -35,6 +35,8 @@ pub(super) struct Window {
     bytes: usize,
     /// How long a write should wait for others.
     target: Duration,
+    /// See [`QueueLimits::widest`](super::QueueLimits::widest).
+    widest: Option<fn(Duration) -> usize>,
     /// The time of a write that waits for no other.
     alone: Duration,
     /// How long a majority needs for a commit. Only a leader knows that, and it never probes.
@@ -58,10 +60,11 @@ enum Probe {
 }
 
 impl Window {
-    pub(super) fn new(target: Duration) -> Self {
+    pub(super) fn new(target: Duration, widest: Option<fn(Duration) -> usize>) -> Self {
         Self {
-            bytes: MIN_BYTES,
+            bytes: if widest.is_some() { MAX_BYTES } else { MIN_BYTES },
             target,
+            widest,
             alone: MAX_ALONE,
             commit_time: None,
             latency: Duration::ZERO,
@@ -75,10 +78,14 @@ impl Window {
         if let Probe::Running { .. } = self.probe { PROBE_BYTES } else { self.bytes }
     }
 
+    pub(super) fn alone(&self) -> Duration {
+        self.alone
+    }
+
     pub(super) fn forget_unused(&mut self, under_way: usize, is_needed: bool, now: Timestamp) {
         if is_needed {
             self.needed_at = now;
-        } else if now.since(self.needed_at) >= UNUSED {
+        } else if now.since(self.needed_at) >= UNUSED && self.widest.is_none() {
             self.bytes = self.bytes.min(4 * under_way).max(MIN_BYTES);
             self.needed_at = now;
         }
@@ -102,6 +109,10 @@ impl Window {
             Probe::Running { since, .. } if passed >= since => {
                 let target = self.whole_target();
                 (self.latency, self.probe) = (took, Probe::NotBefore(now + PROBE_INTERVAL));
+                if self.widest.is_some() {
+                    self.bytes = if took > 2 * self.alone { MAX_BYTES } else { self.bytes };
+                    self.alone = took.min(MAX_ALONE);
+                }
                 self.drained_at = (self.whole_target() <= target).then_some(now);
             }
             Probe::NotBefore(due) if is_needed && now >= due && self.needs_probe(took) => {
@@ -160,6 +171,9 @@ impl Window {
             self.shrink(share(took.saturating_sub(target)).min(cost));
         } else if may_grow {
             self.bytes = (self.bytes + share(target.saturating_sub(took)).min(cost)).min(MAX_BYTES);
+        }
+        if let Some(widest) = self.widest {
+            self.bytes = self.bytes.min(widest(self.alone)).max(MIN_BYTES);
         }
     }
 

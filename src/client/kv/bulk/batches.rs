@@ -2,8 +2,8 @@
 //!
 //! **Guarantee.** Each write has the outcome that it would have alone, and the writes of one key keep their order.
 //!
-//! **Method.** The caller brings a *round* of writes at a time, which bounds the memory. Each partition gets its writes in
-//! order, one batch after the other. A batch is a transaction of that partition, so it is applied whole or not at all:
+//! **Method.** The caller brings a *round* of writes at a time, which bounds the memory. Each partition gets its writes
+//! one batch after the other; a key that comes again waits for a later batch. A batch is a transaction of that partition, so it is applied whole or not at all:
 //!
 //! | the batch | then |
 //! |---|---|
@@ -12,29 +12,28 @@
 //! | has an unknown outcome, or fails for another reason | the job fails. The batch never gets a new sequence number, under which it could be applied twice |
 //!
 //! **Yielding.** Other clients' writes wait behind the batches that are under way. So these have a send window of their own,
-//! which keeps them few (`routing::call::admission`), and they are long only where a commit takes long anyway.
+//! which keeps them few (`routing::send_windows`). They are long only where that window finds a lone write slow.
 
-use std::collections::{BTreeMap, HashSet};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::time::Duration;
 
+use futures::future::OptionFuture;
+
+use super::link::JobLink;
 use crate::handle::{Client, Error};
 use crate::routing::call::unexpected;
 use crate::routing::map::PartitionRef;
-use roundtable_core::future::{ALL_AT_ONCE, Yielder, join_all};
+use roundtable_core::future::{ALL_AT_ONCE, Yielder, boxed, join_all};
 use roundtable_core::state_machine::logged::{Change, Condition};
 use roundtable_core::state_machine::{
     Abort, Key, MAX_IMPORTED, MAX_IMPORTED_BYTES, Operation, Part, Reply, Transacted,
 };
 
-/// Partitions that are written to at the same time, if their batches are small.
-pub(super) const CONCURRENT_SMALL_BATCHES: usize = 64;
-/// The same for a large round: on a slow link, the last of more batches would wait beyond its deadline.
-const CONCURRENT_LARGE_BATCHES: usize = 16;
 /// Writes of a batch that are sent at the same time after it has fallen apart.
 const CONCURRENT_KEYS: usize = 32;
-/// The most keys of a batch in a near swarm: a node works on them for about half a millisecond.
-const NEAR_BATCH_KEYS: usize = 128;
-/// In a swarm that is far or has slow disks, a batch has this many keys for each millisecond of the fastest one.
+/// The keys of the shortest batch: a node works on them for about half a millisecond.
+const MIN_BATCH_KEYS: usize = 128;
+/// A batch has this many keys for each millisecond of a lone write.
 const KEYS_PER_MS: usize = 32;
 
 /// One change of a key, among many.
@@ -99,14 +98,13 @@ pub trait BulkJob: Sync {
 #[doc(hidden)]
 pub struct Batches {
     client: Client,
-    /// The shortest time of a batch that has committed, in milliseconds; `usize::MAX`: none has.
-    fastest_ms: AtomicUsize,
+    pub(super) link: JobLink,
 }
 
 impl Batches {
     /// They take turns with the other writes of this client.
     pub fn new(client: &Client) -> Self {
-        Self { client: client.for_bulk().for_new_caller(), fastest_ms: usize::MAX.into() }
+        Self { client: client.for_bulk().for_new_caller(), link: JobLink::new() }
     }
 
     /// Writes a round. Returns when no write is under way any more.
@@ -118,31 +116,31 @@ impl Batches {
             Ok(view) => view,
             Err(error) => return job.fail(error),
         };
-        let (mut partitions, mut bytes, mut yielder) = (BTreeMap::<_, Vec<_>>::new(), 0, Yielder::default());
+        let (mut partitions, mut yielder) = (BTreeMap::<_, Vec<_>>::new(), Yielder::default());
         for write in writes {
             partitions.entry(view.partition_of(&write.key().name)).or_default().push(write);
-            bytes += write.bytes();
             yielder.after(0).await;
         }
-        let limit =
-            if bytes <= MAX_IMPORTED_BYTES { CONCURRENT_SMALL_BATCHES } else { CONCURRENT_LARGE_BATCHES };
         let count = partitions.len();
-        let each =
-            partitions.into_iter().map(|(partition, writes)| self.write_to(job, partition, writes, count));
-        join_all(limit, each).await;
+        let write = |(partition, writes): (_, Vec<_>)| {
+            boxed(self.write_to(job, partition, repeats_later(&writes), count, Some(&self.link)))
+        };
+        let each = partitions.into_iter().map(write).collect();
+        self.link.share(each).await;
     }
 
-    /// Writes to one of so many partitions, or to what has become of it.
+    /// Writes to one of so many partitions, or to what has become of it. Without a `link`, the caller has room for all.
     pub(super) async fn write_to<J: BulkJob>(
         &self,
         job: &J,
         partition: PartitionRef,
         writes: Vec<&J::Write>,
         partitions: usize,
+        link: Option<&JobLink>,
     ) {
         let mut open = vec![(partition, writes)];
         while let Some((partition, writes)) = open.pop() {
-            let rest = self.write_until_split(job, partition, &writes, partitions).await;
+            let rest = self.write_until_split(job, partition, &writes, partitions, link).await;
             if rest.is_empty() {
                 continue;
             }
@@ -163,17 +161,23 @@ impl Batches {
         partition: PartitionRef,
         mut rest: &'a [&'w J::Write],
         partitions: usize,
+        link: Option<&JobLink>,
     ) -> &'a [&'w J::Write] {
-        while !rest.is_empty() && !job.has_failed() {
-            let (batch, later) = rest.split_at(batch_length(rest, self.most_keys(partitions)));
-            let began = self.client.now();
+        while !rest.is_empty() {
+            let room = OptionFuture::from(link.map(JobLink::room)).await;
+            let most_bytes = room.unwrap_or(usize::MAX).min(MAX_IMPORTED_BYTES);
+            if job.has_failed() {
+                break;
+            }
+            let most_keys = most_keys(self.lone_time(partition), partitions);
+            let (batch, later) = rest.split_at(batch_length(rest, most_keys, most_bytes));
+            let bytes = batch.iter().map(|write| write.bytes()).sum();
+            let transfer = link.map(|link| link.begin(bytes, self.client.now()));
             match batch {
                 [write] if write.continues() && job.drops(write) => {}
                 [_] => self.write_each(job, batch).await,
                 _ => match self.client.write_within(partition, transaction(batch)).await {
                     Ok(Reply::Transaction(Transacted::Committed { results })) => {
-                        let took_ms = usize::try_from(self.client.now().since(began).as_millis());
-                        self.fastest_ms.fetch_min(took_ms.unwrap_or(usize::MAX), Ordering::Relaxed);
                         record_applied(job, batch, &results);
                     }
                     Err(Error::Split) => return rest,
@@ -185,17 +189,19 @@ impl Batches {
                     Err(error) => job.fail(error),
                 },
             }
+            if let Some(transfer) = transfer {
+                transfer.finish(bytes, self.lone_time(partition), self.client.now());
+            }
             rest = later;
         }
         rest.first().inspect(|write| job.record(write, WriteOutcome::Unsent));
         &[]
     }
 
-    /// The most keys of a batch while so many partitions are written to. Each has one batch under way, so few partitions
-    /// need longer ones to keep a node busy.
-    fn most_keys(&self, partitions: usize) -> usize {
-        let by_time = self.fastest_ms.load(Ordering::Relaxed).checked_mul(KEYS_PER_MS).unwrap_or(0);
-        by_time.max(MAX_IMPORTED / partitions).clamp(NEAR_BATCH_KEYS, MAX_IMPORTED)
+    /// How long a batch for this partition takes if it waits for no other.
+    pub(super) fn lone_time(&self, partition: PartitionRef) -> Duration {
+        let state = &self.client.shared;
+        state.lanes.bulk_windows.lone_time(state.router.leader(partition.span.id()))
     }
 
     /// Gives each of these writes, which have different keys, an entry of its own.
@@ -227,12 +233,34 @@ impl Batches {
     }
 }
 
-/// How many of these writes share an entry: those of different keys, up to `most`, and up to the bytes of a part of a restore.
-fn batch_length(writes: &[&impl BulkWrite], most: usize) -> usize {
-    let (mut keys, mut bytes) = (HashSet::with_capacity(writes.len().min(most)), 0);
-    let fitting = writes.iter().take(most).take_while(|write| {
+/// Puts the first write of each key before all second ones, and so on. A write that continues another stays right behind
+/// that, and nothing passes the two: a job that fails between them then learns of it.
+fn repeats_later<'w, W: BulkWrite>(writes: &[&'w W]) -> Vec<&'w W> {
+    let (mut counts, mut section) = (HashMap::with_capacity(writes.len()), 0);
+    let mut ranked = Vec::with_capacity(writes.len());
+    for (at, write) in writes.iter().enumerate() {
+        let stays = writes[at..].iter().take(2).any(|it| it.continues());
+        let earlier = *counts.entry(write.key()).and_modify(|count| *count += 1).or_insert(0);
+        ranked.push(((section, if stays { usize::MAX } else { earlier }), *write));
+        section += usize::from(stays);
+    }
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, write)| write).collect()
+}
+
+/// The most keys of a batch while so many partitions are written to. Each has one batch under way, so few partitions need
+/// longer ones to keep a node busy.
+fn most_keys(lone_time: Duration, partitions: usize) -> usize {
+    let by_time = usize::try_from(lone_time.as_millis()).unwrap_or(0) * KEYS_PER_MS;
+    by_time.max(MAX_IMPORTED / partitions).clamp(MIN_BATCH_KEYS, MAX_IMPORTED)
+}
+
+/// How many of these writes share an entry: those of different keys, up to these limits.
+fn batch_length(writes: &[&impl BulkWrite], most_keys: usize, most_bytes: usize) -> usize {
+    let (mut keys, mut bytes) = (HashSet::with_capacity(writes.len().min(most_keys)), 0);
+    let fitting = writes.iter().take(most_keys).take_while(|write| {
         bytes += write.bytes();
-        !write.continues() && bytes <= MAX_IMPORTED_BYTES && keys.insert(write.key())
+        !write.continues() && bytes <= most_bytes && keys.insert(write.key())
     });
     fitting.count().max(1)
 }
@@ -273,18 +301,39 @@ fn record_applied<J: BulkJob>(job: &J, batch: &[&J::Write], results: &[i64]) {
 }
 
 #[cfg(test)]
-#[tokio::test]
-async fn batches_are_long_only_in_a_far_swarm_or_for_few_partitions() {
-    let batches = Batches::new(&crate::handle::testing::Net::new().client());
-    for (fastest_ms, partitions, keys) in [
-        (usize::MAX, 32, 128),
-        (3, 32, 128),
-        (16, 32, 512),
-        (900, 32, 1024),
-        (4, 2, 512),
-        (usize::MAX, 1, 1024),
-    ] {
-        batches.fastest_ms.store(fastest_ms, Ordering::Relaxed);
-        assert_eq!(batches.most_keys(partitions), keys, "{fastest_ms} ms, {partitions} partitions");
+#[test]
+fn batches_are_long_only_in_a_far_swarm_or_for_few_partitions() {
+    for (lone_ms, partitions, keys) in
+        [(3, 32, 128), (16, 32, 512), (300, 32, 1024), (4, 2, 512), (0, 1, 1024)]
+    {
+        assert_eq!(
+            most_keys(Duration::from_millis(lone_ms), partitions),
+            keys,
+            "{lone_ms} ms, {partitions} partitions"
+        );
     }
+}
+
+#[cfg(test)]
+#[test]
+fn a_repeated_key_moves_back_but_not_past_a_collection_in_parts() {
+    /// A key, and its place. A capital continues the write before it.
+    struct Row(Key, usize, bool);
+    impl BulkWrite for Row {
+        fn key(&self) -> &Key {
+            &self.0
+        }
+        fn change(&self) -> &Change {
+            &Change::Delete { token: None }
+        }
+        fn continues(&self) -> bool {
+            self.2
+        }
+    }
+    let row = |(at, key): (usize, char)| {
+        Row(key.to_lowercase().to_string().as_str().into(), at, key.is_uppercase())
+    };
+    let rows: Vec<_> = "aabbcCCaadd".chars().enumerate().map(row).collect();
+    let order: Vec<_> = repeats_later(&Vec::from_iter(&rows)).iter().map(|row| row.1).collect();
+    assert_eq!(order, [0, 2, 1, 3, 4, 5, 6, 9, 10, 7, 8]);
 }

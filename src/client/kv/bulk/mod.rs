@@ -1,11 +1,12 @@
 //! Writes and deletes any number of keys, many of a partition in one entry of its log.
 //!
 //! - `batches` groups the writes, for these methods and for the command `import`.
-//! - `prefix` finds the keys to delete, and `page_size` says how many at a time.
+//! - `link` keeps them within what the link carries in time.
+//! - `prefix` finds the keys to delete.
 //! - `tally` counts what is done, and makes the error.
 
 mod batches;
-mod page_size;
+mod link;
 mod prefix;
 mod tally;
 #[cfg(test)]
@@ -14,9 +15,9 @@ mod tests;
 use std::time::Duration;
 
 pub use batches::{Batches, BulkJob, BulkWrite, WriteOutcome};
-pub use tally::BulkError;
+pub use tally::{BulkError, keep_failure, shortened};
 
-use crate::handle::into_bytes::{IntoBytes, bytes_of};
+use crate::handle::into_bytes::{IntoBytes, IntoPair, bytes_of};
 use crate::handle::{Client, Error, ttl_ms};
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::state_machine::Operation;
@@ -25,9 +26,9 @@ use roundtable_core::wire::Rpc;
 use tally::{KeyTally, KeyWrite};
 
 /// The most pairs that are taken from an iterator before they are written.
-const MAX_ROUND_WRITES: usize = 16 * 1024;
+pub const MAX_ROUND_WRITES: usize = 16 * 1024;
 /// Such a round also ends with the pair that takes it to this many bytes.
-const MAX_ROUND_BYTES: usize = 8 << 20;
+pub const MAX_ROUND_BYTES: usize = 8 << 20;
 
 /// # Many keys
 impl<R: Rpc> Client<R> {
@@ -37,7 +38,10 @@ impl<R: Rpc> Client<R> {
     /// Each key is set as by [`Client::put`], but many times faster. If a key comes twice, its last value stays. Different
     /// keys are written in any order. The call takes at most 16,384 pairs or 8 MiB from the iterator before it writes
     /// them, so the iterator may have any length. The deadline applies to each request. The call keeps few requests
-    /// under way, so that other writers don't wait long.
+    /// under way, so that other writers don't wait long. The pairs may be borrowed, as from a slice, `&Vec` or `&HashMap`.
+    ///
+    /// **A lock doesn't fence it.** If you lose a lock meanwhile, the call goes on, and overwrites what the next holder
+    /// writes. Under a lock, write with [`Client::held`].
     ///
     /// ```no_run
     /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::BulkError> {
@@ -49,10 +53,11 @@ impl<R: Rpc> Client<R> {
     ///
     /// # Errors
     /// The first failure stops the call. The error says how many pairs are written, but not which: to go on, write all
-    /// again. A call that is cancelled leaves any part of its pairs written.
+    /// again. A call that is dropped leaves any part of its pairs written, and the batches that it has begun may still land
+    /// afterwards.
     pub fn put_many<K, V>(
         &self,
-        pairs: impl IntoIterator<Item = (impl IntoBytes<K>, impl IntoBytes<V>), IntoIter: Send>,
+        pairs: impl IntoIterator<Item: IntoPair<K, V>, IntoIter: Send>,
     ) -> impl Future<Output = Result<u64, BulkError>> + Send {
         self.put_all(pairs.into_iter(), None)
     }
@@ -64,7 +69,7 @@ impl<R: Rpc> Client<R> {
     /// As [`Client::put_many`].
     pub fn put_many_with_ttl<K, V>(
         &self,
-        pairs: impl IntoIterator<Item = (impl IntoBytes<K>, impl IntoBytes<V>), IntoIter: Send>,
+        pairs: impl IntoIterator<Item: IntoPair<K, V>, IntoIter: Send>,
         ttl: Duration,
     ) -> impl Future<Output = Result<u64, BulkError>> + Send {
         self.put_all(pairs.into_iter(), Some(ttl_ms(ttl)))
@@ -74,10 +79,10 @@ impl<R: Rpc> Client<R> {
     /// iterator has a closure over references.
     async fn put_all<K, V>(
         &self,
-        pairs: impl Iterator<Item = (impl IntoBytes<K>, impl IntoBytes<V>)> + Send,
+        pairs: impl Iterator<Item: IntoPair<K, V>> + Send,
         ttl_ms: Option<u64>,
     ) -> Result<u64, BulkError> {
-        put_in_rounds(self.erased(), &mut pairs.fuse().map(bytes_of_pair), ttl_ms).await
+        put_in_rounds(self.erased(), &mut pairs.fuse().map(IntoPair::bytes_of).map(Ok), ttl_ms).await
     }
 
     /// Deletes all keys that begin with `prefix`, **not as a transaction**: other clients see some gone before the others,
@@ -95,14 +100,10 @@ impl<R: Rpc> Client<R> {
     }
 }
 
-fn bytes_of_pair<K, V>((key, value): (impl IntoBytes<K>, impl IntoBytes<V>)) -> Pair {
-    (bytes_of(key), bytes_of(value))
-}
+/// A key and its value, or why it has none.
+type Pair = Result<(Vec<u8>, Vec<u8>), (Vec<u8>, Error)>;
 
-/// A key and its value.
-type Pair = (Vec<u8>, Vec<u8>);
-
-fn put_in_rounds(
+pub(super) fn put_in_rounds(
     client: Client,
     pairs: &mut (dyn Iterator<Item = Pair> + Send),
     ttl_ms: Option<u64>,
@@ -122,7 +123,7 @@ fn put_in_rounds(
     })
 }
 
-/// Takes pairs until a round is full. A pair beyond the limits ends the round: its key is returned with the error.
+/// Takes pairs until a round is full. A pair that can't be written ends the round: its key is returned with the error.
 fn next_round(
     pairs: &mut dyn Iterator<Item = Pair>,
     ttl_ms: Option<u64>,
@@ -130,8 +131,12 @@ fn next_round(
     let (mut round, mut bytes) = (Vec::new(), 0);
     while round.len() < MAX_ROUND_WRITES
         && bytes < MAX_ROUND_BYTES
-        && let Some((key, value)) = pairs.next()
+        && let Some(pair) = pairs.next()
     {
+        let (key, value) = match pair {
+            Ok(pair) => pair,
+            Err(refusal) => return (round, Some(refusal)),
+        };
         bytes += key.len() + value.len();
         let put = Operation::Put { key, value, ttl_ms };
         let checked = put.check();

@@ -1,24 +1,26 @@
 //! Deletes the keys with a prefix.
 //!
 //! Each partition lists a page of names, deletes them in batches, and lists the next page. So nothing is merged, and the
-//! listing goes no faster than the deletes. All partitions must have sent their first page before any key is deleted: one
+//! listing goes no faster than the deletes. A page with its deletes is one transfer on the job's link. All partitions must have sent their first page before any key is deleted: one
 //! without a quorum then stops the call while all keys are still there.
 
 use std::time::Duration;
 
-use super::batches::{Batches, BulkJob as _, CONCURRENT_SMALL_BATCHES};
-use super::page_size::{FastestTime, MAX_PAGE_BYTES, next_page_bytes};
+use super::batches::{Batches, BulkJob as _};
+use super::link::CONCURRENT_PARTITIONS;
 use super::tally::{BulkError, KeyTally, KeyWrite};
 use crate::handle::{Client, Error};
 use crate::kv::listing::{FIRST_PAGES_BYTES, ListBudget, Lister, Rest};
 use crate::routing::map::PartitionRef;
-use roundtable_core::future::{Boxed, boxed, join_all, try_join_all};
+use roundtable_core::future::{Boxed, boxed, try_join_all};
 use roundtable_core::state_machine::logged::Change;
 use roundtable_core::state_machine::{Key, PageSize, Query};
 use roundtable_core::wire::Consistency;
 
 /// The most keys of a page. A leader remembers eight times as many for the clients that listen to events.
 const PAGE_KEYS: usize = 512;
+/// Room for as many keys of 32 bytes as a page may have, or for some of the longest keys.
+const MAX_PAGE_BYTES: usize = 64 * 1024;
 
 /// Keys of one partition that are to be deleted.
 struct DeletePage {
@@ -26,8 +28,12 @@ struct DeletePage {
     deletes: Vec<KeyWrite>,
     /// `None`: no keys follow.
     rest: Option<Rest>,
-    /// How much longer than the fastest page it took to list.
-    delay: Duration,
+}
+
+impl DeletePage {
+    fn bytes(&self) -> usize {
+        self.deletes.iter().map(|(key, _)| PageSize::of_entry(&key.name, 0)).sum()
+    }
 }
 
 impl Client {
@@ -46,8 +52,6 @@ impl Client {
                 lister: Lister::new(&client, prefix.clone(), false, ListBudget::default()),
                 batches: Batches::new(&client),
                 tally: KeyTally::default(),
-                fastest_list: FastestTime::default(),
-                fastest_delete: FastestTime::default(),
                 progress,
             };
             if let Err(error) = deletion.run(prefix).await {
@@ -63,8 +67,6 @@ struct PrefixDeletion<'a> {
     batches: Batches,
     lister: Lister,
     tally: KeyTally,
-    fastest_list: FastestTime,
-    fastest_delete: FastestTime,
     progress: &'a (dyn Fn(u64) + Sync),
 }
 
@@ -76,35 +78,53 @@ impl PrefixDeletion<'_> {
         let bytes = MAX_PAGE_BYTES.min(FIRST_PAGES_BYTES / partitions.len());
         let lists = partitions.into_iter().map(|partition| self.list(partition, Rest::default(), bytes));
         let mut first: Vec<_> =
-            try_join_all(CONCURRENT_SMALL_BATCHES, lists).await?.into_iter().flatten().collect();
+            try_join_all(CONCURRENT_PARTITIONS, lists).await?.into_iter().flatten().collect();
         first.retain(|page| !page.deletes.is_empty() || page.rest.is_some());
         let (count, mut each) = (first.len(), Vec::new());
         for page in first {
-            each.push(self.delete_from(page, bytes, count));
+            each.push(boxed(self.delete_from(page, count)));
         }
-        join_all(CONCURRENT_SMALL_BATCHES, each).await;
+        self.batches.link.share(each).await;
         Ok(())
     }
 
-    /// Deletes the keys of a page of so many bytes, and of all that follow it in its partition, which is one of so many.
-    async fn delete_from(&self, first: DeletePage, mut bytes: usize, partitions: usize) {
-        let mut open = vec![first];
-        while let Some(DeletePage { partition, deletes, rest, mut delay }) = open.pop() {
-            if !deletes.is_empty() {
-                let began = self.client.now();
-                self.batches.write_to(&self.tally, partition, deletes.iter().collect(), partitions).await;
-                delay = delay.max(self.fastest_delete.delay_of(self.client.now().since(began)));
+    /// Deletes the keys of a page, and of all that follow it in its partition, which is one of so many.
+    async fn delete_from(&self, first: DeletePage, partitions: usize) {
+        let link = &self.batches.link;
+        link.room().await;
+        let (transfer, partition) = (link.begin(first.bytes(), self.client.now()), first.partition);
+        let mut open = Vec::from_iter(self.delete(first, partitions).await);
+        // Without its listing, its bytes would make a link that is slow only towards the client look fast.
+        transfer.finish(0, self.path(partition), self.client.now());
+        while let Some((partition, rest)) = open.pop() {
+            let room = link.room().await.min(MAX_PAGE_BYTES).max(rest.needed());
+            if self.tally.has_failed() {
+                return;
             }
-            drop(deletes);
-            (self.progress)(self.tally.done());
-            if let Some(rest) = rest.filter(|_| !self.tally.has_failed()) {
-                bytes = next_page_bytes(bytes, delay).max(rest.needed());
-                match self.list(partition, rest, bytes).await {
-                    Ok(pages) => open.extend(pages),
-                    Err(error) => self.tally.fail(error),
-                }
+            let transfer = link.begin(room, self.client.now());
+            let pages = match self.list(partition, rest, room).await {
+                Ok(pages) => pages,
+                Err(error) => return self.tally.fail(error),
+            };
+            let bytes = pages.iter().map(DeletePage::bytes).sum();
+            for page in pages {
+                open.extend(self.delete(page, partitions).await);
             }
+            transfer.finish(bytes, self.path(partition), self.client.now());
         }
+    }
+
+    /// The time of a page and its deletes without any queue, at most.
+    fn path(&self, partition: PartitionRef) -> Duration {
+        2 * self.batches.lone_time(partition)
+    }
+
+    /// Deletes the keys of a page. Returns where its list goes on.
+    async fn delete(&self, page: DeletePage, partitions: usize) -> Option<(PartitionRef, Rest)> {
+        let DeletePage { partition, deletes, rest } = page;
+        self.batches.write_to(&self.tally, partition, deletes.iter().collect(), partitions, None).await;
+        (self.progress)(self.tally.done());
+        Some((partition, rest?))
     }
 
     /// The next page of a partition, or one of each of its parts after a split.
@@ -116,14 +136,12 @@ impl PrefixDeletion<'_> {
     ) -> Result<Vec<DeletePage>, Error> {
         let (rest, size) = (&rest, PageSize::new(PAGE_KEYS, bytes));
         let list = |partition| async move {
-            let began = self.client.now();
             let page = self.lister.page(partition, rest, size).await?;
             let delete = |(key, _)| (Key::from(key), Change::Delete { token: None });
             Ok(DeletePage {
                 partition,
                 deletes: page.entries.into_iter().map(delete).collect(),
                 rest: page.rest,
-                delay: self.fastest_list.delay_of(self.client.now().since(began)),
             })
         };
         partition.in_parts(list).await

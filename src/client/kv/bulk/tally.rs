@@ -33,10 +33,33 @@ impl BulkError {
         self.cause.outcome() == Outcome::MayBeApplied
     }
 
+    /// [`Outcome::NotApplied`] only if no key was changed, and none may still be.
+    pub fn outcome(&self) -> Outcome {
+        if self.done == 0 { self.cause.outcome() } else { Outcome::MayBeApplied }
+    }
+
+    /// As [`Error::is_retryable`]: nothing was changed, and the cause may pass. Otherwise a repeat writes some keys again,
+    /// perhaps over what others have written since.
+    pub fn is_retryable(&self) -> bool {
+        self.outcome() == Outcome::NotApplied && self.cause.is_retryable()
+    }
+
     fn shown_key(&self) -> Option<String> {
-        let key = self.key.as_ref()?;
-        let (shown, rest) = key.split_at(key.len().min(MAX_SHOWN_BYTES));
-        Some(format!("{}{}", String::from_utf8_lossy(shown), if rest.is_empty() { "" } else { "..." }))
+        Some(String::from_utf8_lossy(&shortened(self.key.as_ref()?)).into_owned())
+    }
+}
+
+/// A key as a message shows it.
+#[doc(hidden)]
+pub fn shortened(key: &[u8]) -> Vec<u8> {
+    if key.len() > MAX_SHOWN_BYTES { [&key[..MAX_SHOWN_BYTES], b"..."].concat() } else { key.to_vec() }
+}
+
+/// Keeps a job's first failure, unless a later write may have been applied: the caller must learn of that one.
+#[doc(hidden)]
+pub fn keep_failure<F>(kept: &mut Option<F>, failure: F, may_be_applied: bool) {
+    if kept.is_none() || may_be_applied {
+        *kept = Some(failure);
     }
 }
 
@@ -91,12 +114,9 @@ impl KeyTally {
         self.done.load(Ordering::Relaxed)
     }
 
-    /// Keeps the first failure, unless a later write may have been applied: the caller must learn of that one.
     pub(super) fn fail_at(&self, key: Option<Vec<u8>>, error: Error) {
-        let mut failure = lock(&self.failure);
-        if failure.is_none() || error.outcome() == Outcome::MayBeApplied {
-            *failure = Some((key, error));
-        }
+        let may_be_applied = error.outcome() == Outcome::MayBeApplied;
+        keep_failure(&mut lock(&self.failure), (key, error), may_be_applied);
     }
 
     pub(super) fn finish(self) -> Result<u64, BulkError> {

@@ -13,7 +13,7 @@ use rand::rngs::StdRng;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::*;
-use crate::client::{LimitError, ListOptions, Rights};
+use crate::client::{LimitError, ListOptions, Outcome, Rights};
 use crate::handle::testing::{Fault, MS, Net, NodeBehaviour, client_over};
 use roundtable_core::codec::encoded_bytes;
 use roundtable_core::id::{FencingToken, NodeId, SwarmId, Version};
@@ -150,7 +150,8 @@ async fn thousands_of_keys_take_few_requests_also_at_an_older_level() {
         assert_eq!(count_keys(&net), 6001);
         assert_eq!(client.delete_prefix("key/").await, Ok(6000));
         assert_eq!(count_keys(&net), 1);
-        assert!(net.asked() < 150, "{}", net.asked());
+        // Each of the two jobs begins with three rounds of short batches.
+        assert!(net.asked() < 170, "{}", net.asked());
     }
 }
 
@@ -257,8 +258,39 @@ async fn a_failure_tells_how_many_are_done_and_whether_others_may_be() {
         let error = join(client.put_many(pairs(9000)), fail).await.0.unwrap_err();
         assert!((2000..9000).contains(&error.done), "{error}");
         assert_eq!((error.done == count_keys(&net), !error.may_have_done_more()), (is_exact, is_exact));
+        assert_eq!((error.outcome(), error.is_retryable()), (Outcome::MayBeApplied, false));
         assert_eq!(error.to_string().contains("others may be changed too"), !is_exact, "{error}");
     }
+}
+
+#[test]
+fn a_call_is_not_applied_only_if_nothing_is_done_and_nothing_may_land() {
+    for (done, cause, outcome, is_retryable) in [
+        (0, Error::NoQuorum, Outcome::NotApplied, true),
+        (0, Error::Revoked, Outcome::NotApplied, false),
+        (0, Error::Unknown, Outcome::MayBeApplied, false),
+        (1, Error::NoQuorum, Outcome::MayBeApplied, false),
+    ] {
+        let error = BulkError { done, key: None, cause };
+        assert_eq!((error.outcome(), error.is_retryable()), (outcome, is_retryable), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rows_with_four_values_for_each_key_take_four_entries() {
+    let (net, client) = one_partition();
+    let rows: Vec<_> = (0..400).map(|row| (format!("price/{}", row / 4), (row % 4).to_string())).collect();
+    assert_eq!((client.put_many(&rows).await, net.asked()), (Ok(400), 4));
+    let values: BTreeSet<_> = client.scan("").map_ok(|(_, entry)| entry.value).try_collect().await.unwrap();
+    assert_eq!(values, [b"3".to_vec()].into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_value_that_json_would_change_stops_the_call_after_those_before_it() {
+    let (net, client) = one_partition();
+    let error = client.json::<f64>().put_many([("a", 1.5), ("b", f64::NAN), ("c", 2.0)]).await.unwrap_err();
+    assert_eq!((error.done, count_keys(&net), error.key.as_deref()), (1, 1, Some(&b"b"[..])), "{error}");
+    assert_eq!(client.json::<f64>().get("a").await.unwrap(), Some(1.5));
 }
 
 #[test]
@@ -351,6 +383,91 @@ async fn a_prefix_is_deleted_over_a_slow_link_and_soon_over_a_long_one() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn small_and_large_rows_are_written_over_a_slow_link() {
+    for (rows, value_bytes) in [(20_000, 100), (400, 5000)] {
+        let (net, began) = (Net::of(SwarmId(7), 32), Instant::now());
+        let queues = Arc::new(Mutex::new([(64, began); 2]));
+        let client = client_over(SlowLink { net, queues, round_trip: 20 * MS }, 2, Arc::default());
+        assert_eq!(
+            client.put_many((0..rows).map(|row| (row.to_string(), vec![0; value_bytes]))).await,
+            Ok(rows)
+        );
+        assert!(began.elapsed().as_secs() < 45, "the link alone takes 32 s: {:?}", began.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_link_is_no_slow_one_however_few_partitions_have_the_keys() {
+    for (partitions, keys, most_round_trips) in [(1, 14_000, 20), (32, 14_000, 8), (32, 3000, 5)] {
+        let (net, round_trip) = (Net::of(SwarmId(7), partitions), 300 * MS);
+        let queues = Arc::new(Mutex::new([(10_000, Instant::now()); 2]));
+        let client = client_over(SlowLink { net, queues, round_trip }, 2, Arc::default());
+        client.put("other", "").await.unwrap();
+        let began = Instant::now();
+        assert_eq!(client.put_many(pairs(keys)).await, Ok(keys as u64));
+        assert!(
+            began.elapsed() < most_round_trips * round_trip,
+            "{partitions}, {keys}: {:?}",
+            began.elapsed()
+        );
+    }
+}
+
+/// A node that commits together all writes that have come during the sync before.
+#[derive(Clone)]
+struct SlowDisk {
+    net: Net,
+    /// A sync takes 1 ms until the first time, and then 200 ms. The second is when the last one begins, and the third its end.
+    syncs: Arc<Mutex<[Instant; 3]>>,
+}
+
+impl Rpc for SlowDisk {
+    async fn call(&self, to: NodeId, request: Request, limit: Duration) -> Result<Response, RpcError> {
+        if matches!(request, Request::Write { .. }) {
+            let synced = {
+                let [slow_from, begins, ends] = &mut *lock(&self.syncs);
+                if *begins <= Instant::now() {
+                    *begins = Instant::now().max(*ends);
+                    *ends = *begins + if begins < slow_from { MS } else { 200 * MS };
+                }
+                *ends
+            };
+            sleep_until(synced).await;
+        }
+        self.net.call(to, request, limit).await
+    }
+
+    fn linked(&self) -> Vec<NodeId> {
+        self.net.linked()
+    }
+
+    fn request_link(&self, _: NodeId, _: &[String]) {}
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_that_gets_slow_costs_at_most_half_more_than_one_that_was_slow_all_along() {
+    const KEYS: usize = 14_000;
+    let seconds = async |deletes: bool, slow_after: Duration| {
+        let net = Net::of(SwarmId(7), 32);
+        net.client().put_many(pairs(KEYS)).await.unwrap();
+        let began = Instant::now();
+        let syncs = Arc::new(Mutex::new([began + slow_after, began, began]));
+        let client = client_over(SlowDisk { net, syncs }, 2, Arc::default());
+        let done =
+            if deletes { client.delete_prefix("key/").await } else { client.put_many(pairs(KEYS)).await };
+        assert_eq!(done, Ok(KEYS as u64));
+        began.elapsed().as_secs_f64()
+    };
+    for deletes in [true, false] {
+        let (all_along, later) = (seconds(deletes, Duration::ZERO).await, seconds(deletes, 10 * MS).await);
+        assert!(
+            later < 1.5 * all_along && all_along < 4.0,
+            "deletes: {deletes}, {later} s against {all_along} s"
+        );
+    }
+}
+
 #[test]
 fn a_task_may_run_the_calls() {
     fn is_send(_: impl Future + Send) {}
@@ -359,6 +476,9 @@ fn a_task_may_run_the_calls() {
     is_send(async move {
         drop(client.put_many(owned.iter().map(|(key, value)| (key, value))).await);
         drop(client.put_many([("key", "value")]).await);
+        drop(client.put_many(&owned).await);
+        drop(client.put_many(owned.iter().filter(|(key, _)| !key.is_empty())).await);
+        drop(client.json::<Vec<u8>>().put_many(owned.iter().map(|(key, value)| (key, value))).await);
         drop(client.delete_prefix("key").await);
     });
 }

@@ -3,6 +3,7 @@
 mod lossless;
 mod scoped;
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
@@ -15,6 +16,7 @@ use serde::de::DeserializeOwned;
 pub use scoped::{AttemptValues, HeldValues};
 
 use super::any_kind::AnyChange;
+use super::bulk::{BulkError, put_in_rounds};
 use super::listing::ListOptions;
 use crate::handle::{Client, Error, KeyError, KeyErrorKind};
 use crate::locks::{Registration, RegistrationBuilder};
@@ -161,6 +163,31 @@ impl<T: Serialize> Values<T> {
     ) -> Result<Version, KeyError> {
         let key = key.as_ref();
         self.client.put_with_ttl(key, self.encode(key, value)?, ttl).await.map_err(failed(key))
+    }
+
+    /// Sets many keys, **not as a transaction**: see [`Client::put_many`]. The values may be owned or borrowed, as from
+    /// `&HashMap<String, T>`. For a slice of pairs, give `pairs.iter().map(|(key, value)| (key, value))`.
+    ///
+    /// # Errors
+    /// As [`Client::put_many`]. A value that would not come back as it is stops the call with [`Error::Refused`], after
+    /// the pairs before it.
+    pub fn put_many(
+        &self,
+        pairs: impl IntoIterator<Item = (impl AsRef<[u8]>, impl Borrow<T>), IntoIter: Send>,
+    ) -> impl Future<Output = Result<u64, BulkError>> + Send {
+        self.put_all(pairs.into_iter())
+    }
+
+    /// Its caller declares the future `Send`, as [`Client::put_many`] does.
+    async fn put_all(
+        &self,
+        pairs: impl Iterator<Item = (impl AsRef<[u8]>, impl Borrow<T>)> + Send,
+    ) -> Result<u64, BulkError> {
+        let mut encoded = pairs.fuse().map(|(key, value)| match self.encode(key.as_ref(), value.borrow()) {
+            Ok(json) => Ok((key.as_ref().to_vec(), json)),
+            Err(error) => Err((key.as_ref().to_vec(), Error::Refused(error.kind.to_string()))),
+        });
+        put_in_rounds(self.client.clone(), &mut encoded, None).await
     }
 
     /// Sets a key if it is at the `expected` version (`None`: if it is absent). Returns the key's new version.

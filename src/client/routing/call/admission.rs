@@ -44,7 +44,7 @@ pub(crate) struct Lanes {
     direct_bytes: AtomicUsize,
     spare_session: Arc<Session>,
     pub(crate) windows: SendWindows,
-    bulk_windows: SendWindows,
+    pub(crate) bulk_windows: SendWindows,
 }
 
 impl Lanes {

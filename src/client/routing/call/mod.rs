@@ -36,6 +36,7 @@ use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::log::warn;
 use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::overload::ATTEMPT_TIMEOUT;
 use roundtable_core::state_machine::Entry;
 use roundtable_core::state_machine::{
     Answer, MAX_DEADLINE, MAX_SESSIONS, Operation, Query, Reply, Transacted, Watch,
@@ -44,9 +45,6 @@ use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Listed, MAX_WAIT_MS, Refusal, Request, Response, Rpc, RpcError};
 
-/// Timeout of the first attempt: a silent node must not use up the whole deadline. Doubles with each lost attempt.
-/// Large values get more: see [`Rpc::call_with_soft_timeout`].
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest single wait for a change: a leader that fell silent costs no more.
 const WAIT_SLICE: Duration = Duration::from_secs(5);
 /// Longest wait for a change that only has to show that a leader answers again.
@@ -210,6 +208,7 @@ pub(crate) struct Call<'a> {
     /// The swarm of the last attempt.
     swarm: Option<SwarmId>,
     asked: Asked,
+    /// A silent node must not use up the whole deadline. Doubles with each lost attempt.
     attempt_timeout: Duration,
     backoff: Backoff,
     /// The cached view may have caused the failure.
@@ -244,6 +243,8 @@ impl<'a> Call<'a> {
     pub(crate) fn new<R>(client: &'a Client<R>, action: Action) -> Self {
         let Client { shared: client, options, .. } = client;
         let now = client.now();
+        // Batches keep a slow link full, so one that is sent again too soon makes all others late too.
+        let is_batch = options.is_bulk && matches!(action, Action::Write(_));
         Self {
             client,
             options,
@@ -253,7 +254,7 @@ impl<'a> Call<'a> {
             whole: None,
             swarm: None,
             asked: Asked::default(),
-            attempt_timeout: ATTEMPT_TIMEOUT,
+            attempt_timeout: if is_batch { 2 * ATTEMPT_TIMEOUT } else { ATTEMPT_TIMEOUT },
             backoff: Backoff::new(MIN_PAUSE, MAX_PAUSE),
             refresh_view: false,
             no_quorum_since: None,

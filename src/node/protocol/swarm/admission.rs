@@ -81,7 +81,12 @@ pub(crate) struct WriteAdmission {
 
 impl Default for WriteAdmission {
     fn default() -> Self {
-        let limits = QueueLimits { target: TARGET, writes: usize::MAX, waiting_bytes: MAX_WAITING_BYTES };
+        let limits = QueueLimits {
+            target: TARGET,
+            writes: usize::MAX,
+            waiting_bytes: MAX_WAITING_BYTES,
+            widest: None,
+        };
         Self {
             queue: WriteQueue::new(limits),
             open: RequestMap::default(),

@@ -1,4 +1,4 @@
-//! Carries what the source of an import finds from its thread to the writer. Bounded in bytes.
+//! Carries what the source of an import finds from its thread to the writer. A source reads one round ahead.
 
 use std::io;
 use std::sync::Arc;
@@ -6,12 +6,8 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::record::ImportWrite;
-use roundtable_client::client::BulkWrite as _;
+use roundtable_client::client::{BulkWrite as _, MAX_ROUND_BYTES, MAX_ROUND_WRITES};
 use roundtable_core::state_machine::Key;
-
-/// What a source may read ahead. The writer holds as much again.
-const MAX_ITEMS: usize = 16 * 1024;
-const MAX_BYTES: u32 = 8 << 20;
 
 /// What a source finds.
 #[derive(Debug, PartialEq, Eq)]
@@ -35,7 +31,7 @@ impl SourceItem {
             Self::LeftOut(key, why) => key.name.len() + why.len(),
             Self::Lacking(text) | Self::Note(text) => text.len(),
         };
-        u32::try_from(bytes).map_or(MAX_BYTES, |bytes| bytes.min(MAX_BYTES))
+        u32::try_from(bytes.min(MAX_ROUND_BYTES)).expect("a round is small")
     }
 }
 
@@ -56,7 +52,7 @@ impl ImportQueue {
         source: impl FnOnce(Sink<'_>) -> Result<(), String> + Send + 'static,
     ) -> io::Result<Self> {
         let ((sender, items), room) =
-            (mpsc::channel(MAX_ITEMS), Arc::new(Semaphore::new(MAX_BYTES as usize)));
+            (mpsc::channel(MAX_ROUND_WRITES), Arc::new(Semaphore::new(MAX_ROUND_BYTES)));
         let (queue, runtime) = (Self { items, room: Arc::clone(&room) }, tokio::runtime::Handle::current());
         std::thread::Builder::new().name("import".to_owned()).spawn(move || {
             let end = source(&mut |found| {
@@ -74,7 +70,7 @@ impl ImportQueue {
     /// Waits for the source. Returns all that it has found since the last call, and how it has ended, if it has.
     pub(super) async fn take(&mut self) -> (Vec<SourceItem>, Option<Result<(), String>>) {
         let (mut queued, mut all, mut end) = (Vec::new(), Vec::new(), None);
-        if self.items.recv_many(&mut queued, MAX_ITEMS).await == 0 {
+        if self.items.recv_many(&mut queued, MAX_ROUND_WRITES).await == 0 {
             end = Some(Err("the reader of the input has crashed".to_owned()));
         }
         for item in queued {

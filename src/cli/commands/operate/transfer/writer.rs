@@ -11,13 +11,10 @@ use crate::connect::Client;
 use crate::machine::signals::interruptible;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{note, printable};
-use roundtable_client::client::{Batches, BulkJob, Error, WriteOutcome};
+use roundtable_client::client::{Batches, BulkJob, Error, WriteOutcome, keep_failure, shortened};
 use roundtable_core::state_machine::logged::Change;
 use roundtable_core::state_machine::{Abort, Key};
 use roundtable_core::sync::lock;
-
-/// A longer key is cut short in messages.
-const MAX_NAMED_BYTES: usize = 200;
 
 /// What an import has done.
 #[derive(Debug, Default)]
@@ -126,11 +123,8 @@ impl ImportWriter {
     }
 
     fn stop(&self, failure: Failure) {
-        let mut tally = lock(&self.tally);
-        // A write that may have happened matters more than one that has not.
-        if tally.failure.is_none() || failure.code == Code::Unknown {
-            tally.failure = Some(failure);
-        }
+        let may_be_applied = failure.code == Code::Unknown;
+        keep_failure(&mut lock(&self.tally).failure, failure, may_be_applied);
     }
 }
 
@@ -173,7 +167,6 @@ impl BulkJob for ImportWriter {
 
 /// A key in a sentence.
 pub(super) fn named(key: &Key) -> String {
-    let (shown, rest) = key.name.split_at(key.name.len().min(MAX_NAMED_BYTES));
-    let name = format!("`{}{}`", printable(shown), if rest.is_empty() { "" } else { "..." });
+    let name = format!("`{}`", printable(&shortened(&key.name)));
     if key.is_plain() { name } else { format!("{name} of database {}", key.database) }
 }
