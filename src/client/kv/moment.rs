@@ -34,8 +34,8 @@ use roundtable_core::wire::Rpc;
 pub const MAX_ATOMIC_SCAN_BYTES: usize = 64 * 1024 * 1024;
 /// Partitions that are marked or checked at the same time.
 const CONCURRENT_PARTITIONS: usize = 64;
-/// A leader says that nothing has changed when a wait ends, so a check asks for this short one first.
-const SHORTEST_WAIT: Duration = Duration::from_millis(1);
+/// A leader says that nothing has changed when a wait ends, so a check asks for this one first, which is sent as 0 ms.
+const SHORTEST_WAIT: Duration = Duration::from_micros(500);
 /// The longest wait that a request asks for. A mark is answered before its wait ends.
 const LONGEST_WAIT: Duration = Duration::from_millis(250);
 /// Time between two checks during a listing. A leader ends a record that nobody asks for, and forgets its oldest changes.

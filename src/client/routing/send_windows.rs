@@ -23,9 +23,9 @@ use roundtable_core::wire::{Response, RpcError};
 const TARGET: Duration = Duration::from_millis(250);
 /// The same for bulk writes. Other clients' writes wait behind them, so they keep a node busy and build no longer queue.
 const BULK_TARGET: Duration = Duration::from_millis(2);
-/// The widest bulk window for a lone write of 1 ms. It grows with the square of that time, because the batches get longer
-/// and more. Up to 6 ms, it stays narrowest: two short batches keep such a node busy.
-const BULK_BYTES_AT_ONE_MS: usize = 3 * 1024;
+/// The widest bulk window for a lone write of 1 ms. It grows with the cube of that time. So it stays narrowest up to 6 ms,
+/// where two short batches keep a node busy, and is hardly a limit from 12 ms on.
+const BULK_BYTES_AT_ONE_MS: usize = 640;
 /// The most writes under way at one node: three quarters of the requests that a link takes.
 const MAX_WRITES: usize = 3072;
 /// With so many queues, a new one replaces those that are idle.
@@ -99,8 +99,9 @@ impl SendWindows {
 
     /// Further windows of the same sender, for its bulk writes.
     pub(crate) fn for_bulk(&self) -> Self {
-        let widest =
-            |lone: Duration| BULK_BYTES_AT_ONE_MS * usize::try_from(lone.as_millis().pow(2)).unwrap_or(0);
+        let widest = |lone: Duration| {
+            usize::try_from(lone.as_millis().pow(3)).unwrap_or(0).saturating_mul(BULK_BYTES_AT_ONE_MS)
+        };
         Self {
             queues: Mutex::default(),
             limits: QueueLimits { target: BULK_TARGET, widest: Some(widest), ..self.limits },

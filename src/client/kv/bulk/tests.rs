@@ -150,8 +150,8 @@ async fn thousands_of_keys_take_few_requests_also_at_an_older_level() {
         assert_eq!(count_keys(&net), 6001);
         assert_eq!(client.delete_prefix("key/").await, Ok(6000));
         assert_eq!(count_keys(&net), 1);
-        // Each of the two jobs begins with three rounds of short batches.
-        assert!(net.asked() < 170, "{}", net.asked());
+        // Each of the two jobs begins with a few rounds of short batches.
+        assert!(net.asked() < 200, "{}", net.asked());
     }
 }
 
