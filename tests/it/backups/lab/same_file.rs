@@ -62,3 +62,19 @@ fn only_the_file_of_the_restore_is_not_kept_and_a_full_volume_names_the_others()
     let said = night(&lab, "friday");
     assert!(said.code == Some(1) && !said.err.contains("roundtable.latest"), "{said:?}");
 }
+
+#[test]
+#[ignore = "slow"]
+fn the_file_of_the_restore_is_kept_as_long_as_only_it_has_the_tickets() {
+    let mut lab = Lab::this_machine();
+    lab.up_ready(0, &["--partitions", "1"]);
+    lab.script(
+        0,
+        r#""$0" put price 7 && "$0" ticket --rights read && "$0" backup one.rtb && cp one.rtb two.rtb"#,
+    );
+    lab.kill(0);
+    lab.up_ready(0, &["--partitions", "1"]);
+    lab.script(0, r#""$0" restore one.rtb && "$0" backup one.rtb"#);
+    lab.script(0, r#""$0" restore .one.rtb.roundtable.latest --tickets && "$0" backup two.rtb"#);
+    assert!(!lab.file(".two.rtb.roundtable.latest").exists());
+}

@@ -4,7 +4,8 @@
 //! Two such files stay beside the backup: the latest, and the largest of the earlier ones. Their names are hidden, so
 //! that no loop over the directory takes them for backups of the present swarm.
 //!
-//! Only the very file from which the swarm was restored is not kept. Other files of the lost swarm may be newer.
+//! Only the very file from which the swarm was restored is not kept, and only if the swarm has its tickets too. Other
+//! files of the lost swarm may be newer.
 
 use std::fs;
 use std::io;
@@ -36,8 +37,11 @@ pub(super) async fn keep_if_of_other_swarm(
     };
     // A stale backup may lack keys that the restore has brought.
     if let Some(id) = id.filter(|_| new.missing.is_empty()) {
-        let answer = interruptible(client.is_restored_from(header.swarm, id)).await;
-        if answer.map_err(|failure| failure.so("no backup was written"))? == Ok(true) {
+        let has_all = async {
+            client.is_restored_from(header.swarm, id).await == Ok(true)
+                && has_tickets_of(path, client).await == Some(true)
+        };
+        if interruptible(has_all).await.map_err(|failure| failure.so("no backup was written"))? {
             return Ok(());
         }
     }
@@ -60,6 +64,19 @@ async fn identify(path: &Path) -> Option<(Header, Option<u128>)> {
     let mut file = tokio::fs::File::open(path).await.ok()?;
     let reader = BackupReader::begin(&mut file).await.ok()?;
     Some((reader.header().clone(), reader.claimed_id().await.ok()))
+}
+
+/// Whether all tickets of a backup are valid in the swarm: a restore leaves them out unless it is told otherwise.
+async fn has_tickets_of(path: &Path, client: &Client) -> Option<bool> {
+    let mut file = tokio::fs::File::open(path).await.ok()?;
+    let mut reader = BackupReader::begin(&mut file).await.ok()?;
+    reader.verify(|_| {}).await.ok()?;
+    let saved = reader.tickets();
+    if saved.is_empty() {
+        return Some(true);
+    }
+    let valid = client.tickets().await.ok()?;
+    Some(saved.iter().all(|id| valid.contains_key(id)))
 }
 
 /// If a backup to `file` has failed for lack of room, names the hidden copies that take some.
