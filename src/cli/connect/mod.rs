@@ -94,6 +94,7 @@ pub(super) struct Session {
     /// Has the deadline that the user chose.
     pub(super) client: Client,
     connection: Connection,
+    target: Target,
 }
 
 impl Session {
@@ -183,7 +184,7 @@ async fn connect_picking(
     if CONNECTED.swap(true, Ordering::Relaxed) {
         target.adopt(&choice, &known);
     }
-    Ok((Session { client, connection }, picked))
+    Ok((Session { client, connection, target: target.clone() }, picked))
 }
 
 /// Describes the connection that [`connect`] makes.

@@ -1,11 +1,15 @@
 //! Follows a watch through outages, for `watch`, `members --watch` and the chat.
 //!
-//! **Rule.** An outage never ends a watch. Only a void secret does, because no repair of the swarm would help: every
-//! address that the process knows has rejected the secret, for a whole `--timeout`.
+//! **Rule.** An outage never ends a watch. Only a void secret does: every address that the process knows has rejected the
+//! secret, for a whole `--timeout`. That doesn't count while the swarm's node on this machine is stopped and still has its
+//! data, because another process may only have taken its port.
 
 use std::time::Duration;
 
-use super::Session;
+use futures::FutureExt as _;
+
+use super::known::Swarm;
+use super::{Client, Session, Target};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::note;
 use roundtable_client::client::{Error, KeyChange, Watcher};
@@ -71,13 +75,15 @@ pub(crate) struct Follower<W> {
     at_outage: AtOutage,
     told: Told,
     net: Net,
-    timeout: Duration,
+    client: Client,
+    target: Target,
 }
 
 impl<W: Watching> Follower<W> {
     pub(crate) fn new(watch: W, at_outage: AtOutage, session: &Session) -> Self {
-        let (net, timeout) = (session.connection.net().clone(), session.client.deadline());
-        Self { watch, at_outage, told: Told::Answers, net, timeout }
+        let Session { client, connection, target } = session;
+        let (net, client, target) = (connection.net().clone(), client.clone(), target.clone());
+        Self { watch, at_outage, told: Told::Answers, net, client, target }
     }
 
     /// Waits for news.
@@ -104,14 +110,26 @@ impl<W: Watching> Follower<W> {
         if self.at_outage == AtOutage::End || !Watcher::survives(&error) {
             return Err(error.into());
         }
-        if self.net.rejected_for() >= self.timeout {
-            return Err(void_secret(self.timeout));
+        if self.net.rejected_for() >= self.client.deadline() && !self.is_stopped_here() {
+            return Err(void_secret(self.client.deadline()));
         }
         let state = if error == Error::OtherSwarm { Told::OtherSwarm } else { Told::Outage };
         if state > self.told {
             self.tell(state, &format!("{error}: reconnecting"));
         }
         Ok(())
+    }
+
+    /// Whether this machine has data of the watch's swarm, and no node of it runs here.
+    fn is_stopped_here(&self) -> bool {
+        let Some(Ok(view)) = self.client.known_view().now_or_never() else { return false };
+        let is_ours = |swarm: &&Swarm| swarm.id.is_some_and(|id| id.depth_in(view.swarm).is_some());
+        self.target
+            .known()
+            .swarms
+            .iter()
+            .filter(is_ours)
+            .any(|it| it.nodes.is_empty() && !it.directories.is_empty())
     }
 
     fn tell(&mut self, state: Told, text: &str) {

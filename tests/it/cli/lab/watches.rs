@@ -210,3 +210,25 @@ fn a_watch_finds_its_node_at_another_port_and_waits_beside_an_empty_swarm_for_th
     lab.script(0, r#""$0" restore night.rtb && "$0" put banner third"#);
     lab.has_saved("third");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_watch_waits_for_its_stopped_node_while_another_has_the_port() {
+    let Some(mut lab) = Lab::machine_without_network() else { return };
+    lab.up_durable_with(0, &["--partitions", "1"]);
+    lab.ready(0);
+    lab.put(0, "banner", "first");
+    let _watch = lab.saves_banner("");
+    lab.has_saved("first");
+    let ticket = lab.output_of(0, &["ticket"]);
+    lab.terminate(0);
+    lab.up(1, &["--weight", "0"]);
+    lab.says(1, "waits for a node that holds data");
+    // This command is rejected for several of the watch's timeouts.
+    let rejected = lab.cli(0, &["get", "banner", "--server", ticket.trim(), "--timeout", "12s"]);
+    assert!(rejected.err.contains("another secret"), "{rejected:?}");
+    lab.up_durable_with(0, &[]);
+    lab.says(1, "joined the swarm");
+    lab.put(0, "banner", "second");
+    lab.has_saved("second");
+}
