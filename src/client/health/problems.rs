@@ -156,9 +156,13 @@ impl Checkup {
         Some(Problem::new(ProblemKind::Disk, text, advice).on([node]))
     }
 
+    /// A member without data may end at any time.
     fn dead(&self) -> Option<Problem> {
         let members = &self.view.members;
-        let dead: Vec<_> = members.iter().filter(|member| member.state == MemberState::Dead).collect();
+        let dead: Vec<_> = members
+            .iter()
+            .filter(|member| member.state == MemberState::Dead && member.holds_data())
+            .collect();
         let text = first_few(dead.iter().map(|member| missing_text(member.node, members))).join(", ");
         let advice = "`roundtable members` shows the state of each";
         (!dead.is_empty()).then(|| Problem::new(ProblemKind::Missing, text, advice))
@@ -238,8 +242,9 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_member_is_named() {
+    fn a_dead_member_is_named_if_it_has_data() {
         let mut view = view(3);
+        (view.members[0].state, view.members[0].weight) = (MemberState::Dead, 0);
         view.members[1].state = MemberState::Dead;
         let found = Checkup::of(view, Vec::new(), Layout::default(), Differences::default()).problems();
         assert!(matches!(&found[..], [one] if one.text.starts_with(&name(node(2)))), "{found:?}");
