@@ -233,8 +233,8 @@ macro_rules! by_task {
 
 by_task! {
     /// Keys as bytes or as your own types: [`Client::get`], [`Client::put`], [`Client::watch`], [`Client::json`].
-    keys: BulkError CacheStats Changes Contents DEFAULT_DEADLINE DEFAULT_TIMEOUT Entries Entry IntoBytes KeyChange Kind
-        LimitError MAX_DEADLINE MAX_KEY_BYTES MAX_VALUE_BYTES Update Values Version;
+    keys: BulkError CacheStats Changes Contents DEFAULT_DEADLINE DEFAULT_TIMEOUT Entries Entry IntoBytes IntoPair KeyChange
+        Kind LimitError MAX_DEADLINE MAX_KEY_BYTES MAX_VALUE_BYTES ScanError Update Values Version;
     /// Lists, sets, hashes and sorted sets, which Redis clients share: [`Client::list`] and its like.
     collections: Database Hash List Set SortedSet Take;
     /// Several keys at one moment: [`Client::transact`] and [`Client::transaction`].

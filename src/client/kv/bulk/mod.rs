@@ -41,7 +41,7 @@ impl<R: Rpc> Client<R> {
     /// under way, so that other writers don't wait long. The pairs may be borrowed, as from a slice, `&Vec` or `&HashMap`.
     ///
     /// **A lock doesn't fence it.** If you lose a lock meanwhile, the call goes on, and overwrites what the next holder
-    /// writes. Under a lock, write with [`Client::held`].
+    /// writes. Under a lock, write with [`LockGuard::held`](crate::LockGuard::held).
     ///
     /// ```no_run
     /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::BulkError> {
