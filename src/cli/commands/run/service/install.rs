@@ -103,6 +103,13 @@ impl Install {
         if !begins && (is_replaced || old_text.as_ref() != Some(&text) || record.swarm.is_none()) {
             service.control("stop").map_err(refusal)?;
         }
+        // The node would say this only in its log. But its own address answers only once it runs.
+        let joins_itself = problems::joins_this_machine(&record).await;
+        let looks_now = record.swarm.is_none() && !joins_itself;
+        let obstacle = if looks_now { problems::of_search(&record, target).await } else { None };
+        if let Some(problem) = &obstacle {
+            note(&problem.to_string());
+        }
         let is_ready = match service.start_as(&record, &text).await {
             Ok(is_ready) => is_ready,
             Err(why) => return Err(undo(service, &why, old.zip(old_text).filter(|_| !begins)).await),
@@ -120,9 +127,10 @@ impl Install {
         }
         let problems = if is_ready {
             problems::in_swarm(&record, problems::SETTLING).await
-        } else {
-            // Only now does the node listen: its own address may be among those that it joins.
+        } else if joins_itself {
             Vec::from_iter(problems::of_search(&record, target).await)
+        } else {
+            Vec::from_iter(obstacle)
         };
         let standing: String = problems.iter().map(|it| "\nproblem: ".to_owned() + &it.to_string()).collect();
         let copied = if is_copied { COPIED } else { "" };

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::net::lookup_host;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::POLL_INTERVAL;
 use crate::connect::cause::fix_for;
@@ -12,12 +13,13 @@ use crate::connect::{Target, secret};
 use crate::machine::service::Record;
 use crate::options::given::given;
 use roundtable_client::client::Client;
-use roundtable_client::connection::GIVE_A_TICKET;
+use roundtable_client::connection::{GIVE_A_TICKET, split};
 use roundtable_client::health::problems::{Problem, ProblemKind};
 use roundtable_client::health::rivals::diagnose;
 use roundtable_client::health::{Checkup, Gathered, Purpose};
-use roundtable_client::net::Cause;
+use roundtable_client::net::{Cause, Interfaces, canonical};
 use roundtable_client::report::names;
+use roundtable_client::report::view::plain_address;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
 use roundtable_node::{ConnectError, Connection};
@@ -65,10 +67,29 @@ pub(crate) async fn look(client: &Client, node: NodeId) -> (Vec<Problem>, bool) 
     (checkup.problems(), !checkup.lacks_dial(node))
 }
 
+/// The addresses and tickets that the service joins.
+fn joined(record: &Record) -> Vec<Hidden<String>> {
+    let join = record.options.iter().filter_map(|word| word.strip_prefix("--join="));
+    given(&join.map(|text| Hidden(text.to_owned())).collect::<Vec<_>>()).unwrap_or_default()
+}
+
+/// Whether an address or a name that the service joins leads to this machine.
+pub(super) async fn joins_this_machine(record: &Record) -> bool {
+    let (interfaces, (_tickets, addresses)) =
+        (Interfaces::read(), split(&joined(record)).unwrap_or_default());
+    for address in addresses.iter().filter_map(|text| canonical(text).ok()) {
+        if let Ok(Ok(mut found)) = timeout(ANSWER_LIMIT, lookup_host(plain_address(&address))).await
+            && found.any(|it| interfaces.is_inward(&it.to_string()))
+        {
+            return true;
+        }
+    }
+    false
+}
+
 /// Why no member answers at the addresses that the service joins, if so.
 pub(super) async fn of_search(record: &Record, target: &Target) -> Option<Problem> {
-    let join = record.options.iter().filter_map(|word| word.strip_prefix("--join="));
-    let join = given(&join.map(|text| Hidden(text.to_owned())).collect::<Vec<_>>()).ok()?;
+    let join = joined(record);
     if join.is_empty() {
         return None;
     }
