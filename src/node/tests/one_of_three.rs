@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use super::{PARTITIONS, Scenario, for_seeds, keys};
+use super::{Scenario, for_seeds, keys};
 use crate::protocol::NodeEvent;
 use roundtable_client::health::may_stop::{MayStop, Obstacle};
+use roundtable_client::report::view::name;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;
@@ -102,8 +103,7 @@ fn others_lead_within_3_s_of_the_first_write_that_meets_a_hanging_disk() {
         scenario.run((3 * SECOND).checked_sub(scenario.world.now.since(written)).expect("in time"));
         assert_eq!(scenario.leads(c), 0, "seed {}", scenario.seed);
         assert_eq!(scenario.world.events[&c].last(), Some(&NodeEvent::StorageHangs));
-        let all = PARTITIONS as usize;
-        assert!(matches!(scenario.may_stop(a), MayStop::Needed(Obstacle::Missing(count, _)) if count == all));
+        assert_eq!(scenario.may_stop(a), MayStop::Needed(Obstacle::Disks(name(c))));
         scenario.write_all(&[c], "second");
         scenario.run(30 * SECOND);
         scenario.write_all(&[a, b, c], "third");

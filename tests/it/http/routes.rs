@@ -589,7 +589,8 @@ async fn without_a_quorum_a_write_is_refused_with_503() {
         }
     };
     let seen = within("the page says so", seen).await;
-    assert!(seen["sentence"].as_str().unwrap().contains("no quorum: start .."), "{}", seen["sentence"]);
+    let sentence = seen["sentence"].as_str().unwrap();
+    assert!(sentence.contains("no quorum: check the network, or start .."), "{sentence}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

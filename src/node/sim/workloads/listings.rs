@@ -31,7 +31,7 @@ use roundtable_core::wire::{Request, Response, Rpc, RpcError};
 const PROPERTY: &str = "an atomic scan is of one moment";
 const JOBS: usize = 4;
 /// The longest pause of a client, in milliseconds. The jobs rest often enough for a listing.
-const MAX_PAUSE_MS: u64 = 1500;
+const MAX_PAUSE_MS: u64 = 3000;
 
 /// The circumstances of the clients.
 #[derive(Debug, Clone, Copy)]
@@ -166,7 +166,7 @@ impl Board {
         // Its plain scans would be stale.
         let client = Client::new(link, self.rpc.clock(0), StdRng::from_rng(&mut rng)).erased().stale();
         let mut listings = 0;
-        while self.pause(&mut rng, MAX_PAUSE_MS / 3).await {
+        while self.pause(&mut rng, MAX_PAUSE_MS / 6).await {
             let began = self.now();
             let Ok(entries) = client.scan_atomic(&self.prefix).await else { continue };
             let mut reads: BTreeMap<_, _> = (0..JOBS).map(|job| (job.to_string(), None)).collect();
