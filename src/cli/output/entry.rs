@@ -1,7 +1,7 @@
 //! A key's entry and version, as text and as JSON.
 
 use super::exit::{Code, Failure};
-use super::render::{Output, printable};
+use super::render::{Output, note, printable, visible};
 use roundtable_client::client::{KeyError, KeyErrorKind};
 use roundtable_client::report::json::version_json;
 pub(crate) use roundtable_client::report::json::{entry_json, readable};
@@ -35,11 +35,11 @@ pub(crate) fn entry_line(key: &[u8], entry: &AnyEntry) -> String {
 
 /// Explains why no key begins with this prefix, if it looks like a pattern. A wider `del` is never advised.
 pub(crate) fn note_if_pattern(prefix: &[u8]) {
-    let typed = super::render::visible(prefix);
+    let typed = visible(prefix);
     if let Some((before, _)) = typed.split_once('*') {
         let meant =
-            if before.is_empty() { String::new() } else { format!(" {}", super::advice::quoted(before)) };
-        super::render::note(&format!(
+            if before.is_empty() { String::new() } else { format!(" '{}'", before.replace('\'', r"'\''")) };
+        note(&format!(
             "no key begins with `{typed}`: this is a prefix, not a pattern; try `roundtable scan{meant}`"
         ));
     }

@@ -47,7 +47,9 @@ fn a_full_pipe_stops_no_shard_and_costs_no_message() {
     lab.up_ready(0, &[]);
     let ((reader, writer), starts) = (full_pipe(), lab.file("starts"));
     let mut command = lab.roundtable(0);
-    command.args(["shards", "pool", "--count", "1", "--", "sh", "-c", r#"echo >>"$0"; exit 1"#]).arg(&starts);
+    // The second run lasts: a signal that meets no command would end the wait for the pipe.
+    let fails_once = r#"echo >>"$0"; [ "$(wc -l <"$0")" = 1 ] && exit 1; exec sleep 600"#;
+    command.args(["shards", "pool", "--count", "1", "--", "sh", "-c", fails_once]).arg(&starts);
     let member = Process::spawn_into(command, writer, &lab.file("nothing"));
     within(LIMIT, "the command starts again", || std::fs::read(&starts).ok().filter(|lines| lines.len() > 1));
     member.signal(Signal::TERM);

@@ -121,7 +121,8 @@ fn the_first_of_three_services_blames_no_port_of_its_own() {
     let said = install(&[0, 1, 2]);
     assert!(said.contains("no swarm yet") && !said.contains("cannot join"), "{said}");
     let said = install(&[1, 2]);
-    assert!(said.contains(&format!("problem: cannot join {}", address(1))), "{said}");
+    let problem = said.split_once("problem: cannot join").expect(&said).1;
+    assert!([1, 2].iter().all(|host| problem.contains(&address(*host))), "{said}");
 }
 
 #[test]
@@ -154,7 +155,8 @@ fn a_removal_says_what_it_costs_and_its_advice_ends_the_membership() {
 
     let mut again = machines[1].begins(&lab, 1, "roundtable up");
     again.says("back in the swarm", LIMIT);
-    run(0, &format!("{GET}; {remove} --timeout 60s"));
+    within(LIMIT, "the quorum is back", || (machines[0].types(&lab, 0, GET).code == Some(0)).then_some(()));
+    run(0, &format!("{remove} --timeout 60s"));
     run(1, "roundtable leave");
     assert_eq!(run(0, GET), "hello");
 

@@ -80,7 +80,7 @@ fn a_pattern_that_matches_nothing_is_explained_and_no_wider_deletion_is_advised(
         for command in commands {
             let said = lab.try_script(0, &format!(r#"p='{prefix}'; "$0" {command}"#));
             assert_eq!(
-                (said.code, said.err.contains("try `roundtable scan cache:`")),
+                (said.code, said.err.contains("try `roundtable scan 'cache:'`")),
                 (Some(0), has_hint),
                 "{said:?}"
             );
