@@ -43,8 +43,9 @@ fn a_swarm_grows_under_new_and_released_clients_and_is_the_same_after_a_crash() 
     let Some((mut lab, mut load)) = under_load("2") else { return };
     let mut bank = lab.load(lab.client_hosts()[1], &lab.addresses(), 2, Work::Bank);
     let old_command = |lab: &Lab, words: &[&str]| {
-        let mut command = lab.command(0, &old);
-        command.args(words);
+        // Beside a node, 0.1.0 may never reach the others: their bridges' addresses lead it to that node first.
+        let mut command = lab.command(lab.client_hosts()[1], &old);
+        command.args(["--server", &lab.addresses()[0]]).args(words);
         command
     };
     let old_cli = |lab: &Lab, words: &[&str]| {
