@@ -188,8 +188,8 @@
 //!
 //! # Windows
 //!
-//! The library works on Windows as on Linux and macOS, and one swarm may have nodes of all three. The command line does
-//! not run there, and this crate leaves it out. [`docs::deployment`] says what differs.
+//! The library works on Windows as on Linux and macOS, and one swarm may have nodes of all three. [`docs::deployment`]
+//! says what differs.
 //!
 //! # What stays stable
 //!
@@ -272,7 +272,7 @@ by_task! {
 }
 
 // The modules that releases had. `docs/architecture.md` has their layers.
-#[cfg(not(any(windows, roundtable_without_cli)))]
+#[cfg(not(roundtable_without_cli))]
 #[doc(hidden)]
 pub use roundtable_cli as cli;
 #[cfg(feature = "wasm")]

@@ -17,18 +17,6 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[used]
 static ALLOCATOR_OPTIONS: &[u8; 27] = b"oversize_threshold:2097152\0";
 
-#[cfg(not(windows))]
 fn main() -> ExitCode {
     roundtable::cli::run(std::env::args_os())
-}
-
-#[cfg(windows)]
-#[expect(clippy::print_stderr, reason = "it is all that the program does here")]
-fn main() -> ExitCode {
-    eprintln!(
-        "roundtable: the command line does not run on Windows, so nothing was done. The Rust library does: a program \
-         can run a node, or connect to a swarm. Try `cargo run --example chat` or `cargo run --example peer`. To manage \
-         their swarm, run this command on Linux or macOS with its ticket."
-    );
-    ExitCode::FAILURE
 }

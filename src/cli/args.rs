@@ -13,6 +13,7 @@ use crate::commands::{Entry, Ready, command, guide};
 use crate::commands::{access, data, help, keys, locks, look, operate, run};
 use crate::options::variables;
 use crate::output::render::Format;
+use roundtable_core::os::HAS_SERVICE_AND_OFFERS;
 
 /// All commands, grouped by purpose. To add a command, add its file and a line here.
 const COMMANDS: &[(&str, &[Entry])] = &[
@@ -104,12 +105,18 @@ const UNLISTED: &[Entry] = &[
     guide::<help::man::Man>("man"),
 ];
 
+const IN_BACKGROUND: &str = if HAS_SERVICE_AND_OFFERS {
+    "`service install` (at each boot) or `up --background`"
+} else {
+    "`up --background`"
+};
+
 /// Words that users try before they know a command's name.
 const MEANT: &[(&[&str], &str)] = &[
     (&["example", "tour", "try"], "`demo`"),
     (&["start", "server", "node"], "`up`"),
     (&["join"], "`up --join`"),
-    (&["daemon", "systemd", "install", "enable"], "`service install` (at each boot) or `up --background`"),
+    (&["daemon", "systemd", "install", "enable"], IN_BACKGROUND),
     (&["redis"], "`up --redis` (in a node) or `serve --redis` (beside an application)"),
     (&["run"], "`up` (run a node) or `job run` (run a program)"),
     (&["down", "exit", "quit", "shutdown", "restart"], "`stop` or `leave`"),
@@ -288,7 +295,8 @@ fn overview(root: &clap::Command) -> String {
     let mut text = "{about}\n{usage-heading} {usage}\n\n".to_owned();
     for (purpose, commands) in COMMANDS {
         let mut purpose = *purpose;
-        for Entry { name, .. } in *commands {
+        for Entry { name, .. } in commands.iter().filter(|it| HAS_SERVICE_AND_OFFERS || it.name != "service")
+        {
             let about = root.find_subcommand(name).and_then(clap::Command::get_about);
             let about = about.map(ToString::to_string).unwrap_or_default();
             // Writing to a `String` cannot fail.
@@ -390,11 +398,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::output::advice::Aim;
     use roundtable_core::hidden::Hidden;
-
-    /// The help of all commands. Its diff shows each change of the interface.
-    const HELP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/help.txt");
 
     fn parse_words(line: &str) -> Result<Invocation, String> {
         let args = std::iter::once("roundtable").chain(line.split_whitespace());
@@ -474,8 +478,8 @@ mod tests {
         let (lines, more) = commands.split_once("\nMore").expect("more");
         let first_words = lines.lines().filter_map(|line| line.get(9..)?.split(' ').next());
         let named: Vec<&str> = first_words.chain(more.split([' ', ',', '\n'])).collect();
-        for command in definition().get_subcommands() {
-            assert!(named.contains(&command.get_name()), "{}", command.get_name());
+        for command in definition().get_subcommands().map(clap::Command::get_name) {
+            assert_eq!(named.contains(&command), HAS_SERVICE_AND_OFFERS || command != "service", "{command}");
         }
     }
 
@@ -509,28 +513,6 @@ mod tests {
         assert_eq!(help, rejected("put --help"));
     }
 
-    /// The examples that print something are run by `tests/it/documents/lab/console_blocks.rs`.
-    #[test]
-    fn the_commands_in_the_documents_are_valid() {
-        let root = std::path::Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
-        let chapters = std::fs::read_dir(root.join("src/docs")).expect("a folder").flatten();
-        let files =
-            chapters.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|end| end == "md"));
-        for path in files.chain([root.join("README.md")]) {
-            let text = std::fs::read_to_string(&path).expect("readable");
-            let typed = text.lines().map(|line| line.trim_start().trim_start_matches("$ "));
-            for line in typed.filter_map(|line| line.strip_prefix("roundtable ")) {
-                // What follows is for the shell.
-                let line = [" #", " |", " >", " <", " &"]
-                    .iter()
-                    .fold(line, |line, end| line.split(end).next().unwrap_or(line));
-                if let Err(error) = parse_words(line) {
-                    panic!("{}: roundtable {line}: {error}", path.display());
-                }
-            }
-        }
-    }
-
     #[test]
     fn the_overview_has_a_line_for_each_command_of_readme() {
         let readme = include_str!("../../README.md");
@@ -548,115 +530,155 @@ mod tests {
         }
     }
 
-    /// The commands that the messages below a folder advise, with values in place of what they fill in.
-    fn advised(folder: &std::path::Path, found: &mut Vec<String>) {
-        for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
-            if path.is_dir() {
-                advised(&path, found);
-            } else if path.extension().is_some_and(|end| end == "rs")
-                && !path.to_string_lossy().ends_with("tests.rs")
-            {
-                let text = std::fs::read_to_string(&path).unwrap();
-                let code = text
-                    .split("\n#[cfg(test)]\n#[test]")
-                    .next()
-                    .unwrap()
-                    .split("\nmod tests {")
-                    .next()
-                    .unwrap();
-                let lines = code.lines().map(str::trim).filter(|line| !line.starts_with("//"));
-                let code = lines.collect::<Vec<_>>().join("\n").replace("\\\n", "");
-                let commands =
-                    code.split("`roundtable ").skip(1).filter_map(|rest| Some(rest.split_once('`')?.0));
-                found.extend(commands.filter(|command| !command.starts_with('"')).map(filled));
-            }
-        }
-    }
+    /// The documents, the reviewed help and the advice in the source have commands for Unix alone.
+    #[cfg(unix)]
+    mod texts {
+        use super::*;
+        use crate::output::advice::Aim;
 
-    fn filled(command: &str) -> String {
-        let words = [
-            ("{command}", "up"),
-            ("{words}", "up"),
-            ("{name}", "lock"),
-            ("{end}", "stop"),
-            ("help COMMAND", "help up"),
-        ];
-        let command =
-            words.iter().fold(command.to_owned(), |command, (word, value)| command.replace(word, value));
-        let mut parts = command.split(['{', '}']);
-        let mut filled = parts.next().unwrap().to_owned();
-        while let (Some(_), Some(text)) = (parts.next(), parts.next()) {
-            filled += if filled.ends_with(' ') { "3" } else { "" };
-            filled += text;
-        }
-        filled.replace(" N ", " 3 ").replace("partition N", "partition 3").replace("NAME=./SCRIPT", "a=./b")
-    }
+        /// The help of all commands. Its diff shows each change of the interface.
+        const HELP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/help.txt");
 
-    #[test]
-    fn each_advised_command_is_valid_and_leads_to_the_chosen_swarm() {
-        let mut commands = Vec::new();
-        advised(std::path::Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/..")), &mut commands);
-        assert!(commands.len() > 100, "{commands:?}");
-        commands.sort();
-        commands.dedup();
-        let aim = Aim { swarm: Some("shop".into()), servers: vec!["db:7400".into()], ..Aim::default() };
-        let mut faults = Vec::new();
-        for command in commands {
-            let aimed = aim.applied(&format!("`roundtable {command}`"));
-            for line in aimed.trim_matches('`').split(" | ").filter_map(|it| it.strip_prefix("roundtable ")) {
-                let words = crate::options::words::split(line.split(" > ").next().unwrap()).unwrap();
-                let names_swarm = command.contains("--swarm")
-                    || ["login", "up --join"].iter().any(|it| line.starts_with(it));
-                // Advice may name a command whose arguments only the user knows.
-                let is_name = entry(&command).is_some() || command == "dataset del";
-                match parse(["roundtable".into()].into_iter().chain(words.into_iter().map(OsString::from))) {
-                    Ok(invocation) if names_swarm || invocation.target.swarm == "shop" => {}
-                    Ok(_) => faults.push(format!("{line}: another swarm")),
-                    Err(error) if error.kind() == ErrorKind::DisplayHelp => {}
-                    Err(error) if is_name && error.kind() == ErrorKind::MissingRequiredArgument => {}
-                    Err(error) => faults.push(format!("{line}: {error}")),
+        /// The examples that print something are run by `tests/it/documents/lab/console_blocks.rs`.
+        #[test]
+        fn the_commands_in_the_documents_are_valid() {
+            let root = std::path::Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+            let chapters = std::fs::read_dir(root.join("src/docs")).expect("a folder").flatten();
+            let files = chapters
+                .map(|entry| entry.path())
+                .filter(|path| path.extension().is_some_and(|end| end == "md"));
+            for path in files.chain([root.join("README.md")]) {
+                let text = std::fs::read_to_string(&path).expect("readable");
+                let typed = text.lines().map(|line| line.trim_start().trim_start_matches("$ "));
+                for line in typed.filter_map(|line| line.strip_prefix("roundtable ")) {
+                    // What follows is for the shell.
+                    let line = [" #", " |", " >", " <", " &"]
+                        .iter()
+                        .fold(line, |line, end| line.split(end).next().unwrap_or(line));
+                    if let Err(error) = parse_words(line) {
+                        panic!("{}: roundtable {line}: {error}", path.display());
+                    }
                 }
             }
         }
-        assert!(faults.is_empty(), "{}", faults.join("\n"));
-    }
 
-    /// `ROUNDTABLE_TRANSCRIPTS=update cargo test -p roundtable-cli args` writes the file.
-    #[test]
-    fn the_help_is_as_reviewed() {
-        let mut text = String::new();
-        write_help(&definition(), &[], &mut text);
-        if std::env::var_os("ROUNDTABLE_TRANSCRIPTS").is_some_and(|value| value == "update") {
-            std::fs::write(HELP, &text).expect("written");
-        }
-        let reviewed = std::fs::read_to_string(HELP).expect("readable");
-        for (number, (new, old)) in (1..).zip(text.lines().zip(reviewed.lines())) {
-            assert!(
-                new == old,
-                "{HELP}:{number}: expected\n{old}\nbut saw\n{new}\nIf that is right, see above."
-            );
-        }
-        assert_eq!(text.len(), reviewed.len(), "{HELP} ends elsewhere");
-        let mut examples = text.lines().filter(|line| line.starts_with("  roundtable"));
-        assert!(examples.all(|line| line.chars().count() <= WIDTH));
-    }
-
-    /// Writes the help of a command and of its subcommands as `--help` prints it.
-    fn write_help(command: &clap::Command, path: &[&str], text: &mut String) {
-        let words = std::iter::once("roundtable").chain(path.iter().copied()).chain(["--help"]);
-        let words: Vec<&str> = words.collect();
-        let definition = definition().term_width(100);
-        let help = definition.try_get_matches_from(&words).expect_err("help").to_string();
-        // `up` shows the options of every command; the others need not repeat them.
-        let help = match help.split_once("Options for every command:") {
-            Some((own, rest)) if path != ["up"] => {
-                format!("{own}{}", rest.split_once("\n\n").map_or("", |(_, after)| after))
+        /// The commands that the messages below a folder advise, with values in place of what they fill in.
+        fn advised(folder: &std::path::Path, found: &mut Vec<String>) {
+            for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+                if path.is_dir() {
+                    advised(&path, found);
+                } else if path.extension().is_some_and(|end| end == "rs")
+                    && !path.to_string_lossy().ends_with("tests.rs")
+                {
+                    let text = std::fs::read_to_string(&path).unwrap();
+                    let code = text
+                        .split("\n#[cfg(test)]\n#[test]")
+                        .next()
+                        .unwrap()
+                        .split("\nmod tests {")
+                        .next()
+                        .unwrap();
+                    let lines = code.lines().map(str::trim).filter(|line| !line.starts_with("//"));
+                    let code = lines.collect::<Vec<_>>().join("\n").replace("\\\n", "");
+                    let commands =
+                        code.split("`roundtable ").skip(1).filter_map(|rest| Some(rest.split_once('`')?.0));
+                    found.extend(commands.filter(|command| !command.starts_with('"')).map(filled));
+                }
             }
-            _ => help,
-        };
-        let _ = writeln!(text, "$ {}\n{}\n", words.join(" "), help.trim_end());
-        for command in command.get_subcommands() {
-            write_help(command, &[path, &[command.get_name()]].concat(), text);
+        }
+
+        fn filled(command: &str) -> String {
+            let words = [
+                ("{command}", "up"),
+                ("{words}", "up"),
+                ("{name}", "lock"),
+                ("{end}", "stop"),
+                ("help COMMAND", "help up"),
+            ];
+            let command =
+                words.iter().fold(command.to_owned(), |command, (word, value)| command.replace(word, value));
+            let mut parts = command.split(['{', '}']);
+            let mut filled = parts.next().unwrap().to_owned();
+            while let (Some(_), Some(text)) = (parts.next(), parts.next()) {
+                filled += if filled.ends_with(' ') { "3" } else { "" };
+                filled += text;
+            }
+            filled
+                .replace(" N ", " 3 ")
+                .replace("partition N", "partition 3")
+                .replace("NAME=./SCRIPT", "a=./b")
+        }
+
+        #[test]
+        fn each_advised_command_is_valid_and_leads_to_the_chosen_swarm() {
+            let mut commands = Vec::new();
+            advised(std::path::Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/..")), &mut commands);
+            assert!(commands.len() > 100, "{commands:?}");
+            commands.sort();
+            commands.dedup();
+            let aim = Aim { swarm: Some("shop".into()), servers: vec!["db:7400".into()], ..Aim::default() };
+            let mut faults = Vec::new();
+            for command in commands {
+                let aimed = aim.applied(&format!("`roundtable {command}`"));
+                for line in
+                    aimed.trim_matches('`').split(" | ").filter_map(|it| it.strip_prefix("roundtable "))
+                {
+                    let words = crate::options::words::split(line.split(" > ").next().unwrap()).unwrap();
+                    let names_swarm = command.contains("--swarm")
+                        || ["login", "up --join"].iter().any(|it| line.starts_with(it));
+                    // Advice may name a command whose arguments only the user knows.
+                    let is_name = entry(&command).is_some() || command == "dataset del";
+                    match parse(
+                        ["roundtable".into()].into_iter().chain(words.into_iter().map(OsString::from)),
+                    ) {
+                        Ok(invocation) if names_swarm || invocation.target.swarm == "shop" => {}
+                        Ok(_) => faults.push(format!("{line}: another swarm")),
+                        Err(error) if error.kind() == ErrorKind::DisplayHelp => {}
+                        Err(error) if is_name && error.kind() == ErrorKind::MissingRequiredArgument => {}
+                        Err(error) => faults.push(format!("{line}: {error}")),
+                    }
+                }
+            }
+            assert!(faults.is_empty(), "{}", faults.join("\n"));
+        }
+
+        /// `ROUNDTABLE_TRANSCRIPTS=update cargo test -p roundtable-cli args` writes the file.
+        #[test]
+        fn the_help_is_as_reviewed() {
+            let mut text = String::new();
+            write_help(&definition(), &[], &mut text);
+            if std::env::var_os("ROUNDTABLE_TRANSCRIPTS").is_some_and(|value| value == "update") {
+                std::fs::write(HELP, &text).expect("written");
+            }
+            let reviewed = std::fs::read_to_string(HELP).expect("readable");
+            for (number, (new, old)) in (1..).zip(text.lines().zip(reviewed.lines())) {
+                assert!(
+                    new == old,
+                    "{HELP}:{number}: expected\n{old}\nbut saw\n{new}\nIf that is right, see above."
+                );
+            }
+            assert_eq!(text.len(), reviewed.len(), "{HELP} ends elsewhere");
+            let mut examples = text.lines().filter(|line| line.starts_with("  roundtable"));
+            assert!(examples.all(|line| line.chars().count() <= WIDTH));
+        }
+
+        /// Writes the help of a command and of its subcommands as `--help` prints it.
+        fn write_help(command: &clap::Command, path: &[&str], text: &mut String) {
+            let words = std::iter::once("roundtable").chain(path.iter().copied()).chain(["--help"]);
+            let words: Vec<&str> = words.collect();
+            let definition = definition().term_width(100);
+            let help = definition.try_get_matches_from(&words).expect_err("help").to_string();
+            // `up` shows the options of every command; the others need not repeat them.
+            let help = match help.split_once("Options for every command:") {
+                Some((own, rest)) if path != ["up"] => {
+                    format!("{own}{}", rest.split_once("\n\n").map_or("", |(_, after)| after))
+                }
+                _ => help,
+            };
+            let _ = writeln!(text, "$ {}\n{}\n", words.join(" "), help.trim_end());
+            for command in command.get_subcommands() {
+                write_help(command, &[path, &[command.get_name()]].concat(), text);
+            }
         }
     }
 }

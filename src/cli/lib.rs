@@ -2,7 +2,7 @@
 //!
 //! Each command is a file with its arguments, help, implementation and tests; `args` lists them. Commands share the
 //! other folders: `connect` reaches the swarm, `options` and `machine` read their input, `supervisor` runs their
-//! children, and `output` writes answers.
+//! children, and `output` writes answers. Only `os` asks which system it is on.
 //!
 //! This crate uses all the others. **Don't depend on it:** the crate `roundtable` installs the program, and has these
 //! functions as `roundtable::cli`.
@@ -15,6 +15,7 @@ mod connect;
 mod legacy;
 mod machine;
 mod options;
+mod os;
 mod output;
 mod supervisor;
 
@@ -41,9 +42,10 @@ const SHUTDOWN: Duration = Duration::from_millis(200);
 /// After Ctrl-C on a terminal, the process dies of SIGINT instead, so that its script ends too. A shell shows that as 130.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let args: Vec<OsString> = args.into_iter().collect();
-    if let Some(code) = supervisor::run_helper(&args) {
-        return code;
-    }
+    supervisor::run_helper(&args).unwrap_or_else(|| os::with_stack(|| run_command(args)))
+}
+
+fn run_command(args: Vec<OsString>) -> ExitCode {
     let Invocation {
         mut target,
         format,
@@ -92,9 +94,9 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let may_be_interrupted =
         outcome.as_ref().is_err_and(|it| matches!(it.code, Code::Interrupted | Code::Command(_)));
     let code = outcome.map_or_else(|failure| failure.report(format), |()| ExitCode::SUCCESS);
-    let is_written = output::outlet::finish(machine::signals::insists);
+    let is_written = output::outlet::finish(os::insists);
     if may_be_interrupted || !is_written {
-        machine::ctrl_c::pass_on();
+        os::pass_on_ctrl_c();
     }
     code
 }
@@ -114,7 +116,7 @@ fn runtime(threads: usize, commits_input: bool) -> io::Result<tokio::runtime::Ru
         _ => tokio::runtime::Builder::new_multi_thread(),
     };
     if commits_input {
-        machine::signals::confine()?;
+        os::confine_signals()?;
     }
     builder.worker_threads(threads).enable_all().build()
 }

@@ -36,7 +36,7 @@ impl<const PORT: u16> Address<PORT> {
         };
         let mut failure = io::Error::from(io::ErrorKind::AddrInUse);
         for port in ports {
-            match TcpListener::bind((self.ip, port)).await {
+            match bind(SocketAddr::new(self.ip, port)).await {
                 Ok(socket) => {
                     let address = socket.local_addr()?;
                     return Ok((socket, address));
@@ -49,6 +49,11 @@ impl<const PORT: u16> Address<PORT> {
         }
         Err(failure)
     }
+}
+
+async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    crate::os::check_overlap(address)?;
+    TcpListener::bind(address).await
 }
 
 impl<const PORT: u16> Default for Address<PORT> {
@@ -102,6 +107,18 @@ pub fn prepare(stream: &TcpStream, keepalive: Duration) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    // macOS lets both listen.
+    #[cfg(not(target_os = "macos"))]
+    #[tokio::test]
+    async fn the_port_of_another_program_is_taken_on_all_interfaces_and_on_loopback() {
+        let [any, loopback] = [Ipv4Addr::UNSPECIFIED, Ipv4Addr::LOCALHOST];
+        for (theirs, ours) in [(any, loopback), (loopback, any), (loopback, loopback)] {
+            let other = std::net::TcpListener::bind((theirs, 0)).unwrap();
+            let address = Address::<1>::from(SocketAddr::from((ours, other.local_addr().unwrap().port())));
+            assert!(crate::os::is_port_taken(&address.listen().await.unwrap_err()), "{ours} beside {theirs}");
+        }
+    }
 
     #[test]
     fn an_address_may_lack_its_port_or_its_host() {

@@ -118,7 +118,7 @@ fn only_net_depends_on_libp2p() {
 }
 
 /// Code that asks which system it is on, or that only one has.
-const OF_ONE_SYSTEM: [&str; 24] = [
+const OF_ONE_SYSTEM: [&str; 28] = [
     "(unix",
     "(windows",
     " unix)",
@@ -134,7 +134,11 @@ const OF_ONE_SYSTEM: [&str; 24] = [
     "consts::FAMILY",
     "rustix::",
     "libc::",
+    "nix::",
+    "signal_hook::",
     "winsafe::",
+    "win32job::",
+    "winapi_util::",
     "ipconfig::",
     "\"/proc",
     "\"/sys",
@@ -153,11 +157,11 @@ fn asks_for_the_system(line: &str) -> bool {
     OF_ONE_SYSTEM.iter().any(|word| line.match_indices(word).any(is_whole_word))
 }
 
-/// The files of the library's crates, except those in the two homes of what differs between systems.
+/// The files of all crates, except those in the homes of what differs between systems.
 fn portable_files() -> impl Iterator<Item = PathBuf> {
-    let sources =
-        CRATES.iter().filter(|member| **member != "cli").flat_map(|member| files(&src().join(member)));
-    sources.filter(|file| !["core/os", "net/os"].iter().any(|home| file.starts_with(src().join(home))))
+    let sources = CRATES.iter().flat_map(|member| files(&src().join(member)));
+    sources
+        .filter(|file| !["core/os", "net/os", "cli/os"].iter().any(|home| file.starts_with(src().join(home))))
 }
 
 #[test]
@@ -181,14 +185,14 @@ fn only_the_modules_os_ask_which_system_they_are_on() {
             code.lines().filter(|it| asks_for_the_system(it)).map(|it| format!("{}: {it}", file.display())),
         );
     }
-    assert!(faults.is_empty(), "move these to `core/os` or `net/os`: {faults:#?}");
+    assert!(faults.is_empty(), "move these to `os` of `core`, `net` or `cli`: {faults:#?}");
 }
 
 #[test]
 fn the_command_line_reads_proc_in_one_place() {
     let mut readers = files(&src().join("cli"));
     readers.retain(|file| code_of(file).replace("starts_with(\"/proc\")", "").contains("\"/proc"));
-    assert_eq!(readers, [src().join("cli/machine/procfs.rs")]);
+    assert_eq!(readers, [src().join("cli/os/unix/procfs.rs")]);
 }
 
 #[test]

@@ -53,6 +53,7 @@ pub use auth::budget::LinkBudget;
 pub use auth::refusals::ClientPort;
 pub use auth::ticket::{Ticket, TicketError, is_loopback};
 pub use discovery::claims::claims_of;
+pub use discovery::listener::hear_own;
 pub use discovery::mdns::{addresses_with_peer, discovered, nearby};
 pub use identity::Identity;
 pub use interfaces::Interfaces;

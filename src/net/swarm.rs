@@ -469,7 +469,7 @@ impl SwarmTask {
     }
 
     /// Follows a network that has only IPv6 at two checks in a row. For a moment, that is normal: DHCP takes longer.
-    /// Discovery also begins anew after an address has moved, since libp2p has lost it then.
+    /// Discovery also begins anew after an address has moved, since libp2p has lost it then, and when it has gone deaf.
     fn check_network(&mut self) {
         let now = Instant::now();
         let Some((_, was_ipv6_only)) = self.network_check.filter(|(at, _)| *at <= now) else { return };
@@ -480,7 +480,8 @@ impl SwarmTask {
         if needs_ipv6 {
             self.listen_on_ipv6();
         }
-        if (self.has_moved.swap(false, Ordering::Relaxed) || needs_ipv6)
+        let is_deaf = self.discovery.as_ref().is_some_and(Instance::is_deaf);
+        if (self.has_moved.swap(false, Ordering::Relaxed) || needs_ipv6 || is_deaf)
             && let Err(error) = self.discover(has_ipv6 || needs_ipv6)
         {
             roundtable_core::log::warn!(%error, "cannot look for other nodes at this machine's new addresses yet");

@@ -7,7 +7,7 @@ pub(crate) const OPEN_PORT: &str =
 
 pub(crate) fn fix_for(cause: Option<&Cause>) -> &'static str {
     match cause {
-        Some(Cause::UnknownHost) => "`getent hosts NAME` shows what this machine knows of a name",
+        Some(Cause::UnknownHost) => crate::os::words::LOOK_UP_NAME,
         Some(Cause::Stranger) => {
             "`roundtable invite` there and `roundtable login CODE` here bring name and secret of the swarm"
         }

@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 
 use super::logins::Logins;
 use super::saved::Saved;
+use crate::machine::directories;
 use crate::machine::service::Record;
 use crate::machine::settings::SavedSettings;
-use crate::machine::{directories, session};
+use crate::os::session;
 use crate::output::advice::quoted;
 use crate::output::exit::Failure;
 use roundtable_client::connection::rendezvous::{RegisteredStage, Registration, Rendezvous};

@@ -63,7 +63,7 @@ pub(crate) fn described(ticket: &Ticket) -> String {
 impl Logins {
     /// The logins for a command. Under `sudo -E`, those of its user count if root has none.
     pub(crate) fn read() -> Self {
-        let mut directories = state::directory().into_iter().chain(state::of_environment());
+        let mut directories = state::directory().into_iter().chain(crate::os::state_directory());
         directories
             .find(|it| it.join(CURRENT).exists() || it.join(OTHERS).exists())
             .map(Self::sound)

@@ -55,8 +55,7 @@ impl Saved {
         apart: Option<&Path>,
         last_login: Option<&Ticket>,
     ) -> io::Result<()> {
-        let directory =
-            state::directory().ok_or_else(|| io::Error::other("XDG_STATE_HOME and HOME are not set"))?;
+        let directory = state::directory().ok_or_else(|| io::Error::other(crate::os::words::NO_HOME))?;
         let others = entries().into_iter().filter(|entry| !entry.is_for(apart));
         let (machine, login) = (machine_id(), last_login.map(id));
         let entry = saved.map(|saved| Entry { machine, apart: apart.map(Path::to_owned), login, saved });

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::state;
+use crate::os;
 use crate::output::exit::Failure;
 use roundtable_client::report::units::first_few;
 use roundtable_core::hidden::Hidden;
@@ -151,9 +152,8 @@ impl Directory {
 impl Candidates {
     /// Reads the user's directories.
     pub(crate) fn open(request: &DirectoryRequest) -> Result<Self, Failure> {
-        let path = state::directory().ok_or_else(|| {
-            Failure::other(format!("not started: XDG_STATE_HOME and HOME are not set{ELSEWHERE}"))
-        })?;
+        let path = state::directory()
+            .ok_or_else(|| Failure::other(format!("not started: {}{ELSEWHERE}", os::words::NO_HOME)))?;
         Self::read(path.clone(), request).map_err(|error| {
             Failure::other(format!("not started: cannot read {}: {error}{ELSEWHERE}", path.display()))
         })
@@ -297,7 +297,7 @@ impl Candidates {
 /// The directories of this user's nodes on this machine that are in a swarm, including those of `--data-dir`.
 pub(crate) fn all() -> Vec<(PathBuf, KeptNode)> {
     let Some(state) = state::directory() else { return Vec::new() };
-    let linked = links(&state).filter_map(|link| fs::read_link(link).ok());
+    let linked = links(&state).filter_map(|link| os::linked(&link));
     let paths: BTreeSet<PathBuf> = state::nodes_in(&state).chain(linked).collect();
     let machine = machine_id();
     let is_here = |node: &KeptNode| node.machine.as_ref().zip(machine.as_ref()).is_none_or(|(a, b)| a == b);
@@ -317,10 +317,12 @@ pub(crate) fn remember(directory: &Path) -> io::Result<()> {
     if directory.parent() == state.canonicalize().ok().as_deref() {
         return Ok(());
     }
-    links(&state).filter(|link| !link.exists()).try_for_each(fs::remove_file)?;
+    links(&state)
+        .filter(|link| os::linked(link).is_some_and(|it| !it.exists()))
+        .try_for_each(fs::remove_file)?;
     private::make_directory(&state.join(LINKS))?;
     let name = format!("{:08x}", crc32c::crc32c(directory.as_os_str().as_encoded_bytes()));
-    match std::os::unix::fs::symlink(directory, state.join(LINKS).join(name)) {
+    match os::link(&directory, &state.join(LINKS).join(name)) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         linked => linked,
     }
@@ -362,7 +364,7 @@ fn set_aside(path: &Path) -> io::Result<Option<PathBuf>> {
     }
     let mut name = path.as_os_str().to_owned();
     name.push(SET_ASIDE);
-    fs::rename(path, &name)?;
+    os::rename_locked_dir(path, name.as_ref(), lock)?;
     Ok(Some(name.into()))
 }
 

@@ -1,12 +1,9 @@
-//! This machine: its directories, files, processes and signals.
+//! This machine: its directories, files, services and signals.
 
-pub(super) mod ctrl_c;
 pub(super) mod directories;
 pub(super) mod inherited;
 pub(crate) mod ports;
-pub(super) mod procfs;
 pub(super) mod service;
-pub(super) mod session;
 pub(super) mod settings;
 pub(super) mod signals;
 pub(super) mod state;
@@ -21,7 +18,5 @@ pub(crate) fn parse_name(text: &str) -> Result<String, String> {
 
 /// The host's name without its domain, if a node may have it.
 pub(crate) fn host_name() -> Option<String> {
-    let asked = || String::from_utf8(std::process::Command::new("hostname").output().ok()?.stdout).ok();
-    let host = procfs::host_name().or_else(asked)?;
-    parse_name(host.trim().split('.').next()?).ok()
+    parse_name(crate::os::host_name()?.split('.').next()?).ok()
 }

@@ -1,139 +1,25 @@
-//! The signals that ask this process to end, and the record that one has come.
+//! Keeps work from being committed after a signal has asked this process to end.
 //!
 //! Ctrl-C also ends the program that writes our input, so an input may look complete before any task has heard of the
-//! signal. The handler itself therefore sets the record, and each commit of a file or a dataset [checks](check) it.
+//! signal. The handler itself therefore records it, and each commit of a file or a dataset [checks](check) that record.
 
-use std::io::{self, IsTerminal as _};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, LazyLock, OnceLock, mpsc};
-
-use nix::sys::signal::{SIGHUP, SIGINT, SIGTERM, SigSet};
-use tokio::signal::unix;
-
-use super::ctrl_c;
+use crate::os;
+pub(crate) use crate::os::{Signal, Signals};
 use crate::output::exit::{Code, Failure};
-
-/// The number of the last signal, or 0. Unset until signals are caught.
-static TOLD: OnceLock<Arc<AtomicUsize>> = OnceLock::new();
-/// The number of the last SIGINT or SIGTERM since a user's command has ended, or 0.
-static TOLD_AGAIN: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
-/// The thread of [`confine`], which drops what it is sent.
-static RECEIVER: OnceLock<mpsc::SyncSender<mpsc::SyncSender<()>>> = OnceLock::new();
-/// The signals that were ignored before any was caught.
-static IGNORED: LazyLock<Vec<Signal>> = LazyLock::new(|| {
-    let all = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM];
-    all.into_iter().filter(|signal| roundtable_core::os::is_ignored(signal.as_raw())).collect()
-});
-
-/// A signal.
-pub(crate) type Signal = rustix::process::Signal;
-
-/// Ctrl-C, SIGTERM and SIGHUP, caught. One that was ignored at the start, as under `nohup`, stays so, also for children.
-#[derive(Debug)]
-pub(crate) struct Signals {
-    interrupt: Option<unix::Signal>,
-    terminate: Option<unix::Signal>,
-    hangup: Option<unix::Signal>,
-    ignores_ctrl_c: bool,
-}
-
-impl Signals {
-    /// Catches them from now on.
-    pub(crate) fn new() -> io::Result<Self> {
-        let told = Arc::default();
-        let is_first = TOLD.set(Arc::clone(&told)).is_ok();
-        if is_first && is_caught(Signal::INT) {
-            ctrl_c::watch()?;
-        }
-        let catch = |signal: Signal| {
-            if !is_caught(signal) {
-                return Ok(None);
-            }
-            let number = signal.as_raw();
-            let record = |flag| {
-                signal_hook::flag::register_usize(number, Arc::clone(flag), number.unsigned_abs() as usize)
-            };
-            if is_first {
-                record(&told)?;
-            }
-            if is_first && signal != Signal::HUP {
-                record(&TOLD_AGAIN)?;
-            }
-            unix::signal(number.into()).map(Some)
-        };
-        Ok(Self {
-            interrupt: catch(Signal::INT)?,
-            terminate: catch(Signal::TERM)?,
-            hangup: catch(Signal::HUP)?,
-            ignores_ctrl_c: false,
-        })
-    }
-
-    /// As [`new`](Self::new), to pass them on to a command. In the background of a script, that is safe from Ctrl-C.
-    pub(crate) fn for_command() -> io::Result<Self> {
-        Ok(Self { ignores_ctrl_c: was_ignored(Signal::INT), ..Self::new()? })
-    }
-
-    /// Lets SIGHUP have no effect from now on.
-    pub(crate) fn ignore_hangup(&mut self) {
-        // Tokio's handler stays.
-        self.hangup = None;
-    }
-
-    /// Waits until the user insists. A terminal that closes may send SIGHUP twice, so that doesn't count.
-    pub(crate) async fn again(&mut self) {
-        while self.next().await == Signal::HUP {}
-    }
-
-    /// Waits for the next one.
-    pub(crate) async fn next(&mut self) -> Signal {
-        loop {
-            let signal = tokio::select! {
-                () = receive(self.interrupt.as_mut()) => Signal::INT,
-                () = receive(self.terminate.as_mut()) => Signal::TERM,
-                () = receive(self.hangup.as_mut()) => Signal::HUP,
-            };
-            if !(signal == Signal::INT && self.ignores_ctrl_c && ctrl_c::was_typed()) {
-                return signal;
-            }
-        }
-    }
-}
-
-async fn receive(caught: Option<&mut unix::Signal>) {
-    match caught {
-        Some(caught) => caught.recv().await.unwrap_or_default(),
-        None => std::future::pending().await,
-    }
-}
 
 /// Fails if this process was told to end, with the exit code that a shell has for the signal.
 pub(crate) fn check() -> Result<(), Failure> {
-    // A thread runs the handlers of its signals before it does anything else.
-    let (probe, dropped) = mpsc::sync_channel(0);
-    if RECEIVER.get().is_some_and(|thread| thread.send(probe).is_ok()) {
-        let _ = dropped.recv();
-    }
-    let code = match TOLD.get().map_or(0, |told| told.load(Ordering::SeqCst)) {
-        0 => return Ok(()),
-        number if number == SIGINT as usize => Code::Interrupted,
-        number => u8::try_from(128 + number).map_or(Code::Interrupted, Code::Command),
+    os::await_late_signal();
+    check_record()
+}
+
+fn check_record() -> Result<(), Failure> {
+    let code = match os::last_signal() {
+        None => return Ok(()),
+        Some(number) if number == Signal::INT.as_raw() => Code::Interrupted,
+        Some(number) => u8::try_from(128 + number).map_or(Code::Interrupted, Code::Command),
     };
     Err(Failure::new(code, "interrupted"))
-}
-
-/// Notes that a user's command has ended: the signals so far were meant for it.
-pub(crate) fn note_end_of_command() {
-    TOLD_AGAIN.store(0, Ordering::SeqCst);
-}
-
-/// Whether SIGTERM or Ctrl-C has come, and no user's command has ended since. In the background of a script, a typed
-/// Ctrl-C is meant for another process.
-pub(crate) fn insists() -> bool {
-    match TOLD_AGAIN.load(Ordering::SeqCst) {
-        0 => false,
-        number => !(number == SIGINT as usize && was_ignored(Signal::INT) && ctrl_c::was_typed()),
-    }
 }
 
 /// Does `work`, unless this process was or is told to end. Catches the signals from now on.
@@ -143,7 +29,7 @@ pub(crate) fn interruptible<T>(work: impl Future<Output = T>) -> impl Future<Out
     async move {
         let mut signals = Signals::new()?;
         loop {
-            check()?;
+            check_record()?;
             tokio::select! {
                 biased;
                 _ = signals.next() => {}
@@ -151,25 +37,4 @@ pub(crate) fn interruptible<T>(work: impl Future<Output = T>) -> impl Future<Out
             }
         }
     }
-}
-
-/// Lets one thread take all signals, so that [`check`] can wait for it. Otherwise any thread may take one, and be
-/// preempted before its handler. Call this before other threads start, and start no child, which would inherit the mask.
-pub(crate) fn confine() -> io::Result<()> {
-    LazyLock::force(&IGNORED);
-    let (sender, probes) = mpsc::sync_channel(1);
-    std::thread::Builder::new().spawn(move || probes.into_iter().for_each(drop))?;
-    RECEIVER.get_or_init(|| sender);
-    Ok(SigSet::from_iter([SIGHUP, SIGINT, SIGTERM]).thread_block()?)
-}
-
-/// Whether this process ignored a signal at its start.
-pub(super) fn was_ignored(signal: Signal) -> bool {
-    IGNORED.contains(&signal)
-}
-
-/// A script's shell starts `command &` without the terminal's input, and with SIGINT and SIGQUIT ignored, which no user has
-/// asked for. Scripts end such a command by `kill -INT`.
-fn is_caught(signal: Signal) -> bool {
-    !was_ignored(signal) || signal == Signal::INT && was_ignored(Signal::QUIT) && !io::stdin().is_terminal()
 }

@@ -2,18 +2,18 @@
 
 use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use crate::os;
 use crate::output::exit::Failure;
 use roundtable_core::hidden::Hidden;
-use roundtable_core::os::or_plain_sync;
+use roundtable_core::os::rename;
 use roundtable_core::private;
 
 /// The id of the user who has run this process as root, by `sudo`.
 pub(super) fn caller_of_sudo() -> Option<u32> {
     let caller = std::env::var("SUDO_UID").ok()?.parse().ok()?;
-    (caller != 0 && rustix::process::geteuid().is_root()).then_some(caller)
+    (caller != 0 && is_root()).then_some(caller)
 }
 
 /// The state directory of this user; `None` if there is no home directory.
@@ -21,8 +21,8 @@ pub(super) fn caller_of_sudo() -> Option<u32> {
 /// `sudo -E` passes on the home of its user. Files of root would lock that user out, so root takes its own home, unless
 /// it has a node there already.
 pub(crate) fn directory() -> Option<PathBuf> {
-    let named = of_environment()?;
-    let owner = |path: &Path| Some(path.metadata().ok()?.uid());
+    let named = os::state_directory()?;
+    let owner = |path: &Path| os::owner(&path.metadata().ok()?);
     let caller = caller_of_sudo();
     let is_of_caller = caller.is_some()
         && named.ancestors().find_map(owner) == caller
@@ -30,16 +30,11 @@ pub(crate) fn directory() -> Option<PathBuf> {
     if !is_of_caller {
         return Some(named);
     }
-    let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
-    let home = users.lines().find_map(|line| line.strip_prefix("root:")?.split(':').nth(4));
-    Some(Path::new(home.unwrap_or("/root")).join(".local/state/roundtable"))
+    os::state_directory_of_root()
 }
 
-/// `$XDG_STATE_HOME/roundtable`, otherwise `~/.local/state/roundtable`, whoever owns it.
-pub(crate) fn of_environment() -> Option<PathBuf> {
-    let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    let state = absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")))?;
-    Some(state.join("roundtable"))
+pub(crate) fn is_root() -> bool {
+    os::user() == Some(0)
 }
 
 /// Whether a node keeps its data there.
@@ -58,7 +53,7 @@ pub(super) fn nodes_in(directory: &Path) -> impl Iterator<Item = PathBuf> {
 /// Keeps root out of the data of another user, whose node could not read root's files. The system keeps other users out.
 /// `None`: the default directories.
 pub(crate) fn check_owner(data_dir: Option<&Path>) -> Result<(), Failure> {
-    if !rustix::process::geteuid().is_root() {
+    if !is_root() {
         return Ok(());
     }
     let paths: Vec<PathBuf> = match data_dir {
@@ -66,9 +61,10 @@ pub(crate) fn check_owner(data_dir: Option<&Path>) -> Result<(), Failure> {
         None => directory().iter().flat_map(|state| nodes_in(state)).collect(),
     };
     // Each start replaces this file. An empty directory, such as a volume, may belong to anyone.
-    let owners = paths.iter().filter_map(|path| Some((path.join("swarm").metadata().ok()?.uid(), path)));
+    let owners =
+        paths.iter().filter_map(|path| Some((os::owner(&path.join("swarm").metadata().ok()?)?, path)));
     match owners.min() {
-        Some((user, path)) if user != 0 && owner_of_new_files(path).ok() != Some(user) => {
+        Some((user, path)) if user != 0 && owner_of_new_files(path).ok().flatten() != Some(user) => {
             Err(Failure::other(format!(
                 "not started: {} has the data of the user {user}, who could no longer use it. Run this command as \
                  that user, or give another --data-dir.",
@@ -80,11 +76,11 @@ pub(crate) fn check_owner(data_dir: Option<&Path>) -> Result<(), Failure> {
 }
 
 /// Some file systems, such as NFS, show root's own files as those of another user.
-fn owner_of_new_files(directory: &Path) -> io::Result<u32> {
+fn owner_of_new_files(directory: &Path) -> io::Result<Option<u32>> {
     let path = directory.join(format!("owner-{:016x}", rand::random::<u64>()));
     let file = private::file().create_new(true).open(&path)?;
     fs::remove_file(path)?;
-    Ok(file.metadata()?.uid())
+    Ok(os::owner(&file.metadata()?))
 }
 
 /// Writes a secret into a file that only its owner can read. Replaces the file if there is one.
@@ -96,16 +92,8 @@ pub(crate) fn write_private(path: &Path, secret: &Hidden<String>) -> io::Result<
 /// Replaces a file of this program's own by the one that `create` makes, at once and durably.
 pub(crate) fn replace(path: &Path, create: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
     let new = path.with_added_extension(format!("{:016x}", rand::random::<u64>()));
-    let replaced =
-        create(&new).and_then(|()| fs::File::open(&new)?.sync_all()).and_then(|()| fs::rename(&new, path));
+    let replaced = create(&new).and_then(|()| os::sync_file(&new)).and_then(|()| rename(&new, path));
     // The name is left after a failure, and if both names were links to one file.
     drop(fs::remove_file(new));
-    replaced.and_then(|()| sync_name(path))
-}
-
-/// Syncs the directory of a file. Not every system can open a directory, or sync one.
-pub(crate) fn sync_name(path: &Path) -> io::Result<()> {
-    let synced = fs::File::open(path.with_file_name("."))
-        .map_or(Ok(()), |directory| or_plain_sync(&directory, directory.sync_all()));
-    synced.or_else(|error| if error.kind() == io::ErrorKind::InvalidInput { Ok(()) } else { Err(error) })
+    replaced.and_then(|()| os::sync_name(path))
 }

@@ -3,25 +3,21 @@
 //! An ordinary file gets its content only when that is complete, and no signal has come. It keeps its links, owner, mode
 //! and ACL. Standard output, a pipe or a device is written as it is.
 
-use std::fs::{self, File, Permissions, TryLockError};
-use std::io::{self, Read as _, Seek as _, SeekFrom};
-use std::os::fd::AsFd;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Mode, OFlags, XattrFlags};
 use tokio::io::AsyncWriteExt as _;
 
 use super::signals::{self, interruptible};
-use super::state::sync_name;
+use crate::os::places::STDOUT;
+use crate::os::{self, is_at, sync_name, take_rights};
 use crate::output::exit::Failure;
 use roundtable_client::net::{Secret, Ticket};
 use roundtable_core::future::spawn_blocking;
-use roundtable_core::os::or_plain_sync;
+use roundtable_core::os::{or_plain_sync, rename};
 use roundtable_core::{private, text};
 
-/// Standard output, as a file.
-pub(crate) const STDOUT: &str = "/dev/stdout";
 /// Suffix of the file's name until the file is complete. The next writer deletes such a file, so no file of a user may
 /// have this name.
 const PARTIAL: &str = ".roundtable.partial";
@@ -29,13 +25,8 @@ const PARTIAL: &str = ".roundtable.partial";
 pub(crate) const MAX_NAME_BYTES: usize = 255;
 /// The longest file with a ticket, also in UTF-16.
 pub(crate) const MAX_TICKET_BYTES: usize = 16 << 10;
-/// Most links in a row, and longest extended attribute, as in Linux.
+/// Most links in a row, as in Linux.
 const MAX_LINKS: usize = 40;
-const MAX_ATTRIBUTE_BYTES: usize = 64 * 1024;
-/// The extended attributes that say who may use a file.
-const RIGHTS: [&str; 3] = ["system.posix_acl_access", "system.nfs4_acl", "security.selinux"];
-/// The mode of a file that only its owner reads and writes.
-const PRIVATE: u32 = 0o600;
 
 /// Who may read a file afterwards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,13 +71,13 @@ impl UserFile {
 
     /// [`Self::check`] for a file with these readers.
     pub(crate) fn check_for(path: &Path, readers: Readers) -> Result<(), Failure> {
-        let checked = if path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/") {
+        let checked = if path.is_dir() || path.to_string_lossy().ends_with(std::path::is_separator) {
             Err(io::ErrorKind::IsADirectory.into())
         } else if is_stream(path) || is_stdout(path) {
             Ok(0)
         } else {
             // A full disk still takes an empty file.
-            Self::open(path.into(), readers).and_then(|it| Ok(rustix::io::write(&it.file, b"\n")?))
+            Self::open(path.into(), readers).and_then(|it| os::duplicate(&it.file)?.write(b"\n"))
         };
         checked.map(drop).map_err(|error| unchanged(path, &error))
     }
@@ -94,13 +85,12 @@ impl UserFile {
     fn open(path: PathBuf, readers: Readers) -> io::Result<Self> {
         let Some(path) = followed(&path).filter(|_| !is_stream(&path) && !is_stdout(&path)) else {
             let file = if is_stdout(&path) {
-                io::stdout().as_fd().try_clone_to_owned()?.into()
+                os::duplicate(io::stdout())?
             } else {
                 File::options().append(true).open(&path)?
             };
-            if readers != Readers::AsBefore && file.metadata()?.is_file() {
-                // FAT has no modes.
-                drop(file.set_permissions(Permissions::from_mode(PRIVATE)));
+            if readers != Readers::AsBefore && os::is_ordinary(&file) {
+                os::make_private(&file);
             }
             return Ok(Self { file: file.into(), path, partial: None, replaced: None });
         };
@@ -132,7 +122,13 @@ impl UserFile {
     }
 
     pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
-        self.file.write_all(bytes).await.map_err(|error| self.failure(&error))
+        let written = if self.is_stream() && os::is_console(&self.file) {
+            let mut console = tokio::io::stdout();
+            console.write_all(bytes).await.and(console.flush().await)
+        } else {
+            self.file.write_all(bytes).await
+        };
+        written.map_err(|error| self.failure(&error))
     }
 
     /// Waits until all that was written has reached the system.
@@ -164,7 +160,7 @@ impl UserFile {
         let spare =
             kept.is_some().then(|| with_suffix(&self.path, &format!(".{:08x}", rand::random::<u32>())));
         let whole = spare.unwrap_or_else(|| self.path.clone());
-        fs::rename(partial, &whole).map_err(|error| self.failure(&error))?;
+        rename(&partial, &whole).map_err(|error| self.failure(&error))?;
         self.partial = None;
         let commit = || {
             sync_name(&whole)?;
@@ -213,16 +209,9 @@ pub(crate) fn or_stdout(path: &Path) -> &Path {
     if path.as_os_str() == "-" { STDOUT.as_ref() } else { path }
 }
 
-/// Whether a path leads to standard output. The null device mixes nothing, and macOS hides what its `/dev/fd` leads to.
+/// Whether a path leads to standard output.
 pub(crate) fn is_stdout(path: &Path) -> bool {
-    path == STDOUT || path == "/dev/fd/1" || path != "/dev/null" && is_at(io::stdout(), path)
-}
-
-/// Whether a path leads to an open file.
-pub(crate) fn is_at(file: impl AsFd, path: &Path) -> bool {
-    let [ours, theirs] =
-        [rustix::fs::fstat(file), rustix::fs::stat(path)].map(|it| it.map(|it| (it.st_dev, it.st_ino)));
-    ours.is_ok() && ours == theirs
+    path == STDOUT || os::leads_to_stdout(path)
 }
 
 /// Whether a path is no ordinary file but a pipe, a device or an open file: its bytes pass only once.
@@ -234,38 +223,13 @@ pub(crate) fn is_stream(path: &Path) -> bool {
 pub(crate) fn followed(path: &Path) -> Option<PathBuf> {
     let mut path = path.to_owned();
     for _ in 0..MAX_LINKS {
-        if path.starts_with("/proc") || path.starts_with("/dev/fd") {
+        if os::is_open_file(&path) {
             return None;
         }
         let Ok(target) = fs::read_link(&path) else { break };
         path = path.parent()?.join(target);
     }
     Some(path)
-}
-
-/// Gives a private file the owner, ACL and mode of another. Returns whether it can stand in for that one.
-fn take_rights(new: &File, old: &File) -> io::Result<bool> {
-    let (ours, theirs) = (new.metadata()?, old.metadata()?);
-    if (ours.uid(), ours.gid()) != (theirs.uid(), theirs.gid()) {
-        fchown(new, Some(theirs.uid()), Some(theirs.gid()))?;
-    }
-    for name in RIGHTS {
-        let read = |file| {
-            let mut value = vec![0; MAX_ATTRIBUTE_BYTES];
-            rustix::fs::fgetxattr(file, name, &mut value[..]).map(|length| value[..length].to_vec())
-        };
-        match read(old) {
-            value if value == read(new) => {}
-            Ok(value) => rustix::fs::fsetxattr(new, name, &value, XattrFlags::empty())?,
-            // The directory has passed it on.
-            Err(rustix::io::Errno::NODATA) => rustix::fs::fremovexattr(new, name)?,
-            Err(error) => return Err(error.into()),
-        }
-    }
-    if new.metadata()?.mode() != theirs.mode() {
-        new.set_permissions(Permissions::from_mode(theirs.mode() & 0o777))?;
-    }
-    Ok(theirs.nlink() == 1)
 }
 
 /// Copies a file over another. What makes that longer comes first, so that a full disk leaves it as it was.
@@ -286,11 +250,7 @@ fn create_locked(path: &Path, is_private: bool) -> io::Result<File> {
     loop {
         let mut options = if is_private { private::file() } else { File::options() };
         let (file, is_new) = match options.read(true).write(true).create_new(true).open(path) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => (
-                rustix::fs::open(path, OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?
-                    .into(),
-                false,
-            ),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => (os::open_unfollowed(path)?, false),
             created => (created?, true),
         };
         match file.try_lock() {
@@ -327,7 +287,7 @@ mod tests {
         fs::write(with_suffix(&path("file"), PARTIAL), "of a killed process, and readable by all").unwrap();
         UserFile::save(&path("file"), Readers::Owner, b"whole").await.unwrap();
         assert_eq!(state(), (2, "whole".to_owned()));
-        assert_eq!(path("file").metadata().unwrap().mode() & 0o777, PRIVATE);
+        assert!(os::is_private(&path("file")));
         assert_eq!(fs::read(path("file.partial")).unwrap(), b"a user's");
         UserFile::save(&path(&"é".repeat(127)), Readers::AsBefore, b"").await.unwrap();
     }

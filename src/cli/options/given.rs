@@ -73,8 +73,6 @@ fn first_line() -> Result<Hidden<String>, Failure> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
-
     use super::*;
     use crate::machine::state::write_private;
 
@@ -93,8 +91,7 @@ mod tests {
         write_private(&path, &Hidden("rt1abc".to_owned())).expect("written");
         assert!(beside.exists());
         assert_eq!(std::fs::read_dir(directory.path()).expect("a directory").count(), 2);
-        let mode = std::fs::metadata(&path).expect("a file").permissions().mode();
-        assert_eq!(mode & 0o777, 0o600);
+        assert!(crate::os::is_private(&path));
         let file = format!("@{}", path.display());
         assert_eq!(texts(&[&file, "", "db1:7400"]).expect("read"), ["rt1abc", "db1:7400"]);
     }

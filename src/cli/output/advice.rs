@@ -8,6 +8,7 @@ use std::sync::Mutex;
 
 use serde_json::Value;
 
+pub(crate) use crate::os::words::quoted;
 use roundtable_core::sync::lock;
 
 /// How an advised command begins.
@@ -103,17 +104,9 @@ pub(crate) fn followed_by(message: &str, sentence: &str) -> String {
     format!("{message}. {}{rest}.", first.to_ascii_uppercase())
 }
 
-/// Quotes a word for a shell.
-pub(crate) fn quoted(text: &str) -> String {
-    let plain = |c: char| c.is_alphanumeric() || "/._-+,:@%=".contains(c);
-    if !text.is_empty() && text.chars().all(plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
-}
-
+// The quotes are those of a Unix shell.
 #[cfg(test)]
+#[cfg(unix)]
 #[test]
 fn each_command_gets_the_options_that_it_takes() {
     let aim = Aim { swarm: Some("my shop".into()), servers: vec!["@t".into()], ..Aim::default() };

@@ -3,10 +3,10 @@
 //! Every such line gets a prefix, so none can begin with one from a user's text.
 
 use std::io;
-use std::os::fd::AsFd;
 use std::sync::LazyLock;
 
 use super::outlet::Stream;
+use crate::os::file_id;
 
 /// The journal breaks lines at 48 KiB, and would look for a prefix in the rest.
 const MAX_LINE_BYTES: usize = 32 * 1024;
@@ -14,10 +14,7 @@ const MAX_LINE_BYTES: usize = 32 * 1024;
 /// For standard output and standard error. A process also inherits the variable if its output goes elsewhere.
 static IS_JOURNAL: LazyLock<[bool; 2]> = LazyLock::new(|| {
     let Ok(named) = std::env::var("JOURNAL_STREAM") else { return [false; 2] };
-    let is_named = |file: &dyn AsFd| {
-        rustix::fs::fstat(file).is_ok_and(|it| named == format!("{}:{}", it.st_dev, it.st_ino))
-    };
-    [is_named(&io::stdout()), is_named(&io::stderr())]
+    [file_id(io::stdout()), file_id(io::stderr())].map(|id| id.as_ref() == Some(&named))
 });
 
 /// With the numbers of syslog.

@@ -8,17 +8,16 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal as _};
-use std::os::fd::AsFd;
 use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use rustix::fs::FileType;
 use serde_json::Value;
 
 use super::event::EventJson;
 use super::journal::{Priority, is_journal, prefixed};
 use super::progress::above;
 use super::render::Format;
+use crate::os::{AsOpenFile, file_id, is_ordinary, write_directly};
 use roundtable_core::sync::lock;
 
 /// Bytes that may wait for one output.
@@ -46,17 +45,13 @@ pub(crate) enum Stream {
 
 /// From now on, nothing in this process waits for its output. `formats` are those of standard output and standard error.
 pub(crate) fn detach(formats: [Format; 2]) -> io::Result<()> {
-    let file_id = |file: &dyn AsFd| rustix::fs::fstat(file).map(|file| (file.st_dev, file.st_ino)).ok();
     let out = Outlet::start(formats[0], writer(io::stdout(), io::stdout().is_terminal()))?;
-    let err = if file_id(&io::stdout()) == file_id(&io::stderr()) {
+    let err = if file_id(io::stdout()).is_some_and(|id| file_id(io::stderr()) == Some(id)) {
         Arc::clone(&out)
     } else {
         Outlet::start(formats[1], writer(io::stderr(), io::stderr().is_terminal()))?
     };
-    let is_file = |file: &dyn AsFd| {
-        rustix::fs::fstat(file).is_ok_and(|file| FileType::from_raw_mode(file.st_mode).is_file())
-    };
-    IS_FILE.get_or_init(|| [is_file(&io::stdout()), is_file(&io::stderr())]);
+    IS_FILE.get_or_init(|| [is_ordinary(io::stdout()), is_ordinary(io::stderr())]);
     OUTLETS[Stream::Out as usize].get_or_init(|| out);
     OUTLETS[Stream::Err as usize].get_or_init(|| err);
     Ok(())
@@ -129,9 +124,12 @@ pub(crate) fn finish(insists: impl Fn() -> bool) -> bool {
 }
 
 /// Writes without a buffer, which would keep a part of a dropped line.
-fn writer(file: impl AsFd, is_terminal: bool) -> impl FnMut(&[u8]) -> io::Result<usize> {
+fn writer(
+    mut stream: impl AsOpenFile + io::Write,
+    is_terminal: bool,
+) -> impl FnMut(&[u8]) -> io::Result<usize> {
     move |bytes| {
-        let write = || Ok(rustix::io::write(&file, bytes)?);
+        let mut write = || write_directly(&mut stream, bytes);
         // A log in a file does not wait for a terminal.
         if is_terminal { above(write) } else { write() }
     }

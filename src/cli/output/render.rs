@@ -52,7 +52,7 @@ impl Output {
         Self {
             format,
             terminal,
-            colour: terminal && !no_colour,
+            colour: terminal && !no_colour && crate::os::enable_colours(),
             is_taken: false,
             advises,
             priority: Priority::Info,
@@ -151,8 +151,7 @@ impl Output {
 
     /// The width of the terminal; `None`: the output is none.
     pub(crate) fn columns(self) -> Option<usize> {
-        let known = || rustix::termios::tcgetwinsize(io::stdout()).ok().filter(|size| size.ws_col > 0);
-        self.terminal.then(|| known().map_or(USUAL_COLUMNS, |size| size.ws_col.into()))
+        self.terminal.then(|| crate::os::terminal_columns().map_or(USUAL_COLUMNS, usize::from))
     }
 
     /// `text` in bold on a terminal with colours.

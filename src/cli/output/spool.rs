@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io;
 
 use super::exit::Failure;
+use roundtable_core::os::TEMPORARY_VARIABLE;
 use roundtable_core::private;
 
 /// An empty, private file, which goes when it is closed.
@@ -15,7 +16,7 @@ pub(crate) fn spool() -> Result<File, Failure> {
 pub(crate) fn unwritten(error: &io::Error) -> Failure {
     let directory = std::env::temp_dir();
     Failure::other(format!(
-        "cannot write a file in {}: {error}. TMPDIR chooses another directory.",
+        "cannot write a file in {}: {error}. {TEMPORARY_VARIABLE} chooses another directory.",
         directory.display()
     ))
 }

@@ -2,12 +2,11 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use super::{Attended, Launch, cannot_start, find, orphans, passed_on};
-use crate::machine::signals::{Signal, Signals};
+use super::{Attended, Launch, cannot_start, passed_on, with_code};
+use crate::os::{self, Signal, Signals, find};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use roundtable_client::report::units;
@@ -66,7 +65,7 @@ pub(crate) async fn run_hook(
     }
     match ended? {
         End::Signal(Signal::INT) => Err(Failure::new(Code::Interrupted, "")),
-        End::Signal(signal) if most == 1 => passed_on(ExitStatus::from_raw(signal.as_raw())),
+        End::Signal(signal) if most == 1 => with_code(128 + signal.as_raw()),
         End::Done(status) if most == 1 => passed_on(status),
         End::Signal(_) | End::Done(_) => Ok(()),
     }
@@ -86,7 +85,7 @@ async fn run_each(
             biased;
             signal = signals.next() => return Ok(End::Signal(signal)),
             run = runs.next() => run,
-            Err(error) = orphans::reap_as_first_process() => return Err(error.into()),
+            Err(error) = os::reap_as_first_process() => return Err(error.into()),
         };
         let Some(HookRun { cause, variables, input }) = run else { break };
         let variables: Vec<_> = variables.iter().map(|(name, value)| (*name, value.as_str())).collect();

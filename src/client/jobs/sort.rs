@@ -133,7 +133,7 @@ pub enum SortError {
     Lost(NodeId),
     /// A sort without nodes could not write or read its runs: the directory, and the cause.
     #[doc(hidden)]
-    #[error("cannot use a temporary file (TMPDIR) in {0}")]
+    #[error("cannot use a temporary file ({variable}) in {0}", variable = roundtable_core::os::TEMPORARY_VARIABLE)]
     TemporaryFile(String),
 }
 

@@ -79,10 +79,12 @@ fn cure_beside_copy(view: Option<&SwarmView>) -> String {
         "get a code with `roundtable invite` in the restored swarm. Restart this node with --weight 0 --join CODE, and \
          with --new if it has a data directory"
     };
-    format!(
-        "{MAY_BE_LATE}If they are lost for good, {steps}. For a service, run `roundtable stop`, \
-         and give `service install` those options."
-    )
+    let service = if roundtable_core::os::HAS_SERVICE_AND_OFFERS {
+        " For a service, run `roundtable stop`, and give `service install` those options."
+    } else {
+        ""
+    };
+    format!("{MAY_BE_LATE}If they are lost for good, {steps}.{service}")
 }
 
 pub fn warning(rival: &Rival, view: Option<&SwarmView>) -> String {

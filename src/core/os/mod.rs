@@ -1,7 +1,7 @@
 //! What differs between operating systems: files, the machine and this process.
 //!
-//! `unix` and `windows` have the same functions. No other module of the library asks which system it is on, except `os` of
-//! the crate `net`, which has the sockets and the runtime directory.
+//! `unix` and `windows` have the same functions. No other module asks which system it is on, except `os` of the crate
+//! `net`, which has the sockets and the runtime directory, and that of `cli`.
 //!
 //! **Guarantees.** A sync makes its data durable or fails. The clock counts the time that the machine sleeps. A program
 //! that has a file open for a moment, such as a virus scanner, only delays an operation.

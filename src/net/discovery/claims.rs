@@ -4,37 +4,23 @@
 //! also ask and answer on each interface. So one socket only listens, and searches what it hears for the id.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use libp2p::PeerId;
-use libp2p::mdns::{IPV4_MDNS_MULTICAST_ADDRESS, IPV6_MDNS_MULTICAST_ADDRESS};
-use socket2::{Domain, Socket, Type};
 use tokio::net::UdpSocket;
 
-use super::mdns::PORT;
+use super::listener::{self, MAX_DATAGRAM_BYTES};
 use crate::{Interfaces, address, os};
 use roundtable_core::id::NodeId;
-
-/// libp2p reads no more of a datagram either.
-const MAX_DATAGRAM_BYTES: usize = 4096;
 
 /// The addresses that are claimed for a node of this process, its own too. That node's discovery asks for them.
 #[doc(hidden)]
 pub fn claims_of(node: NodeId) -> io::Result<BoxStream<'static, String>> {
     let peer = PeerId::from_bytes(&node.to_peer_id_bytes()).map_err(io::Error::other)?;
     let interfaces = Interfaces::read();
-    let mut sockets = vec![bound(Ipv4Addr::UNSPECIFIED.into())?];
-    for (ip, _) in interfaces.ipv4() {
-        // Linux allows a socket only 20, but gives it all that the discovery's sockets hear.
-        drop(sockets[0].join_multicast_v4(IPV4_MDNS_MULTICAST_ADDRESS, ip));
-    }
-    if interfaces.is_ipv6_only() {
-        let socket = bound(Ipv6Addr::UNSPECIFIED.into())?;
-        socket.join_multicast_v6(&IPV6_MDNS_MULTICAST_ADDRESS, 0)?;
-        sockets.push(socket);
-    }
+    let mut sockets = vec![listener::by_ipv4(interfaces.ipv4().map(|(ip, _)| ip))?];
+    sockets.extend(interfaces.is_ipv6_only().then(listener::by_ipv6).transpose()?);
     let overhear = |socket| {
         let datagrams =
             stream::unfold((socket, format!("/p2p/{peer}")), |(socket, end): (UdpSocket, _)| async {
@@ -47,19 +33,6 @@ pub fn claims_of(node: NodeId) -> io::Result<BoxStream<'static, String>> {
         datagrams.flatten().boxed()
     };
     Ok(stream::select_all(sockets.into_iter().map(overhear)).boxed())
-}
-
-/// A socket that shares the port with those of libp2p.
-fn bound(ip: IpAddr) -> io::Result<UdpSocket> {
-    let address = SocketAddr::new(ip, PORT);
-    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
-    os::share_port(&socket)?;
-    socket.set_nonblocking(true)?;
-    if ip.is_ipv6() {
-        socket.set_only_v6(true)?;
-    }
-    socket.bind(&address.into())?;
-    UdpSocket::from_std(socket.into())
 }
 
 /// An answer has each address as text: `dnsaddr=ADDRESS`, and then the `end` with the id.

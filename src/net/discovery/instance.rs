@@ -7,6 +7,8 @@
 use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 
 use libp2p::core::transport::ListenerId;
@@ -17,6 +19,8 @@ use libp2p::{Multiaddr, PeerId};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, watch};
 
+use super::listener::long_datagram;
+
 /// Maximum number of unread events. Further ones wait in libp2p.
 const MAX_WAITING: usize = 16;
 
@@ -26,6 +30,7 @@ pub(crate) struct Instance {
     pub(crate) has_ipv6: bool,
     addresses: watch::Sender<BTreeSet<Multiaddr>>,
     events: mpsc::Receiver<Event>,
+    is_deaf: Arc<AtomicBool>,
 }
 
 impl Instance {
@@ -34,16 +39,24 @@ impl Instance {
         let (addresses, to_announce) = watch::channel(addresses);
         let (found, events) = mpsc::channel(MAX_WAITING);
         let (tell, has_started) = std::sync::mpsc::sync_channel(1);
+        let is_deaf = Arc::new(AtomicBool::new(false));
+        let deafness = watch_for_deafness(has_ipv6, Arc::clone(&is_deaf));
         std::thread::Builder::new().name("mdns".to_owned()).spawn(move || match prepare(us, has_ipv6) {
             Ok((runtime, behaviours)) => {
                 drop(tell.send(Ok(())));
+                runtime.spawn(deafness);
                 runtime.block_on(run(behaviours, to_announce, found));
             }
             Err(error) => drop(tell.send(Err(error))),
         })?;
         // That takes a few system calls, none of which waits.
         has_started.recv().map_err(io::Error::other)??;
-        Ok(Self { has_ipv6, addresses, events })
+        Ok(Self { has_ipv6, addresses, events, is_deaf })
+    }
+
+    /// Whether libp2p has stopped listening on an interface. Only a new instance mends that.
+    pub(crate) fn is_deaf(&self) -> bool {
+        self.is_deaf.load(Ordering::Relaxed)
     }
 
     /// Answers with these addresses from now on.
@@ -53,6 +66,13 @@ impl Instance {
 
     pub(crate) async fn next(&mut self) -> Option<Event> {
         self.events.recv().await
+    }
+}
+
+async fn watch_for_deafness(has_ipv6: bool, is_deaf: Arc<AtomicBool>) {
+    match long_datagram(has_ipv6).await {
+        Ok(()) => is_deaf.store(true, Ordering::Relaxed),
+        Err(error) => roundtable_core::log::debug!(%error, "a long datagram may end discovery unnoticed"),
     }
 }
 

@@ -131,13 +131,12 @@ pub fn nearby() -> io::Result<BoxStream<'static, String>> {
 #[doc(hidden)]
 pub fn discovered(ask_interval: Duration) -> io::Result<BoxStream<'static, (Option<NodeId>, String)>> {
     // It doesn't listen, so it announces nothing.
-    let discovery = Instance::start(
-        Keypair::generate_ed25519().public().to_peer_id(),
-        BTreeSet::new(),
-        Interfaces::read().is_ipv6_only(),
-    )?;
+    let start = || {
+        let us = Keypair::generate_ed25519().public().to_peer_id();
+        Instance::start(us, BTreeSet::new(), Interfaces::read().is_ipv6_only())
+    };
     let found = stream::unfold(
-        (discovery, Instant::now() + ask_interval),
+        (start()?, Instant::now() + ask_interval),
         move |(mut discovery, mut due)| async move {
             loop {
                 match timeout_at(due, discovery.next()).await {
@@ -147,6 +146,9 @@ pub fn discovered(ask_interval: Duration) -> io::Result<BoxStream<'static, (Opti
                     Ok(Some(mdns::Event::Expired(_))) => {}
                     Ok(None) => return None,
                     Err(_) => {
+                        if discovery.is_deaf() {
+                            discovery = start().unwrap_or(discovery);
+                        }
                         ask(discovery.has_ipv6);
                         due = Instant::now() + ask_interval;
                     }

@@ -6,6 +6,7 @@ pub(crate) mod book;
 pub(crate) mod claims;
 mod given;
 pub(crate) mod instance;
+pub(crate) mod listener;
 pub(crate) mod mdns;
 #[doc(hidden)]
 pub mod rendezvous;

@@ -161,7 +161,12 @@ pub(crate) fn cause_of(error: &io::Error) -> Cause {
     }
     let is_cut = matches!(
         kind,
-        Some(io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe)
+        Some(
+            io::ErrorKind::UnexpectedEof
+                | io::ErrorKind::ConnectionReset
+                | io::ErrorKind::ConnectionAborted
+                | io::ErrorKind::BrokenPipe
+        )
     );
     let is_timeout =
         kind == Some(io::ErrorKind::TimedOut) || texts.iter().any(|text| text.contains("Timeout"));
@@ -197,5 +202,15 @@ pub(crate) fn into_io(error: TransportError<io::Error>) -> io::Error {
             }
             error
         }
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn each_system_has_its_word_for_a_connection_that_was_cut() {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+    for kind in [UnexpectedEof, ConnectionReset, ConnectionAborted, BrokenPipe] {
+        assert_eq!(cause_of(&kind.into()), Cause::Cut, "{kind}");
+        assert_eq!(cause_of(&io::Error::other(noise::Error::Io(kind.into()))), Cause::HungUp, "{kind}");
     }
 }

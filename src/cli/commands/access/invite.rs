@@ -33,12 +33,17 @@ const KEEP_RUNNING: &str = "keep this command running: a code is void within 20 
 const INTERRUPTED: &str = "interrupted: the unused codes are void within 20 s. For a new one, run `roundtable invite` \
     again, and leave it running while you use another terminal.";
 
+const AS_SERVICE: &str = if roundtable_core::os::HAS_SERVICE_AND_OFFERS {
+    "\n  roundtable service install --join 4-violin-harbor   add a node as a service"
+} else {
+    ""
+};
+
 /// Let another machine in by a short code
 #[derive(Debug, Args)]
-#[command(after_help = "\
+#[command(after_help = format!("\
 On the other machine, type the code that this command shows:
-  roundtable up --join 4-violin-harbor                add a node
-  roundtable service install --join 4-violin-harbor   add a node as a service
+  roundtable up --join 4-violin-harbor                add a node{AS_SERVICE}
   roundtable login 4-violin-harbor                    use the swarm without one
 
 The code is good for ten minutes and for one machine, while this command runs. A wrong code makes it void, and this \
@@ -47,7 +52,7 @@ address that this command shows: --join 192.168.1.7:7400. Only that node knows t
 machine's service, or else its node with the lowest port on the network. Both machines show the same two words at the end; if \
 they differ, somebody else has used the code.
 
-With --rights, the code is good for `login` only. `revoke` and `expel` shut a machine out again.")]
+With --rights, the code is good for `login` only. `revoke` and `expel` shut a machine out again."))]
 pub(crate) struct Invite {
     /// Show N codes, each for one machine
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = RangedU64ValueParser::<usize>::new().range(1..=MAX_INVITATIONS as u64))]

@@ -16,6 +16,7 @@ use crate::connect::logins::{Choice, Logins, id, with_members};
 use crate::connect::search::Guest;
 use crate::machine::{inherited, state};
 use crate::options::given::given;
+use crate::os;
 use crate::output::advice::followed_by;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
@@ -65,7 +66,7 @@ impl Command for Login {
 }
 
 fn logins() -> Result<Logins, Failure> {
-    let homeless = || Failure::other("not saved: XDG_STATE_HOME and HOME are not set. Set one of them.");
+    let homeless = || Failure::other(format!("not saved: {}. Set one of them.", os::words::NO_HOME));
     state::directory().map(Logins::sound).ok_or_else(homeless)
 }
 
@@ -236,8 +237,8 @@ async fn log_in(code: Hidden<String>, target: &Target) -> Result<Ticket, Failure
 
 /// Who logs in, for `ticket --list`.
 fn login_note() -> String {
-    let user = std::env::var("USER").map(|user| format!(" of {user}"));
-    let host = std::fs::read_to_string("/etc/hostname").map(|host| format!(" on {}", host.trim()));
+    let user = std::env::var(os::USER_VARIABLE).map(|user| format!(" of {user}"));
+    let host = os::host_name().map(|host| format!(" on {host}"));
     let mut note = format!("login{}{}", user.unwrap_or_default(), host.unwrap_or_default());
     while note.len() > MAX_NOTE_BYTES {
         note.pop();

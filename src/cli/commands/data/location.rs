@@ -12,7 +12,9 @@ use futures::Stream;
 use super::convert::{converted, restorer};
 use super::copy::{Destination, deliver};
 use crate::connect::Client;
-use crate::machine::user_file::{Readers, STDOUT, UserFile, is_at, is_stdout, is_stream};
+use crate::machine::user_file::{Readers, UserFile, is_stdout, is_stream};
+use crate::os::is_at;
+use crate::os::places::STDOUT;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{note, printable};
 use roundtable_client::blocks::{DatasetError, Temporary};
@@ -126,7 +128,7 @@ impl Input {
         let is_file = file.as_ref().is_ok_and(|file| !file.is_dir());
         if is_file && dataset.is_some() {
             let both = format!("`{shown}` is both a dataset and a file");
-            if typed_bytes.contains(&b'/') {
+            if has_slash(typed_bytes) {
                 note(&format!("{both}: reading the file; dataset:{shown} is the dataset"));
                 dataset = None;
             } else {
@@ -166,7 +168,13 @@ impl Input {
 }
 
 fn is_path(name: &[u8]) -> bool {
-    [&b"/"[..], b"./", b"../"].iter().any(|start| name.starts_with(start))
+    let text = String::from_utf8_lossy(name);
+    has_slash(name) && !matches!(Path::new(&*text).components().next(), Some(std::path::Component::Normal(_)))
+}
+
+/// On Windows, a backslash is one too.
+fn has_slash(name: &[u8]) -> bool {
+    name.iter().any(|byte| std::path::is_separator(char::from(*byte)))
 }
 
 /// Where the output goes: the same kind as the input. A name with a slash is a file, unless the input is a dataset with
@@ -180,7 +188,7 @@ pub(crate) fn output_location(output: Option<&OsStr>, input: &Location) -> Locat
         return Location::Dataset(name.to_vec());
     }
     let is_dataset = match input {
-        Location::Dataset(input) if name.contains(&b'/') => {
+        Location::Dataset(input) if has_slash(name) => {
             input.contains(&b'/') && !is_path(name) && !file.parent().is_some_and(Path::is_dir)
         }
         Location::Dataset(_) => true,

@@ -35,7 +35,7 @@ const LOST: &str = "a node has failed or is full: sorting once more, with replic
 
 /// Sort a dataset or a file, on all nodes at once
 #[derive(Debug, Args)]
-#[command(after_help = "\
+#[command(after_help = format!("\
 Examples:
   roundtable sort words --output sorted-words
   roundtable sort big.txt --output sorted.txt
@@ -46,7 +46,7 @@ Examples:
 INPUT is a dataset if one of that name exists, otherwise a file. OUTPUT is of the same kind as INPUT. \
 ./NAME is always a file, and dataset:NAME a dataset. Lines get the order of `sort` in the C locale. The input may \
 be UTF-16 or gzip; the output keeps its encoding and line ends, and is gzip if its name ends with .gz. If the \
-swarm has only one member, the command sorts from file to file by itself, with a temporary file in TMPDIR.")]
+swarm has only one member, the command sorts from file to file by itself, with a temporary file in {}.", roundtable_core::os::TEMPORARY_VARIABLE))]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
 pub(crate) struct Sort {
     /// Datasets or files; by default `-`, standard input

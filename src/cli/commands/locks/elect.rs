@@ -6,17 +6,18 @@ use super::hold::Hold;
 use crate::commands::Command;
 use crate::connect::Target;
 use crate::options::input::Key;
+use crate::os::words::ON_COMMANDS;
 use crate::output::exit::Failure;
 use crate::output::render::Output;
 
 /// Run a command on the elected leader only
 #[derive(Debug, Args)]
-#[command(after_help = "\
+#[command(after_help = format!("\
 Example:
   roundtable elect scheduler -- ./scheduler
 
 Start it on several machines: one runs the command, the others wait to take over. The command's variables and the exit \
-codes are the same as for `roundtable lock`.")]
+codes are the same as for `roundtable lock`.{ON_COMMANDS}"))]
 pub(crate) struct Elect {
     /// The election's name
     #[arg(value_name = "ELECTION")]

@@ -8,12 +8,13 @@ use super::hold::Hold;
 use crate::commands::Command;
 use crate::connect::Target;
 use crate::options::input::Key;
+use crate::os::words::ON_COMMANDS;
 use crate::output::exit::Failure;
 use crate::output::render::Output;
 
 /// Run a command while holding a lock
 #[derive(Debug, Args)]
-#[command(after_help = "\
+#[command(after_help = format!("\
 Examples:
   roundtable lock nightly -- ./backup.sh
   roundtable lock pool -n 3 --wait 1m -- ./crunch
@@ -27,7 +28,7 @@ the command was not run. Exit code 9: the lock was lost; the command and its chi
 after the grace time, SIGKILL.
 
 The command gets the terminal, and only one process group can have that. If others need it, such as the steps of \
-`make -j` for Ctrl-C, or a password prompt behind `lock ... |`, add `</dev/null`.")]
+`make -j` for Ctrl-C, or a password prompt behind `lock ... |`, add `</dev/null`.{ON_COMMANDS}"))]
 pub(crate) struct Lock {
     /// The lock's name
     #[arg(value_name = "LOCK")]

@@ -6,12 +6,12 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use clap::Args;
-use rustix::process::Signal;
 
 use crate::commands::Command;
 use crate::connect::{Target, connect};
-use crate::machine::signals::{Signals, interruptible};
+use crate::machine::signals::{Signal, Signals, interruptible};
 use crate::options::input::{Key, Source};
+use crate::os::words::ON_COMMANDS;
 use crate::output::entry::written;
 use crate::output::exit::{Code, Failure};
 use crate::output::outlet;
@@ -22,7 +22,7 @@ use roundtable_client::report::units::{parse_duration, parse_positive_duration};
 
 /// Keep a key for as long as this process or a command runs
 #[derive(Debug, Args)]
-#[command(after_help = "\
+#[command(after_help = format!("\
 Examples:
   roundtable register web/1 10.0.0.7:80 -- ./server
   roundtable watch --prefix web/        shows servers as they come and go
@@ -30,7 +30,7 @@ Examples:
 Sets the key, even if it exists, and deletes it on Ctrl-C or SIGTERM, or when the command exits. If this process is \
 killed, the command ends, and the key expires with its lease. If the key expires during an outage, the command keeps \
 running, and the key is set again afterwards, unless another client has written it. The exit code is that of the \
-command.")]
+command.{ON_COMMANDS}"))]
 pub(crate) struct Register {
     /// The key, up to 4 KiB
     key: Key,

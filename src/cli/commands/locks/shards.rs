@@ -7,15 +7,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::{ArgMatches, Args};
-use rustix::process::Signal;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::commands::Command;
 use crate::connect::{Target, connect};
-use crate::machine::signals::Signals;
+use crate::machine::signals::{Signal, Signals};
 use crate::options::input::Key;
+use crate::os::words::ON_COMMANDS;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, Table, note, printable, visible};
 use crate::supervisor::{Attended, Launch, cannot_start};
@@ -26,7 +26,7 @@ use roundtable_core::ring::MAX_PARTITIONS;
 
 /// Divide work among machines: run a command per shard
 #[derive(Debug, Args)]
-#[command(after_help = "\
+#[command(after_help = format!("\
 Examples:
   roundtable shards carts --count 12 -- ./worker    on each machine
   roundtable shards carts                           shows owners and failures
@@ -35,7 +35,7 @@ Each shard's command runs on one machine at a time, with the shard's number, fro
 and its fencing token in ROUNDTABLE_LOCK_TOKEN. When a shard moves, its command gets SIGTERM, and the next \
 one starts after it has ended. A command that ends by itself starts again after a pause; if it keeps \
 failing, another machine gets its shard for a while. Ctrl-C and SIGTERM \
-hand all shards over; a second signal ends their commands at once.")]
+hand all shards over; a second signal ends their commands at once.{ON_COMMANDS}"))]
 pub(crate) struct Shards {
     /// The name of the pool of machines
     #[arg(value_name = "POOL")]

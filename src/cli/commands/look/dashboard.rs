@@ -49,13 +49,6 @@ impl Command for Dashboard {
 
 /// Opens a link in the user's browser. `false`: there is none.
 fn open(link: &str) -> bool {
-    let (program, has_screen) = if cfg!(target_os = "macos") {
-        ("open", true)
-    } else {
-        // Without a screen, it would start a browser in this terminal.
-        ("xdg-open", ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some()))
-    };
-    let mut command = tokio::process::Command::new(program);
-    let command = command.arg(link).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    has_screen && command.spawn().is_ok()
+    let Some(mut browser) = crate::os::browser().map(tokio::process::Command::from) else { return false };
+    browser.arg(link).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().is_ok()
 }

@@ -8,7 +8,6 @@ mod older;
 pub(crate) mod unit;
 
 use std::collections::BTreeSet;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
@@ -18,6 +17,8 @@ use tokio::time::{Instant, sleep};
 
 use super::directories::LOCK_FILE;
 use super::state;
+use crate::os;
+use crate::os::places::{OF_PACKAGE, RUN, SYSTEM_UNITS};
 use crate::output::advice::followed_by;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::visible;
@@ -31,8 +32,6 @@ use roundtable_node::{KeptNode, Reach, machine_id};
 pub(crate) const VARIABLE: &str = "ROUNDTABLE_SERVICE_DIR";
 /// The record, in the directory of its service.
 const FILE: &str = "record.json";
-/// The directory of the package's service.
-const OF_PACKAGE: &str = "/var/lib/roundtable-service";
 /// Pause between two looks for a node that is starting.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -134,7 +133,7 @@ impl Record {
     /// Replaces the record in the directory of a service, durably.
     pub(crate) fn write(&self, directory: &Path) -> io::Result<()> {
         state::write_private(&directory.join(FILE), &Hidden(serde_json::to_string_pretty(self)?))?;
-        fs::File::open(directory)?.sync_all()
+        roundtable_core::os::sync_dir(directory)
     }
 
     /// The first value of an option.
@@ -244,13 +243,13 @@ impl Record {
 }
 
 fn is_ours(directory: &Path) -> bool {
-    directory.metadata().is_ok_and(|it| it.uid() == rustix::process::geteuid().as_raw())
+    directory.metadata().is_ok_and(|it| os::owner(&it) == os::user())
 }
 
 /// The advice for another user than the package's, if its node runs or starts at boot. `up` would create a second swarm.
 pub(crate) fn advice_beside_package() -> Option<&'static str> {
-    let runs = [OF_PACKAGE, "/run/roundtable"].iter().all(|it| Path::new(it).exists());
-    let is_enabled = Path::new("/etc/systemd/system/multi-user.target.wants").join(unit::OF_PACKAGE).exists();
+    let runs = Path::new(OF_PACKAGE).exists() && Path::new(RUN).join("roundtable").exists();
+    let is_enabled = Path::new(SYSTEM_UNITS).join("multi-user.target.wants").join(unit::OF_PACKAGE).exists();
     ((runs || is_enabled) && !is_ours(Path::new(OF_PACKAGE))).then_some(
         "The package's node belongs to the user roundtable: put `sudo -u roundtable` before the command.",
     )

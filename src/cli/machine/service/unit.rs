@@ -32,8 +32,8 @@ KillMode=mixed
 
 /// Where systemd looks for this user's units, unless it was told otherwise.
 pub(crate) fn usual_directory() -> Option<PathBuf> {
-    if rustix::process::getuid().is_root() {
-        return Some("/etc/systemd/system".into());
+    if crate::machine::state::is_root() {
+        return Some(crate::os::places::SYSTEM_UNITS.into());
     }
     Some(std::env::home_dir()?.join(".config/systemd/user"))
 }

@@ -12,6 +12,8 @@ use crate::os::Patience;
 
 /// An open file keeps no other program from renaming or removing it.
 pub const PATIENCE: Patience = Patience::NONE;
+/// The variable that names the directory for temporary files.
+pub const TEMPORARY_VARIABLE: &str = "TMPDIR";
 /// The error numbers for a bad medium.
 pub const BAD_MEDIUM: &[i32] = &[Errno::IO.raw_os_error()];
 /// The error numbers for too many open files, of this process or of the machine.

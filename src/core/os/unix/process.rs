@@ -1,11 +1,15 @@
 //! The signals that ask this process to end, and what the process uses.
 
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::{Stream, stream};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::signal::unix::{SignalKind, signal};
+
+/// Whether the command line has `service` and `--program` on this system.
+pub const HAS_SERVICE_AND_OFFERS: bool = true;
 
 /// Catches SIGINT and SIGTERM from now on.
 pub fn stop_signals() -> io::Result<impl Stream<Item = ()> + Unpin> {
@@ -38,6 +42,11 @@ pub fn is_ignored(number: i32) -> bool {
 /// Whether a socket can't have a port because it is not free.
 pub fn is_port_taken(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::AddrInUse
+}
+
+/// Fails if another program has this TCP port on a wider or a narrower address. Here the bind itself fails then.
+pub fn check_overlap(_address: SocketAddr) -> io::Result<()> {
+    Ok(())
 }
 
 /// The memory that this process occupies. Only Linux tells.

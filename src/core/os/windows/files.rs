@@ -6,11 +6,14 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::windows::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
+use std::sync::Once;
 
 use crate::os::Patience;
 
 /// Another program may keep a file from being opened, renamed or removed.
 pub const PATIENCE: Patience = Patience::WINDOWS;
+/// The variable that names the directory for temporary files.
+pub const TEMPORARY_VARIABLE: &str = "TMP";
 /// The error numbers for a bad medium: `ERROR_CRC` and `ERROR_IO_DEVICE`.
 pub const BAD_MEDIUM: &[i32] = &[23, 1117];
 /// The error number for too many open files: `ERROR_TOO_MANY_OPEN_FILES`.
@@ -97,11 +100,27 @@ fn open_dir_now(path: &Path) -> io::Result<File> {
 /// By Microsoft's specification of NTFS, the first sync does that. A public measurement on Windows 10 saw the names reach
 /// the drive only with a sync of the volume's root. So that one follows, unless the system refuses it to this user.
 pub fn sync_open_dir(dir: &File, path: &Path) -> io::Result<()> {
+    static WARNING: Once = Once::new();
     dir.sync_all()?;
     match volume_of(path).and_then(|root| open_dir_now(Path::new(&root))?.sync_all()) {
         Err(error) if error.raw_os_error().is_some_and(|code| BAD_MEDIUM.contains(&code)) => Err(error),
-        _ => Ok(()),
+        Err(error) => {
+            WARNING.call_once(|| {
+                crate::log::warn!(
+                    "Windows refuses to flush the volume of {}: {error}. Files and directories are still synced, but \
+                     a power cut may lose the newest files. Allow this user to create folders at the volume's root.",
+                    path.display()
+                );
+            });
+            Ok(())
+        }
+        Ok(()) => Ok(()),
     }
+}
+
+/// Takes the result of a sync of a user's file. Windows has only one kind of sync.
+pub fn or_plain_sync(_file: &File, synced: io::Result<()>) -> io::Result<()> {
+    synced
 }
 
 /// To open a file for writes past the page cache, which are durable when they return. On Windows, a sync follows each

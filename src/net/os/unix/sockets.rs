@@ -4,6 +4,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
+use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{Domain, Socket, Type};
 
@@ -47,9 +48,9 @@ pub(crate) fn share_port(socket: &Socket) -> io::Result<()> {
     socket.set_reuse_port(true)
 }
 
-/// Whether a datagram was longer than the buffer. Unix cuts it without an error.
-pub(crate) fn is_too_long(_error: &io::Error) -> bool {
-    false
+/// Whether a datagram was longer than the buffer. Linux and macOS cut it without this error.
+pub(crate) fn is_too_long(error: &io::Error) -> bool {
+    Errno::from_io_error(error) == Some(Errno::MSGSIZE)
 }
 
 /// Whether an interface leads to the containers or virtual machines of this machine.

@@ -33,14 +33,22 @@ use roundtable_client::report::plural::counted;
 use roundtable_client::report::units::{self, parse_bytes, parse_positive_duration};
 use roundtable_core::compute::{Limits, MAX_COMPONENT_BYTES, ProgramName};
 use roundtable_core::dataset::Format;
+use roundtable_core::os::HAS_SERVICE_AND_OFFERS;
 use roundtable_core::text::Encoding;
 
-const OFFER_IT: &str = "To run a script, offer it on each machine with `roundtable up --program NAME=./SCRIPT`, \
-    and give `job run` that name";
+const OFFER_IT: &str = if HAS_SERVICE_AND_OFFERS {
+    "To run a script, offer it on each machine with `roundtable up --program NAME=./SCRIPT`, and give `job run` that name"
+} else {
+    "To run a script, let nodes on Linux or macOS offer it, and give `job run` that name"
+};
+const HOW_TO_OFFER: &str =
+    if HAS_SERVICE_AND_OFFERS { "`roundtable up --program thumb=./thumb.sh`" } else { "on Linux or macOS" };
+const WHO_OFFERS: &str =
+    if HAS_SERVICE_AND_OFFERS { "`up --program`" } else { "only a node on Linux or macOS" };
 
 /// Run a program over data, on all nodes at once
 #[derive(Debug, Args)]
-#[command(after_help = "\
+#[command(after_help = format!("\
 Examples:
   roundtable job run word-count --input text --output counts
   roundtable job run top --arg 10 --arg 2 --input counts    ten most frequent
@@ -55,11 +63,11 @@ FIELD is a number, or a name in the header. `unicode` finds words by Unicode's r
 A process that embeds a node can register others (NodeBuilder::program). A WebAssembly component is \
 uploaded as the dataset .program/HASH; it can only read its input and write its output.
 
-A command that nodes offer (`roundtable up --program thumb=./thumb.sh`) runs once for each record, and its output \
+A command that nodes offer ({HOW_TO_OFFER}) runs once for each record, and its output \
 keeps the order of the input. A record may run up to three times, if its node is lost or may be broken.
 
 INPUT and OUTPUT are as in `roundtable sort`. Exit code 3: no such input, or no node has the program. Exit code 10: \
-some records failed, and the output has the others.")]
+some records failed, and the output has the others."))]
 pub(super) struct Run {
     /// The program's name, or name@version; or a WebAssembly file: FILE.wasm, or a path with a slash
     #[arg(value_parser = parse_program)]
@@ -146,7 +154,8 @@ enum Found {
 }
 
 fn parse_program(text: &str) -> Result<Program, String> {
-    let is_file = text.contains('/') || Path::new(text).extension().is_some_and(|ending| ending == "wasm");
+    let is_file = text.contains(std::path::is_separator)
+        || Path::new(text).extension().is_some_and(|ending| ending == "wasm");
     if is_file {
         return Ok(Program::File(text.into()));
     }
@@ -393,11 +402,13 @@ impl From<JobError> for Failure {
             | JobError::TooManyTasks
             | JobError::Versions { .. } => (Code::Usage, "not run"),
             JobError::NoNode => (Code::Unreachable, "no output was written"),
-            JobError::NoProgram { .. } => (
-                Code::NotFound,
-                "not run (`up --program` offers a command; a WebAssembly program needs nodes that were built with \
-                 `--features full`)",
-            ),
+            JobError::NoProgram { .. } => {
+                let advice = format!(
+                    "not run ({WHO_OFFERS} offers a command; a WebAssembly program needs nodes that were built with \
+                     `--features full`)"
+                );
+                return Self::new(Code::NotFound, format!("{error}: {advice}"));
+            }
             JobError::Program(_) => (Code::Failed, "not run"),
             _ => (Code::Failed, "no output was written"),
         };

@@ -294,32 +294,37 @@ mod tests {
         }
     }
 
-    /// Parses what a shell prints for a text.
-    fn quoted_by(shell: &str, script: &str, text: &str) -> Result<Vec<Step>, String> {
-        let mut command = std::process::Command::new(shell);
-        let output =
-            command.args(["-c", script]).env("text", text).env("LC_ALL", "C.UTF-8").output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        parse(output.stdout.as_slice())
-    }
-
     fn motto(text: &str) -> Vec<Step> {
         vec![Step::Change("motto".into(), Change::Put { value: text.into(), ttl_ms: None, token: None })]
     }
 
-    proptest::proptest! {
-        #![proptest_config(proptest::test_runner::Config::with_cases(64))]
+    #[cfg(unix)]
+    mod shells {
+        use super::*;
 
-        #[test]
-        fn the_quoting_of_the_help_keeps_any_text(text in r#"([\\"'$&%#nt \r\n\t]|[^\x00]){0,16}"#) {
-            let script = HELP.split_once("in this way:").unwrap().1.split_once("| roundtable txn").unwrap().0;
-            proptest::prop_assert_eq!(quoted_by("sh", script, &text), Ok(motto(&text)));
+        /// Parses what a shell prints for a text.
+        fn quoted_by(shell: &str, script: &str, text: &str) -> Result<Vec<Step>, String> {
+            let mut command = std::process::Command::new(shell);
+            let output =
+                command.args(["-c", script]).env("text", text).env("LC_ALL", "C.UTF-8").output().unwrap();
+            assert!(output.status.success(), "{output:?}");
+            parse(output.stdout.as_slice())
         }
 
-        #[test]
-        fn the_quoting_of_bash_keeps_a_text_or_is_refused(text in r#"([\\"' \n]|[ -~é]){0,5}"#) {
-            if let Ok(steps) = quoted_by("bash", r#"printf 'put motto %q\n' "$text""#, &text) {
-                proptest::prop_assert_eq!(steps, motto(&text));
+        proptest::proptest! {
+            #![proptest_config(proptest::test_runner::Config::with_cases(64))]
+
+            #[test]
+            fn the_quoting_of_the_help_keeps_any_text(text in r#"([\\"'$&%#nt \r\n\t]|[^\x00]){0,16}"#) {
+                let script = HELP.split_once("in this way:").unwrap().1.split_once("| roundtable txn").unwrap().0;
+                proptest::prop_assert_eq!(quoted_by("sh", script, &text), Ok(motto(&text)));
+            }
+
+            #[test]
+            fn the_quoting_of_bash_keeps_a_text_or_is_refused(text in r#"([\\"' \n]|[ -~é]){0,5}"#) {
+                if let Ok(steps) = quoted_by("bash", r#"printf 'put motto %q\n' "$text""#, &text) {
+                    proptest::prop_assert_eq!(steps, motto(&text));
+                }
             }
         }
     }

@@ -14,6 +14,7 @@ use crate::commands::Command;
 use crate::connect::outages::{AtOutage, Follower};
 use crate::connect::{Session, Target, connect};
 use crate::options::input::Key;
+use crate::os::words::ON_COMMANDS;
 use crate::output::entry::{entry_json, entry_line, note_if_pattern, readable};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
@@ -23,7 +24,7 @@ use roundtable_core::future::spawn_blocking;
 
 /// Print a key's value, or run a command, each time it changes
 #[derive(Debug, Args)]
-#[command(after_help = "\
+#[command(after_help = format!("\
 Examples:
   roundtable watch config/banner
   roundtable watch config/banner -- sh -c 'cat >banner.txt'
@@ -45,7 +46,7 @@ missing. With --count 1, the exit code is that of the command.
 
 With --prefix, that file has all keys as `export` writes them, so each run fetches the whole prefix. ROUNDTABLE_ATOMIC \
 is 1 if the keys are of one moment. It is empty if they kept changing: the run may then see half of a transaction, and \
-another run follows.")]
+another run follows.{ON_COMMANDS}"))]
 pub(crate) struct Watch {
     /// The key
     #[arg(required_unless_present = "command")]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::process::Command;
 
 use super::Finding;
+use crate::os::words::SYNCHRONISE_CLOCK;
 use roundtable_client::report::units;
 use roundtable_core::time::{Clock, Timestamp};
 
@@ -50,7 +51,7 @@ pub(super) fn judge(start: ClockReading, end: ClockReading, synchronised: Option
         return Finding::problem(
             "clock",
             "it shows a time before 2025",
-            "set it, for example with `sudo timedatectl set-ntp true`: `roundtable recover` needs the date",
+            format!("set it, for example with `{SYNCHRONISE_CLOCK}`: `roundtable recover` needs the date"),
         );
     }
     if jump > MAX_SLEW || end.wall_ms < start.wall_ms {
@@ -65,7 +66,7 @@ pub(super) fn judge(start: ClockReading, end: ClockReading, synchronised: Option
         Some(false) => Finding::note(
             "clock",
             "not synchronised",
-            "nodes don't need it; to compare logs of several machines, run `sudo timedatectl set-ntp true`",
+            format!("nodes don't need it; to compare logs of several machines, run `{SYNCHRONISE_CLOCK}`"),
         ),
         None => Finding::ok("clock", "steady; the system doesn't say whether it is synchronised"),
     }

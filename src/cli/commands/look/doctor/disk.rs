@@ -1,9 +1,8 @@
 //! Whether the disk is fast enough, and has space, where this machine's nodes keep their data, or would.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -12,9 +11,11 @@ use tokio::time::timeout;
 use super::Finding;
 use crate::connect::{Target, connection};
 use crate::machine::state;
+use crate::os;
 use roundtable_client::health::may_stop::statuses;
 use roundtable_client::report::units;
 use roundtable_core::future::{ALL_AT_ONCE, join_all, spawn_blocking};
+use roundtable_core::os::{FileAt, check_durable, create_unnamed};
 use roundtable_core::time::Clock;
 
 /// Bytes of each write, as in a node's log.
@@ -68,7 +69,7 @@ async fn of_nodes(target: &Target) -> Option<Vec<PathBuf>> {
     let paths: BTreeSet<PathBuf> = paths.map(PathBuf::from).filter(|path| path.is_absolute()).collect();
     let here = move || {
         // Only a node of this swarm has a directory with its id.
-        let disk = |path: &PathBuf| fs::metadata(path.join(view.swarm.to_string())).ok().map(|dir| dir.dev());
+        let disk = |path: &PathBuf| os::disk_of(&path.join(view.swarm.to_string()));
         let mut disks = BTreeSet::new();
         paths.into_iter().filter(|path| disk(path).is_some_and(|disk| disks.insert(disk))).collect()
     };
@@ -91,11 +92,11 @@ fn existing(directory: &Path) -> &Path {
     above.unwrap_or(Path::new("."))
 }
 
-/// Measures in a file that is removed before anything is written to it, so that nothing is left however this ends.
+/// Measures in a file without a name, so that nothing is left however this ends.
 fn read(directory: &Path) -> io::Result<DiskReading> {
     let path = directory.join(format!(".roundtable-doctor-{}", std::process::id()));
-    let mut file = File::options().write(true).create_new(true).open(&path)?;
-    fs::remove_file(&path)?;
+    check_durable(directory)?;
+    let mut file = create_unnamed(&mut File::options(), &path)?;
     // The log is allocated before it is written, too.
     file.write_all(&vec![1; WRITE_BYTES * WRITES])?;
     file.sync_all()?;
@@ -103,7 +104,7 @@ fn read(directory: &Path) -> io::Result<DiskReading> {
     let mut times = Vec::new();
     for number in 0..WRITES as u64 {
         let before = Clock.now();
-        file.write_all_at(&[2; WRITE_BYTES], number * WRITE_BYTES as u64)?;
+        FileAt(&file, number * WRITE_BYTES as u64).write_all(&[2; WRITE_BYTES])?;
         file.sync_data()?;
         times.push(Clock.now().since(before));
         if Clock.now().since(start) > MEASURE_FOR {
@@ -111,24 +112,11 @@ fn read(directory: &Path) -> io::Result<DiskReading> {
         }
     }
     times.sort_unstable();
-    let space = rustix::fs::fstatvfs(&file)?;
     Ok(DiskReading {
         write: times[times.len() / 2],
-        free_bytes: space.f_bavail.saturating_mul(space.f_frsize),
-        in_memory: is_in_memory(&file),
+        free_bytes: os::free_bytes(directory)?,
+        in_memory: os::is_in_memory(&file),
     })
-}
-
-#[cfg(target_os = "linux")]
-fn is_in_memory(file: &File) -> bool {
-    const TMPFS: i128 = 0x0102_1994;
-    const RAMFS: i128 = 0x8584_58f6;
-    rustix::fs::fstatfs(file).is_ok_and(|system| [TMPFS, RAMFS].contains(&i128::from(system.f_type)))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn is_in_memory(_: &File) -> bool {
-    false
 }
 
 fn judge(directory: &Path, reading: io::Result<DiskReading>) -> Finding {
@@ -213,7 +201,7 @@ mod tests {
         assert_eq!(existing(&path), home.path());
         let reading = read(existing(&path)).expect("a disk");
         assert!(reading.free_bytes > 0 && reading.write > Duration::ZERO);
-        assert_eq!(fs::read_dir(home.path()).expect("readable").count(), 0);
+        assert_eq!(std::fs::read_dir(home.path()).expect("readable").count(), 0);
         assert!(read(&path).is_err());
     }
 }

@@ -1,7 +1,5 @@
 //! How many files and connections a node of this user may have open.
 
-use rustix::process::{Resource, getrlimit};
-
 use super::Finding;
 use roundtable_client::net::LinkBudget;
 
@@ -12,7 +10,7 @@ const LEAST: u64 = 128;
 
 pub(super) fn check() -> Finding {
     // A node raises its own limit up to this one.
-    judge(getrlimit(Resource::Nofile).maximum)
+    judge(crate::os::max_open_files())
 }
 
 fn judge(limit: Option<u64>) -> Finding {

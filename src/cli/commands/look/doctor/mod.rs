@@ -56,7 +56,8 @@ impl Command for Doctor {
         );
         let mut findings = vec![clock::judge(start, clock::now(), synchronised), files::check()];
         findings.extend(self.tls_cert.as_deref().map(certificate::check));
-        findings.extend(disk.into_iter().chain([multicast]).chain(swarm));
+        let firewall = crate::os::words::FIREWALL.map(|[text, fix]| Finding::note("firewall", text, fix));
+        findings.extend(disk.into_iter().chain([multicast]).chain(firewall).chain(swarm));
         findings.extend(nearby::on_this_machine(target));
         findings.extend(nearby.iter().flat_map(|(choice, found)| nearby::judge(choice, found, &reached)));
         output.answer(|| text(&findings, output), || as_json(&findings))?;

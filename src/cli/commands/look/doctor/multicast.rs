@@ -1,18 +1,16 @@
 //! Whether nodes on the local network can find each other by multicast DNS: on each interface, send a question that
 //! no machine answers, and receive it. A firewall that drops it also drops those of nodes.
 
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use if_addrs::{IfOperStatus, Interface};
-use socket2::{Domain, Protocol, Socket, Type};
 
 use super::Finding;
+use crate::os::words::ALLOW_MULTICAST;
+use roundtable_client::net::hear_own;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 
-const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
-const PORT: u16 = 5353;
 /// Limit for receiving the question.
 const RECEIVE_LIMIT: Duration = Duration::from_secs(1);
 /// Interfaces that are checked.
@@ -57,7 +55,8 @@ pub(super) async fn check() -> Finding {
     });
     let with_peer = &roundtable_client::net::addresses_with_peer().await;
     let probes = there.take(MAX_INTERFACES).map(|(interface, address)| async move {
-        let received = match tokio::time::timeout(RECEIVE_LIMIT, receive_own(address)).await {
+        let question = question(&format!("roundtable-doctor-{:016x}", rand::random::<u64>()));
+        let received = match tokio::time::timeout(RECEIVE_LIMIT, hear_own(&question, address)).await {
             Ok(received) => received.map_err(|error| error.to_string()),
             Err(_) => Err("a firewall or the system drops it".to_owned()),
         };
@@ -75,28 +74,6 @@ pub(super) async fn check() -> Finding {
 
 fn is_virtual(interface: &Interface) -> bool {
     interface.is_p2p || VIRTUAL.split(' ').any(|begin| interface.name.starts_with(begin))
-}
-
-/// Sends and receives as libp2p's discovery does.
-async fn receive_own(address: Ipv4Addr) -> io::Result<()> {
-    let receiver = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP))?;
-    receiver.set_reuse_address(true)?;
-    receiver.set_reuse_port(true)?;
-    receiver.set_nonblocking(true)?;
-    receiver.bind(&SocketAddr::from((Ipv4Addr::UNSPECIFIED, PORT)).into())?;
-    receiver.join_multicast_v4(&GROUP, &address)?;
-    let receiver = tokio::net::UdpSocket::from_std(UdpSocket::from(receiver))?;
-
-    let question = question(&format!("roundtable-doctor-{:016x}", rand::random::<u64>()));
-    let sender = tokio::net::UdpSocket::bind((address, 0)).await?;
-    sender.send_to(&question, (GROUP, PORT)).await?;
-    let mut buffer = [0; 512];
-    loop {
-        let length = receiver.recv(&mut buffer).await?;
-        if buffer[..length] == question[..] {
-            return Ok(());
-        }
-    }
 }
 
 /// A question for the IPv4 address of `NAME.local`, as in RFC 1035, section 4.
@@ -136,8 +113,7 @@ fn judge(probes: &[Probe]) -> Finding {
         return Finding::problem(
             "mdns",
             format!("`up --lan` finds no other machine through {}: {why}", named(&blocked)),
-            "allow UDP port 5353 in the firewall, for example `sudo ufw allow 5353/udp`, or join by a code and an \
-             address",
+            format!("{ALLOW_MULTICAST}, or join by a code and an address"),
         );
     }
     let works = format!("multicast works on {}", named(&usable));

@@ -12,14 +12,15 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::machine::signals::interruptible;
-use crate::machine::state::sync_name;
 use crate::machine::user_file::{followed, hidden_beside, or_stdout};
+use crate::os::sync_name;
 use crate::output::advice::followed_by;
 use crate::output::exit::Failure;
 use crate::output::render::{note, visible};
 use roundtable_client::client::backup::{BackupReader, Header};
 use roundtable_client::client::{BackupSummary, Client};
 use roundtable_client::report::units;
+use roundtable_core::os::rename;
 
 const LATEST: &str = ".roundtable.latest";
 const LARGEST: &str = ".roundtable.largest";
@@ -119,12 +120,12 @@ fn keep(path: &Path) -> io::Result<PathBuf> {
     let (latest, largest) = (hidden_beside(path, LATEST), hidden_beside(path, LARGEST));
     let length = |path| fs::symlink_metadata(path).ok().map(|found| found.len());
     if length(&latest) > length(&largest) {
-        fs::rename(&latest, &largest)?;
+        rename(&latest, &largest)?;
     } else if length(&latest).is_some() {
         fs::remove_file(&latest)?;
     }
     // With a link, the file keeps its own name until the new backup replaces it. FAT has no links.
-    fs::hard_link(path, &latest).or_else(|_| fs::rename(path, &latest))?;
+    fs::hard_link(path, &latest).or_else(|_| rename(path, &latest))?;
     sync_name(&latest)?;
     Ok(latest)
 }

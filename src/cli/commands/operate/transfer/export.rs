@@ -54,7 +54,7 @@ pub(crate) struct Export {
     /// Only check the backup, and say what it holds and when it was taken
     #[arg(long, requires = "from", conflicts_with = "database")]
     summary: bool,
-    /// Print the keys as they were at one moment, by way of a file in TMPDIR. Exit code 4: they kept changing until --timeout
+    /// Print the keys as they were at one moment, by way of a temporary file. Exit code 4: they kept changing until --timeout
     #[arg(long, conflicts_with = "from")]
     atomic: bool,
 }

@@ -6,11 +6,8 @@ use chrono::{DateTime, Datelike as _, FixedOffset, Timelike as _};
 
 use roundtable_core::time::Clock;
 
-/// The user's time zone when the chat began. Only the C library knows its rules, so `date` is asked.
-static ZONE: LazyLock<Option<FixedOffset>> = LazyLock::new(|| {
-    let output = std::process::Command::new("date").arg("+%z").output().ok()?;
-    String::from_utf8(output.stdout).ok()?.trim().parse().ok()
-});
+/// The user's time zone when the chat began.
+static ZONE: LazyLock<Option<FixedOffset>> = LazyLock::new(crate::os::time_zone);
 
 /// The time that was this many milliseconds ago.
 pub(super) fn ago(ms: u64) -> Option<String> {

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use super::{GREETING, SWARM};
 use crate::connect::Target;
+use crate::os::{self, words};
 use crate::output::advice::quoted;
 
 /// The name of the installed program.
@@ -28,9 +29,8 @@ fn lines(program: &Path, installed: bool, runtime_dir: Option<&Path>, elsewhere:
         }
         None => format!("--swarm {SWARM}"),
     };
-    let here = if elsewhere { " --server ''" } else { "" };
-    let alias = format!("alias {PROGRAM}={}", quoted(&quoted(&program.to_string_lossy())));
-    let alias = (!installed).then_some(alias);
+    let here = if elsewhere { format!(" {}", words::NO_SERVER) } else { String::new() };
+    let alias = (!installed).then(|| words::alias(PROGRAM, &program.to_string_lossy()));
     let commands = [
         format!("{PROGRAM} get {GREETING} {options}{here}"),
         format!("{PROGRAM} members {options}{here}"),
@@ -41,10 +41,8 @@ fn lines(program: &Path, installed: bool, runtime_dir: Option<&Path>, elsewhere:
 
 /// Whether a shell runs this program by its name.
 fn is_installed(program: &Path) -> bool {
-    let directories = std::env::var_os("PATH").unwrap_or_default();
-    let found =
-        std::env::split_paths(&directories).map(|path| path.join(PROGRAM)).find(|path| path.is_file());
-    found
+    os::find(PROGRAM)
+        .ok()
         .and_then(|found| found.canonicalize().ok())
         .is_some_and(|found| program.canonicalize().is_ok_and(|program| program == found))
 }
@@ -65,6 +63,8 @@ mod tests {
         );
     }
 
+    // It asks `sh`.
+    #[cfg(unix)]
     #[test]
     fn a_shell_finds_the_program_at_any_path() {
         let directory = tempfile::tempdir().expect("a directory");

@@ -38,8 +38,7 @@ impl Member {
         if let Some(directory) = &target.runtime_dir {
             command.arg("--runtime-dir").arg(directory);
         }
-        // In a process group of its own, the node doesn't get the demo's Ctrl-C.
-        command.process_group(0);
+        crate::os::shield_from_ctrl_c(command.as_std_mut());
         let mut child = command.spawn()?;
         let mut said = String::new();
         if let Some(stdout) = child.stdout.take() {

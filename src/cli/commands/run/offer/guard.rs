@@ -136,7 +136,7 @@ fn is_record(word: &str) -> bool {
 }
 
 fn is_input(word: &str) -> bool {
-    matches!(word, "-" | "/dev/stdin") || word.ends_with("/fd/0")
+    matches!(word, "-" | crate::os::places::STDIN) || word.ends_with("/fd/0")
 }
 
 #[cfg(test)]

@@ -4,10 +4,9 @@ use std::ffi::OsString;
 use std::fs::File;
 use std::io::Read as _;
 use std::num::NonZeroUsize;
-use std::os::unix::ffi::OsStringExt as _;
 use std::path::PathBuf;
 
-use crate::supervisor::find;
+use crate::os::{find, os_string};
 use roundtable_core::table::Cells;
 
 /// Bytes at the beginning of each file that count for a command's version, beside the file's length.
@@ -81,7 +80,7 @@ impl CommandLine {
                     Err("it could be read as an option; write ./ before the name of a file".into())
                 }
                 _ if text.contains(&0) => Err("an argument cannot have a byte 0".into()),
-                _ => Ok(OsString::from_vec(text.into_owned())),
+                _ => Ok(os_string(text.into_owned())),
             }
         };
         self.arguments.iter().map(argument).collect()
@@ -98,16 +97,22 @@ impl CommandLine {
     }
 }
 
+// Only Unix runs offers.
 #[cfg(test)]
-#[test]
-fn the_version_changes_with_a_program_that_a_shell_calls() {
-    use std::os::unix::fs::PermissionsExt as _;
+#[cfg(unix)]
+mod tests {
+    use super::*;
 
-    let tool = tempfile::NamedTempFile::new().unwrap();
-    std::fs::set_permissions(&tool, std::fs::Permissions::from_mode(0o755)).unwrap();
-    let arguments = vec!["-c".to_owned(), format!("'{}' \"$1\"", tool.path().display())];
-    let line = CommandLine { executable: "sh".to_owned(), arguments };
-    let before = line.version().unwrap();
-    std::fs::write(&tool, "edited").unwrap();
-    assert_ne!(line.version().unwrap(), before);
+    #[test]
+    fn the_version_changes_with_a_program_that_a_shell_calls() {
+        use std::os::unix::fs::PermissionsExt as _;
+
+        let tool = tempfile::NamedTempFile::new().unwrap();
+        std::fs::set_permissions(&tool, std::fs::Permissions::from_mode(0o755)).unwrap();
+        let arguments = vec!["-c".to_owned(), format!("'{}' \"$1\"", tool.path().display())];
+        let line = CommandLine { executable: "sh".to_owned(), arguments };
+        let before = line.version().unwrap();
+        std::fs::write(&tool, "edited").unwrap();
+        assert_ne!(line.version().unwrap(), before);
+    }
 }

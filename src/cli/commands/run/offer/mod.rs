@@ -20,6 +20,7 @@ use line::CommandLine;
 use process::Processes;
 use roundtable_client::jobs::MAX_SLOTS;
 use roundtable_core::compute::ProgramName;
+use roundtable_core::os::HAS_SERVICE_AND_OFFERS;
 use roundtable_core::wire::Callers;
 use roundtable_node::{Offer, Offers};
 
@@ -35,10 +36,10 @@ pub(crate) struct OfferOptions {
     /// Let admins run a command here with `job run NAME`, outside any sandbox (repeatable). It gets a record on
     /// standard input, or in place of a word {}; the words {1}, {2} are its cells. With NAME,write=COMMAND, write
     /// rights suffice
-    #[arg(long, value_name = "NAME=COMMAND", env = "ROUNDTABLE_PROGRAM", hide_env_values = true, value_delimiter = '\n', value_parser = parse)]
+    #[arg(long, value_name = "NAME=COMMAND", env = "ROUNDTABLE_PROGRAM", hide_env_values = true, value_delimiter = '\n', value_parser = parse_here, hide = !HAS_SERVICE_AND_OFFERS)]
     program: Vec<TypedOffer>,
     /// How many of these commands run at once; by default one for each processor
-    #[arg(long, value_name = "N", env = "ROUNDTABLE_PROGRAM_SLOTS", hide_env_values = true, value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_SLOTS)))]
+    #[arg(long, value_name = "N", env = "ROUNDTABLE_PROGRAM_SLOTS", hide_env_values = true, value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_SLOTS)), hide = !HAS_SERVICE_AND_OFFERS)]
     program_slots: Option<u32>,
 }
 
@@ -115,6 +116,15 @@ impl OfferOptions {
             })
         })
     }
+}
+
+fn parse_here(text: &str) -> Result<TypedOffer, String> {
+    if HAS_SERVICE_AND_OFFERS {
+        return parse(text);
+    }
+    Err("a node on Windows offers no commands, so none was started. Leave the option out: nodes on other systems can \
+         offer the command, and `job run` here can call it"
+        .to_owned())
 }
 
 fn parse(text: &str) -> Result<TypedOffer, String> {

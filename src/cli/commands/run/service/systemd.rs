@@ -3,14 +3,17 @@
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use rustix::process::getuid;
-
 use crate::machine::service::unit;
+use crate::machine::state::is_root;
+use crate::os::{self, places};
 use crate::output::exit::Failure;
 
 const WITHOUT_SYSTEMD: &str = "To start a node at boot, run `roundtable up --background` with your options once. \
     Then add the line `@reboot PROGRAM up --background` with `crontab -e`. Repeat your options there, except \
     --join and --new.";
+
+const ON_WINDOWS: &str = "nothing was changed: Roundtable installs no service on Windows. Run `roundtable up` with your \
+    options once. Then let the Task Scheduler run it at each boot, as the manual's chapter on deployment shows.";
 
 /// The manager that runs the services of this user.
 #[derive(Debug, Clone, Copy)]
@@ -20,11 +23,14 @@ pub(super) struct Manager {
 
 impl Manager {
     pub(super) fn of_this_user() -> Self {
-        Self { is_of_machine: getuid().is_root() }
+        Self { is_of_machine: is_root() }
     }
 
     /// Fails with advice if systemd doesn't run this machine.
     pub(super) fn check_systemd() -> Result<(), Failure> {
+        if !roundtable_core::os::HAS_SERVICE_AND_OFFERS {
+            return Err(Failure::other(ON_WINDOWS));
+        }
         let program = std::env::current_exe().unwrap_or_else(|_| "roundtable".into());
         run(Command::new("systemctl").args(["show", "--property=Version"])).map(drop).map_err(|why| {
             let advice = WITHOUT_SYSTEMD.replace("PROGRAM", &program.to_string_lossy());
@@ -62,14 +68,14 @@ impl Manager {
         let mut command = Command::new("systemctl");
         if !self.is_of_machine {
             // After `su` and `sudo -u`, the variable is missing or that of another user.
-            command.arg("--user").env("XDG_RUNTIME_DIR", format!("/run/user/{}", getuid().as_raw()));
+            command.arg("--user").env("XDG_RUNTIME_DIR", format!("{}/{}", places::RUN_OF_USERS, user()));
         }
         command
     }
 
     /// Lets the user's manager run from the boot on, without a login.
     pub(super) fn linger(self) -> Result<(), String> {
-        let user = getuid().as_raw().to_string();
+        let user = user();
         let loginctl = |arguments: &[&str]| run(Command::new("loginctl").args(arguments).arg(&user));
         if self.is_of_machine
             || loginctl(&["show-user", "--property=Linger"]).is_ok_and(|it| it.trim() == "Linger=yes")
@@ -81,6 +87,10 @@ impl Manager {
             format!("{why}. Run `sudo loginctl enable-linger {user}`, then this command again.")
         })
     }
+}
+
+fn user() -> String {
+    os::user().unwrap_or_default().to_string()
 }
 
 /// The output of a command, or why it failed.

@@ -122,12 +122,15 @@ pub(super) async fn register_outside_tmp(node: &Node, target: &Target) {
     if !is_set(VARIABLE)
         || is_set("XDG_RUNTIME_DIR")
         || target.runtime_dir.is_some()
-        || !rustix::process::getuid().is_root()
+        || !crate::machine::state::is_root()
     {
         return;
     }
     let open = |parent: &Path| Rendezvous::open(Some(parent.join(OF_ROOT)));
-    let (Ok(usual), Ok(outside)) = (open(&std::env::temp_dir()), open(Path::new("/run"))) else { return };
+    let (Ok(usual), Ok(outside)) = (open(&std::env::temp_dir()), open(crate::os::places::RUN.as_ref()))
+    else {
+        return;
+    };
     let (id, mut copy) = (node.id().to_string(), None::<Registered>);
     loop {
         // After a failure, the next round tries again.

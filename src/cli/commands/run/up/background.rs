@@ -1,18 +1,13 @@
 //! `up --background`: starts the node as a process of its own, and returns when it is ready.
 //!
-//! This process does what needs a terminal, such as redeeming a code. The node's process gets a socket as its standard
-//! input, and writes its id to it when it is ready. Until then, this process shows the node's log.
+//! This process does what needs a terminal, such as redeeming a code. The node's process writes its id to its standard
+//! input when it is ready. Until then, this process shows the node's log.
 
-use std::fs::{File, TryLockError};
-use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom};
-use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixStream;
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom, Write as _};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
-
-use rustix::process::{Pid, Signal, kill_process};
-use tokio::io::AsyncReadExt as _;
 
 use super::Up;
 use super::nearby::OtherSwarms;
@@ -20,6 +15,7 @@ use super::plan::{MeantSwarm, Starter};
 use crate::connect::{SECRET_VARIABLE, Target, secret};
 use crate::machine::signals::Signals;
 use crate::machine::state;
+use crate::os::{self, Detached, Log};
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, quote};
@@ -53,28 +49,23 @@ pub(crate) async fn start(
     // The node's process comes to the same plan, and reports it.
     let plan = up.plan(Starter::User, meant, &mut OtherSwarms::default(), target, output).await?;
     let join: Vec<&str> = plan.join.iter().map(|Hidden(text)| text.as_str()).collect();
-    let (ours, theirs) = UnixStream::pair()?;
-    ours.set_nonblocking(true)?;
-    let (mut ours, mut signals) = (tokio::net::UnixStream::from_std(ours)?, Signals::new()?);
+    let mut signals = Signals::new()?;
     // Other users could read a ticket among the arguments. The secret's file may be a pipe, which is empty now.
-    let mut node = Command::new(std::env::current_exe().map_err(failure)?)
+    let mut command = Command::new(std::env::current_exe().map_err(failure)?);
+    command
         .args(up.line(&plan, plan.data_dir.as_deref())?)
         .args(plan.new.then_some("--new"))
         .envs([("ROUNDTABLE_JOIN", join.join(",").as_str()), (VARIABLE, "1")])
         .envs(secret(target)?.map(|secret| (SECRET_VARIABLE, secret.to_text())))
-        .env_remove("ROUNDTABLE_SECRET_FILE")
-        .stdin(OwnedFd::from(theirs))
-        .stdout(log.try_clone()?)
-        .stderr(log)
-        .spawn()
-        .map_err(failure)?;
+        .env_remove("ROUNDTABLE_SECRET_FILE");
+    let mut node = Detached::start(command, log).await.map_err(failure)?;
     let mut report = [0; MAX_REPORT_BYTES];
     let ready: Option<NodeId> = loop {
         tokio::select! {
-            read = ours.read(&mut report) => break String::from_utf8_lossy(&report[..read.unwrap_or(0)]).parse().ok(),
+            read = node.report(&mut report) => break String::from_utf8_lossy(&report[..read.unwrap_or(0)]).parse().ok(),
             () = tokio::time::sleep(POLL_INTERVAL) => show(&mut lines)?,
             _ = signals.next() => {
-                kill_process(Pid::from_child(&node), Signal::TERM).map_err(io::Error::from)?;
+                node.stop()?;
                 return Err(Failure::new(Code::Interrupted, "not started: the node was not ready yet, and stops"));
             }
         }
@@ -110,23 +101,17 @@ pub(crate) async fn start(
     )?)
 }
 
-/// The first log that no node has. The node's output keeps it locked.
-fn open_log() -> io::Result<(File, PathBuf)> {
-    let directory =
-        state::directory().ok_or_else(|| io::Error::other("XDG_STATE_HOME and HOME are not set"))?;
+/// The first log that no node has.
+fn open_log() -> io::Result<(Log, PathBuf)> {
+    let directory = state::directory().ok_or_else(|| io::Error::other(os::words::NO_HOME))?;
     let directory = directory.join("logs");
     let at = |error: io::Error| io::Error::other(format!("{}: {error}", directory.display()));
     private::make_directory(&directory).map_err(at)?;
     for number in 1..=MAX_LOGS {
         let path = directory.join(format!("{number}.log"));
-        let log = private::file().create(true).append(true).open(&path).map_err(at)?;
-        match log.try_lock() {
-            Ok(()) if log.metadata()?.len() > MAX_KEPT_LOG_BYTES => log.set_len(0)?,
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => continue,
-            Err(TryLockError::Error(error)) => return Err(at(error)),
+        if let Some(log) = Log::claim(&path, MAX_KEPT_LOG_BYTES).map_err(at)? {
+            return Ok((log, path));
         }
-        return Ok((log, path));
     }
     Err(at(io::Error::other("all logs are in use")))
 }
@@ -139,7 +124,7 @@ fn show(lines: &mut BufReader<File>) -> io::Result<()> {
 /// In the node's process: leaves the session, so that the end of the terminal doesn't end the node.
 pub(crate) fn leave_terminal() -> io::Result<()> {
     if std::env::var_os(VARIABLE).is_some() {
-        rustix::process::setsid()?;
+        os::leave_terminal()?;
     }
     Ok(())
 }
@@ -148,6 +133,9 @@ pub(crate) fn leave_terminal() -> io::Result<()> {
 pub(crate) async fn report_ready(node: &Node) {
     if std::env::var_os(VARIABLE).is_some() && node.ready().await.is_some() {
         // It may have been killed meanwhile.
-        let _ = rustix::io::write(io::stdin(), node.id().to_string().as_bytes());
+        drop(
+            os::duplicate(io::stdin())
+                .and_then(|mut starter| starter.write_all(node.id().to_string().as_bytes())),
+        );
     }
 }

@@ -49,7 +49,8 @@ pub(crate) fn shortened(root: Command) -> Command {
         );
         command.override_help(text)
     };
-    root.mut_subcommand("up", |up| short(up, "up", &[])).mut_subcommand("service", |service| {
+    let missing: &[&str] = if roundtable_core::os::HAS_SERVICE_AND_OFFERS { &[] } else { &["--program"] };
+    root.mut_subcommand("up", |up| short(up, "up", missing)).mut_subcommand("service", |service| {
         service.mut_subcommand("install", |install| short(install, "service install", &["--background"]))
     })
 }

@@ -3,7 +3,6 @@
 use std::any::TypeId;
 use std::ffi::{OsStr, OsString};
 use std::io;
-use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
@@ -91,7 +90,7 @@ impl Given {
         let values = matches.get_raw(id).into_iter().flatten();
         values
             .map(|value| {
-                if is_path && Path::new(value).metadata().is_ok_and(|it| it.file_type().is_fifo()) {
+                if is_path && crate::os::is_pipe(value.as_ref()) {
                     return Err(io::Error::other(format!(
                         "--{long} is a pipe, but the node reads it later. Give a file."
                     )));
@@ -154,11 +153,12 @@ mod tests {
         let typed = "--join 4-violin-harbor --new --lan --no-mdns --redis --announce a,b --secret-file s --tls-key key --port 1";
         let up = parsed::<Up>(typed).unwrap();
         let plan = StartPlan::as_asked(&up, &Facts::default()).unwrap();
-        let line = up.line(&plan, Some(Path::new("/d"))).unwrap();
-        let key = std::env::current_dir().unwrap().join("key");
+        let line = up.line(&plan, Some(Path::new("d"))).unwrap();
+        let [key, directory] = ["key", "d"].map(|name| std::env::current_dir().unwrap().join(name));
         let expected = format!(
-            "up --no-mdns --announce=a --announce=b --redis=127.0.0.1 --tls-key={} --lan --port=1 --data-dir=/d",
-            key.display()
+            "up --no-mdns --announce=a --announce=b --redis=127.0.0.1 --tls-key={} --lan --port=1 --data-dir={}",
+            key.display(),
+            directory.display()
         );
         assert_eq!(line.join(" ".as_ref()), OsString::from(expected));
     }

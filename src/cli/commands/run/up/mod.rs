@@ -39,33 +39,40 @@ use crate::options::cache::PortCache;
 use crate::options::http::Http;
 use crate::options::redis::Redis;
 use crate::options::tls::Tls;
+use crate::os::words::STATE_DIRECTORY;
 use crate::output::exit::Failure;
 use crate::output::render::Output;
 use roundtable_client::net::{AddressError, canonical};
 use roundtable_client::report::units::{parse_bytes, parse_duration};
 use roundtable_core::hidden::Hidden;
+use roundtable_core::os::HAS_SERVICE_AND_OFFERS;
 use roundtable_core::ring::{DomainName, ReplicaCount, ZoneError};
 use roundtable_core::wire::Labels;
 use roundtable_node::{MIN_JOB_MEMORY, MIN_MEMORY_LIMIT};
 
+const AS_SERVICE: &str = if HAS_SERVICE_AND_OFFERS {
+    " `roundtable service install` takes the same options, and starts the node at each boot. Beside that service, `up` \
+     holds no data unless you give --weight or --data-dir."
+} else {
+    ""
+};
+
 /// Run a node
 #[derive(Debug, Args)]
-#[command(mut_args = help::headed, after_help = "\
+#[command(mut_args = help::headed, after_help = format!("\
 Who can join depends on where the node listens:
   roundtable up                          this user's processes on this machine
   roundtable up --lan                    machines with the secret
   roundtable up --join 4-violin-harbor   the same, with a code from `invite`
   roundtable up --lan --open             everyone who reaches it. No secret!
 
-The node keeps its data in a directory of its own below $XDG_STATE_HOME/roundtable, or else \
-~/.local/state/roundtable. Ctrl-C stops the node. The next `up` continues with that data, in the same swarm and on the \
+The node keeps its data in a directory of its own below {STATE_DIRECTORY}. \
+Ctrl-C stops the node. The next `up` continues with that data, in the same swarm and on the \
 same addresses and ports. If it has no options but --background, --swarm and --data-dir, the node also keeps its \
-weight and zone. To remove a node for good, use `roundtable leave`. `roundtable service install` takes the same \
-options, and starts the node at each boot. Beside that service, `up` holds no data unless you give --weight or \
---data-dir.
+weight and zone. To remove a node for good, use `roundtable leave`.{AS_SERVICE}
 
 With --in-memory, Ctrl-C moves the node's data to other nodes, then ends it; a second Ctrl-C ends it at \
-once (exit code 130).")]
+once (exit code 130)."))]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag that people type")]
 pub(crate) struct Up {
     // First: clap takes the values of the other fields out of the matches.

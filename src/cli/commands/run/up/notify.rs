@@ -1,8 +1,5 @@
 //! Tells systemd how the node is, as `sd_notify(3)` describes. Without systemd, these functions do nothing.
 
-use std::ffi::OsStr;
-use std::io;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
 use roundtable_node::Node;
@@ -11,8 +8,6 @@ use roundtable_node::Node;
 const SEARCH_LIMIT: Duration = Duration::from_secs(3);
 /// How long a leaving node may take for its next replica, before systemd kills it.
 const MOVE_LIMIT: Duration = Duration::from_secs(90);
-/// How long a message may wait for room in systemd's queue.
-const SEND_LIMIT: Duration = Duration::from_secs(1);
 
 /// Lets `systemctl status` show the first line of this text.
 pub(super) fn status(text: &str) {
@@ -39,19 +34,7 @@ pub(super) fn still_leaving() {
 
 fn send(message: &str) {
     let Some(name) = std::env::var_os("NOTIFY_SOCKET") else { return };
-    let sent = UnixDatagram::unbound().and_then(|socket| {
-        socket.set_write_timeout(Some(SEND_LIMIT))?;
-        socket.send_to_addr(message.as_bytes(), &address(&name)?)
-    });
-    if let Err(error) = sent {
+    if let Err(error) = crate::os::notify(&name, message) {
         roundtable_core::log::debug!(%error, "systemd was not told how the node is");
     }
-}
-
-fn address(name: &OsStr) -> io::Result<SocketAddr> {
-    #[cfg(target_os = "linux")]
-    if let Some(name) = name.as_encoded_bytes().strip_prefix(b"@") {
-        return <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name);
-    }
-    SocketAddr::from_pathname(name)
 }

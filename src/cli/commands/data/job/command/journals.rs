@@ -6,10 +6,10 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::machine::state;
+use crate::os;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use roundtable_client::jobs::Journal;
@@ -122,12 +122,12 @@ impl Journals {
 
 /// The user's directory of journals. Without a home that can be written, it is a temporary one.
 fn directory() -> Option<PathBuf> {
-    let user = rustix::process::geteuid().as_raw();
-    let temporary = std::env::temp_dir().join(format!("roundtable-jobs-{user}"));
+    let user = os::user();
+    let temporary = std::env::temp_dir().join(format!("roundtable-jobs-{}", user.unwrap_or_default()));
     state::directory().map(|path| path.join("jobs")).into_iter().chain([temporary]).find(|path| {
         private::make_directory(path).is_ok()
-            && path.symlink_metadata().is_ok_and(|found| found.uid() == user)
-            && rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok()
+            && path.symlink_metadata().is_ok_and(|found| os::owner(&found) == user)
+            && os::may_write(path)
     })
 }
 

@@ -21,34 +21,18 @@ use rustix::process::{Pid, getppid, test_kill_process_group};
 
 use super::family::{Daemons, Family};
 use super::{helper, marks, terminal};
-use crate::machine::procfs::parse_pid;
+use crate::os::unix::procfs::parse_pid;
+use crate::os::{Deadlines, TICK};
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
 
 /// The first argument that selects the watchdog.
 const ROLE: &str = "--watchdog";
-/// The watchdog reads the clock this often while anything is due: timers stand still while the machine sleeps.
-const TICK: Duration = Duration::from_millis(50);
 /// After a search, the children of commands that have exited wait this many times as long for the next one.
 const SEARCH_PAUSE_FACTOR: u32 = 100;
 const MAX_SEARCH_PAUSE: Duration = Duration::from_secs(5);
 /// Most lines that wait during a search.
 const MAX_WAITING_LINES: usize = 16 * 1024;
-
-/// When the watchdog sends SIGTERM, and SIGKILL at the latest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Deadlines {
-    pub(super) terminate: Timestamp,
-    pub(super) kill: Timestamp,
-}
-
-impl Deadlines {
-    pub(super) const NEVER: Self = Self { terminate: Timestamp::NEVER, kill: Timestamp::NEVER };
-
-    fn first(self) -> Timestamp {
-        self.terminate.min(self.kill)
-    }
-}
 
 /// The handle of a watchdog, which starts with the first command. Dropping it ends all commands and their daemons.
 #[derive(Debug)]

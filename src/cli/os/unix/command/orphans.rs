@@ -14,7 +14,7 @@ pub(super) fn is_first_process() -> bool {
 }
 
 /// Reaps every child that exits, if this is the first process. Only for a time in which it has no child of its own.
-pub(super) async fn reap_as_first_process() -> io::Result<()> {
+pub(crate) async fn reap_as_first_process() -> io::Result<()> {
     if is_first_process() {
         let mut exits = signal(SignalKind::child())?;
         reap(&[]);

@@ -15,7 +15,7 @@ use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 use roundtable_core::sync::lock;
 
 /// Precedes a typed SIGINT that is passed on, so that an outer `lock` passes it on too. Other programs ignore this signal.
-pub(crate) const PASSED_ON: nix::sys::signal::Signal = nix::sys::signal::SIGURG;
+pub(super) const PASSED_ON: nix::sys::signal::Signal = nix::sys::signal::SIGURG;
 
 static SENDERS: Mutex<Option<SignalsInfo<WithRawSiginfo>>> = Mutex::new(None);
 static WAS_TYPED: AtomicBool = AtomicBool::new(false);
@@ -36,7 +36,7 @@ pub(super) fn was_typed() -> bool {
 }
 
 /// Notes that Ctrl-C has reached only a command, which had the terminal.
-pub(crate) fn note_diverted() {
+pub(super) fn note_diverted() {
     WAS_DIVERTED.store(true, Ordering::SeqCst);
 }
 

@@ -14,7 +14,7 @@ use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithRawSiginfo;
 
 use super::{exit_code, family, helper, with_blocked};
-use crate::machine::ctrl_c::{PASSED_ON, is_from_kernel};
+use crate::os::unix::ctrl_c::{PASSED_ON, is_from_kernel};
 use roundtable_core::os::is_ignored;
 use roundtable_core::time::{Clock, Timestamp};
 

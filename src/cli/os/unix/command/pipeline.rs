@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, getpid};
 use tokio::signal::unix;
 
 use super::terminal;
-use crate::machine::procfs;
+use crate::os::unix::procfs;
 use roundtable_core::os::is_ignored;
 
 /// Whether another program reads the output of this process.

@@ -7,8 +7,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getpid, kill_process_group, test_kill_process_group};
 
 use super::{Watchdog, marks, terminal};
-use crate::machine::procfs::{self, Process};
-use crate::output::render::printable;
+use crate::os::unix::procfs::{self, Process};
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
 
@@ -95,7 +94,9 @@ impl Family {
 
     /// The names and ids of some that still run.
     pub(super) fn names(&self) -> Vec<String> {
-        let name = |it: Process| format!("{} ({})", printable(it.file("comm").trim_ascii()), it.id);
+        let name = |it: Process| {
+            format!("{} ({})", String::from_utf8_lossy(it.file("comm").trim_ascii()).escape_debug(), it.id)
+        };
         self.running().take(MAX_NAMED).map(name).collect()
     }
 

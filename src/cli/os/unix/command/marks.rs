@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use crate::machine::procfs::Process;
+use crate::os::unix::procfs::Process;
 
 /// The length of either half.
 pub(super) const HALF: usize = 16;

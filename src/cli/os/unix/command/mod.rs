@@ -1,0 +1,247 @@
+//! Starts and ends the commands of users.
+//!
+//! **Guarantee.** Once a command is being ended, `Supervised::wait` returns only when all its processes are gone. So
+//! its caller releases no lock, shard or slot beside a server that a wrapper script has left running.
+//!
+//! **Method.** A command runs in its own process group. Children that leave the group are found by their parents
+//! (`family`), and daemons by adoption (`orphans`) or an inherited mark (`marks`). A second process ends them if this one
+//! is killed or stopped (`watchdog`). A command in the user's session also needs the terminal (`running`).
+
+mod family;
+mod marks;
+mod offered;
+mod orphans;
+mod pipeline;
+mod running;
+mod terminal;
+mod watchdog;
+mod witness;
+
+use std::ffi::OsString;
+use std::io;
+use std::os::unix::ffi::OsStringExt as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::path::PathBuf;
+use std::process::{Command, ExitCode, ExitStatus};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use nix::sys::signal::{SigSet, SigmaskHow};
+use rustix::fs::{Access, access};
+use rustix::process::{Pid, Signal};
+use tokio::process::Child;
+use tokio_util::sync::CancellationToken;
+
+use super::procfs;
+use crate::os::{Deadlines, END_CHECK, NotRun, Note, SILENT_WAIT, cannot_be_killed};
+use family::{Daemons, Family};
+pub(crate) use offered::{OfferedRun, OfferedRuns, was_stopped};
+pub(crate) use orphans::reap_as_first_process;
+use roundtable_core::sync::lock;
+use roundtable_core::time::{Clock, Timestamp};
+pub(crate) use running::Running;
+use watchdog::Watchdog;
+use witness::Witness;
+
+const NEVER: Deadlines = Deadlines { terminate: Timestamp::NEVER, kill: Timestamp::NEVER };
+
+/// A command and its children. Dropping this leaves their end to the watchdog.
+#[derive(Debug)]
+struct Supervised {
+    child: Child,
+    group: Pid,
+    mark: String,
+    family: Family,
+    watchdog: Arc<Watchdog>,
+    /// How long the children may outlive a command that a signal has ended.
+    children_grace: Duration,
+    is_signalled: bool,
+    /// Runs while the terminal sends its signals to the command instead of this process.
+    witness: Option<Witness>,
+    /// The signal that the command got from the terminal, once it has exited.
+    typed: Option<Signal>,
+    /// When all get SIGKILL. `None`: the command is not being ended.
+    kill_at: Option<Arc<Mutex<Timestamp>>>,
+    gone: CancellationToken,
+    note: Note,
+}
+
+impl Supervised {
+    /// Starts a command that has a [mark](Watchdog::new_mark) in its environment. Blocks until it is loaded.
+    /// Its daemons live as long as the watchdog.
+    fn start(
+        command: Command,
+        mark: String,
+        watchdog: Arc<Watchdog>,
+        children_grace: Duration,
+        note: Note,
+    ) -> io::Result<Self> {
+        let child = tokio::process::Command::from(command).process_group(0).spawn()?;
+        let group =
+            child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(io::ErrorKind::NotFound)?;
+        #[cfg(target_os = "linux")]
+        marks::set_limit(group, &mark);
+        let started = Self {
+            child,
+            group,
+            family: Family::new(vec![group], Daemons::Spared, Some(group)),
+            mark,
+            watchdog,
+            children_grace,
+            is_signalled: false,
+            witness: None,
+            typed: None,
+            kill_at: None,
+            gone: CancellationToken::new(),
+            note,
+        };
+        started.guard(Some(NEVER))?;
+        Ok(started)
+    }
+
+    /// Lets an end of the command include the daemons with its mark.
+    fn include_daemons(&mut self) {
+        self.family.daemons = Daemons::Marked(self.mark.clone());
+        if self.gone.is_cancelled() {
+            // An earlier end has spared them.
+            self.kill_at = None;
+            self.gone = CancellationToken::new();
+        }
+    }
+
+    fn guard(&self, deadlines: Option<Deadlines>) -> io::Result<()> {
+        self.watchdog.tell(self.group, &self.mark, deadlines)
+    }
+
+    /// Passes a signal on to the command's process group. The command decides whether it ends.
+    fn signal(&mut self, signal: Signal) {
+        self.is_signalled = true;
+        self.family.pass_on(signal);
+    }
+
+    /// Sends SIGTERM to all that have not had it, and SIGKILL after `grace` at the latest.
+    fn end_within(&mut self, grace: Duration) {
+        let deadline = Clock.now() + grace;
+        if let Some(mut kill_at) = self.kill_at.as_deref().map(lock) {
+            *kill_at = deadline.min(*kill_at);
+            return;
+        }
+        let kill_at = Arc::clone(self.kill_at.insert(Arc::new(deadline.into())));
+        let (family, gone, group, note) = (self.family.clone(), self.gone.clone(), self.group, self.note);
+        // A search of all processes would stall the thread that renews leases and serves keys.
+        let ending = std::thread::Builder::new().spawn(move || {
+            end(family, group, || *lock(&kill_at), note);
+            gone.cancel();
+        });
+        if ending.is_err() {
+            self.family.kill();
+            self.gone.cancel();
+        }
+    }
+
+    /// Waits until the command has exited. Unless it did so by itself, also ends its children. Cancel-safe.
+    async fn wait(&mut self) -> io::Result<ExitStatus> {
+        let status = self.child.wait().await?;
+        if let Some(seen) = self.witness.take().and_then(|witness| witness.end(status)) {
+            self.typed = seen.is_typed.then_some(seen.signal);
+            self.is_signalled = true;
+        }
+        // A shell reports SIGHUP, SIGINT and SIGTERM as these codes.
+        let is_by_signal = matches!(status.code(), None | Some(129 | 130 | 143));
+        if self.kill_at.is_none() && (self.is_signalled || is_by_signal) {
+            self.end_within(self.children_grace);
+        }
+        if self.kill_at.is_some() {
+            self.gone.cancelled().await;
+        }
+        Ok(status)
+    }
+}
+
+impl Drop for Supervised {
+    fn drop(&mut self) {
+        let runs = !matches!(self.child.try_wait(), Ok(Some(_)));
+        let at_once = Deadlines { terminate: Timestamp::ZERO, ..NEVER };
+        if self.guard(runs.then_some(at_once)).is_err() {
+            self.family.kill();
+        }
+    }
+}
+
+/// Ends the family of the command `group`, and blocks until it is gone.
+fn end(mut family: Family, group: Pid, kill_at: impl Fn() -> Timestamp, note: Note) {
+    family.terminate(kill_at());
+    while Clock.now() < kill_at() {
+        if family.is_gone_or_kill(false) {
+            return;
+        }
+        std::thread::sleep(END_CHECK);
+    }
+    let late = family.names();
+    let mut is_stuck = false;
+    while !family.is_gone_or_kill(true) {
+        if !is_stuck && Clock.now() >= kill_at() + SILENT_WAIT {
+            is_stuck = true;
+            note(&cannot_be_killed(group));
+        }
+        std::thread::sleep(if is_stuck { SILENT_WAIT } else { END_CHECK });
+    }
+    if !late.is_empty() && !is_stuck {
+        note(&format!("roundtable: killed what did not end in time after SIGTERM: {}", late.join(", ")));
+    }
+}
+
+/// The exit code of a command; 128 plus the signal that ended it, as in a shell.
+pub(crate) fn exit_code(status: ExitStatus) -> i32 {
+    status.code().unwrap_or(128 + status.signal().unwrap_or(0))
+}
+
+/// The bytes of an argument or a variable.
+pub(crate) fn os_string(bytes: Vec<u8>) -> OsString {
+    OsString::from_vec(bytes)
+}
+
+/// Keeps the terminal's Ctrl-C from a child.
+pub(crate) fn shield_from_ctrl_c(command: &mut Command) {
+    command.process_group(0);
+}
+
+/// Finds an executable as a shell does.
+pub(crate) fn find(typed: &str) -> Result<PathBuf, String> {
+    let is_executable = |path: &PathBuf| path.is_file() && access(path, Access::EXEC_OK).is_ok();
+    let found = if typed.contains('/') {
+        Some(PathBuf::from(typed)).filter(is_executable).ok_or("is no executable file (see `chmod +x`)")
+    } else {
+        let directories = std::env::var_os("PATH").unwrap_or_default();
+        let found = std::env::split_paths(&directories).map(|it| it.join(typed)).find(is_executable);
+        found.ok_or("is not in PATH (a file here is ./NAME)")
+    };
+    std::path::absolute(found.map_err(|why| format!("`{typed}` {why}"))?).map_err(|error| error.to_string())
+}
+
+/// This program once more, in a process group of its own.
+fn helper(role: &str) -> io::Result<Command> {
+    let mut helper = Command::new(procfs::own_program().map_or_else(std::env::current_exe, Ok)?);
+    helper.arg0("lock").arg(role).process_group(0);
+    Ok(helper)
+}
+
+/// Does the work of a helper, if these are the arguments of one.
+pub(crate) fn run_helper(args: &[OsString]) -> Option<Result<ExitCode, NotRun>> {
+    watchdog::run(args).or_else(|| witness::run(args)).map(Ok).or_else(|| running::run_gate(args).map(Err))
+}
+
+/// Does something while this thread blocks these signals. A child inherits that.
+fn with_blocked<T>(signals: &[nix::sys::signal::Signal], work: impl FnOnce() -> T) -> T {
+    let before = signals.iter().copied().collect::<SigSet>().thread_swap_mask(SigmaskHow::SIG_BLOCK);
+    let result = work();
+    // Both calls fail only for invalid arguments.
+    let _ = before.and_then(|before| before.thread_set_mask());
+    result
+}
+
+#[cfg(test)]
+#[test]
+fn a_signal_has_the_exit_code_of_a_shell() {
+    assert_eq!([0, 7 << 8, 9].map(|raw| exit_code(ExitStatus::from_raw(raw))), [0, 7, 137]);
+}

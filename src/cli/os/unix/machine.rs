@@ -1,0 +1,99 @@
+//! This machine, its user and its service manager.
+
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use chrono::FixedOffset;
+use rustix::process::{Resource, geteuid, getrlimit};
+
+use super::procfs;
+
+/// The variable with the user's name.
+pub(crate) const USER_VARIABLE: &str = "USER";
+/// How long a message may wait for room in systemd's queue.
+const SEND_LIMIT: Duration = Duration::from_secs(1);
+
+/// Runs the whole program. Here the first thread has enough stack for that.
+pub(crate) fn with_stack<T: Send>(program: impl FnOnce() -> T + Send) -> T {
+    program()
+}
+
+/// The id of this user; root has 0.
+#[expect(clippy::unnecessary_wraps, reason = "Windows has no such ids")]
+pub(crate) fn user() -> Option<u32> {
+    Some(geteuid().as_raw())
+}
+
+/// `$XDG_STATE_HOME/roundtable`, otherwise `~/.local/state/roundtable`, whoever owns it.
+pub(crate) fn state_directory() -> Option<PathBuf> {
+    let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    let state = absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")))?;
+    Some(state.join("roundtable"))
+}
+
+/// The state directory below root's own home.
+#[expect(clippy::unnecessary_wraps, reason = "Windows has no root")]
+pub(crate) fn state_directory_of_root() -> Option<PathBuf> {
+    let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let home = users.lines().find_map(|line| line.strip_prefix("root:")?.split(':').nth(4));
+    Some(Path::new(home.unwrap_or("/root")).join(".local/state/roundtable"))
+}
+
+pub(crate) fn host_name() -> Option<String> {
+    procfs::host_name()
+        .or_else(|| output_of(&mut Command::new("hostname")))
+        .map(|name| name.trim().to_owned())
+}
+
+/// The user's time zone now. Only the C library knows its rules, so `date` is asked.
+pub(crate) fn time_zone() -> Option<FixedOffset> {
+    output_of(Command::new("date").arg("+%z"))?.trim().parse().ok()
+}
+
+fn output_of(command: &mut Command) -> Option<String> {
+    String::from_utf8(command.output().ok()?.stdout).ok()
+}
+
+/// The most files that a process of this user may have open, if there is a limit.
+pub(crate) fn max_open_files() -> Option<u64> {
+    getrlimit(Resource::Nofile).maximum
+}
+
+/// The width of the terminal of standard output.
+pub(crate) fn terminal_columns() -> Option<u16> {
+    Some(rustix::termios::tcgetwinsize(io::stdout()).ok()?.ws_col).filter(|columns| *columns > 0)
+}
+
+/// Whether the terminal of standard output shows colours.
+pub(crate) fn enable_colours() -> bool {
+    true
+}
+
+/// The command that opens the link in its last argument. `None`: there is no screen.
+pub(crate) fn browser() -> Option<Command> {
+    if cfg!(target_os = "macos") {
+        return Some(Command::new("open"));
+    }
+    // Without a screen, it would start a browser in this terminal.
+    let has_screen = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some());
+    has_screen.then(|| Command::new("xdg-open"))
+}
+
+/// Sends a message to the socket of systemd with this name.
+pub(crate) fn notify(name: &OsStr, message: &str) -> io::Result<()> {
+    let socket = UnixDatagram::unbound()?;
+    socket.set_write_timeout(Some(SEND_LIMIT))?;
+    socket.send_to_addr(message.as_bytes(), &address(name)?).map(drop)
+}
+
+fn address(name: &OsStr) -> io::Result<SocketAddr> {
+    #[cfg(target_os = "linux")]
+    if let Some(name) = name.as_encoded_bytes().strip_prefix(b"@") {
+        return <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name);
+    }
+    SocketAddr::from_pathname(name)
+}

@@ -1,0 +1,18 @@
+//! Linux and macOS.
+
+mod background;
+mod command;
+mod ctrl_c;
+mod files;
+mod machine;
+mod procfs;
+pub(crate) mod session;
+mod signals;
+pub(crate) mod words;
+
+pub(crate) use background::*;
+pub(crate) use command::*;
+pub(crate) use ctrl_c::pass_on as pass_on_ctrl_c;
+pub(crate) use files::*;
+pub(crate) use machine::*;
+pub(crate) use signals::*;

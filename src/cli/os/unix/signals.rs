@@ -1,0 +1,152 @@
+//! The signals that ask this process to end, and the record that one has come.
+
+use std::io::{self, IsTerminal as _};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock, OnceLock, mpsc};
+
+use nix::sys::signal::{SIGHUP, SIGINT, SIGTERM, SigSet};
+use tokio::signal::unix;
+
+use super::ctrl_c;
+
+/// The number of the last signal, or 0. Unset until signals are caught.
+static TOLD: OnceLock<Arc<AtomicUsize>> = OnceLock::new();
+/// The number of the last SIGINT or SIGTERM since a user's command has ended, or 0.
+static TOLD_AGAIN: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
+/// The thread of [`confine_signals`], which drops what it is sent.
+static RECEIVER: OnceLock<mpsc::SyncSender<mpsc::SyncSender<()>>> = OnceLock::new();
+/// The signals that were ignored before any was caught.
+static IGNORED: LazyLock<Vec<Signal>> = LazyLock::new(|| {
+    let all = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM];
+    all.into_iter().filter(|signal| roundtable_core::os::is_ignored(signal.as_raw())).collect()
+});
+
+/// A signal.
+pub(crate) type Signal = rustix::process::Signal;
+
+/// Ctrl-C, SIGTERM and SIGHUP, caught. One that was ignored at the start, as under `nohup`, stays so, also for children.
+#[derive(Debug)]
+pub(crate) struct Signals {
+    interrupt: Option<unix::Signal>,
+    terminate: Option<unix::Signal>,
+    hangup: Option<unix::Signal>,
+    ignores_ctrl_c: bool,
+}
+
+impl Signals {
+    /// Catches them from now on.
+    pub(crate) fn new() -> io::Result<Self> {
+        let told = Arc::default();
+        let is_first = TOLD.set(Arc::clone(&told)).is_ok();
+        if is_first && is_caught(Signal::INT) {
+            ctrl_c::watch()?;
+        }
+        let catch = |signal: Signal| {
+            if !is_caught(signal) {
+                return Ok(None);
+            }
+            let number = signal.as_raw();
+            let record = |flag| {
+                signal_hook::flag::register_usize(number, Arc::clone(flag), number.unsigned_abs() as usize)
+            };
+            if is_first {
+                record(&told)?;
+            }
+            if is_first && signal != Signal::HUP {
+                record(&TOLD_AGAIN)?;
+            }
+            unix::signal(number.into()).map(Some)
+        };
+        Ok(Self {
+            interrupt: catch(Signal::INT)?,
+            terminate: catch(Signal::TERM)?,
+            hangup: catch(Signal::HUP)?,
+            ignores_ctrl_c: false,
+        })
+    }
+
+    /// As [`new`](Self::new), to pass them on to a command. In the background of a script, that is safe from Ctrl-C.
+    pub(crate) fn for_command() -> io::Result<Self> {
+        Ok(Self { ignores_ctrl_c: was_ignored(Signal::INT), ..Self::new()? })
+    }
+
+    /// Lets SIGHUP have no effect from now on.
+    pub(crate) fn ignore_hangup(&mut self) {
+        // Tokio's handler stays.
+        self.hangup = None;
+    }
+
+    /// Waits until the user insists. A terminal that closes may send SIGHUP twice, so that doesn't count.
+    pub(crate) async fn again(&mut self) {
+        while self.next().await == Signal::HUP {}
+    }
+
+    /// Waits for the next one.
+    pub(crate) async fn next(&mut self) -> Signal {
+        loop {
+            let signal = tokio::select! {
+                () = receive(self.interrupt.as_mut()) => Signal::INT,
+                () = receive(self.terminate.as_mut()) => Signal::TERM,
+                () = receive(self.hangup.as_mut()) => Signal::HUP,
+            };
+            if !(signal == Signal::INT && self.ignores_ctrl_c && ctrl_c::was_typed()) {
+                return signal;
+            }
+        }
+    }
+}
+
+async fn receive(caught: Option<&mut unix::Signal>) {
+    match caught {
+        Some(caught) => caught.recv().await.unwrap_or_default(),
+        None => std::future::pending().await,
+    }
+}
+
+/// The number of the last signal. Its handler has recorded it, even if no task has heard of it.
+pub(crate) fn last_signal() -> Option<i32> {
+    // A thread runs the handlers of its signals before it does anything else.
+    let (probe, dropped) = mpsc::sync_channel(0);
+    if RECEIVER.get().is_some_and(|thread| thread.send(probe).is_ok()) {
+        let _ = dropped.recv();
+    }
+    i32::try_from(TOLD.get()?.load(Ordering::SeqCst)).ok().filter(|number| *number != 0)
+}
+
+/// Waits for a signal that may have ended the writer of our input. Here all get it at once.
+pub(crate) fn await_late_signal() {}
+
+/// Notes that a user's command has ended: the signals so far were meant for it.
+pub(crate) fn note_end_of_command() {
+    TOLD_AGAIN.store(0, Ordering::SeqCst);
+}
+
+/// Whether SIGTERM or Ctrl-C has come, and no user's command has ended since. In the background of a script, a typed
+/// Ctrl-C is meant for another process.
+pub(crate) fn insists() -> bool {
+    match TOLD_AGAIN.load(Ordering::SeqCst) {
+        0 => false,
+        number => !(number == SIGINT as usize && was_ignored(Signal::INT) && ctrl_c::was_typed()),
+    }
+}
+
+/// Lets one thread take all signals, so that [`last_signal`] can wait for it. Otherwise any thread may take one, and be
+/// preempted before its handler. Call this before other threads start, and start no child, which would inherit the mask.
+pub(crate) fn confine_signals() -> io::Result<()> {
+    LazyLock::force(&IGNORED);
+    let (sender, probes) = mpsc::sync_channel(1);
+    std::thread::Builder::new().spawn(move || probes.into_iter().for_each(drop))?;
+    RECEIVER.get_or_init(|| sender);
+    Ok(SigSet::from_iter([SIGHUP, SIGINT, SIGTERM]).thread_block()?)
+}
+
+/// Whether this process ignored a signal at its start.
+pub(super) fn was_ignored(signal: Signal) -> bool {
+    IGNORED.contains(&signal)
+}
+
+/// A script's shell starts `command &` without the terminal's input, and with SIGINT and SIGQUIT ignored, which no user has
+/// asked for. Scripts end such a command by `kill -INT`.
+fn is_caught(signal: Signal) -> bool {
+    !was_ignored(signal) || signal == Signal::INT && was_ignored(Signal::QUIT) && !io::stdin().is_terminal()
+}

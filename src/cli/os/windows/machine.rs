@@ -1,0 +1,95 @@
+//! This machine and its user.
+
+use std::ffi::OsStr;
+use std::io;
+use std::path::PathBuf;
+use std::process::Command;
+
+use chrono::FixedOffset;
+use winsafe::SystemTimeToFileTime;
+
+/// The variable with the user's name.
+pub(crate) const USER_VARIABLE: &str = "USERNAME";
+/// As much as the first thread has on Linux.
+const STACK_BYTES: usize = 8 << 20;
+
+/// Runs the whole program, in a thread with enough stack. The first one has only 1 MiB.
+pub(crate) fn with_stack<T: Send>(program: impl FnOnce() -> T + Send) -> T {
+    std::thread::scope(|threads| {
+        let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(threads, program);
+        let ended = thread.expect("a new process can start a thread").join();
+        ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
+
+/// Users have no numbers here, and none is root.
+pub(crate) fn user() -> Option<u32> {
+    None
+}
+
+/// `%LOCALAPPDATA%\roundtable`, which is below the user's profile.
+pub(crate) fn state_directory() -> Option<PathBuf> {
+    let given = std::env::var_os("LOCALAPPDATA").map(PathBuf::from).filter(|path| path.is_absolute());
+    Some(given.or_else(|| Some(std::env::home_dir()?.join(r"AppData\Local")))?.join("roundtable"))
+}
+
+pub(crate) fn state_directory_of_root() -> Option<PathBuf> {
+    None
+}
+
+/// In small letters, as hosts usually have it.
+pub(crate) fn host_name() -> Option<String> {
+    Some(winsafe::GetComputerName().ok()?.to_lowercase())
+}
+
+/// The user's time zone now.
+pub(crate) fn time_zone() -> Option<FixedOffset> {
+    const TICKS_PER_SECOND: i64 = 10_000_000;
+    let universal = winsafe::GetSystemTime();
+    let local = winsafe::SystemTimeToTzSpecificLocalTime(None, &universal).ok()?;
+    let ticks = |time| Some(u64::from(SystemTimeToFileTime(time).ok()?).cast_signed());
+    FixedOffset::east_opt(((ticks(&local)? - ticks(&universal)?) / TICKS_PER_SECOND).try_into().ok()?)
+}
+
+pub(crate) fn max_open_files() -> Option<u64> {
+    None
+}
+
+/// The width of the console of standard output.
+pub(crate) fn terminal_columns() -> Option<u16> {
+    let window =
+        winapi_util::console::screen_buffer_info(winapi_util::HandleRef::stdout()).ok()?.window_rect();
+    (window.right - window.left + 1).try_into().ok()
+}
+
+/// Lets the console of standard output show colours, and returns whether it can.
+pub(crate) fn enable_colours() -> bool {
+    let console = winapi_util::console::Console::stdout();
+    console.and_then(|mut console| console.set_virtual_terminal_processing(true)).is_ok()
+}
+
+/// The command that opens the link in its last argument. `explorer` would cut a link at its `=`.
+#[expect(clippy::unnecessary_wraps, reason = "Unix may have no screen")]
+pub(crate) fn browser() -> Option<Command> {
+    let mut command = Command::new("rundll32");
+    command.arg("url.dll,FileProtocolHandler");
+    Some(command)
+}
+
+/// Windows has no systemd to tell.
+pub(crate) fn notify(_name: &OsStr, _message: &str) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Sessions matter only beside a service, so none is known here.
+pub(crate) mod session {
+    use roundtable_client::connection::rendezvous::UnixSession;
+
+    pub(crate) fn own() -> Option<UnixSession> {
+        None
+    }
+
+    pub(crate) fn is_own(_: UnixSession) -> bool {
+        false
+    }
+}

@@ -1,0 +1,35 @@
+//! Windows 10 and later.
+
+mod background;
+mod command;
+mod files;
+mod gate;
+mod machine;
+mod offered;
+mod signals;
+pub(crate) mod words;
+
+use std::ffi::OsString;
+use std::io;
+use std::process::ExitCode;
+
+use tokio::net::windows::named_pipe::{NamedPipeServer, ServerOptions};
+
+use super::NotRun;
+pub(crate) use background::*;
+pub(crate) use command::*;
+pub(crate) use files::*;
+pub(crate) use machine::*;
+pub(crate) use offered::*;
+pub(crate) use signals::*;
+
+/// Does the work of a helper, if these are the arguments of one.
+pub(crate) fn run_helper(args: &[OsString]) -> Option<Result<ExitCode, NotRun>> {
+    gate::run(args).or_else(|| run_launcher(args).map(Ok))
+}
+
+/// A pipe to one helper, and its name. Other users can't write to it.
+fn pipe_to_helper() -> io::Result<(NamedPipeServer, String)> {
+    let name = format!(r"\\.\pipe\roundtable-{:032x}", rand::random::<u128>());
+    Ok((ServerOptions::new().first_pipe_instance(true).max_instances(1).create(&name)?, name))
+}

@@ -1,0 +1,90 @@
+//! Sockets that hear what libp2p's multicast DNS hears.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use futures::StreamExt as _;
+use if_watch::IfEvent;
+use if_watch::tokio::IfWatcher;
+use libp2p::mdns::{IPV4_MDNS_MULTICAST_ADDRESS, IPV6_MDNS_MULTICAST_ADDRESS};
+use socket2::{Domain, Socket, Type};
+use tokio::net::UdpSocket;
+
+use super::mdns::PORT;
+use crate::os;
+
+/// libp2p reads no more of a datagram either.
+pub(super) const MAX_DATAGRAM_BYTES: usize = 4096;
+
+/// Listens on the interfaces with these addresses.
+pub(super) fn by_ipv4(addresses: impl IntoIterator<Item = Ipv4Addr>) -> io::Result<UdpSocket> {
+    let socket = bound(Ipv4Addr::UNSPECIFIED.into())?;
+    addresses.into_iter().for_each(|address| join(&socket, address));
+    Ok(socket)
+}
+
+fn join(socket: &UdpSocket, address: Ipv4Addr) {
+    // Linux allows a socket only 20, but gives it all that the discovery's sockets hear.
+    drop(socket.join_multicast_v4(IPV4_MDNS_MULTICAST_ADDRESS, address));
+}
+
+pub(super) fn by_ipv6() -> io::Result<UdpSocket> {
+    let socket = bound(Ipv6Addr::UNSPECIFIED.into())?;
+    socket.join_multicast_v6(&IPV6_MDNS_MULTICAST_ADDRESS, 0)?;
+    Ok(socket)
+}
+
+/// A socket that shares the port with those of libp2p.
+fn bound(ip: IpAddr) -> io::Result<UdpSocket> {
+    let address = SocketAddr::new(ip, PORT);
+    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
+    os::share_port(&socket)?;
+    socket.set_nonblocking(true)?;
+    if ip.is_ipv6() {
+        socket.set_only_v6(true)?;
+    }
+    socket.bind(&address.into())?;
+    UdpSocket::from_std(socket.into())
+}
+
+/// Waits until the system reports a datagram as too long, on any present or later interface. Windows does that, and
+/// libp2p then ends its discovery on that interface for good.
+pub(super) async fn long_datagram(also_by_ipv6: bool) -> io::Result<()> {
+    let (ipv4, mut interfaces) = (by_ipv4([])?, IfWatcher::new()?);
+    let ipv6 = also_by_ipv6.then(by_ipv6).and_then(Result::ok);
+    let mut datagrams = [[0; MAX_DATAGRAM_BYTES]; 2];
+    let [of_ipv4, of_ipv6] = &mut datagrams;
+    loop {
+        let received = tokio::select! {
+            biased;
+            Some(change) = interfaces.next() => {
+                if let IfEvent::Up(network) = change? && let IpAddr::V4(address) = network.addr() {
+                    join(&ipv4, address);
+                }
+                continue;
+            }
+            received = ipv4.recv_from(of_ipv4) => received,
+            Some(received) = async { Some(ipv6.as_ref()?.recv_from(of_ipv6).await) } => received,
+        };
+        if let Err(error) = received {
+            return if os::is_too_long(&error) { Ok(()) } else { Err(error) };
+        }
+    }
+}
+
+/// Sends a question from this address as libp2p's discovery does, and waits until it comes back.
+#[doc(hidden)]
+pub async fn hear_own(question: &[u8], address: Ipv4Addr) -> io::Result<()> {
+    let receiver = by_ipv4([])?;
+    receiver.join_multicast_v4(IPV4_MDNS_MULTICAST_ADDRESS, address)?;
+    let sender = UdpSocket::bind((address, 0)).await?;
+    sender.send_to(question, (IPV4_MDNS_MULTICAST_ADDRESS, PORT)).await?;
+    let mut datagram = vec![0; MAX_DATAGRAM_BYTES];
+    loop {
+        match receiver.recv(&mut datagram).await {
+            Ok(length) if datagram[..length] == *question => return Ok(()),
+            Err(error) if !os::is_too_long(&error) => return Err(error),
+            _ => {}
+        }
+    }
+}
