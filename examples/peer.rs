@@ -18,8 +18,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use roundtable::{LockGuard, Node, NodeBuilder, Reach};
+use roundtable::{LockGuard, Node, NodeBuilder, Reach, StartError};
 use tokio::sync::mpsc;
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::prelude::*;
 
 /// A server with a node of its own
 #[derive(Parser)]
@@ -27,7 +29,7 @@ struct Options {
     /// The ticket of a swarm (rt1...), and further addresses of its nodes (192.168.1.7:7400)
     #[arg(value_name = "TICKET | ADDRESS")]
     join: Vec<String>,
-    /// The name of the swarm [default: that in the ticket, or peer-example]
+    /// The name of the swarm [default: that in the ticket or the data directory, or peer-example]
     #[arg(long)]
     swarm: Option<String>,
     /// Keep the node's data in this directory, instead of in memory
@@ -42,22 +44,35 @@ struct Options {
 }
 
 impl Options {
-    fn builder(self) -> NodeBuilder {
+    async fn start(&self) -> Result<Node, StartError> {
+        match self.builder().start().await {
+            // The directory has the data of a swarm that a ticket has named before.
+            Err(StartError::OtherSwarmKept { kept, .. }) if self.swarm.is_none() && !self.has_ticket() => {
+                self.builder().swarm(kept).start().await
+            }
+            started => started,
+        }
+    }
+
+    fn has_ticket(&self) -> bool {
+        self.join.iter().any(|word| word.starts_with("rt1"))
+    }
+
+    fn builder(&self) -> NodeBuilder {
         let mut builder = Node::builder();
-        let has_ticket = self.join.iter().any(|word| word.starts_with("rt1"));
-        if let Some(swarm) = self.swarm.or((!has_ticket).then(|| "peer-example".to_owned())) {
+        if let Some(swarm) = self.swarm.as_deref().or((!self.has_ticket()).then_some("peer-example")) {
             builder = builder.swarm(swarm);
         }
-        if self.lan || has_ticket {
+        if self.lan || self.has_ticket() {
             builder = builder.reach(Reach::Lan);
         }
-        if let Some(directory) = self.data_dir {
+        if let Some(directory) = &self.data_dir {
             builder = builder.data_dir(directory);
         }
         if let Some(port) = self.port {
             builder = builder.port(port);
         }
-        builder.join(self.join)
+        builder.join(&self.join)
     }
 }
 
@@ -69,7 +84,10 @@ async fn main() -> ExitCode {
 }
 
 async fn run() -> Result<(), Box<dyn Error>> {
-    let node = Options::parse().builder().start().await?;
+    // The library's warnings say what the node waits for.
+    let warnings = Targets::new().with_target("roundtable", LevelFilter::WARN);
+    tracing_subscriber::fmt().with_writer(io::stderr).with_ansi(false).finish().with(warnings).init();
+    let node = Options::parse().start().await?;
     tokio::select! {
         // Waits for Ctrl-C or SIGTERM, or an operator's command. Then it hands over to the other nodes.
         left = node.leave_on_signal() => left?,

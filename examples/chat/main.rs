@@ -7,6 +7,8 @@
 //! cargo run --example chat -- dan rt1... 192.168.1.7:7400    # with an address if the ticket has none that works
 //! ```
 //!
+//! The ticket may be that of any swarm. These messages don't reach `roundtable chat`, which keeps its own in other keys.
+//!
 //! Each process runs a node in memory. To survive a crash, the chat needs three users. The idea:
 //!
 //! ```text
@@ -55,8 +57,12 @@ async fn main() -> ExitCode {
 
 async fn run() -> Result {
     let options = Options::read()?;
-    let node =
-        Node::builder().swarm("chat-example").reach(options.reach()).join(options.join).start().await?;
+    terminal::show_warnings();
+    let builder = Node::builder().reach(options.reach());
+    // A ticket names its swarm.
+    let builder =
+        if options.join.is_empty() { builder.swarm("chat-example") } else { builder.join(options.join) };
+    let node = builder.start().await?;
     // The type of a node's own client names its network. `from` erases that, so other modules can take a plain `Client`.
     let client = Client::from(node.client()).with_deadline(PATIENCE).with_quorum_wait(quorum::FAILOVER);
 

@@ -15,7 +15,7 @@ pub(crate) struct Options {
     /// Your name in the chat
     #[arg(default_value = DEFAULT_NICK)]
     pub(crate) nick: String,
-    /// The ticket of a chat (rt1...), and further addresses of its users (192.168.1.7:7400)
+    /// The ticket of a chat or any swarm (rt1...), and further addresses of its nodes (192.168.1.7:7400)
     #[arg(value_name = "TICKET | ADDRESS")]
     pub(crate) join: Vec<String>,
     /// Let other machines join, and show the ticket that they need

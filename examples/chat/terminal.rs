@@ -4,6 +4,8 @@ use std::fmt::Display;
 use std::io::{self, BufRead as _, Write as _};
 
 use tokio::sync::mpsc;
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::prelude::*;
 
 /// Prints one line. It escapes control characters, with which other users could clear the screen or forge lines.
 pub(crate) fn show(text: impl AsRef<str>) {
@@ -20,6 +22,12 @@ pub(crate) fn show(text: impl AsRef<str>) {
 
 pub(crate) fn show_failure(error: &impl Display) {
     let _ = writeln!(io::stderr(), "error: {error}");
+}
+
+/// From now on, prints the library's warnings, which say what the node waits for.
+pub(crate) fn show_warnings() {
+    let warnings = Targets::new().with_target("roundtable", LevelFilter::WARN);
+    tracing_subscriber::fmt().with_writer(io::stderr).with_ansi(false).finish().with(warnings).init();
 }
 
 /// The lines of standard input. A thread reads them: the runtime would not end while `tokio::io::stdin` waits.

@@ -567,6 +567,13 @@ impl NodeBuilder {
     fn joined(&self) -> Result<(Vec<Ticket>, Vec<String>), StartError> {
         let (tickets, mut addresses) = split(&self.join)?;
         self.check_tickets(&tickets)?;
+        // It may be the name of a host too, so it is no error. The warning doesn't repeat it: a code is a secret.
+        if addresses.iter().any(|address| roundtable_client::invite::Code::looks_like(address)) {
+            roundtable_core::log::warn!(
+                "`NodeBuilder::join` got what looks like an invitation code, and takes it for the name of a host. A \
+                 program needs a ticket (rt1...) to join: `roundtable ticket` prints one."
+            );
+        }
         addresses.extend(addresses_in(&tickets));
         Ok((tickets, addresses))
     }

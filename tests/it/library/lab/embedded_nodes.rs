@@ -193,3 +193,35 @@ fn the_chat_example_goes_on_after_the_other_user_presses_ctrl_c() {
     );
     assert!(!said.contains("* ada"), "{said}");
 }
+
+#[test]
+fn the_examples_join_an_ordinary_swarm_by_its_ticket() {
+    let (chat, peer) = (example(), example().with_file_name("peer"));
+    if !chat.exists() || !peer.exists() {
+        return skip("the examples are not built; `cargo build --examples` does that");
+    }
+    let Some(mut lab) = Lab::machine_without_network() else { return };
+    lab.up_ready(0, &["--swarm", "shop"]);
+    let ticket = lab.cli(0, &["ticket", "--swarm", "shop"]).out;
+    lab.cli(0, &["put", "menu", "soup", "--swarm", "shop"]);
+    let start = |name: &str, program: &Path, arguments: &[&str]| {
+        let mut command = lab.command(0, program);
+        command.args(arguments).env("XDG_RUNTIME_DIR", lab.file("run"));
+        Process::spawn(command, &lab.file(name))
+    };
+
+    let mut ada = start("ada", &chat, &["ada", ticket.trim()]);
+    ada.types("/get menu\n/quit\n");
+    assert!(ada.ended(LIMIT).success() && ada.output().contains("\nsoup\n"), "{}", ada.output());
+
+    let directory = lab.file("data");
+    let durable = ["--data-dir", directory.to_str().unwrap(), ticket.trim()];
+    for (name, arguments) in [("with-ticket", &durable[..]), ("without-ticket", &durable[..2])] {
+        let mut server = start(name, &peer, arguments);
+        server.types("/get menu\n");
+        server.says("soup", LIMIT);
+        assert!(!server.output().contains("invitation code"), "{}", server.output());
+    }
+
+    start("invited", &peer, &["4-violin-harbor"]).says("needs a ticket", LIMIT);
+}
