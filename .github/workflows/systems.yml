@@ -1,4 +1,4 @@
-# Runs the library's quick tests on real Windows, macOS and Arm. A release doesn't wait for them.
+# Runs the quick tests on real Windows, macOS and Arm. A release doesn't wait for them.
 name: systems
 on:
   push:
@@ -8,7 +8,7 @@ on:
 permissions:
   contents: read
 jobs:
-  library:
+  quick:
     strategy:
       fail-fast: false
       matrix:
@@ -23,7 +23,7 @@ jobs:
       - if: runner.os == 'macOS'
         run: brew install protobuf
       - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
-      - run: cargo test --locked --no-fail-fast --workspace --exclude roundtable-cli --lib --test portable
+      - run: cargo test --locked --no-fail-fast --workspace --lib --test portable
       # On Windows, tests/portable has these.
       - if: runner.os == 'Linux'
         run: "cargo test --locked --test it releases::data::"

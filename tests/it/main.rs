@@ -3,7 +3,7 @@
 //! Each feature has a folder, so `cargo test --test it redis::` runs its tests. Those in its folder `lab` use real
 //! processes, most of them on virtual networks. What tests share is in `fixtures`.
 
-// The fixtures run the command line, which Windows lacks. `tests/portable` runs there.
+// The fixtures need signals and a shell of Unix. `tests/portable` runs there.
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "in tests a panic is the report")]
 #![allow(clippy::print_stderr, reason = "the harness captures it")]

@@ -56,6 +56,9 @@ on() {
 # `under_wine HOST PROGRAM...` runs a program for Windows there.
 under_wine() { WINE_NETNS=$1 "$root/.ci/wine" "${@:2}"; }
 
+# `on_windows HOST PROGRAM...` does so on the host's own machine, whose programs share their files and their user.
+on_windows() { WINE_MACHINE=$work/$1.windows under_wine "$@"; }
+
 is_down() { [ -z "$(ip netns pids "$1")" ]; }
 
 # Ends all processes of a host with SIGKILL.

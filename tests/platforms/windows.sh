@@ -1,0 +1,157 @@
+#!/usr/bin/env bash
+# The command line on three Windows machines under Wine: README's commands, a swarm that is made, backed up and restored,
+# and locks whose holders are killed or hang.
+#   tests/platforms/windows.sh ROUNDTABLE ROUNDTABLE.exe
+source "$(dirname "$0")/hosts.sh"
+linux=$(realpath "$1") windows=$(realpath "$2")
+export WINEPATH=Z:${windows%/*} ROUNDTABLE_TIMEOUT=60s
+cd "$work"
+
+machines=(oak elm ash) number=0
+for host in "${machines[@]}" linux; do add_host "$host" "192.168.77.$((++number))/24"; done
+
+# `rt HOST ARGUMENT...` runs the command line there.
+rt() { on_windows "$1" "$windows" "${@:2}"; }
+
+# `prints PATTERN COMMAND...`: the command succeeds, and prints a matching line.
+prints() {
+    local output
+    output=$("${@:2}") || fail "${*:2} has exited with $?: $output"
+    grep -qE -- "$1" <<<"${output//$'\r'/}" || fail "${*:2} has printed: $output"
+}
+
+# `refuses CODE PATTERN COMMAND...`: the command exits with that code, and says why.
+refuses() {
+    local output status=0
+    output=$("${@:3}" 2>&1) || status=$?
+    [[ $status = "$1" && $output =~ $2 ]] || fail "${*:3} has exited with $status: $output"
+}
+
+is_whole() { rt "$1" members --format json | jq --exit-status '.alive == 3 and .any_one_node.may_stop'; }
+
+# The Linux process of each Windows program whose command line matches.
+processes() { pgrep --full -- "roundtable(\.exe)?\"? +$1"; }
+is_gone() { ! processes "$1"; }
+
+quick_start() {
+    local terminal node
+    prints 'survive|still' rt oak demo --once
+    for terminal in 1 2 3; do
+        launch "terminal$terminal" rt oak up
+        eventually has_said "terminal$terminal" '(created|joined) the swarm'
+    done
+    eventually is_whole oak
+    prints '^version [0-9]+$' rt oak put greeting hello
+    prints '^one machine at a time' rt oak lock nightly -- cmd /c echo one machine at a time runs this
+    pkill -KILL --oldest --full 'roundtable\.exe up$'
+    prints '^hello$' rt oak get greeting
+
+    # Wine turns this signal into Ctrl-C.
+    pkill -INT --full 'roundtable\.exe up$'
+    for terminal in 2 3; do eventually has_said "terminal$terminal" '^exit code 0'; done
+    for terminal in 1 2; do rt oak up --background; done
+    prints '^hello$' rt oak get greeting
+    for node in $(rt oak members --format json | jq --raw-output '.members[] | select(.state == "alive").node'); do
+        rt oak stop "$node"
+    done
+    eventually is_gone up
+    echo "the quick start works"
+}
+
+what_refuses() {
+    refuses 2 'Task Scheduler' rt oak service install
+    refuses 2 'offers no commands' rt oak up --program thumb=thumb.exe
+}
+
+# Oak has a node. The two others join it by codes.
+invite_the_others() {
+    local host code
+    launch invite rt oak invite --count 2
+    eventually has_said invite 'within ten minutes'
+    for host in elm ash; do
+        read -r code
+        rt "$host" up --background --new --join "$code" </dev/null
+    done < <(sed -En 's/^ +([0-9]+-[a-z]+-[a-z]+)$/\1/p' invite.log)
+    eventually has_said invite '^exit code 0'
+    eventually is_whole ash
+}
+
+use_the_swarm() {
+    seq 500000 >large
+    seq 1000 | jq --compact-output '{key: "row/\(.)", value: "grüße \(.)"}' >rows.jsonl
+    rt oak import rows.jsonl
+    rt elm dataset put large large
+    prints '^grüße 7$' rt ash get row/7
+    refuses 3 '' rt ash get nothing
+    refuses 42 '' rt ash lock codes -- cmd /c exit 42
+    prints '^leads$' rt elm elect leader -- cmd /c echo leads
+
+    launch watch rt ash watch --count 2 menu
+    rt oak put menu soup
+    eventually has_said watch soup
+
+    launch ann rt oak chat ann
+    launch bob rt elm chat bob
+    eventually has_said ann bob
+    eventually has_said bob ann
+    enter ann 'grüße from oak'
+    eventually has_said bob 'grüße from oak'
+    for user in ann bob; do [ "$(ask $user /quit '^exit code')" = "exit code 0" ] || fail "$user could not leave the chat"; done
+    echo "three machines have made a swarm, and used it"
+}
+
+# The holder's command starts a node that leaves its console and tries to leave its job. The next holder must find both gone.
+lose_holder_by() {
+    local holder stray='up .*--swarm.stray'
+    launch holder rt oak lock printer --lease 5s -- \
+        cmd /c 'roundtable up --background --swarm stray --in-memory && roundtable watch nothing'
+    eventually processes 'watch nothing'
+    processes "$stray" >/dev/null || fail "the command has started no node"
+    holder=$(processes 'lock printer --lease')
+    kill "-$1" "$holder"
+    on linux "$linux" --server "$ticket" lock printer --wait 2m -- "$work/none" ||
+        fail "after SIG$1, the command has outlived its lease"
+    if [ "$1" = STOP ]; then
+        kill -CONT "$holder"
+        eventually has_said holder '^exit code 9$'
+    fi
+    echo "after SIG$1 for a holder, its command is gone in time"
+}
+
+keep_locks() {
+    ticket=$(rt oak ticket)
+    printf '#!/bin/sh\n! pgrep --list-full --full "^[^ ]*roundtable[^ ]* +(watch nothing|up .*stray)"\n' >none
+    chmod +x none
+    lose_holder_by KILL
+    lose_holder_by STOP
+
+    # A command may run for many leases, and the daemon of one that ends by itself stays.
+    prints '^done$' rt oak lock printer --lease 2s -- cmd /c 'ping -n 8 127.0.0.1 >nul & echo done'
+    rt oak lock printer -- roundtable up --background --swarm stray --in-memory
+    if ./none >/dev/null; then fail "the daemon of a command that has ended is gone"; fi
+    rt oak stop --swarm stray
+}
+
+back_up_and_restore() {
+    local host
+    rt elm backup swarm.backup
+    for host in "${machines[@]}"; do crash "$host" && rm -rf "$host.windows"; done
+    rt oak up --background --lan
+    rt oak restore swarm.backup
+    invite_the_others
+    rt ash export row/ | jq --compact-output '{key, value}' | sort | diff - <(sort rows.jsonl) || fail "the keys differ"
+    rt ash dataset get large | cmp - large || fail "the dataset differs"
+    rt elm verify
+    echo "the restored swarm has all data"
+}
+
+quick_start
+what_refuses
+rt oak up --background --lan --new
+# A datagram of this size ends libp2p's discovery on Windows, and the codes below need discovery.
+ip -n linux route add 224.0.0.0/4 dev eth0
+on linux bash -c 'dd if=/dev/zero bs=5000 count=1 status=none >/dev/udp/224.0.0.251/5353'
+invite_the_others
+use_the_swarm
+keep_locks
+back_up_and_restore
