@@ -246,12 +246,12 @@ async fn request(
         };
         // Each attempt names the same claim, so one whose answer was lost doesn't block the next.
         let is_outage = |error: &_| matches!(error, LockError::Store(cause) if cause.is_outage());
-        let queued =
+        let standing =
             client.through_outages(end, is_outage, |client| boxed(session.ask(client, terms, wait))).await?;
-        if queued == Some(0) && !std::mem::replace(&mut was_delayed, true) {
+        if standing == Standing::Delayed && !std::mem::replace(&mut was_delayed, true) {
             warn!(lock = %terms.name.escape_ascii(), "{LOCK_DELAY}");
         }
-        if let Some(ahead) = queued
+        if let Some(ahead) = standing.ahead()
             && wait
             && let ClaimState::Waiting { .. } = session.wait(until).await
         {
@@ -274,11 +274,38 @@ async fn request(
         client.check_open()?;
         // The position was lost during the wait, or the answer came too late to be of use: try again.
         if client.now() >= until {
-            return Err(if queued == Some(0) {
+            return Err(if standing == Standing::Delayed {
                 LockError::NotAcquired { ahead: 0 }
             } else {
                 LockError::Lost
             });
+        }
+    }
+}
+
+/// Where a claim stands after its request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    Granted,
+    /// The grant came too late to be trusted. A renewal will tell whether it still holds.
+    GrantedLate,
+    /// It waits for the end of a lock delay.
+    Delayed,
+    /// It waits behind so many holders and waiters.
+    Queued {
+        ahead: u32,
+    },
+}
+
+impl Standing {
+    /// The number for [`LockError::NotAcquired`] if the wait ends now. `None`: the claim needn't wait.
+    fn ahead(self) -> Option<u32> {
+        match self {
+            Self::Granted => None,
+            // Another claim may hold the lock by now.
+            Self::GrantedLate => Some(1),
+            Self::Delayed => Some(0),
+            Self::Queued { ahead } => Some(ahead),
         }
     }
 }
@@ -365,8 +392,8 @@ impl LockSession {
         }
     }
 
-    /// Requests the lock. `None`: granted; otherwise the number of holders and waiters ahead.
-    async fn ask(&self, client: Client, terms: &LockTerms, wait: bool) -> Result<Option<u32>, LockError> {
+    /// Requests the lock.
+    async fn ask(&self, client: Client, terms: &LockTerms, wait: bool) -> Result<Standing, LockError> {
         let operation = Operation::Acquire {
             name: self.name.clone(),
             claim: self.claim,
@@ -390,11 +417,11 @@ impl LockSession {
         match reply {
             Ok(Reply::Granted { token } | Reply::AlreadyHeld { token }) => {
                 let trusted = keeper.keep(self, sent, Some(token), self.client.now());
-                Ok((!trusted).then_some(1))
+                Ok(if trusted { Standing::Granted } else { Standing::GrantedLate })
             }
             Ok(Reply::Queued { ahead }) => {
                 keeper.keep(self, sent, None, self.client.now());
-                Ok(Some(ahead))
+                Ok(if ahead == 0 { Standing::Delayed } else { Standing::Queued { ahead } })
             }
             Ok(Reply::NotAcquired { ahead }) => {
                 *lock(&self.over) = true;

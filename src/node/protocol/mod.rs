@@ -37,7 +37,7 @@ use roundtable_core::wire::{
     Hello, JobMetrics, Labels, ListMembers, Member as _, Message, NodeRequest, PartitionStatus, Refusal,
     Request, RequestMetrics, Response, StorageStatus, SwarmState,
 };
-use same_name::{SameName, SearchDecision, SwarmReport, SwarmSearch};
+use same_name::{SameName, SearchDecision, SwarmReport, SwarmSearch, SwarmSize};
 use swarm::{JoinedSwarm, LastCopies, LeaveProgress};
 
 /// Interval between hellos. A hello may be lost in a full queue, and a peer without it ignores this node's messages.
@@ -405,13 +405,14 @@ impl Core {
             }
             // Before a hello, it says that the peer is cut off. That concerns only a new node.
             Message::OtherSwarm { size, .. } if hello.is_none() => {
-                if let (0, Stage::Searching(search)) = (size, &mut self.stage) {
+                if let (SwarmSize::CutOff, Stage::Searching(search)) = (SwarmSize::of(size), &mut self.stage)
+                {
                     search.note_cut_off(from);
                 }
                 return;
             }
             Message::OtherSwarm { swarm, size, host } => {
-                return self.hear_of_swarm(SwarmReport { from, swarm, size, host }, now);
+                return self.hear_of_swarm(SwarmReport { from, swarm, size: SwarmSize::of(size), host }, now);
             }
             message => message,
         };

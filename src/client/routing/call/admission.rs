@@ -19,7 +19,7 @@ use std::mem::{replace, take};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::{ATTEMPT_TIMEOUT, Action, Call, CallOutcome, NextStep};
+use super::{ATTEMPT_TIMEOUT, Action, Bulk, Call, CallOutcome, NextStep};
 use crate::handle::{Client, Clock, Error};
 use crate::routing::driven::driven;
 use crate::routing::map::PartitionRef;
@@ -92,7 +92,7 @@ impl<'a> Call<'a> {
         if let Lane::Undecided = self.lane {
             // Renewals share their messages, and never wait for room.
             let cost = if self.outbox.is_some() { 0 } else { Demand::cost_of(operation) };
-            let share = self.client.lanes.try_direct(cost).filter(|_| !self.options.is_bulk);
+            let share = self.client.lanes.try_direct(cost).filter(|_| self.bulk.is_none());
             self.lane = share.map_or(Lane::Queued, Lane::Direct);
         }
         if matches!(self.lane, Lane::Direct(_)) && self.try_number(partition) {
@@ -130,12 +130,10 @@ impl<'a> Call<'a> {
         // Later writes to its partition may be waiting for the number of a retry.
         demand.is_high_priority |= self.options.holds_keys || self.in_flight.is_some();
         let (latest, transfer) = (self.began + MAX_DEADLINE, allowance(demand.cost()));
-        let until = if self.options.is_bulk { latest } else { self.deadline };
+        let until = if self.bulk.is_some() { latest } else { self.deadline };
         let limit = until.since(self.client.now());
-        // A restore needn't yield: its swarm has no other writers.
-        let yields = self.options.is_bulk && matches!(self.action, Action::Write(_));
         let lanes = &self.client.lanes;
-        let (queue, demand) = if yields {
+        let (queue, demand) = if self.bulk == Some(Bulk::Batch) {
             (&lanes.bulk_windows, demand.with_keys(operation.keys().count()))
         } else {
             (&lanes.windows, demand)
@@ -157,7 +155,7 @@ impl<'a> Call<'a> {
             }
             permit.check_time(left, transfer).map_err(NextStep::Fail)?;
         }
-        if self.options.is_bulk && take(&mut self.may_renew_deadline) {
+        if self.bulk.is_some() && take(&mut self.may_renew_deadline) {
             self.deadline = latest.min(self.client.now() + self.options.deadline + transfer);
         }
         // A write takes its number only now, because a partition remembers few.

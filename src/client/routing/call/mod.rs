@@ -117,6 +117,29 @@ impl Action {
     }
 }
 
+/// What a call is within a long transfer: see [`Client::for_bulk`].
+///
+/// A write of either kind is always queued, and its wait there doesn't count towards its deadline.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Bulk {
+    /// A read. Its answer may take beyond the deadline, once it is on its way.
+    Page,
+    /// A write of keys. It yields to other clients, and waits longer before it is sent again.
+    Batch,
+    /// A write of a whole partition. It needn't yield: its swarm has no other writers.
+    Restore,
+}
+
+impl Bulk {
+    fn of(action: &Action) -> Self {
+        match action {
+            Action::Write(_) => Self::Batch,
+            _ if action.is_write() => Self::Restore,
+            _ => Self::Page,
+        }
+    }
+}
+
 /// The result of an operation.
 pub(crate) enum CallOutcome {
     Reply(Reply),
@@ -201,6 +224,8 @@ pub(crate) struct Call<'a> {
     client: &'a Arc<ClientState>,
     options: &'a CallOptions,
     action: Action,
+    /// `None`: the call is no part of a long transfer.
+    bulk: Option<Bulk>,
     began: Timestamp,
     deadline: Timestamp,
     /// The partition that a write of several keys or claims is bound to. If it is split, the write fails.
@@ -243,18 +268,19 @@ impl<'a> Call<'a> {
     pub(crate) fn new<R>(client: &'a Client<R>, action: Action) -> Self {
         let Client { shared: client, options, .. } = client;
         let now = client.now();
-        // Batches keep a slow link full, so one that is sent again too soon makes all others late too.
-        let is_batch = options.is_bulk && matches!(action, Action::Write(_));
+        let bulk = options.is_bulk.then(|| Bulk::of(&action));
         Self {
             client,
             options,
             action,
+            bulk,
             began: now,
             deadline: now + options.deadline,
             whole: None,
             swarm: None,
             asked: Asked::default(),
-            attempt_timeout: if is_batch { 2 * ATTEMPT_TIMEOUT } else { ATTEMPT_TIMEOUT },
+            // Batches keep a slow link full, so one that is sent again too soon makes all others late too.
+            attempt_timeout: if bulk == Some(Bulk::Batch) { 2 * ATTEMPT_TIMEOUT } else { ATTEMPT_TIMEOUT },
             backoff: Backoff::new(MIN_PAUSE, MAX_PAUSE),
             refresh_view: false,
             no_quorum_since: None,
@@ -578,8 +604,7 @@ impl<'a> Call<'a> {
     ) -> Result<impl Future<Output = Result<Response, RpcError>> + use<'a>, Error> {
         let (request, timeout) = self.request(partition, remaining);
         self.options.check_rights(&request)?;
-        let is_page = self.options.is_bulk && !self.action.is_write();
-        let limit = if is_page { MAX_DEADLINE } else { remaining.max(timeout) };
+        let limit = if self.bulk == Some(Bulk::Page) { MAX_DEADLINE } else { remaining.max(timeout) };
         // Only the first attempt is shared: a stuck one holds up the others' answers.
         Ok(match self.outbox.take() {
             Some(outbox) => Either::Left(Box::pin(outbox.call(node, request, timeout))),
@@ -812,9 +837,9 @@ impl<'a> Call<'a> {
             now.since(std::mem::replace(&mut self.held_at, now)).min(ATTEMPT_TIMEOUT) + self.backoff.pause();
         self.last = Error::Locked;
         self.reset_no_quorum();
-        let is_batch = self.options.is_bulk && self.whole.is_some();
+        let has_other_keys = self.bulk == Some(Bulk::Batch) && self.whole.is_some();
         let gives_up =
-            self.action.is_write() && !self.maybe_applied && (is_batch || self.remaining() < round);
+            self.action.is_write() && !self.maybe_applied && (has_other_keys || self.remaining() < round);
         if gives_up { NextStep::Fail(Error::Locked) } else { NextStep::Pause }
     }
 

@@ -6,7 +6,7 @@
 
 use std::net::IpAddr;
 
-use super::{Seeds, SwarmReport};
+use super::{Seeds, SwarmReport, SwarmSize};
 use crate::protocol::{Core, HeldData, Output, Stage};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::log::warn;
@@ -24,8 +24,8 @@ pub(super) enum Relation {
     Unrelated,
     Copy {
         host: Option<IpAddr>,
-        /// Its members with data, as it last reported them.
-        size: u32,
+        /// As it last reported it.
+        size: SwarmSize,
         /// Whether this node was cut off when it last warned of the copy.
         was_cut_off: bool,
     },
@@ -64,8 +64,11 @@ impl Core {
             Relation::Unknown(report) => report,
             Relation::Unrelated => None,
         };
-        *relation =
-            if is_copy { Relation::Copy { host, size: 0, was_cut_off: false } } else { Relation::Unrelated };
+        *relation = if is_copy {
+            Relation::Copy { host, size: SwarmSize::Unreported, was_cut_off: false }
+        } else {
+            Relation::Unrelated
+        };
         if let Some(report) = waiting {
             self.hear_of_swarm(report, now);
         }
@@ -103,7 +106,8 @@ impl Core {
     pub(in crate::protocol) fn tell_stranger_of_outage(&mut self, to: NodeId, now: Timestamp) {
         let Stage::Serving(swarm) = &self.stage else { return };
         if !swarm.members().knows(to) && self.is_cut_off(now) {
-            let message = Message::OtherSwarm { swarm: swarm.id(), size: 0, host: None };
+            let message =
+                Message::OtherSwarm { swarm: swarm.id(), size: SwarmSize::CutOff.count(), host: None };
             self.outputs.push_back(Output::Send { to, message });
         }
     }

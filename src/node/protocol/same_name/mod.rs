@@ -35,7 +35,7 @@ use std::collections::BTreeSet;
 pub(crate) use dissolving::SealPurpose;
 pub(crate) use search::Creation;
 pub(super) use search::{SearchDecision, SwarmSearch};
-pub(super) use second_swarms::SwarmReport;
+pub(super) use second_swarms::{SwarmReport, SwarmSize};
 pub(crate) use seeds::Seeds;
 
 use super::Core;

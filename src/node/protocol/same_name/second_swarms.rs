@@ -16,12 +16,38 @@ use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Hello, Member as _, Message, Rival, RivalKind};
 
+/// What is known of the size of another swarm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::protocol) enum SwarmSize {
+    /// Its members with data, including absent ones.
+    Members(u32),
+    /// The reporting node is cut off from it, so it may be lost for good.
+    CutOff,
+    /// It has not reported yet, or is below level 3 and never will.
+    Unreported,
+}
+
+impl SwarmSize {
+    /// The meaning of the number in a [`Message::OtherSwarm`].
+    pub(in crate::protocol) fn of(count: u32) -> Self {
+        if count == 0 { Self::CutOff } else { Self::Members(count) }
+    }
+
+    /// The members that count for its rank, and the number for a [`Message::OtherSwarm`].
+    pub(super) fn count(self) -> u32 {
+        match self {
+            Self::Members(count) => count,
+            Self::CutOff | Self::Unreported => 0,
+        }
+    }
+}
+
 /// A [`Message::OtherSwarm`] and its sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::protocol) struct SwarmReport {
     pub(in crate::protocol) from: NodeId,
     pub(in crate::protocol) swarm: SwarmId,
-    pub(in crate::protocol) size: u32,
+    pub(in crate::protocol) size: SwarmSize,
     pub(in crate::protocol) host: Option<IpAddr>,
 }
 
@@ -51,14 +77,18 @@ impl Core {
         let theirs = |hello: &Hello| hello.swarm().filter(|theirs| *theirs != swarm && !hello.empty);
         let others = self.peers.iter().filter_map(|(node, hello)| Some((*node, theirs(hello.as_ref()?)?)));
         for (to, theirs) in others.collect::<Vec<_>>() {
-            let size = if self.may_be_copy(theirs) && self.is_cut_off(now) { 0 } else { self.size(now) };
+            let size = if self.may_be_copy(theirs) && self.is_cut_off(now) {
+                SwarmSize::CutOff
+            } else {
+                SwarmSize::Members(self.size(now))
+            };
             let host = self.config.addresses.iter().find_map(|it| ip_in(it));
             if self.link_level(to).reports_other_swarms() {
-                self.outputs
-                    .push_back(Output::Send { to, message: Message::OtherSwarm { swarm, size, host } });
+                let message = Message::OtherSwarm { swarm, size: size.count(), host };
+                self.outputs.push_back(Output::Send { to, message });
             } else {
-                // A node below level 3 doesn't report its swarm's size.
-                self.hear_of_swarm(SwarmReport { from: to, swarm: theirs, size: 0, host: None }, now);
+                let report = SwarmReport { from: to, swarm: theirs, size: SwarmSize::Unreported, host: None };
+                self.hear_of_swarm(report, now);
             }
         }
     }
@@ -77,14 +107,14 @@ impl Core {
         // Pass on only first-hand reports, and only those of one member of that swarm, to avoid duplicates.
         if self.linked_members(swarm).first() == Some(&from) {
             for to in self.linked_members(ours) {
-                self.outputs
-                    .push_back(Output::Send { to, message: Message::OtherSwarm { swarm, size, host } });
+                let message = Message::OtherSwarm { swarm, size: size.count(), host };
+                self.outputs.push_back(Output::Send { to, message });
             }
         }
     }
 
-    pub(super) fn is_outranked_by(&self, theirs: SwarmId, size: u32, now: Timestamp) -> bool {
-        self.joined_swarm().is_some_and(|ours| rank(theirs, size) < rank(ours, self.size(now)))
+    pub(super) fn is_outranked_by(&self, theirs: SwarmId, size: SwarmSize, now: Timestamp) -> bool {
+        self.joined_swarm().is_some_and(|ours| rank(theirs, size.count()) < rank(ours, self.size(now)))
     }
 
     fn size(&self, now: Timestamp) -> u32 {
