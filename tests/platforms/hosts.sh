@@ -5,7 +5,7 @@ set -euo pipefail
 shopt -s inherit_errexit
 [ $$ = 1 ] || exec unshare --net --pid --kill-child --mount-proc "$0" "$@"
 
-root=$(realpath "$(dirname "$0")/../..")
+root=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
 work=$(mktemp -d)
 export TMPDIR=$work
 unset "${!ROUNDTABLE_@}" "${!XDG_@}"
@@ -28,9 +28,9 @@ ip link set lan up
 
 fail() { echo "FAILED: $*" >&2 && exit 1; }
 
-# Waits until a command succeeds.
+# Waits until a command succeeds, for at most `patience` seconds.
 eventually() {
-    local deadline=$((SECONDS + 120))
+    local deadline=$((SECONDS + ${patience:-120}))
     until "$@" >"$work/last-try.log" 2>&1; do
         [ $SECONDS -lt $deadline ] || fail "timed out: $*"
         sleep 0.2
