@@ -101,11 +101,30 @@ impl RouteCache {
         self.absent = absent.take(MAX_ABSENT).cloned().collect();
     }
 
+    fn tie_to(&self, node: NodeId) -> Tie {
+        if self.view.as_ref().is_some_and(|view| is_member(view, node)) {
+            Tie::Member
+        } else if self.absent.iter().any(|member| member.node == node) {
+            Tie::EarlierMember
+        } else {
+            Tie::Stranger
+        }
+    }
+
     fn leader_mut(&mut self, partition: PartitionId) -> &mut Option<NodeId> {
         let at = partition.0 as usize;
         self.leaders.resize(self.leaders.len().max(at + 1), None);
         &mut self.leaders[at]
     }
+}
+
+/// What a node is to the client's swarm; the closest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Tie {
+    Member,
+    /// Only an earlier view lists it. A node that has restarted doesn't remember the members without data.
+    EarlierMember,
+    Stranger,
 }
 
 /// Nodes that one call has asked without success.
@@ -199,27 +218,28 @@ impl Router {
     pub(crate) fn fetch(&self) -> Boxed<'_, Option<Arc<Map>>> {
         boxed(async move {
             let known = self.own.view();
-            let is_known = |node| known.as_ref().is_some_and(|known| is_member(known, node));
             let mut nodes = match self.rpc.home() {
                 Some(local) => vec![local],
                 None => self.rpc.linked(),
             };
             nodes.shuffle(&mut lock(&self.rng));
-            nodes.sort_by_key(|node| !is_known(*node));
+            let tied = |node| (lock(&self.routes).tie_to(node), node);
+            let mut nodes: Vec<_> = nodes.into_iter().map(tied).collect();
+            nodes.sort_by_key(|(tie, _)| *tie);
             nodes.truncate(VIEW_FANOUT);
-            let reaches_known = nodes.iter().any(|node| is_known(*node));
-            if !reaches_known {
+            let closest = nodes.first().map_or(Tie::Stranger, |(tie, _)| *tie);
+            if closest != Tie::Member {
                 self.dial_members();
             }
-            let ask = |node| async move { (node, self.map_of(node).await) };
+            let ask = |(tie, node)| async move { (tie, self.map_of(node).await) };
             let mut answers: FuturesUnordered<_> = nodes.into_iter().map(ask).collect();
             let mut other = None;
-            while let Some((node, answer)) = answers.next().await {
+            while let Some((tie, answer)) = answers.next().await {
                 let Some(view) = answer else { continue };
                 if known.as_ref().is_none_or(|known| known.swarm == view.swarm) {
                     return Some(self.learn(view));
                 }
-                if is_known(node) || !reaches_known {
+                if tie == closest {
                     other = Some(view);
                 }
             }

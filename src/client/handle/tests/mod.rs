@@ -546,6 +546,23 @@ async fn an_outside_client_stays_with_its_swarm_while_a_member_is_linked() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_outside_client_stays_with_a_member_that_its_last_view_lacks() {
+    for seed in 0..20 {
+        let net = Net::new();
+        let client = net.client_drawing(seed);
+        net.world().members = 1..=4;
+        assert_eq!(swarm_of(&client).await, Some(SwarmId(7)));
+        // A node that has restarted has forgotten the fourth member.
+        net.world().members = 1..=3;
+        assert_eq!(swarm_of(&client).await, Some(SwarmId(7)));
+        net.world().members = 1..=4;
+        net.link_only([4].into_iter().chain(9..=19));
+        net.world().others.extend((9..=19).map(|number| (node(number), SwarmId(8))));
+        assert_eq!(swarm_of(&client).await, Some(SwarmId(7)), "seed {seed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_client_that_lost_its_only_link_dials_the_other_members() {
     let net = Net::new();
     net.world().linked = vec![node(1)];
