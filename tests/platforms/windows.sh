@@ -59,7 +59,7 @@ quick_start() {
 }
 
 what_refuses() {
-    refuses 2 'Task Scheduler' rt oak service install
+    refuses 1 'Task Scheduler' rt oak service install
     refuses 2 'offers no commands' rt oak up --program thumb=thumb.exe
 }
 
@@ -77,6 +77,7 @@ invite_the_others() {
 }
 
 use_the_swarm() {
+    local shard user
     seq 500000 >large
     seq 1000 | jq --compact-output '{key: "row/\(.)", value: "grüße \(.)"}' >rows.jsonl
     rt oak import rows.jsonl
@@ -86,14 +87,22 @@ use_the_swarm() {
     refuses 42 '' rt ash lock codes -- cmd /c exit 42
     prints '^leads$' rt elm elect leader -- cmd /c echo leads
 
-    launch watch rt ash watch --count 2 menu
     rt oak put menu soup
+    launch watch rt ash watch --count 2 menu -- roundtable get menu
     eventually has_said watch soup
+    rt oak put menu stew
+    eventually has_said watch '^exit code 0'
+    has_said watch stew || fail "the watch has not run its command for the change"
+    prints '^registered$' rt oak register web 192.168.77.1:80 -- cmd /c echo registered
+    launch shards rt elm shards mail --count 2 -- cmd /c 'echo shard %ROUNDTABLE_SHARD% && roundtable watch idle'
+    for shard in 0 1; do eventually has_said shards "^shard $shard"; done
+    pkill -INT --full 'roundtable\.exe shards'
+    eventually has_said shards '^exit code'
+    is_gone 'watch idle' || fail "the commands have outlived the pool"
 
     launch ann rt oak chat ann
     launch bob rt elm chat bob
-    eventually has_said ann bob
-    eventually has_said bob ann
+    for user in ann bob; do eventually has_said $user "^you are $user"; done
     enter ann 'grüße from oak'
     eventually has_said bob 'grüße from oak'
     for user in ann bob; do [ "$(ask $user /quit '^exit code')" = "exit code 0" ] || fail "$user could not leave the chat"; done

@@ -104,9 +104,7 @@ pub(crate) fn followed_by(message: &str, sentence: &str) -> String {
     format!("{message}. {}{rest}.", first.to_ascii_uppercase())
 }
 
-// The quotes are those of a Unix shell.
 #[cfg(test)]
-#[cfg(unix)]
 #[test]
 fn each_command_gets_the_options_that_it_takes() {
     let aim = Aim { swarm: Some("my shop".into()), servers: vec!["@t".into()], ..Aim::default() };
@@ -120,6 +118,8 @@ fn each_command_gets_the_options_that_it_takes() {
         ("login --use a", "login --use a"),
         ("stop --swarm a", "stop --swarm a"),
     ] {
+        // The quotes are those of this system's shell.
+        let shown = &*shown.replace("'my shop'", &quoted("my shop")).replace("@t", &quoted("@t"));
         let text = |line| format!("`a`: `roundtable {line}`, then `roundtable {line}`; `roundtable open");
         assert_eq!(aim.applied(&text(advised)), text(shown));
         assert_eq!(aim.applied(&text(shown)), text(shown));

@@ -203,7 +203,7 @@ fn the_examples_join_an_ordinary_swarm_by_its_ticket() {
     let Some(mut lab) = Lab::machine_without_network() else { return };
     lab.up_ready(0, &["--swarm", "shop"]);
     let ticket = lab.cli(0, &["ticket", "--swarm", "shop"]).out;
-    lab.cli(0, &["put", "menu", "soup", "--swarm", "shop"]);
+    lab.cli(0, &["put", "shared/menu", "soup", "--swarm", "shop"]);
     let start = |name: &str, program: &Path, arguments: &[&str]| {
         let mut command = lab.command(0, program);
         command.args(arguments).env("XDG_RUNTIME_DIR", lab.file("run"));
@@ -218,7 +218,7 @@ fn the_examples_join_an_ordinary_swarm_by_its_ticket() {
     let durable = ["--data-dir", directory.to_str().unwrap(), ticket.trim()];
     for (name, arguments) in [("with-ticket", &durable[..]), ("without-ticket", &durable[..2])] {
         let mut server = start(name, &peer, arguments);
-        server.types("/get menu\n");
+        server.types("/get shared/menu\n");
         server.says("soup", LIMIT);
         assert!(!server.output().contains("invitation code"), "{}", server.output());
     }

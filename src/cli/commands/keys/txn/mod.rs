@@ -298,6 +298,7 @@ mod tests {
         vec![Step::Change("motto".into(), Change::Put { value: text.into(), ttl_ms: None, token: None })]
     }
 
+    // Windows has neither shell.
     #[cfg(unix)]
     mod shells {
         use super::*;

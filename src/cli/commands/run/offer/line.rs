@@ -97,12 +97,10 @@ impl CommandLine {
     }
 }
 
-// Only Unix runs offers.
 #[cfg(test)]
-#[cfg(unix)]
 mod tests {
-    use super::*;
-
+    // Only Unix runs offers.
+    #[cfg(unix)]
     #[test]
     fn the_version_changes_with_a_program_that_a_shell_calls() {
         use std::os::unix::fs::PermissionsExt as _;
@@ -110,7 +108,7 @@ mod tests {
         let tool = tempfile::NamedTempFile::new().unwrap();
         std::fs::set_permissions(&tool, std::fs::Permissions::from_mode(0o755)).unwrap();
         let arguments = vec!["-c".to_owned(), format!("'{}' \"$1\"", tool.path().display())];
-        let line = CommandLine { executable: "sh".to_owned(), arguments };
+        let line = super::CommandLine { executable: "sh".to_owned(), arguments };
         let before = line.version().unwrap();
         std::fs::write(&tool, "edited").unwrap();
         assert_ne!(line.version().unwrap(), before);
