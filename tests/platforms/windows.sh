@@ -29,9 +29,10 @@ refuses() {
 
 is_whole() { rt "$1" members --format json | jq --exit-status '.alive == 3 and .any_one_node.may_stop'; }
 
-# The Linux process of each Windows program whose command line matches.
-processes() { pgrep --full -- "roundtable(\.exe)?\"? +$1"; }
-is_gone() { ! processes "$1"; }
+# Wine runs each program in a process of Linux. This pattern matches the command line up to its first argument.
+program='^[^ ]*roundtable(\.exe)? +'
+runs() { pgrep --full -- "$program$1"; }
+is_gone() { ! runs "$1"; }
 
 quick_start() {
     local terminal node
@@ -43,11 +44,11 @@ quick_start() {
     eventually is_whole oak
     prints '^version [0-9]+$' rt oak put greeting hello
     prints '^one machine at a time' rt oak lock nightly -- cmd /c echo one machine at a time runs this
-    pkill -KILL --oldest --full 'roundtable\.exe up$'
+    pkill -KILL --oldest --full "${program}up"
     prints '^hello$' rt oak get greeting
 
     # Wine turns this signal into Ctrl-C.
-    pkill -INT --full 'roundtable\.exe up$'
+    pkill -INT --full "${program}up"
     for terminal in 2 3; do eventually has_said "terminal$terminal" '^exit code 0'; done
     for terminal in 1 2; do rt oak up --background; done
     prints '^hello$' rt oak get greeting
@@ -91,14 +92,15 @@ use_the_swarm() {
     launch watch rt ash watch --count 2 menu -- roundtable get menu
     eventually has_said watch soup
     rt oak put menu stew
-    eventually has_said watch '^exit code 0'
-    has_said watch stew || fail "the watch has not run its command for the change"
+    eventually has_said watch 'stew.*exit code 0'
     prints '^registered$' rt oak register web 192.168.77.1:80 -- cmd /c echo registered
     launch shards rt elm shards mail --count 2 -- cmd /c 'echo shard %ROUNDTABLE_SHARD% && roundtable watch idle'
     for shard in 0 1; do eventually has_said shards "^shard $shard"; done
-    pkill -INT --full 'roundtable\.exe shards'
+    eventually runs 'watch idle'
+    # A console sends Ctrl-C to all its processes. Here the commands miss it, so the pool must kill them.
+    pkill -INT --full "${program}shards"
     eventually has_said shards '^exit code'
-    is_gone 'watch idle' || fail "the commands have outlived the pool"
+    is_gone 'watch idle' >/dev/null || fail "the commands have outlived the pool"
 
     launch ann rt oak chat ann
     launch bob rt elm chat bob
@@ -111,14 +113,15 @@ use_the_swarm() {
 
 # The holder's command starts a node that leaves its console and tries to leave its job. The next holder must find both gone.
 lose_holder_by() {
-    local holder stray='up .*--swarm.stray'
+    local holder
     launch holder rt oak lock printer --lease 5s -- \
         cmd /c 'roundtable up --background --swarm stray --in-memory && roundtable watch nothing'
-    eventually processes 'watch nothing'
-    processes "$stray" >/dev/null || fail "the command has started no node"
-    holder=$(processes 'lock printer --lease')
+    eventually runs "$child"
+    eventually runs "$daemon"
+    holder=$(runs 'lock printer')
     kill "-$1" "$holder"
-    on linux "$linux" --server "$ticket" lock printer --wait 2m -- "$work/none" ||
+    # shellcheck disable=SC2016 # for the inner shell
+    on linux "$linux" --server "$ticket" lock printer --wait 2m -- sh -c '! pgrep --list-full --full "$0"' "$program($child|$daemon)" ||
         fail "after SIG$1, the command has outlived its lease"
     if [ "$1" = STOP ]; then
         kill -CONT "$holder"
@@ -128,17 +131,15 @@ lose_holder_by() {
 }
 
 keep_locks() {
-    ticket=$(rt oak ticket)
-    printf '#!/bin/sh\n! pgrep --list-full --full "^[^ ]*roundtable[^ ]* +(watch nothing|up .*stray)"\n' >none
-    chmod +x none
+    ticket=$(rt oak ticket) child='watch nothing' daemon='up --swarm=stray'
     lose_holder_by KILL
     lose_holder_by STOP
 
     # A command may run for many leases, and the daemon of one that ends by itself stays.
     prints '^done$' rt oak lock printer --lease 2s -- cmd /c 'ping -n 8 127.0.0.1 >nul & echo done'
     rt oak lock printer -- roundtable up --background --swarm stray --in-memory
-    if ./none >/dev/null; then fail "the daemon of a command that has ended is gone"; fi
-    rt oak stop --swarm stray
+    prints '^version' rt oak put --swarm stray still there
+    rt oak leave --swarm stray --discard-data
 }
 
 back_up_and_restore() {
