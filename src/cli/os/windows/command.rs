@@ -20,8 +20,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::windows::named_pipe::NamedPipeServer;
 use tokio::process::Child;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::sleep;
-use tokio_util::task::AbortOnDropHandle;
 use win32job::{ExtendedLimitInfo, Job};
 use winsafe::co::CREATE;
 
@@ -44,7 +44,7 @@ pub(crate) struct Running {
     deadline: Timestamp,
     /// The command's status, from the gate.
     reported: watch::Receiver<Option<ExitStatus>>,
-    _conversation: AbortOnDropHandle<io::Result<()>>,
+    _conversation: JoinSet<io::Result<()>>,
     status: Option<ExitStatus>,
     children_grace: Duration,
     /// When all are killed. `None`: the command is not being ended.
@@ -88,7 +88,7 @@ impl Running {
             told,
             deadline: Timestamp::ZERO,
             reported,
-            _conversation: AbortOnDropHandle::new(tokio::spawn(converse(pipe, deadlines, report))),
+            _conversation: JoinSet::from_iter([converse(pipe, deadlines, report)]),
             status: None,
             children_grace: start.children_grace,
             kill_at: None,
