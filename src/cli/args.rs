@@ -295,8 +295,7 @@ fn overview(root: &clap::Command) -> String {
     let mut text = "{about}\n{usage-heading} {usage}\n\n".to_owned();
     for (purpose, commands) in COMMANDS {
         let mut purpose = *purpose;
-        for Entry { name, .. } in commands.iter().filter(|it| HAS_SERVICE_AND_OFFERS || it.name != "service")
-        {
+        for Entry { name, .. } in commands.iter().filter(|it| it.is_available()) {
             let about = root.find_subcommand(name).and_then(clap::Command::get_about);
             let about = about.map(ToString::to_string).unwrap_or_default();
             // Writing to a `String` cannot fail.

@@ -60,8 +60,14 @@ quick_start() {
 }
 
 what_refuses() {
+    local page words
     refuses 1 'Task Scheduler' rt oak service install
     refuses 2 'offers no commands' rt oak up --program thumb=thumb.exe
+    for page in --help 'help up' man; do
+        read -ra words <<<"$page"
+        rt oak "${words[@]}" >page
+        if grep -E 'systemd|service install|--program' page; then fail "$page names what Windows lacks"; fi
+    done
 }
 
 # Oak has a node. The two others join it by codes.
@@ -135,7 +141,11 @@ keep_locks() {
     lose_holder_by KILL
     lose_holder_by STOP
 
-    # A command may run for many leases, and the daemon of one that ends by itself stays.
+    # A command that fails may have been killed.
+    refuses 42 '' rt oak lock printer -- cmd /c 'roundtable up --background --swarm stray --in-memory && exit 42'
+    is_gone "$daemon" || fail "the daemon of a command that has failed runs without the lock"
+
+    # A command may run for many leases, and the daemon of one that succeeds stays.
     prints '^done$' rt oak lock printer --lease 2s -- cmd /c 'ping -n 8 127.0.0.1 >nul & echo done'
     rt oak lock printer -- roundtable up --background --swarm stray --in-memory
     prints '^version' rt oak put --swarm stray still there

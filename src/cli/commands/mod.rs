@@ -67,7 +67,12 @@ pub(super) const fn guide<G: Guide + 'static>(name: &'static str) -> Entry {
 impl Entry {
     /// The command with its arguments and its help, for clap.
     pub(super) fn definition(&self) -> clap::Command {
-        (self.arguments)(clap::Command::new(self.name))
+        (self.arguments)(clap::Command::new(self.name).hide(!self.is_available()))
+    }
+
+    /// Whether it works on this system. If not, it only refuses, and no help names it.
+    pub(super) fn is_available(&self) -> bool {
+        roundtable_core::os::HAS_SERVICE_AND_OFFERS || self.name != "service"
     }
 
     /// Parses the arguments.

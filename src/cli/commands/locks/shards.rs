@@ -15,7 +15,7 @@ use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::machine::signals::{Signal, Signals};
 use crate::options::input::Key;
-use crate::os::words::ON_COMMANDS;
+use crate::os::{self, words::ON_COMMANDS};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, Table, note, printable, visible};
 use crate::supervisor::{Attended, Launch, cannot_start};
@@ -197,9 +197,9 @@ async fn attend(
     }
 }
 
-/// Whether a command that got SIGTERM reports an error. A shell reports a signal with a code from 128.
+/// Whether a command that got SIGTERM reports an error. A shell reports a signal with a code from 128 to 255.
 fn has_failed(status: ExitStatus) -> bool {
-    matches!(status.code(), Some(1..128))
+    !matches!(os::exit_code(status), 0 | 128..=255)
 }
 
 async fn show(pool: &client::Shards, output: Output) -> Result<(), Failure> {

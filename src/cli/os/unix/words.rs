@@ -11,6 +11,8 @@ pub(crate) const ALLOW_MULTICAST: &str =
 pub(crate) const FIREWALL: Option<[&str; 2]> = None;
 /// The end of the help of each command that runs a user's command.
 pub(crate) const ON_COMMANDS: &str = "";
+/// The end of the help of `txn`.
+pub(crate) const ON_STEPS: &str = "";
 /// The option that takes back `ROUNDTABLE_SERVER`.
 pub(crate) const NO_SERVER: &str = "--server ''";
 

@@ -34,7 +34,7 @@ const KILLED: u32 = 137;
 /// `STATUS_CONTROL_C_EXIT`: the exit code of a program that doesn't catch Ctrl-C.
 const BY_CTRL_C: i32 = 0xc000_013a_u32.cast_signed();
 
-/// A started command. It begins at [`go_on`](Self::go_on). Dropping this kills it, unless it has ended by itself.
+/// A started command. It begins at [`go_on`](Self::go_on). Dropping this kills it, unless it has succeeded.
 #[derive(Debug)]
 pub(crate) struct Running {
     job: Job,
@@ -59,8 +59,6 @@ pub(crate) struct Running {
 )]
 impl Running {
     pub(crate) fn reap_as_first_process(&mut self) {}
-
-    pub(crate) fn signal(&mut self, _: Signal) {}
 
     pub(crate) fn signal_leader(&self, _: Signal) {}
 
@@ -117,6 +115,13 @@ impl Running {
         is_late
     }
 
+    /// The console has sent the event to the command too. But a program with a window gets none, so Ctrl-Break ends it.
+    pub(crate) fn signal(&mut self, signal: Signal) {
+        if signal == Signal::TERM {
+            self.end_within(self.children_grace);
+        }
+    }
+
     /// Tells the gate until when the command may run.
     #[expect(clippy::unnecessary_wraps, reason = "it can fail on Unix")]
     pub(crate) fn guard(&mut self, deadlines: Deadlines) -> io::Result<()> {
@@ -140,14 +145,16 @@ impl Running {
         tokio::time::timeout(pause, self.wait()).await.ok()
     }
 
-    /// Waits until the command has exited. Unless it did so by itself, also ends its children. Cancel-safe.
+    /// Waits until the command has exited. Unless it has succeeded, also ends its children: a command that
+    /// was killed has an exit code like any other here. Cancel-safe.
     pub(crate) async fn wait(&mut self) -> io::Result<ExitStatus> {
         let status = self.wait_for_command().await?;
         if self.kill_at.is_none() {
-            if last_signal().is_none() && status.code() != Some(BY_CTRL_C) {
+            let is_asked = last_signal().is_some() || status.code() == Some(BY_CTRL_C);
+            if status.success() && !is_asked {
                 return Ok(status);
             }
-            self.kill_at = Some(Clock.now() + self.children_grace);
+            self.kill_at = Some(Clock.now() + if is_asked { self.children_grace } else { Duration::ZERO });
         }
         // The gate is one of them.
         while !self.kill_if_late() && self.processes().is_none_or(|all| all.len() > 1) {
@@ -193,7 +200,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // A daemon of a command that has ended by itself stays.
+        // A daemon of a command that has succeeded stays.
         if self.status.is_some() && self.kill_at.is_none() {
             spare(&self.job);
         }

@@ -17,7 +17,10 @@ pub(crate) const FIREWALL: Option<[&str; 2]> = Some([
 /// The end of the help of each command that runs a user's command.
 pub(crate) const ON_COMMANDS: &str = "\n\nOn Windows, there is no SIGTERM: the command and all that it has started are \
     killed at once instead. Only after Ctrl-C, which they get too, do they have time to end. A command of the shell, such \
-    as `echo`, needs `cmd /c` before it.";
+    as `echo`, needs `cmd /c` before it. Put a line with quotes into a .cmd file.";
+/// The end of the help of `txn`.
+pub(crate) const ON_STEPS: &str = "\n\nThose examples are for a Unix shell. In PowerShell, write:\n  \
+    'if absent seat-12', 'put seat-12 ada' | roundtable txn";
 /// The option that takes back `ROUNDTABLE_SERVER`. Windows PowerShell drops an empty argument.
 pub(crate) const NO_SERVER: &str = "--server=";
 

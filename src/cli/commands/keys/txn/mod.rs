@@ -10,6 +10,7 @@ use clap::Args;
 use super::holding::Holding;
 use crate::commands::Command;
 use crate::connect::{Target, connect};
+use crate::os::words::ON_STEPS;
 use crate::output::entry::entry_line;
 use crate::output::exit::{Code, Failure, unlisted};
 use crate::output::render::{Output, printable};
@@ -52,7 +53,7 @@ Exit code 4: a condition does not hold, nothing was changed."#;
 
 /// Change several keys at once, or none
 #[derive(Debug, Args)]
-#[command(after_help = HELP)]
+#[command(after_help = format!("{HELP}{ON_STEPS}"))]
 pub(crate) struct Txn {
     /// The fencing token for --holding
     #[arg(long, value_name = "N", requires = "holding")]
