@@ -542,8 +542,19 @@ async fn a_kept_node_is_linked_again_after_its_restart() {
         a.until_up(b.id()).await;
         b.until_up(a.id()).await;
         let id = b.id();
-        restarts.port = PortPolicy::Exact(b.port());
+        let port = b.port();
+        restarts.port = PortPolicy::Exact(port);
         b.net.shutdown().await;
+        // Wine keeps a closed socket until its cancelled poll has ended, some milliseconds later.
+        if cfg!(windows) {
+            let is_taken = || crate::os::guard_port([127, 0, 0, 1].into(), port).is_err();
+            let freed = async {
+                while is_taken() {
+                    tokio::task::yield_now().await;
+                }
+            };
+            tokio::time::timeout(SOON, freed).await.expect("the port gets free");
+        }
         assert_eq!(a.until_down(id).await, "closed by the other side: it is shutting down");
         let mut b = start(restarts).await;
         a.until_up(id).await;
