@@ -195,7 +195,12 @@ fn cut_off_text(view: &SwarmView, details: &MemberDetails) -> String {
 /// A line for each problem, each after a line break. The table shows the dead members.
 fn problems_text(problems: &[Problem]) -> String {
     let shown = problems.iter().filter(|problem| problem.kind != ProblemKind::Missing);
-    shown.map(|problem| "\n".to_owned() + &problem.to_string()).collect()
+    let line = |problem: &Problem| match problem.kind {
+        // The verdict below counts the partitions.
+        ProblemKind::NoQuorum => format!("\nno quorum: {}", problem.advice),
+        _ => format!("\n{problem}"),
+    };
+    shown.map(line).collect()
 }
 
 /// The partitions that the swarm should grow to, if it has more members with data than half its partitions.
@@ -302,6 +307,13 @@ mod tests {
 
     fn swarm(members: u8) -> SwarmView {
         SwarmView { members: (1..=members).map(member).collect(), partitions: 32, ..view(1) }
+    }
+
+    #[test]
+    fn only_the_verdict_counts_the_partitions_without_a_quorum() {
+        let text = "13 partitions without a quorum".to_owned();
+        let problem = Problem::new(ProblemKind::NoQuorum, text, "start oak again");
+        assert_eq!(problems_text(&[problem]), "\nno quorum: start oak again");
     }
 
     #[test]
