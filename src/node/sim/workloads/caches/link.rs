@@ -13,7 +13,7 @@ use roundtable_client::client::Client;
 use roundtable_core::access::Rights;
 use roundtable_core::future::{boxed, finish_anyway};
 use roundtable_core::id::NodeId;
-use roundtable_core::state_machine::{Answer, Operation};
+use roundtable_core::state_machine::{Answer, MAX_DEADLINE, Operation};
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{Refusal, Request, Response, Rpc, RpcError};
 
@@ -77,7 +77,12 @@ impl Rpc for ReaderLink {
             }
             let (link, chance) = (self.clone(), lock(&self.state).delays.puts);
             let put = async move {
+                let sent = link.rpc.now();
                 link.delay(chance).await;
+                // A rest of the clients stops this timer too. No real link outlives that, or delivers so late.
+                if link.rpc.now().since(sent) > MAX_DEADLINE {
+                    return Err(RpcError::Lost("the link has broken"));
+                }
                 let response = link.rpc.call(to, request, limit).await;
                 link.delay(chance).await;
                 response
