@@ -547,7 +547,7 @@ async fn a_kept_node_is_linked_again_after_its_restart() {
         b.net.shutdown().await;
         // Wine keeps a closed socket until its cancelled poll has ended, some milliseconds later.
         if cfg!(windows) {
-            let is_taken = || crate::os::guard_port([127, 0, 0, 1].into(), port).is_err();
+            let is_taken = || os::guard_port([127, 0, 0, 1].into(), port).is_err();
             let freed = async {
                 while is_taken() {
                     tokio::task::yield_now().await;

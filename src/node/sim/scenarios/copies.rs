@@ -214,7 +214,9 @@ impl Simulation {
         }
         self.run_for(STORED)?;
         // A member without data that has stored no other member starts as a new node.
-        members.iter().for_each(|node| self.world.sync_members(*node));
+        for node in &members {
+            self.world.sync_members(*node);
+        }
         Ok(Side { swarm: self.world.swarm_of(members[0]), members, results: Arc::default() })
     }
 
