@@ -54,8 +54,10 @@ pub(crate) struct Export {
     /// Only check the backup, and say what it holds and when it was taken
     #[arg(long, requires = "from", conflicts_with = "database")]
     summary: bool,
-    /// Print the keys as they were at one moment, by way of a temporary file. Exit code 4: they kept changing until --timeout
-    #[arg(long, conflicts_with = "from")]
+    #[arg(long, conflicts_with = "from", help = format!(
+        "Print the keys as they were at one moment, by way of a file in {}. Exit code 4: they kept changing until --timeout",
+        roundtable_core::os::TEMPORARY_VARIABLE
+    ))]
     atomic: bool,
 }
 
