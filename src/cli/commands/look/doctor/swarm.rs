@@ -317,11 +317,11 @@ mod tests {
     #[test]
     fn the_fix_fits_the_cause() {
         let mut reading = reading([&[2], &[1, 3], &[2]]);
-        for (cause, part) in [
-            (Cause::UnknownHost, crate::os::words::LOOK_UP_NAME),
-            (Cause::Stranger, "login"),
-            (Cause::Slow, "firewall"),
-        ] {
+        // Windows has no `getent`.
+        let look_up = if cfg!(windows) { "ping" } else { "getent" };
+        for (cause, part) in
+            [(Cause::UnknownHost, look_up), (Cause::Stranger, "login"), (Cause::Slow, "firewall")]
+        {
             // The name of a host must not choose the advice.
             reading.dialled[2].1 =
                 Err(NotReached { reason: "secret-db:7400".to_owned(), fix: fix_for(Some(&cause)) });
