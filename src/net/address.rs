@@ -94,11 +94,16 @@ pub(crate) fn port_of(address: &Multiaddr) -> Option<u16> {
     }
 }
 
+/// As [`port_of`], for an address as text.
+#[doc(hidden)]
+pub fn port_in(address: &str) -> Option<u16> {
+    port_of(&address.parse().ok()?)
+}
+
 /// Whether a multiaddress has one of the first ports that nodes take. Other libp2p programs have other ports.
 #[doc(hidden)]
 pub fn has_usual_port(address: &str) -> bool {
-    let port = address.parse().ok().and_then(|address| port_of(&address));
-    port.is_some_and(|port| (DEFAULT_PORT..DEFAULT_PORT + 100).contains(&port))
+    port_in(address).is_some_and(|port| (DEFAULT_PORT..DEFAULT_PORT + 100).contains(&port))
 }
 
 /// The multiaddress of an address that a user typed.

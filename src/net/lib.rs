@@ -47,7 +47,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 pub use address::{AddressError, DEFAULT_PORT};
-pub use address::{canonical, has_usual_port, ip_in};
+pub use address::{canonical, has_usual_port, ip_in, port_in};
 pub use auth::access::SecretSource;
 pub use auth::budget::LinkBudget;
 pub use auth::refusals::ClientPort;

@@ -2,30 +2,42 @@
 //!
 //! A drop cannot wait. It cancels the node's tasks, which hold both until the runtime gets to them, and the disk has
 //! finished its last write. So each node notes here what it holds, and a start waits for the nodes that have ended and
-//! hold what it needs. It never waits for a node that runs, or for another process.
+//! hold what it needs. It never waits for a node that runs.
+//!
+//! A port may outlast those tasks. Between its fork and its start, each child of this process has a copy of all sockets. So
+//! a start also waits briefly for a port that an ended node has had. It waits for no other port.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::time::Duration;
 
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use roundtable_client::net::NetError;
 use roundtable_core::sync::lock;
 
 /// How long a start waits: the disk may hang, or nothing may drive the runtime of the other node.
 const RELEASE_LIMIT: Duration = Duration::from_secs(10);
+/// How long a child may need to close its copy of a socket.
+const COPY_LIMIT: Duration = Duration::from_secs(2);
+/// The pause between two tries of such a port.
+const COPY_PAUSE: Duration = Duration::from_millis(10);
 
 /// The nodes of this process. Each start removes those that hold nothing.
 static HOLDERS: Mutex<Vec<Holder>> = Mutex::new(Vec::new());
+/// [`Holder::stop`] of the last node of this process at each port.
+static LAST_AT_PORT: Mutex<BTreeMap<u16, CancellationToken>> = Mutex::new(BTreeMap::new());
 
 /// What a node holds.
 #[derive(Debug, Clone)]
 pub(super) struct Holder {
     /// The canonical path of its data directory.
     pub(super) directory: Option<PathBuf>,
-    /// The multiaddresses that it listens on.
-    pub(super) addresses: Vec<String>,
+    /// The ports that it listens on.
+    pub(super) ports: Vec<u16>,
     /// Cancelled when the node ends.
     pub(super) stop: CancellationToken,
     /// The tasks of the node and of its network.
@@ -35,6 +47,7 @@ pub(super) struct Holder {
 impl Holder {
     /// Notes a node that has started.
     pub(super) fn note(self) {
+        lock(&LAST_AT_PORT).extend(self.ports.iter().map(|port| (*port, self.stop.clone())));
         lock(&HOLDERS).push(self);
     }
 
@@ -44,7 +57,7 @@ impl Holder {
 
     /// Whether a node with this directory and port may need what this one holds. Without a port, it may need any.
     fn is_in_the_way(&self, directory: Option<&Path>, port: Option<u16>) -> bool {
-        let has_port = |port| self.addresses.iter().any(|address| address.ends_with(&format!("/tcp/{port}")));
+        let has_port = |port| self.ports.contains(&port);
         (directory.is_some() && self.directory.as_deref() == directory) || port.is_none_or(has_port)
     }
 }
@@ -67,4 +80,44 @@ pub(super) async fn released(directory: Option<&Path>, port: Option<u16>) {
     };
     // After the limit, the start itself reports what is in use.
     drop(tokio::time::timeout(RELEASE_LIMIT, all_ended).await);
+}
+
+/// Calls `listen` until no copy of an ended node's socket can be what holds this port.
+pub(super) async fn outlasting_copies<T, F: Future<Output = Result<T, NetError>>>(
+    port: u16,
+    mut listen: impl FnMut() -> F,
+) -> Result<T, NetError> {
+    let until = Instant::now() + COPY_LIMIT;
+    let has_ended = || lock(&LAST_AT_PORT).get(&port).is_some_and(CancellationToken::is_cancelled);
+    loop {
+        let result = listen().await;
+        if !matches!(result, Err(NetError::PortInUse { port: taken, .. }) if taken == port && has_ended()) {
+            return result;
+        }
+        if Instant::now() >= until {
+            // Another program has the port, so later starts need not wait.
+            lock(&LAST_AT_PORT).remove(&port);
+            return result;
+        }
+        sleep(COPY_PAUSE).await;
+    }
+}
+
+#[cfg(test)]
+#[tokio::test(start_paused = true)]
+async fn only_the_port_of_an_ended_node_is_waited_for_and_only_once() {
+    // No other test has a node at this port.
+    let port = 1;
+    let wait = async || {
+        let began = Instant::now();
+        let taken = || async { Err::<(), _>(NetError::PortInUse { ip: [127, 0, 0, 1].into(), port }) };
+        outlasting_copies(port, taken).await.unwrap_err();
+        began.elapsed()
+    };
+    assert_eq!(wait().await, Duration::ZERO, "another program's port");
+    let stop = CancellationToken::new();
+    Holder { directory: None, ports: vec![port], stop: stop.clone(), tasks: Default::default() }.note();
+    assert_eq!(wait().await, Duration::ZERO, "the node runs");
+    stop.cancel();
+    assert_eq!([wait().await, wait().await], [COPY_LIMIT, Duration::ZERO]);
 }

@@ -73,6 +73,7 @@ use ending::Holder;
 use inbox::Input;
 use local_nodes::LocalNodes;
 use roundtable_client::connection::new_client;
+use roundtable_client::net::port_in;
 use roundtable_core::future::boxed;
 #[doc(inline)]
 pub use roundtable_core::ring::ReplicaCount;
@@ -165,7 +166,7 @@ impl Node {
         let holding = parts.runtime.data().map(Data::holding).unwrap_or_default();
         let holder = Holder {
             directory: parts.runtime.data().and_then(|data| data.path().canonicalize().ok()),
-            addresses: parts.rpc.net.listen_addresses(),
+            ports: parts.rpc.net.listen_addresses().iter().filter_map(|address| port_in(address)).collect(),
             stop: parts.signals.stop.clone(),
             tasks: [holding.clone(), parts.rpc.net.tasks()],
         };

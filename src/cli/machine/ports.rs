@@ -14,6 +14,7 @@ use super::directories;
 use super::service::Record;
 use super::settings::SavedSettings;
 use roundtable_client::connection::rendezvous::Registration;
+use roundtable_client::net::port_in;
 use roundtable_core::id::SwarmId;
 use roundtable_node::KeptNode;
 
@@ -131,13 +132,8 @@ impl PortChoice {
     }
 }
 
-/// The port of a multiaddress.
-pub(crate) fn port_of(address: &str) -> Option<u16> {
-    address.rsplit_once("/tcp/")?.1.parse().ok()
-}
-
 /// All ports of these running nodes.
 pub(crate) fn used_by(nodes: &[Registration]) -> BTreeSet<u16> {
-    let for_nodes = nodes.iter().flat_map(|node| &node.addresses).filter_map(|address| port_of(address));
+    let for_nodes = nodes.iter().flat_map(|node| &node.addresses).filter_map(|address| port_in(address));
     for_nodes.chain(nodes.iter().flat_map(|node| node.client_ports.iter().copied())).collect()
 }

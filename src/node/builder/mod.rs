@@ -32,7 +32,7 @@ use roundtable_client::connection::{addresses_in, split};
 use roundtable_client::jobs::MIN_JOB_MEMORY;
 use roundtable_client::net::{
     DEFAULT_PORT, Guests, Identity, LinkBudget, Net, NetConfig, NetError, NetEvent, PortPolicy, Secret,
-    Ticket, canonical,
+    Ticket, canonical, port_in,
 };
 use roundtable_core::access::Rights;
 use roundtable_core::compute::Program;
@@ -708,7 +708,7 @@ impl NodeBuilder {
         let start = |config| Net::start(config, Arc::new(inlet.clone()));
         for port in [self.port, self.usual_port, last_port].into_iter().flatten() {
             config.port = PortPolicy::Exact(port);
-            match start(config.clone()).await {
+            match super::ending::outlasting_copies(port, || start(config.clone())).await {
                 Err(NetError::PortInUse { .. }) if self.port.is_none() => {}
                 started => return started,
             }
@@ -749,7 +749,6 @@ impl NodeBuilder {
 
     /// What the next start needs to know of this one.
     fn this_start(&self, before: Option<LastStart>, reach: &Reach, listening: &[String]) -> LastStart {
-        let port = |address: &String| address.rsplit_once("/tcp/")?.1.parse().ok();
         LastStart {
             swarm: self.swarm.clone(),
             join: before
@@ -758,7 +757,10 @@ impl NodeBuilder {
                 .unwrap_or_else(|| self.join.clone()),
             reach: reach.clone(),
             mdns: self.mdns,
-            port: listening.iter().find_map(port).filter(|_| !matches!(reach, Reach::Exact(_))),
+            port: listening
+                .iter()
+                .find_map(|address| port_in(address))
+                .filter(|_| !matches!(reach, Reach::Exact(_))),
             machine: machine::id(),
         }
     }

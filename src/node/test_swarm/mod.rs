@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::{Node, NodeBuilder, REPLICAS, Reach, StartError};
-use roundtable_client::net::{NetError, Secret};
+use roundtable_client::net::{NetError, Secret, port_in};
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
 use roundtable_core::os;
@@ -219,7 +219,7 @@ impl TestSwarm {
 }
 
 fn port_of(node: &Node) -> u16 {
-    node.addresses().iter().find_map(|address| address.rsplit_once("/tcp/")?.1.parse().ok()).unwrap_or(0)
+    node.addresses().iter().find_map(|address| port_in(address)).unwrap_or(0)
 }
 
 impl Drop for TestSwarm {

@@ -1,5 +1,6 @@
 //! What a program that embeds nodes relies on: `ready`, a start after a drop, and a swarm for its tests.
 
+use std::net::TcpListener;
 use std::time::Duration;
 
 use futures::future::try_join_all;
@@ -9,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::fixtures::program::Machine;
 use crate::fixtures::swarm::{
-    client_of, durable, machine, on, port, private_swarm, spare_port, start, within,
+    client_of, durable, machine, on, port, private_swarm, spare_port, start, until, within,
 };
 
 /// How long `ready` waits for replicas.
@@ -90,6 +91,27 @@ async fn a_dropped_node_frees_its_directory_and_port_on_one_thread() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dropped_node_frees_its_directory_and_port_on_many_threads() {
     Box::pin(drop_and_start_again()).await;
+}
+
+#[tokio::test]
+async fn a_node_keeps_its_port_although_a_child_still_has_a_copy_of_the_socket() {
+    let machine = machine();
+    let node = start(durable(&machine, "data").partitions(1).port(spare_port())).await;
+    let first_port = port(&node);
+    node.stop().await;
+    // As a child has it between its fork and its start.
+    let mut copy = None;
+    until("the port is free", || {
+        copy = TcpListener::bind(("127.0.0.1", first_port)).ok();
+        copy.is_some()
+    })
+    .await;
+    let child_starts = async {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        drop(copy);
+    };
+    let (node, ()) = tokio::join!(start(durable(&machine, "data").port(first_port)), child_starts);
+    assert_eq!(port(&node), first_port);
 }
 
 #[tokio::test(flavor = "multi_thread")]

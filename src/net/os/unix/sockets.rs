@@ -1,7 +1,7 @@
 //! Ports, interfaces and the limit of connections on Unix.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Shutdown, SocketAddr};
 use std::path::Path;
 
 use rustix::io::Errno;
@@ -38,8 +38,16 @@ pub(crate) fn guard_port(ip: IpAddr, port: u16) -> io::Result<Socket> {
         socket.bind(&address.into()).map(|()| socket)
     };
     let guard = bound(Type::DGRAM)?;
-    bound(Type::STREAM)?.listen(1)?;
+    try_listening(&bound(Type::STREAM)?)?;
     Ok(guard)
+}
+
+/// Listens, and stops again. To close the socket would not stop it while a child that is just starting has a copy.
+fn try_listening(socket: &Socket) -> io::Result<()> {
+    socket.listen(1)?;
+    // macOS refuses this for a listener.
+    drop(socket.shutdown(Shutdown::Read));
+    Ok(())
 }
 
 /// Lets a socket for multicast have a port that others have too.
@@ -93,5 +101,17 @@ mod tests {
         let routes = "eth0\t00000000\t0101A8C0\t0003\t0\t0\t100\t00000000\t0\t0\t0\n\
                       br1\t000011AC\t00000000\t0001\t0\t0\t0\t0000FFFF\t0\t0\t0\n";
         assert_eq!(with_default_route(routes), ["eth0"]);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_copy_of_the_socket_that_has_checked_a_port_leaves_it_free() {
+        // The system gives no port so low to another test.
+        let copy = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        copy.set_reuse_address(true).unwrap();
+        let mut addresses = (18_000..19_000).map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        let address = addresses.find(|address| copy.bind(&(*address).into()).is_ok()).unwrap();
+        try_listening(&copy.try_clone().unwrap()).unwrap();
+        std::net::TcpListener::bind(address).unwrap();
     }
 }

@@ -8,11 +8,11 @@ use super::as_service::OwnService;
 use super::start::{NodeRun, start_in};
 use crate::connect::{Client, Target};
 use crate::machine::directories;
-use crate::machine::ports::{KeptPorts, PortChoice, port_of, used_by};
+use crate::machine::ports::{KeptPorts, PortChoice, used_by};
 use crate::machine::settings::{Protocol, SavedSettings};
 use crate::output::exit::Failure;
 use crate::output::render::note;
-use roundtable_client::net::DEFAULT_PORT;
+use roundtable_client::net::{DEFAULT_PORT, port_in};
 use roundtable_node::{KeptNode, Node, NodeBuilder, Reach, StartError};
 use roundtable_ports::tls::Certificate;
 use roundtable_ports::{http, redis};
@@ -165,7 +165,7 @@ impl NodeRun<'_> {
                 node.id().short()
             ));
         }
-        let port = node.addresses().iter().find_map(|address| port_of(address));
+        let port = node.addresses().iter().find_map(|address| port_in(address));
         let port = home.and_then(KeptNode::last_port).or(port.filter(|_| self.up.announce.is_empty()));
         let Share { weight, zone } = share.clone();
         let mut settings =
