@@ -308,7 +308,7 @@ impl Watcher {
                     return Ok(PartitionNews::Page(Page { rest: None, ..page }));
                 }
                 Some(rest) => {
-                    return match lister.next_page(partition, &rest, partitions).await {
+                    return match lister.next_page(partition, &rest, partitions, usize::MAX).await {
                         // As after a wait, the outage begins now: the pages of other partitions may have held this one up.
                         Err(Error::TimedOut) if !is_interrupted => Ok(PartitionNews::Interrupted),
                         page => page.map(PartitionNews::Page),

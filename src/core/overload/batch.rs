@@ -3,9 +3,6 @@
 //! Listings and Redis pipelines are fastest in large batches, which would time out on a slow link. So their window starts
 //! small, and follows the delivery rate: the bytes that arrived during a batch, divided by its time. A longer batch that
 //! ends meanwhile has sent most of its bytes before, so the rate is at most the sum of the batches' own rates.
-//!
-//! On a long path, a small window delivers little, and would grow slowly. But if many batches arrive right after the fastest
-//! one could, they have met no queue. A window with a low floor grows by that too.
 
 use std::time::Duration;
 
@@ -24,13 +21,7 @@ pub struct BatchLimits {
     pub longest_path: Duration,
     /// A window has at most so many times the bytes that its rate was measured with.
     pub max_growth: usize,
-    /// Whether it also grows when batches have met no queue.
-    pub grows_without_queue: bool,
 }
-
-/// The limits of listings and Redis pipelines. The floor takes a quarter of a second at 4 Mbit/s.
-const USUAL: BatchLimits =
-    BatchLimits { floor: 128 * 1024, longest_path: TARGET, max_growth: 16, grows_without_queue: false };
 
 /// The window of batches that share a path. They may overlap.
 #[derive(Debug)]
@@ -52,9 +43,10 @@ pub struct BatchStart {
     rates: u128,
 }
 
+/// For listings and Redis pipelines. The floor takes a quarter of a second at 4 Mbit/s.
 impl Default for BatchWindow {
     fn default() -> Self {
-        Self::new(USUAL)
+        Self::new(BatchLimits { floor: 128 * 1024, longest_path: TARGET, max_growth: 16 })
     }
 }
 
@@ -89,14 +81,8 @@ impl BatchWindow {
             TARGET + self.shortest.min(self.limits.longest_path),
         );
         let rate = rate_of(delivered).min(self.rates.wrapping_sub(start.rates));
-        let mut fits = rate * target.as_millis() / 1000;
-        if self.limits.grows_without_queue {
-            // Only the others count: the time of a batch that is alone may be all transfer.
-            let queue = took.saturating_sub(self.shortest) + TARGET / 4;
-            fits = fits.max((delivered - bytes) as u128 * TARGET.as_micros() / queue.as_micros());
-        }
-        let fits =
-            usize::try_from(fits).unwrap_or(usize::MAX).min(delivered.saturating_mul(self.limits.max_growth));
+        let fits = usize::try_from(rate * target.as_millis() / 1000);
+        let fits = fits.unwrap_or(usize::MAX).min(delivered.saturating_mul(self.limits.max_growth));
         // A batch that was in time may just have been small.
         self.bytes = fits.max(if took <= target { self.bytes } else { self.limits.floor });
     }

@@ -39,6 +39,8 @@ pub(super) struct Window {
     widest: Option<fn(Duration) -> usize>,
     /// The time of a write that waits for no other.
     alone: Duration,
+    /// [`MAX_ALONE`], or more for bulk writes, whose attempts last twice as long.
+    max_alone: Duration,
     /// How long a majority needs for a commit. Only a leader knows that, and it never probes.
     commit_time: Option<Duration>,
     /// The shortest time of a write from the last probe on.
@@ -66,6 +68,7 @@ impl Window {
             target,
             widest,
             alone: MAX_ALONE,
+            max_alone: if widest.is_some() { 3 * MAX_ALONE } else { MAX_ALONE },
             commit_time: None,
             latency: Duration::ZERO,
             probe: Probe::NotBefore(Timestamp::ZERO),
@@ -96,7 +99,7 @@ impl Window {
         if took < self.alone {
             self.alone = took;
         } else if is_alone {
-            self.alone = (self.alone * 7 + took.min(MAX_ALONE)) / 8;
+            self.alone = (self.alone * 7 + took.min(self.max_alone)) / 8;
         }
         self.latency = self.latency.min(took);
     }
@@ -104,14 +107,14 @@ impl Window {
     /// A write that passed at this time has finished. That may begin a probe, or end one.
     pub(super) fn probe(&mut self, passed: Timestamp, is_needed: bool, now: Timestamp) {
         let took = now.since(passed);
-        let until = now + 3 * took.min(2 * MAX_ALONE);
+        let until = now + 3 * took.min(2 * self.max_alone);
         match self.probe {
             Probe::Running { since, .. } if passed >= since => {
                 let target = self.whole_target();
                 (self.latency, self.probe) = (took, Probe::NotBefore(now + PROBE_INTERVAL));
                 if self.widest.is_some() {
                     self.bytes = if took > 2 * self.alone { MAX_BYTES } else { self.bytes };
-                    self.alone = took.min(MAX_ALONE);
+                    self.alone = took.min(self.max_alone);
                 }
                 self.drained_at = (self.whole_target() <= target).then_some(now);
             }
@@ -132,7 +135,7 @@ impl Window {
         self.commit_time.is_none()
             && self.bytes <= NARROW_BYTES
             && took > target * 3 / 4
-            && target < self.target + 2 * MAX_ALONE
+            && target < self.target + 2 * self.max_alone
             && !planted(Mutation::LatencyTakenForQueue)
     }
 
@@ -156,7 +159,7 @@ impl Window {
         let known = self.target + 2 * self.alone.max(self.commit_time.unwrap_or_default());
         // A probe may have met the queues of the client's other windows, which must not drive each other up.
         let probed = (self.latency.saturating_mul(5) / 2).min(self.latency.saturating_add(self.target));
-        known.max(probed).min(self.target + 2 * MAX_ALONE)
+        known.max(probed).min(self.target + 2 * self.max_alone)
     }
 
     /// A write of this cost has taken so long.

@@ -3,7 +3,8 @@
 //! **Guarantee.** Each write has the outcome that it would have alone, and the writes of one key keep their order.
 //!
 //! **Method.** The caller brings a *round* of writes at a time, which bounds the memory. Each partition gets its writes
-//! one batch after the other; a key that comes again waits for a later batch. A batch is a transaction of that partition, so it is applied whole or not at all:
+//! one batch after the other; a key that comes again waits for a later batch. A batch is a transaction of that partition,
+//! so it is applied whole or not at all:
 //!
 //! | the batch | then |
 //! |---|---|
@@ -11,23 +12,26 @@
 //! | meets a split | its writes, and those after it, go to the two halves |
 //! | has an unknown outcome, or fails for another reason | the job fails. The batch never gets a new sequence number, under which it could be applied twice |
 //!
+//! **Time.** On a slow link, the batches of a whole round would wait beyond their deadline. So a round is written in *slices*,
+//! one after the other, each as large as a [`BatchWindow`] allows. On a fast link, a slice soon is the whole round.
+//!
 //! **Yielding.** Other clients' writes wait behind the batches that are under way. So these have a send window of their own,
 //! which keeps them few (`routing::send_windows`). They are long only where that window finds a lone write slow.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Mutex;
 use std::time::Duration;
 
-use futures::future::OptionFuture;
-
-use super::link::JobLink;
 use crate::handle::{Client, Error};
 use crate::routing::call::unexpected;
 use crate::routing::map::PartitionRef;
-use roundtable_core::future::{ALL_AT_ONCE, Yielder, boxed, join_all};
+use roundtable_core::future::{ALL_AT_ONCE, Yielder, join_all};
+use roundtable_core::overload::{BatchLimits, BatchWindow};
 use roundtable_core::state_machine::logged::{Change, Condition};
 use roundtable_core::state_machine::{
     Abort, Key, MAX_IMPORTED, MAX_IMPORTED_BYTES, Operation, Part, Reply, Transacted,
 };
+use roundtable_core::sync::lock;
 
 /// Writes of a batch that are sent at the same time after it has fallen apart.
 const CONCURRENT_KEYS: usize = 32;
@@ -35,6 +39,14 @@ const CONCURRENT_KEYS: usize = 32;
 const MIN_BATCH_KEYS: usize = 128;
 /// A batch has this many keys for each millisecond of a lone write.
 const KEYS_PER_MS: usize = 32;
+pub(super) const SLICE_LIMITS: BatchLimits = BatchLimits {
+    // Half a second at 512 kbit/s.
+    floor: 32 * 1024,
+    // A disk that takes longer for a sync counts as a slow link.
+    longest_path: Duration::from_secs(2),
+    // A shaper may let the first slice pass at once.
+    max_growth: 4,
+};
 
 /// One change of a key, among many.
 #[doc(hidden)]
@@ -70,7 +82,7 @@ pub enum WriteOutcome {
     Aborted(Abort),
     /// It was sent alone, and has failed.
     Failed(Error),
-    /// It was the next write of its partition when the job had failed. Those after it get no outcome.
+    /// It was about to be sent when the job had failed. Those after it may get no outcome.
     Unsent,
 }
 
@@ -98,127 +110,103 @@ pub trait BulkJob: Sync {
 #[doc(hidden)]
 pub struct Batches {
     client: Client,
-    pub(super) link: JobLink,
+    window: Mutex<BatchWindow>,
 }
 
 impl Batches {
     /// They take turns with the other writes of this client.
     pub fn new(client: &Client) -> Self {
-        Self { client: client.for_bulk().for_new_caller(), link: JobLink::new() }
+        Self { client: client.for_bulk().for_new_caller(), window: BatchWindow::new(SLICE_LIMITS).into() }
     }
 
     /// Writes a round. Returns when no write is under way any more.
     pub async fn write_round<J: BulkJob>(&self, job: &J, writes: &[J::Write]) {
-        if writes.is_empty() {
-            return;
+        let mut rest = repeats_later(writes).into_iter();
+        while rest.len() > 0 && !job.has_failed() {
+            self.write_slice(job, &mut rest).await;
         }
+        rest.next().inspect(|write| job.record(write, WriteOutcome::Unsent));
+    }
+
+    /// Takes writes until they fill the window, and sends them to all their partitions at once.
+    pub(super) async fn write_slice<'w, J: BulkJob<Write: 'w>>(
+        &self,
+        job: &J,
+        rest: &mut impl Iterator<Item = &'w J::Write>,
+    ) {
         let view = match self.client.known_view().await {
             Ok(view) => view,
             Err(error) => return job.fail(error),
         };
         let (mut partitions, mut yielder) = (BTreeMap::<_, Vec<_>>::new(), Yielder::default());
-        for write in writes {
+        let (room, mut bytes) = (lock(&self.window).bytes(), 0);
+        while bytes < room
+            && let Some(write) = rest.next()
+        {
+            bytes += write.bytes();
             partitions.entry(view.partition_of(&write.key().name)).or_default().push(write);
             yielder.after(0).await;
         }
-        let count = partitions.len();
-        let write = |(partition, writes): (_, Vec<_>)| {
-            boxed(self.write_to(job, partition, repeats_later(&writes), count, Some(&self.link)))
-        };
-        let each = partitions.into_iter().map(write).collect();
-        self.link.share(each).await;
-    }
-
-    /// Writes to one of so many partitions, or to what has become of it. Without a `link`, the caller has room for all.
-    pub(super) async fn write_to<J: BulkJob>(
-        &self,
-        job: &J,
-        partition: PartitionRef,
-        writes: Vec<&J::Write>,
-        partitions: usize,
-        link: Option<&JobLink>,
-    ) {
-        let mut open = vec![(partition, writes)];
-        while let Some((partition, writes)) = open.pop() {
-            let rest = self.write_until_split(job, partition, &writes, partitions, link).await;
-            if rest.is_empty() {
-                continue;
-            }
-            match partition.halves() {
-                Ok([lower, upper]) => {
-                    let (low, high) = rest.iter().partition(|write| lower.holds(&write.key().name));
-                    open.extend([(upper, high), (lower, low)]);
-                }
-                Err(error) => job.fail(error),
-            }
+        let (start, count) = (lock(&self.window).begin(self.client.now()), partitions.len());
+        let each = partitions.iter().map(|(partition, writes)| self.write_to(job, *partition, writes, count));
+        join_all(ALL_AT_ONCE, each).await;
+        if let Some(slowest) = partitions.keys().map(|partition| self.lone_time(*partition)).max() {
+            let mut window = lock(&self.window);
+            // A batch may have to wait for the sync before its own.
+            window.note_path(slowest * 2);
+            window.finish(start, bytes, self.client.now());
         }
     }
 
-    /// Returns the writes that are left because the partition has been split. None of them was applied.
-    async fn write_until_split<'a, 'w, J: BulkJob>(
+    /// Writes to one of so many partitions, or to what has become of it.
+    async fn write_to<J: BulkJob>(
         &self,
         job: &J,
         partition: PartitionRef,
-        mut rest: &'a [&'w J::Write],
+        mut rest: &[&J::Write],
         partitions: usize,
-        link: Option<&JobLink>,
-    ) -> &'a [&'w J::Write] {
-        while !rest.is_empty() {
-            let room = OptionFuture::from(link.map(JobLink::room)).await;
-            let most_bytes = room.unwrap_or(usize::MAX).min(MAX_IMPORTED_BYTES);
-            if job.has_failed() {
-                break;
-            }
+    ) {
+        while !rest.is_empty() && !job.has_failed() {
             let most_keys = most_keys(self.lone_time(partition), partitions);
-            let (batch, later) = rest.split_at(batch_length(rest, most_keys, most_bytes));
-            let bytes = batch.iter().map(|write| write.bytes()).sum();
-            let transfer = link.map(|link| link.begin(bytes, self.client.now()));
+            let (batch, later) = rest.split_at(batch_length(rest, most_keys));
             match batch {
                 [write] if write.continues() && job.drops(write) => {}
-                [_] => self.write_each(job, batch).await,
+                [write] => self.write_alone(job, write).await,
                 _ => match self.client.write_within(partition, transaction(batch)).await {
                     Ok(Reply::Transaction(Transacted::Committed { results })) => {
                         record_applied(job, batch, &results);
                     }
-                    Err(Error::Split) => return rest,
+                    Err(Error::Split) if let Ok([lower, upper]) = partition.halves() => {
+                        let (low, high): (Vec<_>, _) =
+                            rest.iter().partition(|write| lower.holds(&write.key().name));
+                        Box::pin(self.write_to(job, lower, &low, partitions)).await;
+                        return Box::pin(self.write_to(job, upper, &high, partitions)).await;
+                    }
                     Ok(Reply::Transaction(Transacted::Aborted(_)))
                     | Err(Error::Locked | Error::Denied(_) | Error::Refused(_) | Error::MemoryFull) => {
-                        self.write_each(job, batch).await;
+                        let each = batch.iter().map(|write| self.write_alone(job, write));
+                        join_all(CONCURRENT_KEYS, each).await;
                     }
-                    Ok(_) => job.fail(unexpected()),
+                    Ok(_) | Err(Error::Split) => job.fail(unexpected()),
                     Err(error) => job.fail(error),
                 },
-            }
-            if let Some(transfer) = transfer {
-                transfer.finish(bytes, self.lone_time(partition), self.client.now());
             }
             rest = later;
         }
         rest.first().inspect(|write| job.record(write, WriteOutcome::Unsent));
-        &[]
     }
 
     /// How long a batch for this partition takes if it waits for no other.
-    pub(super) fn lone_time(&self, partition: PartitionRef) -> Duration {
+    fn lone_time(&self, partition: PartitionRef) -> Duration {
         let state = &self.client.shared;
         state.lanes.bulk_windows.lone_time(state.router.leader(partition.span.id()))
     }
 
-    /// Gives each of these writes, which have different keys, an entry of its own.
-    async fn write_each<J: BulkJob>(&self, job: &J, batch: &[&J::Write]) {
-        for writes in batch.chunks(CONCURRENT_KEYS) {
-            if job.has_failed() {
-                return job.record(writes[0], WriteOutcome::Unsent);
-            }
-            let mut each = Vec::new();
-            for write in writes {
-                each.push(self.write_alone(job, write));
-            }
-            join_all(ALL_AT_ONCE, each).await;
-        }
-    }
-
+    /// Gives a write an entry of its own.
     async fn write_alone<J: BulkJob>(&self, job: &J, write: &J::Write) {
+        if job.has_failed() {
+            return job.record(write, WriteOutcome::Unsent);
+        }
         let outcome = match self.client.write(lone_operation(write)).await {
             Ok(Reply::Transaction(Transacted::Committed { results })) => {
                 return record_applied(job, &[write], &results);
@@ -235,13 +223,13 @@ impl Batches {
 
 /// Puts the first write of each key before all second ones, and so on. A write that continues another stays right behind
 /// that, and nothing passes the two: a job that fails between them then learns of it.
-fn repeats_later<'w, W: BulkWrite>(writes: &[&'w W]) -> Vec<&'w W> {
+fn repeats_later<W: BulkWrite>(writes: &[W]) -> Vec<&W> {
     let (mut counts, mut section) = (HashMap::with_capacity(writes.len()), 0);
     let mut ranked = Vec::with_capacity(writes.len());
     for (at, write) in writes.iter().enumerate() {
-        let stays = writes[at..].iter().take(2).any(|it| it.continues());
+        let stays = writes[at..].iter().take(2).any(W::continues);
         let earlier = *counts.entry(write.key()).and_modify(|count| *count += 1).or_insert(0);
-        ranked.push(((section, if stays { usize::MAX } else { earlier }), *write));
+        ranked.push(((section, if stays { usize::MAX } else { earlier }), write));
         section += usize::from(stays);
     }
     ranked.sort_by_key(|(rank, _)| *rank);
@@ -255,12 +243,12 @@ fn most_keys(lone_time: Duration, partitions: usize) -> usize {
     by_time.max(MAX_IMPORTED / partitions).clamp(MIN_BATCH_KEYS, MAX_IMPORTED)
 }
 
-/// How many of these writes share an entry: those of different keys, up to these limits.
-fn batch_length(writes: &[&impl BulkWrite], most_keys: usize, most_bytes: usize) -> usize {
+/// How many of these writes share an entry: those of different keys, up to the limits of a batch.
+fn batch_length(writes: &[&impl BulkWrite], most_keys: usize) -> usize {
     let (mut keys, mut bytes) = (HashSet::with_capacity(writes.len().min(most_keys)), 0);
     let fitting = writes.iter().take(most_keys).take_while(|write| {
         bytes += write.bytes();
-        !write.continues() && bytes <= most_bytes && keys.insert(write.key())
+        !write.continues() && bytes <= MAX_IMPORTED_BYTES && keys.insert(write.key())
     });
     fitting.count().max(1)
 }
@@ -334,6 +322,6 @@ fn a_repeated_key_moves_back_but_not_past_a_collection_in_parts() {
         Row(key.to_lowercase().to_string().as_str().into(), at, key.is_uppercase())
     };
     let rows: Vec<_> = "aabbcCCaadd".chars().enumerate().map(row).collect();
-    let order: Vec<_> = repeats_later(&Vec::from_iter(&rows)).iter().map(|row| row.1).collect();
+    let order: Vec<_> = repeats_later(&rows).iter().map(|row| row.1).collect();
     assert_eq!(order, [0, 2, 1, 3, 4, 5, 6, 9, 10, 7, 8]);
 }

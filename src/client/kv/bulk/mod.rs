@@ -1,12 +1,10 @@
 //! Writes and deletes any number of keys, many of a partition in one entry of its log.
 //!
 //! - `batches` groups the writes, for these methods and for the command `import`.
-//! - `link` keeps them within what the link carries in time.
 //! - `prefix` finds the keys to delete.
 //! - `tally` counts what is done, and makes the error.
 
 mod batches;
-mod link;
 mod prefix;
 mod tally;
 #[cfg(test)]

@@ -335,14 +335,22 @@ struct SlowLink {
     /// For each direction: its bytes in a millisecond, and when its queue will be empty.
     queues: Arc<Mutex<[(u32, Instant); 2]>>,
     round_trip: Duration,
+    /// A shaper saves up so much idle time, and lets its bytes pass at once.
+    burst: Duration,
 }
 
 impl SlowLink {
+    fn client(net: Net, rates: [u32; 2], round_trip: Duration, burst: Duration) -> Client {
+        let queues = Arc::new(Mutex::new(rates.map(|rate| (rate, Instant::now()))));
+        client_over(Self { net, queues, round_trip, burst }, 2, Arc::default())
+    }
+
     async fn carry(&self, direction: usize, bytes: usize) {
         let arrival = {
             let (rate, free_at) = &mut lock(&self.queues)[direction];
-            *free_at = Instant::now().max(*free_at) + u32::try_from(bytes).unwrap() * MS / *rate;
-            *free_at
+            let begins = Instant::now().max(*free_at + self.burst) - self.burst;
+            *free_at = begins + u32::try_from(bytes).unwrap() * MS / *rate;
+            Instant::now().max(*free_at)
         };
         sleep_until(arrival + self.round_trip / 2).await;
     }
@@ -370,14 +378,19 @@ impl Rpc for SlowLink {
 async fn a_prefix_is_deleted_over_a_slow_link_and_soon_over_a_long_one() {
     const KEYS: u64 = 8000;
     // The names have 800 KB, and pass the link in each direction.
-    for (rates, round_trip_ms, most_seconds) in
-        [([32, 32], 20, 60), ([32, 10_000], 20, 40), ([10_000, 32], 20, 40), ([10_000, 10_000], 150, 4)]
-    {
+    for (rates, round_trip_ms, burst_ms, most_seconds) in [
+        ([32, 32], 20, 0, 60),
+        ([32, 32], 20, 2000, 40),
+        ([32, 10_000], 20, 0, 40),
+        ([10_000, 32], 20, 0, 40),
+        ([10_000, 10_000], 150, 0, 4),
+        ([10_000, 10_000], 600, 0, 12),
+    ] {
         let net = Net::of(SwarmId(7), 32);
         net.client().put_many((0..KEYS).map(|number| (format!("key/{number:096}"), ""))).await.unwrap();
+        let client = SlowLink::client(net, rates, round_trip_ms * MS, burst_ms * MS);
+        sleep(burst_ms * MS).await;
         let began = Instant::now();
-        let queues = Arc::new(Mutex::new(rates.map(|rate| (rate, began))));
-        let client = client_over(SlowLink { net, queues, round_trip: round_trip_ms * MS }, 2, Arc::default());
         assert_eq!(client.delete_prefix("key/").await, Ok(KEYS), "{rates:?}");
         assert!(began.elapsed().as_secs() < most_seconds, "{rates:?}: {:?}", began.elapsed());
     }
@@ -385,10 +398,11 @@ async fn a_prefix_is_deleted_over_a_slow_link_and_soon_over_a_long_one() {
 
 #[tokio::test(start_paused = true)]
 async fn small_and_large_rows_are_written_over_a_slow_link() {
-    for (rows, value_bytes) in [(20_000, 100), (400, 5000)] {
-        let (net, began) = (Net::of(SwarmId(7), 32), Instant::now());
-        let queues = Arc::new(Mutex::new([(64, began); 2]));
-        let client = client_over(SlowLink { net, queues, round_trip: 20 * MS }, 2, Arc::default());
+    for (partitions, rate, rows, value_bytes) in
+        [(32, 64, 20_000, 100), (32, 64, 400, 5000), (1, 32, 200, 5000)]
+    {
+        let (net, began) = (Net::of(SwarmId(7), partitions), Instant::now());
+        let client = SlowLink::client(net, [rate; 2], 20 * MS, Duration::ZERO);
         assert_eq!(
             client.put_many((0..rows).map(|row| (row.to_string(), vec![0; value_bytes]))).await,
             Ok(rows)
@@ -401,8 +415,7 @@ async fn small_and_large_rows_are_written_over_a_slow_link() {
 async fn a_long_link_is_no_slow_one_however_few_partitions_have_the_keys() {
     for (partitions, keys, most_round_trips) in [(1, 14_000, 20), (32, 14_000, 8), (32, 3000, 5)] {
         let (net, round_trip) = (Net::of(SwarmId(7), partitions), 300 * MS);
-        let queues = Arc::new(Mutex::new([(10_000, Instant::now()); 2]));
-        let client = client_over(SlowLink { net, queues, round_trip }, 2, Arc::default());
+        let client = SlowLink::client(net, [10_000; 2], round_trip, Duration::ZERO);
         client.put("other", "").await.unwrap();
         let began = Instant::now();
         assert_eq!(client.put_many(pairs(keys)).await, Ok(keys as u64));
@@ -418,7 +431,8 @@ async fn a_long_link_is_no_slow_one_however_few_partitions_have_the_keys() {
 #[derive(Clone)]
 struct SlowDisk {
     net: Net,
-    /// A sync takes 1 ms until the first time, and then 200 ms. The second is when the last one begins, and the third its end.
+    slow_sync: Duration,
+    /// A sync takes 1 ms until the first time, and then `slow_sync`. The second is when the last one begins, and the third its end.
     syncs: Arc<Mutex<[Instant; 3]>>,
 }
 
@@ -429,7 +443,7 @@ impl Rpc for SlowDisk {
                 let [slow_from, begins, ends] = &mut *lock(&self.syncs);
                 if *begins <= Instant::now() {
                     *begins = Instant::now().max(*ends);
-                    *ends = *begins + if begins < slow_from { MS } else { 200 * MS };
+                    *ends = *begins + if begins < slow_from { MS } else { self.slow_sync };
                 }
                 *ends
             };
@@ -447,24 +461,28 @@ impl Rpc for SlowDisk {
 
 #[tokio::test(start_paused = true)]
 async fn a_disk_that_gets_slow_costs_at_most_half_more_than_one_that_was_slow_all_along() {
-    const KEYS: usize = 14_000;
-    let seconds = async |deletes: bool, slow_after: Duration| {
-        let net = Net::of(SwarmId(7), 32);
-        net.client().put_many(pairs(KEYS)).await.unwrap();
-        let began = Instant::now();
-        let syncs = Arc::new(Mutex::new([began + slow_after, began, began]));
-        let client = client_over(SlowDisk { net, syncs }, 2, Arc::default());
-        let done =
-            if deletes { client.delete_prefix("key/").await } else { client.put_many(pairs(KEYS)).await };
-        assert_eq!(done, Ok(KEYS as u64));
-        began.elapsed().as_secs_f64()
-    };
-    for deletes in [true, false] {
-        let (all_along, later) = (seconds(deletes, Duration::ZERO).await, seconds(deletes, 10 * MS).await);
-        assert!(
-            later < 1.5 * all_along && all_along < 4.0,
-            "deletes: {deletes}, {later} s against {all_along} s"
-        );
+    for (keys, slow_sync, most_seconds) in [(14_000, 200 * MS, 4.0), (40_000, 700 * MS, 30.0)] {
+        let seconds = async |deletes: bool, slow_after: Duration| {
+            let net = Net::of(SwarmId(7), 32);
+            if deletes {
+                net.client().put_many(pairs(keys)).await.unwrap();
+            }
+            let began = Instant::now();
+            let syncs = Arc::new(Mutex::new([began + slow_after, began, began]));
+            let client = client_over(SlowDisk { net, slow_sync, syncs }, 2, Arc::default());
+            let done =
+                if deletes { client.delete_prefix("key/").await } else { client.put_many(pairs(keys)).await };
+            assert_eq!(done, Ok(keys as u64));
+            began.elapsed().as_secs_f64()
+        };
+        for deletes in [true, false] {
+            let (all_along, later) =
+                (seconds(deletes, Duration::ZERO).await, seconds(deletes, 10 * MS).await);
+            assert!(
+                later < 1.5 * all_along && all_along < most_seconds,
+                "{slow_sync:?}, deletes: {deletes}, {later} s against {all_along} s"
+            );
+        }
     }
 }
 

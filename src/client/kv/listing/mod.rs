@@ -30,14 +30,14 @@ use crate::handle::{Client, Error};
 use crate::routing::call::unexpected;
 use crate::routing::map::{self, PartitionRef};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::overload::BatchWindow;
+use roundtable_core::overload::{BatchLimits, BatchWindow};
 use roundtable_core::state_machine::{Answer, Entry, MAX_SCAN_BYTES, PageSize, Query};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 
 /// The first pages of all partitions together, for a caller that takes them as they come. They need no budget, and most
 /// prefixes have no more.
-pub(crate) const FIRST_PAGES_BYTES: usize = 64 * 1024;
+const FIRST_PAGES_BYTES: usize = 64 * 1024;
 /// The assumed size of an entry of a released node, until one is known.
 const GUESSED_BYTES: usize = 1024;
 
@@ -58,7 +58,7 @@ impl Rest {
     }
 
     /// The least size of the next page. With the margin, a value that keeps growing soon fits.
-    pub(crate) fn needed(&self) -> usize {
+    fn needed(&self) -> usize {
         self.next_bytes + self.next_bytes / 4
     }
 }
@@ -123,25 +123,31 @@ impl Lister {
         }
     }
 
+    /// The same with other limits of its window.
+    pub(crate) fn within(self, limits: BatchLimits) -> Self {
+        Self { progress: Progress { window: BatchWindow::new(limits), ..Progress::default() }.into(), ..self }
+    }
+
     /// The bytes of pages that may be on their way.
     fn window(&self) -> usize {
         if planted(Mutation::ListingIgnoresTime) { usize::MAX } else { lock(&self.progress).window.bytes() }
     }
 
-    /// The next page of one of so many partitions, as large as the budget and the window allow.
+    /// The next page of one of so many partitions, as large as the budget, the window and `most_keys` allow.
     pub(crate) async fn next_page(
         &self,
         partition: PartitionRef,
         rest: &Rest,
         partitions: usize,
+        most_keys: usize,
     ) -> Result<Page, Error> {
         if !rest.is_asked() {
             return self
-                .page(partition, rest, PageSize::new(usize::MAX, FIRST_PAGES_BYTES / partitions))
+                .page(partition, rest, PageSize::new(most_keys, FIRST_PAGES_BYTES / partitions))
                 .await;
         }
         let mut room = self.reserve(rest.needed(), partitions).await.counted_in(&self.tally);
-        let page = self.page(partition, rest, PageSize::new(usize::MAX, room.bytes())).await?;
+        let page = self.page(partition, rest, PageSize::new(most_keys, room.bytes())).await?;
         room.shrink(page.entries.iter().map(bytes_of).sum());
         Ok(Page { room: Some(room), ..page })
     }
