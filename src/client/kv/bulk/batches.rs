@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use crate::handle::{Client, Error};
 use crate::routing::call::unexpected;
-use crate::routing::map::PartitionRef;
+use crate::routing::map::{Map, PartitionRef};
 use roundtable_core::future::{ALL_AT_ONCE, Yielder, join_all};
 use roundtable_core::overload::{BatchLimits, BatchWindow};
 use roundtable_core::state_machine::logged::{Change, Condition};
@@ -121,66 +121,71 @@ impl Batches {
 
     /// Writes a round. Returns when no write is under way any more.
     pub async fn write_round<J: BulkJob>(&self, job: &J, writes: &[J::Write]) {
-        let mut rest = repeats_later(writes).into_iter();
+        if writes.is_empty() {
+            return;
+        }
+        let mut rest = match self.client.known_view().await {
+            Ok(view) => in_turns(&view, writes).await.into_iter(),
+            Err(error) => return job.fail(error),
+        };
         while rest.len() > 0 && !job.has_failed() {
             self.write_slice(job, &mut rest).await;
         }
-        rest.next().inspect(|write| job.record(write, WriteOutcome::Unsent));
+        let next_of_each: BTreeMap<_, _> = rest.rev().collect();
+        next_of_each.into_values().for_each(|write| job.record(write, WriteOutcome::Unsent));
     }
 
     /// Takes writes until they fill the window, and sends them to all their partitions at once.
     pub(super) async fn write_slice<'w, J: BulkJob<Write: 'w>>(
         &self,
         job: &J,
-        rest: &mut impl Iterator<Item = &'w J::Write>,
+        rest: &mut impl Iterator<Item = (PartitionRef, &'w J::Write)>,
     ) {
-        let view = match self.client.known_view().await {
-            Ok(view) => view,
-            Err(error) => return job.fail(error),
-        };
-        let (mut partitions, mut yielder) = (BTreeMap::<_, Vec<_>>::new(), Yielder::default());
-        let (room, mut bytes) = (lock(&self.window).bytes(), 0);
+        let (mut partitions, mut bytes, room) = (BTreeMap::<_, Vec<_>>::new(), 0, lock(&self.window).bytes());
         while bytes < room
-            && let Some(write) = rest.next()
+            && let Some((partition, write)) = rest.next()
         {
             bytes += write.bytes();
-            partitions.entry(view.partition_of(&write.key().name)).or_default().push(write);
-            yielder.after(0).await;
+            partitions.entry(partition).or_default().push(write);
         }
         let (start, count) = (lock(&self.window).begin(self.client.now()), partitions.len());
         let each = partitions.iter().map(|(partition, writes)| self.write_to(job, *partition, writes, count));
-        join_all(ALL_AT_ONCE, each).await;
+        let dropped: usize = join_all(ALL_AT_ONCE, each).await.into_iter().sum();
         if let Some(slowest) = partitions.keys().map(|partition| self.lone_time(*partition)).max() {
             let mut window = lock(&self.window);
             // A batch may have to wait for the sync before its own.
             window.note_path(slowest * 2);
-            window.finish(start, bytes, self.client.now());
+            window.finish(start, bytes - dropped, self.client.now());
         }
     }
 
-    /// Writes to one of so many partitions, or to what has become of it.
+    /// Writes to one of so many partitions, or to what has become of it. Returns the bytes that the job has dropped.
     async fn write_to<J: BulkJob>(
         &self,
         job: &J,
         partition: PartitionRef,
         mut rest: &[&J::Write],
         partitions: usize,
-    ) {
+    ) -> usize {
+        let mut dropped = 0;
         while !rest.is_empty() && !job.has_failed() {
             let most_keys = most_keys(self.lone_time(partition), partitions);
             let (batch, later) = rest.split_at(batch_length(rest, most_keys));
-            match batch {
-                [write] if write.continues() && job.drops(write) => {}
+            let mut batch = batch.to_vec();
+            // A transaction has its changes in this order, and so its results.
+            batch.sort_unstable_by_key(|write| write.key());
+            match batch[..] {
+                [write] if write.continues() && job.drops(write) => dropped += write.bytes(),
                 [write] => self.write_alone(job, write).await,
-                _ => match self.client.write_within(partition, transaction(batch)).await {
+                _ => match self.client.write_within(partition, transaction(&batch)).await {
                     Ok(Reply::Transaction(Transacted::Committed { results })) => {
-                        record_applied(job, batch, &results);
+                        record_applied(job, &batch, &results);
                     }
                     Err(Error::Split) if let Ok([lower, upper]) = partition.halves() => {
                         let (low, high): (Vec<_>, _) =
                             rest.iter().partition(|write| lower.holds(&write.key().name));
-                        Box::pin(self.write_to(job, lower, &low, partitions)).await;
-                        return Box::pin(self.write_to(job, upper, &high, partitions)).await;
+                        dropped += Box::pin(self.write_to(job, lower, &low, partitions)).await;
+                        return dropped + Box::pin(self.write_to(job, upper, &high, partitions)).await;
                     }
                     Ok(Reply::Transaction(Transacted::Aborted(_)))
                     | Err(Error::Locked | Error::Denied(_) | Error::Refused(_) | Error::MemoryFull) => {
@@ -194,6 +199,7 @@ impl Batches {
             rest = later;
         }
         rest.first().inspect(|write| job.record(write, WriteOutcome::Unsent));
+        dropped
     }
 
     /// How long a batch for this partition takes if it waits for no other.
@@ -221,16 +227,23 @@ impl Batches {
     }
 }
 
-/// Puts the first write of each key before all second ones, and so on. A write that continues another stays right behind
-/// that, and nothing passes the two: a job that fails between them then learns of it.
-fn repeats_later<W: BulkWrite>(writes: &[W]) -> Vec<&W> {
-    let (mut counts, mut section) = (HashMap::with_capacity(writes.len()), 0);
-    let mut ranked = Vec::with_capacity(writes.len());
+/// Orders a round so that each slice fills the batches of many partitions, however the input is sorted.
+///
+/// The partitions take turns by bytes. The first write of each key comes before all second ones, and so on. A write that
+/// continues another stays right behind that in its partition, and nothing passes the two: a job that fails between them
+/// then learns of it.
+async fn in_turns<'w, W: BulkWrite>(view: &Map, writes: &'w [W]) -> Vec<(PartitionRef, &'w W)> {
+    let (mut counts, mut partitions) = (HashMap::with_capacity(writes.len()), BTreeMap::new());
+    let (mut ranked, mut yielder) = (Vec::with_capacity(writes.len()), Yielder::default());
     for (at, write) in writes.iter().enumerate() {
+        let partition = view.partition_of(&write.key().name);
         let stays = writes[at..].iter().take(2).any(W::continues);
         let earlier = *counts.entry(write.key()).and_modify(|count| *count += 1).or_insert(0);
-        ranked.push(((section, if stays { usize::MAX } else { earlier }), write));
-        section += usize::from(stays);
+        let (section, bytes) = partitions.entry(partition).or_insert((0, 0));
+        ranked.push(((*section, if stays { usize::MAX } else { earlier }, *bytes), (partition, write)));
+        *section += usize::from(stays);
+        *bytes += write.bytes();
+        yielder.after(0).await;
     }
     ranked.sort_by_key(|(rank, _)| *rank);
     ranked.into_iter().map(|(_, write)| write).collect()
@@ -255,10 +268,8 @@ fn batch_length(writes: &[&impl BulkWrite], most_keys: usize) -> usize {
 
 fn transaction(batch: &[&impl BulkWrite]) -> Operation {
     let conditions = batch.iter().filter_map(|write| write.condition().map(|it| (write.key().clone(), it)));
-    let mut changes: Vec<_> =
-        batch.iter().map(|write| (write.key().clone(), write.change().clone())).collect();
-    changes.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-    Operation::Transact { part: Part { conditions: conditions.collect(), changes } }
+    let changes = batch.iter().map(|write| (write.key().clone(), write.change().clone()));
+    Operation::Transact { part: Part { conditions: conditions.collect(), changes: changes.collect() } }
 }
 
 /// A plain put or delete where there is one: a leader lets that queue up at a contended key, and refuses a transaction.
@@ -273,19 +284,15 @@ fn lone_operation(write: &impl BulkWrite) -> Operation {
     }
 }
 
-/// Records the writes of a committed transaction. Its results are in the order of their keys.
+/// Records the writes of a committed transaction.
 fn record_applied<J: BulkJob>(job: &J, batch: &[&J::Write], results: &[i64]) {
-    let (mut with_result, without): (Vec<&J::Write>, Vec<_>) =
-        batch.iter().partition(|write| write.change().has_result());
-    for write in without {
-        job.record(write, WriteOutcome::Applied);
-    }
-    with_result.sort_unstable_by(|one, other| one.key().cmp(other.key()));
-    debug_assert_eq!(with_result.len(), results.len());
-    for (write, result) in with_result.into_iter().zip(results) {
-        let was_absent = matches!(write.change(), Change::Delete { .. }) && *result == 0;
+    let mut results = results.iter();
+    for write in batch {
+        let result = if write.change().has_result() { results.next() } else { None };
+        let was_absent = matches!(write.change(), Change::Delete { .. }) && result == Some(&0);
         job.record(write, if was_absent { WriteOutcome::WasAbsent } else { WriteOutcome::Applied });
     }
+    debug_assert_eq!(results.len(), 0);
 }
 
 #[cfg(test)]
@@ -303,8 +310,8 @@ fn batches_are_long_only_in_a_far_swarm_or_for_few_partitions() {
 }
 
 #[cfg(test)]
-#[test]
-fn a_repeated_key_moves_back_but_not_past_a_collection_in_parts() {
+#[tokio::test(start_paused = true)]
+async fn a_repeated_key_moves_back_but_not_past_a_collection_in_parts() {
     /// A key, and its place. A capital continues the write before it.
     struct Row(Key, usize, bool);
     impl BulkWrite for Row {
@@ -322,6 +329,8 @@ fn a_repeated_key_moves_back_but_not_past_a_collection_in_parts() {
         Row(key.to_lowercase().to_string().as_str().into(), at, key.is_uppercase())
     };
     let rows: Vec<_> = "aabbcCCaadd".chars().enumerate().map(row).collect();
-    let order: Vec<_> = repeats_later(&rows).iter().map(|row| row.1).collect();
+    let net = crate::handle::testing::Net::of(roundtable_core::id::SwarmId(7), 1);
+    let view = net.client().known_view().await.unwrap();
+    let order: Vec<_> = in_turns(&view, &rows).await.iter().map(|(_, row)| row.1).collect();
     assert_eq!(order, [0, 2, 1, 3, 4, 5, 6, 9, 10, 7, 8]);
 }

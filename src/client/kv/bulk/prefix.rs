@@ -58,15 +58,15 @@ async fn delete_in_rounds(
     let mut count = open.len();
     while !(open.is_empty() && deletes.is_empty() || tally.has_failed()) {
         let lists = open.drain(..count).map(|(partition, rest)| next_pages(&lister, partition, rest, count));
-        let mut rest = deletes.iter();
+        let mut waiting = deletes.iter().map(|(partition, delete)| (*partition, delete));
         // The lists are sent first: behind the deletes, they would time out on a slow link.
         let (pages, ()) =
-            join(try_join_all(CONCURRENT_PAGES, lists), batches.write_slice(tally, &mut rest)).await;
+            join(try_join_all(CONCURRENT_PAGES, lists), batches.write_slice(tally, &mut waiting)).await;
         progress(tally.done());
-        let (written, left) = (deletes.len() - rest.len(), rest.len());
+        let (written, left) = (deletes.len() - waiting.len(), waiting.len());
         deletes.drain(..written);
         for (partition, page) in pages?.into_iter().flatten() {
-            let delete = |(key, _)| (Key::from(key), Change::Delete { token: None });
+            let delete = |(key, _)| (partition, (Key::from(key), Change::Delete { token: None }));
             deletes.extend(page.entries.into_iter().map(delete));
             open.extend(page.rest.map(|rest| (partition, rest)));
         }

@@ -17,7 +17,7 @@ use crate::client::{LimitError, ListOptions, Outcome, Rights};
 use crate::handle::testing::{Fault, MS, Net, NodeBehaviour, client_over};
 use roundtable_core::codec::encoded_bytes;
 use roundtable_core::id::{FencingToken, NodeId, SwarmId, Version};
-use roundtable_core::state_machine::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use roundtable_core::state_machine::{Key, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{Refusal, Request, Response, RpcError};
 
@@ -425,6 +425,92 @@ async fn a_long_link_is_no_slow_one_however_few_partitions_have_the_keys() {
             began.elapsed()
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rows_that_are_sorted_by_their_tags_take_no_longer_than_mixed_ones() {
+    let seconds = async |tag_of: fn(usize) -> usize| {
+        // A swarm with this id places keys by their tags.
+        let net = Net::of(SwarmId(1), 32);
+        let (client, began) = (SlowLink::client(net, [100_000; 2], 150 * MS, Duration::ZERO), Instant::now());
+        let rows = (0..4000).map(|row| (format!("{{{}}}{row}", tag_of(row)), vec![0; 2000]));
+        assert_eq!(client.put_many(rows).await, Ok(4000));
+        began.elapsed().as_secs_f64()
+    };
+    let (sorted, mixed) = (seconds(|row| row / 250).await, seconds(|row| row % 16).await);
+    assert!(sorted < 1.2 * mixed, "{sorted} s against {mixed} s");
+}
+
+/// A put, or a part of a collection.
+struct Row(KeyWrite, bool);
+
+impl BulkWrite for Row {
+    fn key(&self) -> &Key {
+        self.0.key()
+    }
+
+    fn change(&self) -> &Change {
+        self.0.change()
+    }
+
+    fn continues(&self) -> bool {
+        self.1
+    }
+}
+
+/// Drops all parts, and fails after so many outcomes.
+struct RowJob {
+    outcomes: Mutex<Vec<(Key, WriteOutcome)>>,
+    fails_after: usize,
+}
+
+impl BulkJob for RowJob {
+    type Write = Row;
+
+    fn has_failed(&self) -> bool {
+        lock(&self.outcomes).len() >= self.fails_after
+    }
+
+    fn drops(&self, _: &Row) -> bool {
+        true
+    }
+
+    fn record(&self, row: &Row, outcome: WriteOutcome) {
+        lock(&self.outcomes).push((row.key().clone(), outcome));
+    }
+
+    fn fail(&self, error: Error) {
+        panic!("{error}");
+    }
+}
+
+fn row(key: &str, value_bytes: usize, continues: bool) -> Row {
+    Row((key.into(), Change::Put { value: vec![0; value_bytes], ttl_ms: None, token: None }), continues)
+}
+
+#[tokio::test(start_paused = true)]
+async fn parts_that_are_dropped_do_not_make_a_slow_link_look_fast() {
+    let client = SlowLink::client(Net::of(SwarmId(7), 32), [64; 2], 20 * MS, Duration::ZERO);
+    let (batches, job) =
+        (Batches::new(&client), RowJob { outcomes: Mutex::default(), fails_after: usize::MAX });
+    batches.write_round(&job, &Vec::from_iter((0..20).map(|_| row("list", 100_000, true)))).await;
+    batches.write_round(&job, &Vec::from_iter((0..1000).map(|key| row(&key.to_string(), 1000, false)))).await;
+    assert_eq!(lock(&job.outcomes).iter().filter(|(_, it)| *it == WriteOutcome::Applied).count(), 1000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_fails_between_two_slices_learns_of_the_next_write_of_each_partition() {
+    let (client, job) = (Net::new().client(), RowJob { outcomes: Mutex::default(), fails_after: 1 });
+    let view = client.known_view().await.unwrap();
+    let rows = Vec::from_iter((0..100).map(|key| row(&key.to_string(), 40_000, false)));
+    Batches::new(&client).write_round(&job, &rows).await;
+    let outcomes = lock(&job.outcomes);
+    assert_eq!(outcomes[0], (rows[0].key().clone(), WriteOutcome::Applied));
+    for partition in view.partitions() {
+        let next = rows[1..].iter().map(Row::key).find(|key| partition.holds(&key.name)).unwrap();
+        assert!(outcomes.contains(&(next.clone(), WriteOutcome::Unsent)), "{next:?}");
+    }
+    assert_eq!(outcomes.len(), 1 + view.partitions().count());
 }
 
 /// A node that commits together all writes that have come during the sync before.
