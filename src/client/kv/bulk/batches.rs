@@ -132,7 +132,9 @@ impl Batches {
             self.write_slice(job, &mut rest).await;
         }
         let next_of_each: BTreeMap<_, _> = rest.rev().collect();
-        next_of_each.into_values().for_each(|write| job.record(write, WriteOutcome::Unsent));
+        for write in next_of_each.into_values() {
+            job.record(write, WriteOutcome::Unsent);
+        }
     }
 
     /// Takes writes until they fill the window, and sends them to all their partitions at once.

@@ -493,8 +493,10 @@ async fn parts_that_are_dropped_do_not_make_a_slow_link_look_fast() {
     let client = SlowLink::client(Net::of(SwarmId(7), 32), [64; 2], 20 * MS, Duration::ZERO);
     let (batches, job) =
         (Batches::new(&client), RowJob { outcomes: Mutex::default(), fails_after: usize::MAX });
-    batches.write_round(&job, &Vec::from_iter((0..20).map(|_| row("list", 100_000, true)))).await;
-    batches.write_round(&job, &Vec::from_iter((0..1000).map(|key| row(&key.to_string(), 1000, false)))).await;
+    let parts: Vec<_> = (0..20).map(|_| row("list", 100_000, true)).collect();
+    let puts: Vec<_> = (0..1000).map(|key| row(&key.to_string(), 1000, false)).collect();
+    batches.write_round(&job, &parts).await;
+    batches.write_round(&job, &puts).await;
     assert_eq!(lock(&job.outcomes).iter().filter(|(_, it)| *it == WriteOutcome::Applied).count(), 1000);
 }
 
@@ -502,7 +504,7 @@ async fn parts_that_are_dropped_do_not_make_a_slow_link_look_fast() {
 async fn a_job_that_fails_between_two_slices_learns_of_the_next_write_of_each_partition() {
     let (client, job) = (Net::new().client(), RowJob { outcomes: Mutex::default(), fails_after: 1 });
     let view = client.known_view().await.unwrap();
-    let rows = Vec::from_iter((0..100).map(|key| row(&key.to_string(), 40_000, false)));
+    let rows: Vec<_> = (0..100).map(|key| row(&key.to_string(), 40_000, false)).collect();
     Batches::new(&client).write_round(&job, &rows).await;
     let outcomes = lock(&job.outcomes);
     assert_eq!(outcomes[0], (rows[0].key().clone(), WriteOutcome::Applied));
