@@ -52,9 +52,7 @@ fn the_page_shows_a_crash_and_finds_a_key() {
         ring.len() == 32 && "ABC".chars().all(|letter| ring.contains(letter))
     });
     let problems = "document.getElementById('problems')";
-    // A healthy swarm may have a passing problem, such as a slow disk on a busy machine.
-    let shown = format!("{problems}.hidden ? '' : {problems}.textContent");
-    browser.says(&shown, "the page shows no problem", str::is_empty);
+    assert_eq!(browser.value(&format!("{problems}.hidden")), true);
     let about = "document.getElementById('about').textContent";
     browser.says(about, "the page names its node", |text| text.contains(", as first.."));
     let cards = "document.getElementById('members').textContent";
