@@ -143,7 +143,8 @@ impl Batches {
         job: &J,
         rest: &mut impl Iterator<Item = (PartitionRef, &'w J::Write)>,
     ) {
-        let (mut partitions, mut bytes, room) = (BTreeMap::<_, Vec<_>>::new(), 0, lock(&self.window).bytes());
+        let room = lock(&self.window).bytes();
+        let (mut partitions, mut bytes) = (BTreeMap::<_, Vec<_>>::new(), 0);
         while bytes < room
             && let Some((partition, write)) = rest.next()
         {
@@ -269,6 +270,7 @@ fn batch_length(writes: &[&impl BulkWrite], most_keys: usize) -> usize {
 }
 
 fn transaction(batch: &[&impl BulkWrite]) -> Operation {
+    debug_assert!(batch.is_sorted_by_key(|write| write.key()));
     let conditions = batch.iter().filter_map(|write| write.condition().map(|it| (write.key().clone(), it)));
     let changes = batch.iter().map(|write| (write.key().clone(), write.change().clone()));
     Operation::Transact { part: Part { conditions: conditions.collect(), changes: changes.collect() } }
@@ -288,13 +290,13 @@ fn lone_operation(write: &impl BulkWrite) -> Operation {
 
 /// Records the writes of a committed transaction.
 fn record_applied<J: BulkJob>(job: &J, batch: &[&J::Write], results: &[i64]) {
+    debug_assert_eq!(batch.iter().filter(|write| write.change().has_result()).count(), results.len());
     let mut results = results.iter();
     for write in batch {
         let result = if write.change().has_result() { results.next() } else { None };
         let was_absent = matches!(write.change(), Change::Delete { .. }) && result == Some(&0);
         job.record(write, if was_absent { WriteOutcome::WasAbsent } else { WriteOutcome::Applied });
     }
-    debug_assert_eq!(results.len(), 0);
 }
 
 #[cfg(test)]
