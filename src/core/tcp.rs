@@ -2,11 +2,15 @@
 
 use std::fmt;
 use std::io;
+use std::mem::MaybeUninit;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::pin::pin;
 use std::str::FromStr;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
+use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpStream};
 
 /// Ports that are tried, from the usual one on.
@@ -104,6 +108,20 @@ pub fn prepare(stream: &TcpStream, keepalive: Duration) {
     drop(stream.set_nodelay(true));
 }
 
+/// Whether the other end has closed or reset the connection. Takes no byte, and doesn't wait.
+#[doc(hidden)]
+pub fn is_closed_by_peer(stream: &TcpStream) -> bool {
+    match SockRef::from(stream).peek(&mut [MaybeUninit::uninit()]) {
+        Ok(0) => true,
+        // A FIN may be behind unread bytes, such as the last alert of TLS. Only the runtime's events show it there.
+        Ok(_) => {
+            let ready = pin!(stream.ready(Interest::READABLE)).poll(&mut Context::from_waker(Waker::noop()));
+            matches!(ready, Poll::Ready(Ok(ready)) if ready.is_read_closed())
+        }
+        Err(error) => error.kind() != io::ErrorKind::WouldBlock,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -118,6 +136,25 @@ mod tests {
             let address = Address::<1>::from(SocketAddr::from((ours, other.local_addr().unwrap().port())));
             assert!(crate::os::is_port_taken(&address.listen().await.unwrap_err()), "{ours} beside {theirs}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_close_is_seen_also_behind_unread_bytes() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (accepted, _) = listener.accept().await.unwrap();
+        assert!(!is_closed_by_peer(&accepted));
+        client.writable().await.unwrap();
+        client.try_write(b"unread").unwrap();
+        accepted.peek(&mut [0]).await.unwrap();
+        assert!(!is_closed_by_peer(&accepted));
+        drop(client);
+        let seen = async {
+            while !is_closed_by_peer(&accepted) {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), seen).await.unwrap();
     }
 
     #[test]

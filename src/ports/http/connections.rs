@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::response::Problem;
+use super::socket::ClientEnd;
 use roundtable_core::sync::lock;
 
 /// The open connections of a server.
@@ -39,6 +40,7 @@ pub(super) struct Connection {
     pub(super) is_refused: bool,
     /// Cancelled when it must make room. An answer that is under way is still completed.
     pub(super) displaced: CancellationToken,
+    pub(super) client_end: ClientEnd,
     /// When its last answer ended. `None`: it has had none, or a request is under way.
     idle_since: Mutex<Option<Instant>>,
     /// Its lasting requests.
@@ -69,6 +71,7 @@ impl Connections {
         let connection = Arc::new(Connection {
             is_refused: !self.make_room(from),
             displaced: CancellationToken::new(),
+            client_end: ClientEnd::default(),
             idle_since: Mutex::default(),
             own: AtomicUsize::new(0),
             lasting: Arc::clone(&self.lasting),

@@ -148,7 +148,7 @@ impl Listener {
             changes: Arc::new(ChangeFeeds::new(client)),
             lists: ListBudget::of_port(),
             moments: Arc::new(Semaphore::new(moment::BUDGET_BYTES)),
-            uploads: UploadBudget::new(),
+            uploads: UploadBudget::default(),
             deletions: Semaphore::new(MAX_PREFIX_DELETIONS),
             opened: opened.clone(),
             stop: stop.clone(),
@@ -279,7 +279,8 @@ async fn accept(socket: TcpListener, site: Arc<HttpState>) {
 async fn serve(stream: TcpStream, site: Arc<HttpState>, counted: Arc<Connection>) {
     tcp::prepare(&stream, KEEPALIVE);
     let (stop, displaced) = (site.stop.clone(), counted.displaced.clone());
-    let handshake = tls::accept(site.certificate.as_ref(), stream, Socket::new, ONLY_TLS);
+    let socket = |stream| Socket::new(stream, &counted.client_end);
+    let handshake = tls::accept(site.certificate.as_ref(), stream, socket, ONLY_TLS);
     let stream = tokio::select! {
         biased;
         stream = handshake => stream,

@@ -154,7 +154,7 @@ async fn routed(
     request: Request<Incoming>,
 ) -> Result<Answer, Problem> {
     let (head, body) = request.into_parts();
-    let body = &mut Upload::new(body, &site.uploads);
+    let body = &mut Upload::new(body, &site.uploads, &connection.client_end);
     let Some(resource) = resource else {
         let why =
             format!("there is nothing at {}; /v1/openapi.json describes what there is", head.uri.path());

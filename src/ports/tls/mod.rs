@@ -153,7 +153,7 @@ impl CertificateFiles {
 pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
     certificate: Option<&Certificate>,
     mut stream: TcpStream,
-    wrap: fn(TcpStream) -> S,
+    wrap: impl FnOnce(TcpStream) -> S,
     refusal: &str,
 ) -> io::Result<Either<S, Box<Encrypted<S>>>> {
     let Some(certificate) = certificate else { return Ok(Either::Left(wrap(stream))) };
