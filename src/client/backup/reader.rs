@@ -12,7 +12,7 @@ use super::file::{
     AGAIN, BackupContents, BackupMethod, END, FORMAT, FORMAT_WITH_TICKETS, FORMAT_WITHOUT_PIECES,
     FORMAT_WITHOUT_SECTIONS, FileError, Header, MAGIC, Section,
 };
-use roundtable_core::access::{SavedTickets, TicketId};
+use roundtable_core::access::SavedTickets;
 use roundtable_core::codec;
 use roundtable_core::id::{PartitionId, SwarmId};
 use roundtable_core::ring::{Division, MAX_PARTITIONS, PartitionCount, Span};
@@ -156,11 +156,6 @@ impl<'a, R: AsyncRead + AsyncSeek + Unpin> BackupReader<'a, R> {
     pub async fn identify(&mut self, progress: impl FnMut(u64)) -> Result<u128, FileError> {
         let checksum = self.verify(progress).await?;
         Ok(u128::from_le_bytes(std::array::from_fn(|at| checksum[at])))
-    }
-
-    /// The tickets that were valid at the backup, once the file is [verified](Self::verify).
-    pub fn tickets(&self) -> Vec<TicketId> {
-        self.index.tickets.iter().flat_map(SavedTickets::grants).map(|(id, _)| id).collect()
     }
 
     /// What [`identify`](Self::identify) returns if the file is sound. Reads only the checksum at its end.

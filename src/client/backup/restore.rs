@@ -31,7 +31,6 @@ use roundtable_core::state_machine::{
     Reply,
 };
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::Rpc;
 
 /// A partition is not split for some seconds after a part of a restore, so each gets one this often.
 const REMIND_AFTER: Duration = Duration::from_secs(3);
@@ -271,21 +270,6 @@ pub(crate) async fn end_restore(client: &Client, from: SwarmId) -> Result<(), Re
         // The data is whole. A swarm below level 5, or one that has begun to grow, only can't record that.
         Err(RestoreError::Store(Error::Unfinished | Error::Split)) => Ok(()),
         ended => ended,
-    }
-}
-
-impl<R: Rpc> Client<R> {
-    /// Whether the swarm has all of the backup with this id, which was taken of the swarm `from`. A swarm below level 5
-    /// doesn't record that, and one that has grown has forgotten it.
-    #[doc(hidden)]
-    pub async fn is_restored_from(&self, from: SwarmId, backup: u128) -> Result<bool, Error> {
-        let first = self.map().await?.partitions().next().ok_or_else(unexpected)?;
-        match self.read_at(first, Query::Contents).await? {
-            Answer::Contents { import, .. } => {
-                Ok(import.is_some_and(|import| import.backup == backup && import.continues(from)))
-            }
-            _ => Err(unexpected()),
-        }
     }
 }
 

@@ -30,7 +30,7 @@ fn the_backup_of_a_lost_swarm_stays_beside_that_of_the_next() {
 }
 
 #[test]
-fn only_the_file_of_the_restore_is_not_kept_and_a_full_volume_names_the_others() {
+fn the_file_of_a_restore_is_kept_too_and_a_full_volume_names_the_copies() {
     let mut lab = Lab::this_machine();
     let volume = lab.file("volume");
     let Some(disk) = SmallDisk::mount(&volume, 4) else { return };
@@ -41,7 +41,8 @@ fn only_the_file_of_the_restore_is_not_kept_and_a_full_volume_names_the_others()
         lab.put(0, day, "sold out");
         assert_eq!(night(&lab, day).code, Some(0));
     }
-    let newer = fs::read(volume.join("tuesday.rtb")).expect("a backup");
+    let [older, newer] =
+        ["monday.rtb", "tuesday.rtb"].map(|name| fs::read(volume.join(name)).expect("a backup"));
 
     lab.kill(0);
     lab.up(0, &["--partitions", "1", "--restore", volume.join("monday.rtb").to_str().expect("a name")]);
@@ -49,11 +50,11 @@ fn only_the_file_of_the_restore_is_not_kept_and_a_full_volume_names_the_others()
     for day in ["monday", "tuesday"] {
         assert_eq!(night(&lab, day).code, Some(0));
     }
-    assert!(!hidden("monday").exists());
+    assert_eq!(fs::read(hidden("monday")).expect("it may be the last copy"), older);
 
     disk.fill();
     let said = night(&lab, "monday");
-    let named = format!(": .tuesday.rtb.roundtable.latest ({} B).", newer.len());
+    let named = format!(": .tuesday.rtb.roundtable.latest ({} B), .monday.rtb.", newer.len());
     assert!(said.code == Some(1) && said.err.contains(&named), "{said:?}");
     assert_eq!(fs::read(hidden("tuesday")).expect("it stays"), newer);
 
@@ -61,20 +62,4 @@ fn only_the_file_of_the_restore_is_not_kept_and_a_full_volume_names_the_others()
     fs::create_dir(volume.join("friday.rtb")).expect("a directory");
     let said = night(&lab, "friday");
     assert!(said.code == Some(1) && !said.err.contains("roundtable.latest"), "{said:?}");
-}
-
-#[test]
-#[ignore = "slow"]
-fn the_file_of_the_restore_is_kept_as_long_as_only_it_has_the_tickets() {
-    let mut lab = Lab::this_machine();
-    lab.up_ready(0, &["--partitions", "1"]);
-    lab.script(
-        0,
-        r#""$0" put price 7 && "$0" ticket --rights read && "$0" backup one.rtb && cp one.rtb two.rtb"#,
-    );
-    lab.kill(0);
-    lab.up_ready(0, &["--partitions", "1"]);
-    lab.script(0, r#""$0" restore one.rtb && "$0" backup one.rtb"#);
-    lab.script(0, r#""$0" restore .one.rtb.roundtable.latest --tickets && "$0" backup two.rtb"#);
-    assert!(!lab.file(".two.rtb.roundtable.latest").exists());
 }

@@ -3,23 +3,19 @@
 //! After a machine was set up anew, its nightly job would replace the only copy of the lost swarm with that of an empty one.
 //! Two such files stay beside the backup: the latest, and the largest of the earlier ones. Their names are hidden, so
 //! that no loop over the directory takes them for backups of the present swarm.
-//!
-//! Only the very file from which the swarm was restored is not kept, and only if the swarm has its tickets too. Other
-//! files of the lost swarm may be newer.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::machine::signals::interruptible;
 use crate::machine::user_file::{followed, hidden_beside, or_stdout};
 use crate::os::sync_name;
 use crate::output::advice::followed_by;
 use crate::output::exit::Failure;
 use crate::output::render::{note, visible};
 use roundtable_client::client::backup::{BackupReader, Header};
-use roundtable_client::client::{BackupSummary, Client};
 use roundtable_client::report::units;
+use roundtable_core::id::SwarmId;
 use roundtable_core::os::rename;
 
 const LATEST: &str = ".roundtable.latest";
@@ -27,25 +23,9 @@ const LARGEST: &str = ".roundtable.largest";
 /// Maximum number of hidden copies that an error names.
 const MAX_NAMED: usize = 16;
 
-/// Keeps the file at `path` if it is a backup of another swarm than the `new` one, and says so.
-pub(super) async fn keep_if_of_other_swarm(
-    path: &Path,
-    new: &BackupSummary,
-    client: &Client,
-) -> Result<(), Failure> {
-    let Some((header, id)) = identify(path).await.filter(|(header, _)| header.swarm != new.swarm) else {
-        return Ok(());
-    };
-    // A stale backup may lack keys that the restore has brought.
-    if let Some(id) = id.filter(|_| new.missing.is_empty()) {
-        let has_all = async {
-            client.is_restored_from(header.swarm, id).await == Ok(true)
-                && has_tickets_of(path, client).await == Some(true)
-        };
-        if interruptible(has_all).await.map_err(|failure| failure.so("no backup was written"))? {
-            return Ok(());
-        }
-    }
+/// Keeps the file at `path` if it is a backup of another swarm than `ours`, and says so.
+pub(super) async fn keep_if_of_other_swarm(path: &Path, ours: SwarmId) -> Result<(), Failure> {
+    let Some(header) = header_of(path).await.filter(|header| header.swarm != ours) else { return Ok(()) };
     let (shown, name) = (path.display(), visible(header.name.as_bytes()));
     let theirs = format!("a backup of another swarm, `{name}` {}", header.swarm);
     let kept = keep(path).map_err(|error| {
@@ -58,26 +38,11 @@ pub(super) async fn keep_if_of_other_swarm(
     Ok(())
 }
 
-/// The header of a backup, and the id that it claims. `None`: it is no ordinary file, or no backup that this program can
-/// read.
-async fn identify(path: &Path) -> Option<(Header, Option<u128>)> {
+/// `None`: it is no ordinary file, or no backup that this program can read.
+async fn header_of(path: &Path) -> Option<Header> {
     fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
     let mut file = tokio::fs::File::open(path).await.ok()?;
-    let reader = BackupReader::begin(&mut file).await.ok()?;
-    Some((reader.header().clone(), reader.claimed_id().await.ok()))
-}
-
-/// Whether all tickets of a backup are valid in the swarm: a restore leaves them out unless it is told otherwise.
-async fn has_tickets_of(path: &Path, client: &Client) -> Option<bool> {
-    let mut file = tokio::fs::File::open(path).await.ok()?;
-    let mut reader = BackupReader::begin(&mut file).await.ok()?;
-    reader.verify(|_| {}).await.ok()?;
-    let saved = reader.tickets();
-    if saved.is_empty() {
-        return Some(true);
-    }
-    let valid = client.tickets().await.ok()?;
-    Some(saved.iter().all(|id| valid.contains_key(id)))
+    Some(BackupReader::begin(&mut file).await.ok()?.header().clone())
 }
 
 /// If a backup to `file` has failed for lack of room, names the hidden copies that take some.

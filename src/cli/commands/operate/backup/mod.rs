@@ -35,8 +35,7 @@ Saves keys with their remaining time to live and their fencing tokens, datasets,
 tickets. Locks and secrets are not saved. The file has the keys as they were at one moment; `export --from` reads it. Only you can read the file. \
 It is written as FILE.roundtable.partial and renamed when it is complete and on disk. --timeout applies to each step.
 
-If FILE is a backup of another swarm, that one is kept as .FILE.roundtable.latest, unless this swarm was restored from \
-it. Of those that were kept earlier, the \
+If FILE is a backup of another swarm, that one is kept as .FILE.roundtable.latest. Of those that were kept earlier, the \
 largest stays as .FILE.roundtable.largest.")]
 pub(crate) struct Backup {
     /// The file to write; `-` is standard output
@@ -186,7 +185,7 @@ impl Backup {
         let written = interruptible(self.write(session, &mut file)).await;
         let summary = written.map_err(|failure| failure.so("no backup was written"))??;
         if let Some(replaced) = file.destination() {
-            kept::keep_if_of_other_swarm(replaced, &summary, &session.client).await?;
+            kept::keep_if_of_other_swarm(replaced, summary.swarm).await?;
         }
         file.finish().await?;
         Ok(summary)
