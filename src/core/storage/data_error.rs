@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use super::dir::advice_for;
 use super::{FileError, OpenError, StoreError};
 
 /// Why a data directory cannot be used. Nothing was changed.
@@ -39,12 +40,9 @@ pub enum DataError {
         /// The missing file or directory.
         path: PathBuf,
     },
-    /// The file with the node's identity or its swarm is damaged, so the node can't go on as the member that it was.
-    #[error(
-        "{} is damaged, and nothing was changed. Move that directory aside, and keep it: it may have the last copy of \
-         some keys. Then start a new node with an empty directory, and let it join the other members",
-        path.display()
-    )]
+    /// No longer returned: a damaged file is [`File`](Self::File) with [`FileError::Damaged`].
+    #[deprecated = "never returned: match `DataError::File(DataFileError::Damaged { .. })`"]
+    #[error("{} is damaged{}", path.display(), advice_for(path))]
     Damaged {
         /// The file.
         path: PathBuf,

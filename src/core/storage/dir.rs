@@ -19,6 +19,12 @@ const FORMAT_TEXT: &str = "roundtable data directory, format ";
 const FORMAT_FILE: &str = "format";
 const TEMP_FORMAT_FILE: &str = "format.tmp";
 const LOCK_FILE: &str = "lock";
+/// The small file with the node's identity: 32 secret bytes, or empty if the next start must create a new one.
+#[doc(hidden)]
+pub const IDENTITY_FILE: &str = "node";
+/// The small file that says which swarm the node is in.
+#[doc(hidden)]
+pub const SWARM_FILE: &str = "swarm";
 /// What the root of a new ext4 file system contains.
 const LOST_AND_FOUND: &str = "lost+found";
 /// Suffix of a file that is being written.
@@ -425,7 +431,7 @@ pub enum FileError {
     #[error("{0:?} is not a valid file name in a data directory")]
     Name(String),
     /// The file is damaged.
-    #[error("{} is damaged", path.display())]
+    #[error("{} is damaged{}", path.display(), advice_for(path))]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -438,6 +444,17 @@ pub enum FileError {
         /// The cause.
         source: io::Error,
     },
+}
+
+/// The next step after a damaged file, as the end of a message. Without these two files, a node can't go on as the member
+/// that it was.
+pub(super) fn advice_for(damaged: &Path) -> &'static str {
+    if damaged.ends_with(IDENTITY_FILE) || damaged.ends_with(SWARM_FILE) {
+        ", and nothing was changed. Move that directory aside, and keep it: it may have the last copy of some keys. \
+         Then start a new node with an empty directory, and let it join the other members"
+    } else {
+        ""
+    }
 }
 
 impl FileError {

@@ -43,7 +43,7 @@ use std::time::Duration;
 
 pub use blocks::{BlockError, BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET};
 pub use data_error::DataError;
-pub use dir::{DataDir, FORMAT, FileError, OpenError};
+pub use dir::{DataDir, FORMAT, FileError, IDENTITY_FILE, OpenError, SWARM_FILE};
 pub use disk::{SYNC_BYTES, is_full};
 pub use replay::Finding;
 #[cfg(feature = "member")]

@@ -77,11 +77,10 @@ impl KeptNode {
     pub fn read(path: &Path) -> Result<Self, DataError> {
         DataDir::check(path)?;
         let odd = |name| DataError::Contents { path: path.join(name).display().to_string() };
-        let file: Option<SwarmFile> =
-            match DataDir::peek(path, SWARM_FILE).map_err(|error| super::or_damaged(error.into()))? {
-                Some(bytes) => SwarmFile::decode(&bytes).map_err(|_| odd(SWARM_FILE))?,
-                None => None,
-            };
+        let file: Option<SwarmFile> = match DataDir::peek(path, SWARM_FILE)? {
+            Some(bytes) => SwarmFile::decode(&bytes).map_err(|_| odd(SWARM_FILE))?,
+            None => None,
+        };
         let Some(file) = file else {
             // A directory that has lost this file still has the data of a swarm.
             let names =

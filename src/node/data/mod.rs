@@ -48,18 +48,15 @@ use roundtable_core::os;
 use roundtable_core::replication::{LargeSnapshot, Write};
 use roundtable_core::ring::{Growth, Hosts, PartitionCount, PlacementPolicy};
 use roundtable_core::storage::{
-    DataDir, DataError, Event, FileError, Finding, Progress, Store, StoreConfig, StoreError, SubmitError,
+    DataDir, DataError, Event, FileError, Finding, IDENTITY_FILE, Progress, SWARM_FILE, Store, StoreConfig,
+    StoreError, SubmitError,
 };
 use roundtable_core::sync::lock;
 use roundtable_core::wire::StorageStatus;
 use superseded::SupersededCopies;
 
-/// The identity file: 32 secret bytes, or empty if the next start must create a new identity.
-const IDENTITY_FILE: &str = "node";
 /// The directory of dataset blocks.
 pub(super) const BLOCKS: &str = "blocks";
-/// The swarm file.
-const SWARM_FILE: &str = "swarm";
 /// The hosts of the members, with their swarm. A node also works without this file.
 const HOSTS_FILE: &str = "hosts";
 /// The [`MemberNotes`], with their swarm. A node also works without this file.
@@ -225,9 +222,9 @@ impl Data {
             save_at: None,
             holding: TaskTracker::new(),
         };
-        let file = data.load_swarm().map_err(or_damaged)?;
-        data.check_parts(file.as_ref().map(|file| file.swarm)).map_err(or_damaged)?;
-        let mut identity = data.identity().map_err(or_damaged)?;
+        let file = data.load_swarm()?;
+        data.check_parts(file.as_ref().map(|file| file.swarm))?;
+        let mut identity = data.identity()?;
         let Some(mut file) = file else {
             return Ok(OpenedData { data, identity, swarm: None });
         };
@@ -767,18 +764,6 @@ impl Data {
             }
             self.save_soon();
         }
-    }
-}
-
-/// If the file of the node or of its swarm is damaged: an error with the next step.
-fn or_damaged(error: DataError) -> DataError {
-    match error {
-        DataError::File(FileError::Damaged { path })
-            if path.ends_with(IDENTITY_FILE) || path.ends_with(SWARM_FILE) =>
-        {
-            DataError::Damaged { path }
-        }
-        other => other,
     }
 }
 

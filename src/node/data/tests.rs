@@ -55,12 +55,15 @@ async fn a_damaged_file_of_the_node_or_its_swarm_comes_with_advice_and_stays() {
         fs::write(home.path().join(file), "").unwrap();
         let before = names(&home);
         let error = open(&home).expect_err(file);
-        assert!(matches!(&error, DataError::Damaged { path } if path.ends_with(file)), "{error}");
+        assert!(
+            matches!(&error, DataError::File(FileError::Damaged { path }) if path.ends_with(file)),
+            "{error}"
+        );
         assert!(error.to_string().contains("aside, and keep it"), "{error}");
         assert_eq!(names(&home), before);
     }
-    let other = or_damaged(FileError::Damaged { path: "data/level".into() }.into());
-    assert!(matches!(other, DataError::File(_)));
+    let other = DataError::from(FileError::Damaged { path: "level".into() });
+    assert_eq!(other.to_string(), "level is damaged");
 }
 
 #[tokio::test]
