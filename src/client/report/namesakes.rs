@@ -11,20 +11,23 @@ pub fn text(Namesakes { made_up, other }: Namesakes<'_>) -> String {
             node.addresses.first().map(|it| format!(" at {}", plain_address(it))).unwrap_or_default()
         )
     };
+    // The order says nothing: a swarm in production also has a new secret until its first restart.
+    let [one, another] = if made_up.0 < other.0 { [made_up, other] } else { [other, made_up] };
     format!(
-        "two swarms `{}` run on this machine, and each has its own keys and locks: {} was created with a new secret, and {} \
-         has another",
-        other.1.swarm.escape_debug(),
-        located(made_up),
-        located(other)
+        "two swarms `{}` run on this machine, and each has its own keys and locks: {} and {} have different secrets",
+        one.1.swarm.escape_debug(),
+        located(one),
+        located(another)
     )
 }
 
-/// What to do; the step that saves data comes first.
-pub fn advice(Namesakes { made_up: (new, _), .. }: Namesakes<'_>) -> String {
-    format!(
-        "If they are meant to be one, save the keys of the first with `roundtable export --swarm id:{new} > FILE`. Then end \
-         all its nodes, and start them again with no data: they join the other swarm. `NodeBuilder::only_joining` keeps a \
-         program from creating a swarm. To keep the two apart, give one another name."
-    )
+/// What to do. It names neither swarm, because only the user knows which one matters. The step that saves data comes first.
+pub fn advice(_: Namesakes<'_>) -> String {
+    "If they are meant to be one, choose which to give up, and stop writing to it. Save it with \
+     `roundtable backup FILE --swarm id:ITS_ID`, and copy its keys with \
+     `roundtable export --from FILE --database all | roundtable import - --if-absent --swarm id:OTHER_ID`. Keep the file: \
+     datasets stay there, and so do the values of keys that the other swarm already has. Then end its nodes, and start them \
+     again without their data and their secret: they join the other swarm. `NodeBuilder::only_joining` keeps a program \
+     from creating a swarm. To keep the two apart, give one another name."
+        .to_owned()
 }

@@ -37,6 +37,7 @@ fn a_swarm_with_a_new_secret_is_reported_once_and_the_advice_loses_no_key() {
     let Some(mut lab) = after_the_first_day() else { return };
     lab.up_ready(1, &["--partitions", "1"]);
     lab.put(1, "new", "key");
+    lab.put(1, "greeting", "of the swarm that is given up");
     lab.up_durable_with(0, &[]);
     lab.says(0, WARNING);
     let warning = lab.says(1, WARNING);
@@ -45,14 +46,24 @@ fn a_swarm_with_a_new_secret_is_reported_once_and_the_advice_loses_no_key() {
     let status = lab.cli(0, &["status"]);
     assert!(status.code == Some(0) && !status.out.contains("WARNING"), "{status:?}");
 
-    let export = warning.split('`').find_map(|span| span.strip_prefix("roundtable export")).expect(&warning);
-    lab.script(0, &format!(r#""$0" export{export}"#));
+    let id_in = |line: String| {
+        let words = line.split(|it: char| !it.is_ascii_hexdigit());
+        words.into_iter().find(|word| word.len() == 32).expect("an id").to_owned()
+    };
+    let kept = id_in(lab.says(0, "back in the swarm"));
+    let given_up = id_in(lab.says(1, "created the swarm"));
+    let (facts, advice) = warning.split_once("If they are meant").expect(&warning);
+    assert!([&kept, &given_up].iter().all(|id| facts.contains(*id) && !advice.contains(*id)), "{warning}");
+    for command in advice.split('`').filter(|span| span.starts_with("roundtable ")) {
+        let command = command.replace("ITS_ID", &given_up).replace("OTHER_ID", &kept);
+        lab.script(0, &command.replace("roundtable ", r#""$0" "#));
+    }
     assert_eq!(lab.heard(WARNING), 2);
     lab.terminate(1);
     lab.up(1, &[]);
     lab.says(1, "joined the swarm");
     within(LIMIT, "commands reach the one swarm", || {
-        (lab.try_script(0, r#""$0" import FILE"#).code == Some(0)).then_some(())
+        (lab.cli(0, &["get", "new"]).code == Some(0)).then_some(())
     });
     assert_eq!([lab.get(0, "greeting"), lab.get(0, "new")], ["hello", "key"]);
 }
