@@ -30,6 +30,19 @@ fn nodes_meet_at_the_ends_of_a_point_to_point_link() {
 
 #[test]
 #[ignore = "slow"]
+fn an_interface_that_refuses_multicast_costs_one_line() {
+    let Some(mut lab) = Lab::bridge(2) else { return };
+    lab.network().add_wifi(0, 1);
+    lab.network().refuse_multicast(0, "wlan0");
+    lab.up_ready(0, &[&SMALL[..], &["--lan"]].concat());
+    lab.up_ready(1, &["--open", "--lan", "--weight", "0"]);
+    within(LIMIT, "it has tried many times", || (lab.network().refused_multicast(0) >= 10).then_some(()));
+    lab.says(0, "the interface with the address 10.88.0.1 refuses multicast");
+    assert_eq!([lab.heard("refuses multicast"), lab.heard("libp2p")], [1, 0]);
+}
+
+#[test]
+#[ignore = "slow"]
 fn an_address_that_moves_to_a_bridge_is_still_announced_and_found() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.up_ready(0, &[&SMALL[..], &["--lan"]].concat());

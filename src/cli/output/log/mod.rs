@@ -1,5 +1,7 @@
 //! Logs to standard error.
 
+mod multicast;
+
 use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::OnceLock;
 
@@ -15,6 +17,7 @@ use super::journal::{Priority, is_journal, prefixed};
 use super::outlet::Stream;
 use super::progress::ErrorLines;
 use super::render::Format;
+use multicast::RefusedMulticast;
 use roundtable_core::log::tracing::{Level, Metadata};
 
 /// The variables with the log filter; the first that is set applies.
@@ -58,7 +61,8 @@ pub(crate) fn start(otherwise: Targets, format: Format) {
             layer.json().flatten_event(true).with_current_span(false).with_span_list(false).boxed()
         }
     };
-    tracing_subscriber::registry().with(layer).with(filter).init();
+    let refusals = RefusedMulticast::beside(&filter);
+    tracing_subscriber::registry().with(layer).with(refusals).with(filter).init();
 }
 
 /// Writes each message with its priority.
