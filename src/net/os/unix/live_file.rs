@@ -7,9 +7,6 @@ use std::path::{Path, PathBuf};
 
 use roundtable_core::private;
 
-/// How often a file is opened again that its writer has replaced meanwhile.
-const MAX_REPLACED: usize = 16;
-
 /// A file of a live process. If this is dropped and the file is still at its path, the next reader removes it.
 #[derive(Debug)]
 pub(crate) struct LiveFile {
@@ -45,20 +42,18 @@ impl LiveFile {
 }
 
 fn read_opened(mut file: File, path: &Path, max_bytes: u64) -> Option<Vec<u8>> {
-    for _ in 0..MAX_REPLACED {
-        if file.try_lock_shared().is_err() {
-            let mut contents = Vec::new();
-            file.take(max_bytes).read_to_end(&mut contents).ok()?;
-            return Some(contents);
-        }
+    if file.try_lock_shared().is_ok() {
         if is_at(&file, path) {
             let _ = fs::remove_file(path);
             return None;
         }
-        // Its writer has replaced the file since it was opened.
+        // The file was replaced since it was opened, so its writer has lived during this call. The lock of the new file
+        // would tell less: the writer may replace that one too.
         file = File::open(path).ok()?;
     }
-    None
+    let mut contents = Vec::new();
+    file.take(max_bytes).read_to_end(&mut contents).ok()?;
+    Some(contents)
 }
 
 /// Whether this is still the file at `path`.
@@ -79,4 +74,15 @@ fn a_reader_that_opened_an_earlier_file_finds_the_new_one() {
     }
     assert_eq!(read_opened(opened, &path, 100).unwrap(), b"third");
     assert!(live.is_in_place());
+}
+
+#[cfg(test)]
+#[test]
+fn a_replacement_shows_a_live_writer_although_the_new_file_has_lost_its_lock_too() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("a.node");
+    drop(LiveFile::write(path.clone(), b"first").unwrap());
+    let opened = File::open(&path).unwrap();
+    drop(LiveFile::write(path.clone(), b"second").unwrap());
+    assert_eq!(read_opened(opened, &path, 100).unwrap(), b"second");
 }
