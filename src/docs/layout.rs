@@ -225,6 +225,7 @@ fn each_released_log_target_still_has_messages() {
         include_str!("../../tests/released/0.1.5/log-targets.txt"),
         include_str!("../../tests/released/0.1.6/log-targets.txt"),
         include_str!("../../tests/released/0.1.8/log-targets.txt"),
+        include_str!("../../tests/released/0.1.9/log-targets.txt"),
     ];
     for released in lists.into_iter().flat_map(str::lines) {
         let is_kept = targets.iter().any(|target| target.as_str().starts_with(released));

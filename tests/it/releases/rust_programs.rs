@@ -153,6 +153,15 @@ mod interface_0_1_8;
 #[rustfmt::skip]
 #[path = "../../released/0.1.8/peer.rs"]
 mod peer_0_1_8;
+#[rustfmt::skip]
+#[path = "../../released/0.1.9/chat/main.rs"]
+mod chat_0_1_9;
+#[rustfmt::skip]
+#[path = "../../released/0.1.9/interface.rs"]
+mod interface_0_1_9;
+#[rustfmt::skip]
+#[path = "../../released/0.1.9/peer.rs"]
+mod peer_0_1_9;
 
 async fn ship(builder: VisitorBuilder) -> Result<Option<PlaceView>, Box<dyn std::error::Error>> {
     let visitor: Visitor = builder.connect().await?;
