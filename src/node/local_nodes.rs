@@ -6,8 +6,8 @@
 //! two swarms all the same, for example because somebody emptied the directory, their members link after a while, and
 //! one of the swarms dissolves.
 //!
-//! Swarms with different secrets never link. So a node that only waits, and was given no secret, takes that of a member
-//! that starts later. A node that has created a swarm with a new secret keeps both, and warns of the other swarm.
+//! Swarms with different secrets never link. So a node that only waits, and was given no secret, takes that of a swarm
+//! on disk that starts later. A node that has created a swarm with a new secret keeps both, and warns of the other swarm.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,6 +23,7 @@ use super::runtime::NodeSignals;
 use crate::protocol::NodeEvent;
 use roundtable_client::connection::rendezvous::{
     Registered, RegisteredStage, Registration, Rendezvous, later_secret_giver, may_create, namesakes,
+    passed_over,
 };
 use roundtable_client::net::Net;
 use roundtable_client::report;
@@ -42,7 +43,7 @@ const OTHERS_INTERVAL: Duration = Duration::from_secs(30);
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this time without an answer, the node reports what it waits for.
 const SILENCE: Duration = Duration::from_secs(5);
-/// The most namesakes that a node warns of.
+/// The most namesakes that a node warns of, and the most swarms that it has passed over.
 const MAX_WARNINGS: usize = 64;
 
 /// A node's view of the other nodes on its machine, and its registration for them.
@@ -76,6 +77,7 @@ impl LocalNodes {
         let mut last_look = Instant::now();
         let mut backoff = Backoff::new(FIRST_PAUSE, MAX_PAUSE);
         let mut warned_of = BTreeSet::new();
+        let mut passed = BTreeSet::new();
         loop {
             let joined = *swarm.borrow_and_update();
             self.takes_later_secret &= joined.is_none();
@@ -93,7 +95,7 @@ impl LocalNodes {
             if is_alone || last_look.elapsed() >= OTHERS_INTERVAL {
                 last_look = Instant::now();
                 if self.takes_later_secret {
-                    self.take_later_secret(&inputs).await;
+                    self.take_later_secret(&inputs, &mut passed).await;
                 }
                 let all = self.all();
                 if let Some(ours) = joined {
@@ -170,10 +172,21 @@ impl LocalNodes {
         }
     }
 
-    /// Takes the secret of a member that has started after this node, unless its own is in use.
-    async fn take_later_secret(&mut self, inputs: &mpsc::Sender<Input>) {
+    /// Takes the secret of a swarm on disk that has started after this node, unless its own is in use. Says once of each
+    /// swarm in memory that it has `passed` it over.
+    async fn take_later_secret(&mut self, inputs: &mpsc::Sender<Input>, passed: &mut BTreeSet<SwarmId>) {
         let us = self.registered.registration().clone();
-        if later_secret_giver(&us, &self.all()).is_none() {
+        let all = self.all();
+        if later_secret_giver(&us, &all).is_none() {
+            for swarm in passed_over(&us, &all) {
+                if passed.len() < MAX_WARNINGS && passed.insert(swarm) {
+                    roundtable_core::log::warn!(
+                        "the swarm {swarm} has started on this machine with another secret. It keeps its data in memory, \
+                         as a test does, so this node goes on waiting. To join it, start this node again with that \
+                         swarm's secret or ticket."
+                    );
+                }
+            }
             return;
         }
         // So no new node creates a swarm with the old secret meanwhile. If this fails, the node looks again soon.

@@ -40,9 +40,7 @@ pub fn running_here(directory: Option<&Path>, swarm: &str) -> Vec<NodeId> {
 
 /// The swarms of this name in which this user has any member on this machine.
 pub fn swarms_here(directory: Option<&Path>, swarm: &str) -> Vec<SwarmId> {
-    let swarm_of =
-        |node: Registration| if let RegisteredStage::Member(swarm) = node.stage { Some(swarm) } else { None };
-    registered(directory, swarm).into_iter().filter_map(swarm_of).collect()
+    registered(directory, swarm).iter().filter_map(Registration::member_of).collect()
 }
 
 /// Without a runtime directory no node is known, as when none runs.
@@ -159,6 +157,12 @@ impl Registration {
         matches!(self.stage, RegisteredStage::Member(_))
     }
 
+    /// The swarm that it is a member of.
+    #[doc(hidden)]
+    pub fn member_of(&self) -> Option<SwarmId> {
+        if let RegisteredStage::Member(swarm) = self.stage { Some(swarm) } else { None }
+    }
+
     /// Whether both nodes look for the same swarm or are in it.
     pub fn is_beside(&self, other: &Self) -> bool {
         self.node != other.node && self.swarm == other.swarm && self.is_of(other.secret().as_ref())
@@ -203,11 +207,27 @@ pub fn secret_giver(others: &[Registration]) -> Option<&Registration> {
     others.iter().find(|node| node.secret.is_some() || node.stage != RegisteredStage::Looking)
 }
 
-/// The member whose secret a waiting node takes in place of its own, as a later start would. `None`: a swarm with its own
-/// secret exists or is being created, or that member's swarm is open.
+/// The member whose secret a waiting node takes in place of its own: the first of a swarm on disk. A swarm in memory may
+/// be that of a test, and would end with all writes. `None`: there is none, or its swarm is open.
 pub fn later_secret_giver<'a>(us: &Registration, others: &'a [Registration]) -> Option<&'a Registration> {
+    let on_disk = later_members(us, others).find(|(swarm, _)| !swarm.seems_in_memory());
+    on_disk.map(|(_, giver)| giver).filter(|giver| giver.secret().is_some())
+}
+
+/// The swarms in memory whose secret a waiting node doesn't take.
+#[doc(hidden)]
+pub fn passed_over(us: &Registration, others: &[Registration]) -> BTreeSet<SwarmId> {
+    let with_secret = later_members(us, others).filter(|(_, member)| member.secret().is_some());
+    with_secret.map(|(swarm, _)| swarm).filter(|swarm| swarm.seems_in_memory()).collect()
+}
+
+/// The members that a waiting node considers: none if a swarm with its own secret exists or is being created.
+fn later_members<'a>(
+    us: &Registration,
+    others: &'a [Registration],
+) -> impl Iterator<Item = (SwarmId, &'a Registration)> + use<'a> {
     let is_in_use = others.iter().any(|other| other.is_beside(us) && other.stage != RegisteredStage::Looking);
-    secret_giver(others).filter(|giver| !is_in_use && giver.is_member() && giver.secret().is_some())
+    others.iter().filter(move |_| !is_in_use).filter_map(|other| Some((other.member_of()?, other)))
 }
 
 /// Two swarms of one name on this machine that can't meet, because one has made up a secret. Each has a member here.
@@ -466,6 +486,20 @@ mod tests {
                 others.iter().map(|(stage, secret)| with_secret("other", *stage, *secret)).collect();
             assert_eq!(later_secret_giver(&us, &nodes).is_some(), takes, "{others:?}");
         }
+    }
+
+    #[test]
+    fn a_waiting_node_passes_over_a_swarm_in_memory_also_beside_one_on_disk() {
+        let us = with_secret("us", RegisteredStage::Looking, Some(1));
+        let in_memory = SwarmId::in_memory(7);
+        let test = with_secret("test", RegisteredStage::Member(in_memory), Some(2));
+        let durable = with_secret("durable", RegisteredStage::Member(SwarmId(8)), Some(3));
+        let nodes = [test, durable];
+        assert_eq!(later_secret_giver(&us, &nodes[..1]), None);
+        assert_eq!(later_secret_giver(&us, &nodes), Some(&nodes[1]));
+        assert_eq!(passed_over(&us, &nodes), BTreeSet::from([in_memory]));
+        let own = with_secret("own", RegisteredStage::Member(in_memory), Some(1));
+        assert_eq!(passed_over(&us, &[own]), BTreeSet::new());
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! A node starts before the durable node of its machine, which comes back with its own secret.
 
+use crate::fixtures::lab::script::secret_file;
 use crate::fixtures::lab::{LIMIT, Lab, within};
 
 const WARNING: &str = "two swarms `default` run on this machine";
@@ -12,6 +13,11 @@ fn after_the_first_day() -> Option<Lab> {
     lab.put(0, "greeting", "hello");
     lab.terminate(0);
     Some(lab)
+}
+
+/// The id of the swarm that a line names.
+fn id_in(line: &str) -> String {
+    line.split(|it: char| !it.is_ascii_hexdigit()).find(|word| word.len() == 32).expect(line).to_owned()
 }
 
 #[test]
@@ -33,6 +39,19 @@ fn a_waiting_node_says_that_its_ticket_is_void_and_a_command_follows_it() {
 
 #[test]
 #[ignore = "slow"]
+fn a_waiting_node_passes_over_the_swarm_of_a_test_and_joins_the_one_on_disk() {
+    let Some(mut lab) = after_the_first_day() else { return };
+    lab.up(1, &["--weight", "0"]);
+    lab.says(1, "waits for a node that holds data");
+    lab.up_ready(2, &["--partitions", "1", "--secret-file", &secret_file(&lab, "of-the-test")]);
+    lab.says(1, "goes on waiting");
+    lab.up_durable_with(0, &[]);
+    assert_eq!(id_in(&lab.says(1, "joined the swarm")), id_in(&lab.says(0, "back in the swarm")));
+    assert_eq!(lab.heard("goes on waiting"), 1);
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_swarm_with_a_new_secret_is_reported_once_and_the_advice_loses_no_key() {
     let Some(mut lab) = after_the_first_day() else { return };
     lab.up_ready(1, &["--partitions", "1"]);
@@ -46,12 +65,8 @@ fn a_swarm_with_a_new_secret_is_reported_once_and_the_advice_loses_no_key() {
     let status = lab.cli(0, &["status"]);
     assert!(status.code == Some(0) && !status.out.contains("WARNING"), "{status:?}");
 
-    let id_in = |line: String| {
-        let words = line.split(|it: char| !it.is_ascii_hexdigit());
-        words.into_iter().find(|word| word.len() == 32).expect("an id").to_owned()
-    };
-    let kept = id_in(lab.says(0, "back in the swarm"));
-    let given_up = id_in(lab.says(1, "created the swarm"));
+    let kept = id_in(&lab.says(0, "back in the swarm"));
+    let given_up = id_in(&lab.says(1, "created the swarm"));
     let (facts, advice) = warning.split_once("If they are meant").expect(&warning);
     assert!([&kept, &given_up].iter().all(|id| facts.contains(*id) && !advice.contains(*id)), "{warning}");
     for command in advice.split('`').filter(|span| span.starts_with("roundtable ")) {
