@@ -2,7 +2,8 @@
 //!
 //! 1. A node keeps the port that it has announced.
 //! 2. Without one, it takes the usual port, or the next that is neither in use nor reserved. Only services reserve ports,
-//!    and nodes of swarms with another name: staging must not answer the clients of production.
+//!    and nodes of swarms with another name: staging must not answer the clients of production. A node without data on
+//!    loopback also leaves a node on the network its port for links, which tickets name.
 //! 3. The one exception to the first rule: it has *made way* for a node of its own swarm that no longer keeps that port,
 //!    such as one in memory. It then tries that port again.
 
@@ -51,6 +52,8 @@ impl OtherNode {
 pub(crate) struct KeptPorts {
     reserving: Vec<OtherNode>,
     of_same_swarm: Vec<OtherNode>,
+    /// The ports for links of all other nodes that are on the network.
+    on_network: BTreeSet<u16>,
 }
 
 impl KeptPorts {
@@ -73,8 +76,10 @@ impl KeptPorts {
     pub(crate) fn of(others: impl Iterator<Item = OtherNode>, name: &str, swarm: Option<SwarmId>) -> Self {
         let (reserving, mut of_same_swarm): (Vec<_>, Vec<_>) =
             others.partition(|it| it.is_service || it.swarm_name != name);
+        let on_network = of_same_swarm.iter().chain(&reserving).filter(|it| it.is_on_network);
+        let on_network = on_network.filter_map(|it| it.settings.port).collect();
         of_same_swarm.retain(|it| it.swarm == swarm);
-        Self { reserving, of_same_swarm }
+        Self { reserving, of_same_swarm, on_network }
     }
 
     /// A firewall may admit only the usual port for nodes. So a node on the network leaves none to nodes on loopback,
@@ -94,6 +99,11 @@ impl KeptPorts {
     /// The reserved ports for links between nodes.
     pub(crate) fn of_nodes(&self) -> BTreeSet<u16> {
         self.reserving.iter().filter_map(|it| it.settings.port).collect()
+    }
+
+    /// The ports for links that a new node without data on loopback leaves free. Its clients find it at any port.
+    pub(crate) fn left_by_weightless(&self) -> BTreeSet<u16> {
+        &self.of_nodes() | &self.on_network
     }
 
     pub(crate) fn is_of_same_swarm(&self, port: u16) -> bool {

@@ -124,7 +124,9 @@ impl NodeRun<'_> {
         let reach = self.plan.reach.clone().or_else(|| KeptNode::last_reach(home?)).unwrap_or_default();
         let others = KeptPorts::read(home, self.plan.swarm_name()).for_node(reach != Reach::ThisMachine);
         let best = others.choice(DEFAULT_PORT, last.port, &last).order.first().copied();
-        let builder = builder.kept_ports(last.port.and(best), others.of_nodes());
+        let makes_way = share.weight == Some(0) && reach == Reach::ThisMachine && last.port.is_none();
+        let left_free = if makes_way { others.left_by_weightless() } else { others.of_nodes() };
+        let builder = builder.kept_ports(last.port.and(best), left_free);
         // A service has all its options in its unit.
         let is_bare = self.up.given.is_bare() && self.service.is_none();
         let node = match directory {
