@@ -240,6 +240,8 @@ pub enum Mutation {
     CommitSavedWithEntries,
     /// A member without data moves to a restored copy while its own swarm has no quorum.
     MemberMovesToCopy,
+    /// A client follows a restored copy as soon as it has no link with its own swarm.
+    ClientFollowsCopyAtOnce,
     /// An atomic scan lists the keys before all partitions record their changes.
     ListingBeforeLastMark,
     /// An atomic scan takes a wait that has ended without an answer for a clean check.

@@ -51,6 +51,7 @@ pub use address::{canonical, has_usual_port, ip_in, port_in};
 pub use auth::access::SecretSource;
 pub use auth::budget::LinkBudget;
 pub use auth::refusals::ClientPort;
+pub use auth::rejections::Rejections;
 pub use auth::ticket::{Ticket, TicketError, is_loopback};
 pub use discovery::claims::claims_of;
 pub use discovery::listener::hear_own;
@@ -437,6 +438,7 @@ struct NetState {
     reported: Mutex<HashMap<String, String>>,
     /// The most helpful cause of all failed dials.
     cause: Mutex<Option<Cause>>,
+    rejections: Mutex<auth::rejections::RejectionLog>,
     /// Set when a member says that this process's ticket was revoked.
     revoked: OnceLock<()>,
     /// Close everything gracefully.
@@ -490,6 +492,7 @@ impl Net {
             announced: Mutex::default(),
             last_hosts: Mutex::default(),
             events,
+            rejections: Mutex::default(),
             revoked: OnceLock::new(),
             reported: Mutex::default(),
             cause: Mutex::default(),
@@ -627,6 +630,13 @@ impl Net {
     #[doc(hidden)]
     pub fn rejected_for(&self) -> Duration {
         lock(&self.shared.book).rejected_for(Instant::now())
+    }
+
+    /// The refusals that have gone on for at least `time`, without any link meanwhile.
+    #[doc(hidden)]
+    pub fn rejections(&self, time: Duration) -> Rejections {
+        let lasting = lock(&self.shared.rejections).lasting(time, Instant::now());
+        if self.shared.registry.links().is_empty() { lasting } else { Rejections::default() }
     }
 
     /// Whether discovery has found a node that no dial has linked or ruled out yet.
@@ -813,6 +823,19 @@ impl Rpc for Net {
 
     fn request_link(&self, node: NodeId, addresses: &[String]) {
         Net::request_link(self, node, addresses.to_vec());
+    }
+
+    fn redial(&self, node: NodeId, addresses: &[String]) {
+        lock(&self.shared.book).redial(node, dialable(addresses), Instant::now());
+        self.shared.book_changed.notify_one();
+    }
+
+    fn redial_state(&self, node: NodeId) -> wire::RedialState {
+        if self.is_linked(node) {
+            wire::RedialState::Answered
+        } else {
+            lock(&self.shared.book).redial_state(node)
+        }
     }
 }
 

@@ -28,7 +28,7 @@ use super::discovery::book::{DialFailure, DialTarget};
 use super::discovery::instance::Instance;
 use super::discovery::mdns::{Questions, ask};
 use super::link::connection::{AUTH_LIMIT, Connection, host, serve};
-use super::transport::arrivals::{Arrivals, Guarded};
+use super::transport::arrivals::{Arrivals, Guarded, OnDialEnd};
 use super::transport::behaviour::{Behaviour, BehaviourEvent, ChannelsEvent, NotOpened};
 use super::transport::cause::{
     Cause, NotConnected, STRANGER, are_all_strangers, cause_of, into_io, most_informative, other_node,
@@ -89,9 +89,14 @@ pub(crate) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(
     let arrivals = Arrivals::new(config.budget.arrivals, rand::random());
     let has_moved = Arc::default();
     let transport = Wildcards::new(transport(config, &shared)?, Arc::clone(&has_moved)).boxed();
-    let transport =
-        Guarded { transport, arrivals: Arc::clone(&arrivals), limit: HANDSHAKE_LIMIT, has_accepted: false }
-            .boxed();
+    let transport = Guarded {
+        transport,
+        arrivals: Arc::clone(&arrivals),
+        limit: HANDSHAKE_LIMIT,
+        has_accepted: false,
+        on_dial_end: note_in_book(Arc::clone(&shared)),
+    }
+    .boxed();
     let swarm =
         Swarm::new(transport, Behaviour::new(arrivals, AUTH_LIMIT, shared.us.has_levels()), us, settings);
     // Boxed: every future that starts a node or a client would hold it.
@@ -125,6 +130,15 @@ pub(crate) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(
     Ok(())
 }
 
+fn note_in_book(shared: Arc<NetState>) -> OnDialEnd {
+    Arc::new(move |peer, address, error| {
+        if let Some(node) = NodeId::from_peer_id_bytes(&peer.to_bytes()) {
+            let may_be_node = error.is_none_or(|error| cause_of(error).is_busy());
+            lock(&shared.book).address_ended(node, &without_peer(address), may_be_node);
+        }
+    })
+}
+
 /// Closes links that this client no longer uses, until it stops.
 async fn close_unused_links(shared: Arc<NetState>) {
     loop {
@@ -155,7 +169,7 @@ fn transport(
             && let Some(Protocol::P2p(peer)) = address.iter().last()
             && let Some(node) = NodeId::from_peer_id_bytes(&peer.to_bytes())
         {
-            lock(&shared.book).answered(node);
+            lock(&shared.book).answered(node, without_peer(&address));
             shared.emit(NetEvent::Answered { node });
         }
         socket

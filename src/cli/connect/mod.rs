@@ -13,6 +13,7 @@ pub(super) mod select;
 mod target;
 #[cfg(test)]
 mod tests;
+mod void_secret;
 
 use std::collections::BTreeMap;
 use std::io;

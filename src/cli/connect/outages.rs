@@ -1,21 +1,29 @@
 //! Follows a watch through outages, for `watch`, `members --watch` and the chat.
 //!
-//! **Rule.** An outage never ends a watch. Only a void secret does: every address that the process knows has rejected the
-//! secret, for a whole `--timeout`. That doesn't count while the swarm's node on this machine is stopped and still has its
-//! data, because another process may only have taken its port.
+//! **Rule.** An outage never ends a watch, and neither does a stranger at its node's address. A void secret does: see
+//! `void_secret`.
+//!
+//! A swarm in memory comes back with a new secret, and so does the swarm of this machine after its data was deleted. So a
+//! watch of either also ends when every address that it knows has rejected the secret for a whole `--timeout`. That doesn't
+//! count while the swarm's node on this machine is stopped and still has its data: another process may only have its port.
 
 use std::time::Duration;
 
 use futures::FutureExt as _;
 
 use super::known::Swarm;
+use super::void_secret::{self, START_AGAIN};
 use super::{Client, Session, Target};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::note;
-use roundtable_client::client::{Error, KeyChange, Watcher};
+use roundtable_client::client::{Error, KeyChange, Map, Watcher};
 use roundtable_client::net::Net;
 use roundtable_client::report::units;
 use roundtable_client::{MemberEvent, MemberEvents};
+
+/// What a watch says when it reaches only nodes that refuse it.
+const STRANGER: &str = "a node that doesn't accept this watch's secret answers in place of its swarm: reconnecting. If the \
+                        swarm was set up anew, start the watch again with a new ticket or login.";
 
 /// A watch that can go on after an outage.
 pub(crate) trait Watching: Send {
@@ -66,6 +74,7 @@ pub(crate) enum AtOutage {
 enum Told {
     Answers,
     Outage,
+    Stranger,
     OtherSwarm,
 }
 
@@ -75,6 +84,8 @@ pub(crate) struct Follower<W> {
     at_outage: AtOutage,
     told: Told,
     net: Net,
+    /// Whether it has found its node on this machine, without an address, a ticket or a login.
+    is_local: bool,
     client: Client,
     target: Target,
 }
@@ -83,7 +94,7 @@ impl<W: Watching> Follower<W> {
     pub(crate) fn new(watch: W, at_outage: AtOutage, session: &Session) -> Self {
         let Session { client, connection, target } = session;
         let (net, client, target) = (connection.net().clone(), client.clone(), target.clone());
-        Self { watch, at_outage, told: Told::Answers, net, client, target }
+        Self { watch, at_outage, told: Told::Answers, net, is_local: connection.is_local(), client, target }
     }
 
     /// Waits for news.
@@ -110,19 +121,41 @@ impl<W: Watching> Follower<W> {
         if self.at_outage == AtOutage::End || !Watcher::survives(&error) {
             return Err(error.into());
         }
-        if self.net.rejected_for() >= self.client.deadline() && !self.is_stopped_here() {
-            return Err(void_secret(self.client.deadline()));
+        let view = self.client.known_view().now_or_never().and_then(Result::ok);
+        if let Some(failure) = self.void_secret(view.as_deref()) {
+            return Err(failure);
         }
-        let state = if error == Error::OtherSwarm { Told::OtherSwarm } else { Told::Outage };
+        let (state, text) = if error == Error::OtherSwarm {
+            (Told::OtherSwarm, format!("{error}: reconnecting"))
+        } else if self.net.rejections(Duration::ZERO).is_refused {
+            (Told::Stranger, STRANGER.to_owned())
+        } else {
+            (Told::Outage, format!("{error}: reconnecting"))
+        };
         if state > self.told {
-            self.tell(state, &format!("{error}: reconnecting"));
+            self.tell(state, &text);
         }
         Ok(())
     }
 
+    /// Why no wait can help, if that is so. `view` is the watch's last one.
+    fn void_secret(&self, view: Option<&Map>) -> Option<Failure> {
+        let timeout = self.client.deadline();
+        let is_stopped_here = || view.is_some_and(|view| self.is_stopped_here(view));
+        // Without a view, it has never had a swarm to wait for.
+        let has_no_lasting_swarm = view.is_none_or(|view| view.swarm.seems_in_memory());
+        if (self.is_local || has_no_lasting_swarm) && self.net.rejected_for() >= timeout && !is_stopped_here()
+        {
+            return Some(rejected_by_all(timeout));
+        }
+        // Its node brings the new secret when it is back.
+        let gets_new_secret = || self.is_local || (self.net.has_secret_source() && is_stopped_here());
+        void_secret::of_watch(self.net.rejections(timeout), view.map(|view| &**view))
+            .filter(|_| !gets_new_secret())
+    }
+
     /// Whether this machine has data of the watch's swarm, and no node of it runs here.
-    fn is_stopped_here(&self) -> bool {
-        let Some(Ok(view)) = self.client.known_view().now_or_never() else { return false };
+    fn is_stopped_here(&self, view: &Map) -> bool {
         let is_ours = |swarm: &&Swarm| swarm.id.is_some_and(|id| id.depth_in(view.swarm).is_some());
         self.target
             .known()
@@ -140,10 +173,10 @@ impl<W: Watching> Follower<W> {
     }
 }
 
-fn void_secret(timeout: Duration) -> Failure {
+fn rejected_by_all(timeout: Duration) -> Failure {
     let message = format!(
         "for {}, every node that this watch knows has rejected its secret. The swarm has a new secret, or another swarm \
-         runs there. Start this command again; if it uses a ticket or a login, get a new one first.",
+         runs there. {START_AGAIN}",
         units::duration(timeout)
     );
     Failure::new(Code::Unreachable, message)

@@ -3,7 +3,7 @@
 //! For a login, the client asks a node for the id of its swarm as a guest. The answer only chooses whom to dial:
 //! authentication still checks the secret.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::stream::{self, Stream, StreamExt as _};
@@ -11,8 +11,9 @@ use tokio::sync::mpsc::Receiver;
 use tokio::time::{sleep, timeout};
 
 use super::NODES_TO_DIAL;
+use crate::handle::ClientState;
 use crate::invite::swarm_at;
-use crate::net::rendezvous::{LocalSecret, RegisteredStage, Registration, Rendezvous};
+use crate::net::rendezvous::{LocalSecret, Registration, Rendezvous};
 use crate::net::{Net, NetEvent, Secret, Ticket, nearby};
 use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, SwarmId};
@@ -47,9 +48,10 @@ pub(crate) async fn follow(net: Net, name: String, swarm: SwarmId) {
 }
 
 /// After a dial has failed, looks where the nodes of this machine have reached their members by now. A client that has
-/// `dialled` those nodes, and was given no address, also looks where they listen by now.
+/// `dialled` those nodes, and was given no address, also looks where the members of its swarm listen by now.
 pub(crate) async fn follow_local_nodes(
     net: Net,
+    client: Weak<ClientState>,
     here: Rendezvous,
     name: String,
     mut dialled: Option<Vec<String>>,
@@ -60,7 +62,8 @@ pub(crate) async fn follow_local_nodes(
             let nodes = here.nodes(&name);
             net.dial_as(&nodes);
             if let Some(dialled) = dialled.as_mut().filter(|_| net.linked().is_empty()) {
-                replace_dials(&net, dialled, durable_addresses(nodes, net.secret().as_ref()));
+                let own = client.upgrade().and_then(|client| client.router.own.swarm());
+                replace_dials(&net, dialled, addresses_of(own, nodes, net.secret().as_ref()));
             }
             sleep(LOOK_PAUSE).await;
             // Dials go on failing if they need another look.
@@ -69,12 +72,11 @@ pub(crate) async fn follow_local_nodes(
     }
 }
 
-/// Where some members with this secret listen. A swarm in memory is left out: the client would follow a new one, and find
-/// all its keys gone.
-fn durable_addresses(nodes: Vec<Registration>, secret: Option<&Secret>) -> Vec<String> {
-    let is_ours = |node: &Registration| {
-        node.is_of(secret) && matches!(node.stage, RegisteredStage::Member(swarm) if !swarm.seems_in_memory())
-    };
+/// Where some members of the client's `own` swarm listen. A copy has the same secret, and must not get the client. Before
+/// its first view, any swarm on disk will do.
+fn addresses_of(own: Option<SwarmId>, nodes: Vec<Registration>, secret: Option<&Secret>) -> Vec<String> {
+    let is_own = |swarm: SwarmId| own.map_or(!swarm.seems_in_memory(), |own| own.depth_in(swarm).is_some());
+    let is_ours = |node: &Registration| node.is_of(secret) && node.member_of().is_some_and(is_own);
     nodes.into_iter().filter(is_ours).take(NODES_TO_DIAL).flat_map(|node| node.addresses).collect()
 }
 

@@ -225,9 +225,17 @@ impl ConnectionBuilder {
         client.release_at_exit(net.clone());
         if let Some(rendezvous) = rendezvous {
             let dialled = self.join.is_empty().then_some(dialled);
-            following.spawn(boxed(follow_local_nodes(net.clone(), rendezvous, swarm, dialled, events)));
+            let client = Arc::downgrade(&client.shared);
+            following.spawn(boxed(follow_local_nodes(
+                net.clone(),
+                client,
+                rendezvous,
+                swarm,
+                dialled,
+                events,
+            )));
         }
-        Ok(Connection { net, client, local, _following: following })
+        Ok(Connection { net, client, local, is_local: self.join.is_empty(), _following: following })
     }
 }
 
@@ -293,6 +301,7 @@ pub struct Connection {
     net: Net,
     client: Client<Net>,
     local: Vec<NodeId>,
+    is_local: bool,
     _following: JoinSet<()>,
 }
 
@@ -336,6 +345,12 @@ impl Connection {
     #[doc(hidden)]
     pub fn secret(&self) -> Option<Secret> {
         self.net.secret()
+    }
+
+    /// Whether it has found its node on this machine, without an address, a ticket or a login.
+    #[doc(hidden)]
+    pub fn is_local(&self) -> bool {
+        self.is_local
     }
 
     /// Whether the connection is linked with this node.

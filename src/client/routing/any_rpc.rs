@@ -11,7 +11,7 @@ use crate::handle::Client;
 use roundtable_core::access::AccessList;
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{NodeEnd, Request, Response, Rpc, RpcError};
+use roundtable_core::wire::{NodeEnd, RedialState, Request, Response, Rpc, RpcError};
 
 /// Any network: the default type parameter of [`Client`] and of what a client creates.
 #[derive(Clone)]
@@ -47,6 +47,8 @@ trait DynRpc: Send + Sync {
     fn is_revoked(&self) -> bool;
     fn runtime(&self) -> Option<Handle>;
     fn request_link(&self, node: NodeId, addresses: &[String]);
+    fn redial(&self, node: NodeId, addresses: &[String]);
+    fn redial_state(&self, node: NodeId) -> RedialState;
 }
 
 /// Writes the methods that return no future: each calls its namesake on field 0.
@@ -82,6 +84,14 @@ macro_rules! delegate {
 
         fn request_link(&self, node: NodeId, addresses: &[String]) {
             self.0.request_link(node, addresses);
+        }
+
+        fn redial(&self, node: NodeId, addresses: &[String]) {
+            self.0.redial(node, addresses);
+        }
+
+        fn redial_state(&self, node: NodeId) -> RedialState {
+            self.0.redial_state(node)
         }
     };
 }

@@ -11,6 +11,7 @@ pub(super) mod list;
 pub(super) mod map;
 pub(super) mod own_swarm;
 pub(super) mod renewal_outbox;
+mod roll_call;
 pub(super) mod router;
 pub(super) mod send_windows;
 pub(super) mod session;

@@ -1,29 +1,43 @@
-//! Which swarm a client belongs to, when another one answers in its place.
+//! Which swarm a process belongs to, when another one answers in its place.
 //!
 //! **Problem.** After the loss of a durable swarm, an empty one starts at the same addresses, to take a backup. A client
-//! that used it would find its keys absent, get lower fencing tokens, and make `restore` refuse the swarm.
+//! that used it would find its keys absent, get lower fencing tokens, and make `restore` refuse the swarm. A drill, a test
+//! or a stranger may answer there too, while the client's own swarm only restarts.
 //!
-//! **Method.** A client follows only a swarm that *succeeds* its own:
+//! **Rules.** A client's *own* swarm is that of its latest view. A running process changes its swarm or its secret only on
+//! these facts. Each move of a client is logged as a warning.
 //!
-//! - a member with data has moved there, which it does only when its empty swarm dissolves;
-//! - or the client's own node holds data there;
-//! - or both swarms are in memory, so the loss of all keys is an ordinary restart;
-//! - or a backup of its own swarm has been restored there, to the end.
+//! | process | what it does | on which fact | file |
+//! |---|---|---|---|
+//! | any client | follows another swarm | a member with data has moved there, which it does only when its empty swarm dissolves | this one |
+//! | any client | follows another swarm | both swarms are in memory, so the loss of all keys is an ordinary restart | this one |
+//! | a client within a node | follows its node | the node holds data in the other swarm, or that is a restored copy | this one |
+//! | a client without a node | follows a restored copy | the copy answers at an address that the client knew, its restore has ended, and no member with data has answered a new dial for 5 s | this one, `roll_call.rs` |
+//! | a client that found its node on this machine | dials that node's new port | the runtime directory shows a member of its own swarm there | `connection/follow.rs` |
+//! | a client with a login | dials an address from multicast | the node there names the id of the login's swarm | `connection/follow.rs` |
+//! | a client with the secret of this machine | takes the rotated secret | a node of this machine has it | `net/discovery/rendezvous.rs` |
+//! | a node that waits and was given no secret, and its clients | take another secret | a member of a swarm on disk has started on this machine | `node/local_nodes.rs`, `connection/follow.rs` |
+//! | a member | takes the rotated secret | a member of its swarm sends it | `node/runtime/access.rs` |
+//! | a member | joins another swarm | its own is empty and dissolves, or all other members have left | `node/protocol/same_name/mod.rs` |
+//! | a watch, a waiter for a lock, `register` without a command, `serve` | ends, to be started with a new secret | nodes that pass the handshake refuse its secret for a whole `--timeout` | `cli/connect/void_secret.rs` |
 //!
 //! A restored swarm below level 6 has no lock delay. There the client notes when it has lost its swarm: see `locks::older`.
-//!
-//! The members' side is `protocol/same_name` of the crate `roundtable-node`.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::any_rpc::AnyRpc;
 use super::map::Map;
+use super::roll_call::RollCall;
+use crate::handle::Clock;
+use roundtable_core::gossip::MemberState;
+use roundtable_core::id::SwarmId;
 use roundtable_core::log::warn;
+use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::{Answer, Query};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{Consistency, Request, Response, Rpc};
+use roundtable_core::wire::{Consistency, MemberView, Request, Response, Rpc};
 
 /// Timeout of the question whether a swarm is restored.
 const CONTENTS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -37,8 +51,10 @@ pub(crate) struct OwnSwarm(Mutex<LastSeen>);
 #[derive(Debug, Default)]
 struct LastSeen {
     view: Option<Arc<Map>>,
-    /// Since when only a swarm answers that doesn't succeed this one.
+    /// Since when only a swarm answers that the client doesn't follow.
     replaced_at: Option<Timestamp>,
+    /// The search for this swarm's members, while a copy answers.
+    roll_call: Option<RollCall>,
     /// See [`OwnSwarm::lost_at`].
     lost_at: Option<Timestamp>,
     /// See [`OwnSwarm::is_older`].
@@ -51,12 +67,21 @@ impl OwnSwarm {
         lock(&self.0).view.clone()
     }
 
-    pub(super) fn set(&self, view: Arc<Map>) {
-        let mut seen = lock(&self.0);
-        (seen.view, seen.replaced_at) = (Some(view), None);
+    pub(crate) fn swarm(&self) -> Option<SwarmId> {
+        lock(&self.0).view.as_ref().map(|view| view.swarm)
     }
 
-    /// Whether only a swarm answers that doesn't succeed this one.
+    pub(super) fn set(&self, view: Arc<Map>) {
+        let mut seen = lock(&self.0);
+        if let Some(old) = seen.view.as_ref().filter(|old| old.swarm.depth_in(view.swarm).is_none()) {
+            warn!(from = %old.swarm, to = %view.swarm, "this client has moved to another swarm, and has lost any locks that it held");
+        }
+        seen.view = Some(view);
+        seen.replaced_at = None;
+        seen.roll_call = None;
+    }
+
+    /// Whether only a swarm answers that the client doesn't follow.
     pub(crate) fn is_replaced(&self) -> bool {
         lock(&self.0).replaced_at.is_some()
     }
@@ -76,7 +101,8 @@ impl OwnSwarm {
     }
 
     /// Decides whether to follow the swarm that answers in the place of this one.
-    pub(super) async fn may_follow(&self, other: &Map, rpc: &AnyRpc, now: Timestamp) -> bool {
+    pub(super) async fn may_follow(&self, other: &Map, rpc: &AnyRpc, clock: &Clock) -> bool {
+        let now = clock();
         let Some(own) = self.view() else { return true };
         if own.holders().any(|member| other.members.iter().any(|it| it.node == member.node))
             || other.holders().any(|member| rpc.home() == Some(member.node))
@@ -88,14 +114,36 @@ impl OwnSwarm {
         let succeeds = matches!(contents, Some(Answer::Contents { import: Some(import), .. }) if import.continues(own.swarm));
         let has_delay = succeeds && ask_first(other, Query::LockDelay, rpc).await.is_some();
         let mut seen = lock(&self.0);
-        if succeeds {
-            seen.lost_at = seen.replaced_at.or(Some(now)).filter(|_| !has_delay);
-        } else if seen.replaced_at.is_none() {
-            seen.replaced_at = Some(now);
-            warn!(own = %own.swarm, other = %other.swarm, "another swarm answers: this client waits until its backup is restored there");
+        if seen.view.as_ref().is_some_and(|latest| !Arc::ptr_eq(latest, &own)) {
+            // Another call has got a view meanwhile.
+            return false;
         }
-        succeeds
+        if !succeeds {
+            if seen.replaced_at.is_none() {
+                seen.replaced_at = Some(now);
+                warn!(own = %own.swarm, other = %other.swarm, "another swarm answers: this client waits until its backup is restored there");
+            }
+            return false;
+        }
+        let replaced_at = *seen.replaced_at.get_or_insert(now);
+        let follows = rpc.home().is_some()
+            || planted(Mutation::ClientFollowsCopyAtOnce)
+            || seen.roll_call.get_or_insert_default().is_silent(left_behind(&own, other), rpc, clock);
+        if follows {
+            seen.lost_at = Some(replaced_at).filter(|_| !has_delay);
+        }
+        follows
     }
+}
+
+/// The members with data that may still serve the client's `own` swarm, also those that its view calls dead.
+fn left_behind(own: &Map, copy: &Map) -> Vec<MemberView> {
+    let may_serve = |member: &&MemberView| {
+        member.holds_data()
+            && member.state != MemberState::Left
+            && copy.members.iter().all(|it| it.node != member.node)
+    };
+    own.members.iter().filter(may_serve).cloned().collect()
 }
 
 /// Queries the first partition of a swarm.

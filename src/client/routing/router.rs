@@ -244,7 +244,7 @@ impl Router {
                 }
             }
             let other = other?;
-            self.own.may_follow(&other, &self.rpc, (self.clock)()).await.then(|| self.learn(other))
+            self.own.may_follow(&other, &self.rpc, &self.clock).await.then(|| self.learn(other))
         })
     }
 

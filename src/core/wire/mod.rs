@@ -142,6 +142,31 @@ pub trait Rpc: Clone + Send + Sync + 'static {
 
     /// Starts connecting to `node` at `addresses` and returns at once. Retries for a while.
     fn request_link(&self, node: NodeId, addresses: &[String]);
+
+    /// As [`request_link`](Self::request_link), but with a new dial, whatever has failed before.
+    #[doc(hidden)]
+    fn redial(&self, node: NodeId, addresses: &[String]) {
+        self.request_link(node, addresses);
+    }
+
+    /// What has come of the last [`redial`](Self::redial) of `node`.
+    #[doc(hidden)]
+    fn redial_state(&self, node: NodeId) -> RedialState {
+        if self.is_linked(node) { RedialState::Answered } else { RedialState::Unanswered }
+    }
+}
+
+/// What the dials of a node have found since [`Rpc::redial`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum RedialState {
+    /// The new dial waits for its turn.
+    Queued,
+    Unanswered,
+    /// A process has accepted the connection, and may be the node.
+    InHandshake,
+    /// The node runs. It may be too busy for a link, or refuse this process.
+    Answered,
 }
 
 /// Why there is no response.

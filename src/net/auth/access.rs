@@ -69,6 +69,12 @@ impl Net {
         self.access_list().map(|list| list.secret().clone())
     }
 
+    /// Whether it takes its secret from a node of this machine, and so follows a rotation.
+    #[doc(hidden)]
+    pub fn has_secret_source(&self) -> bool {
+        lock(&self.shared.access.source).is_some()
+    }
+
     /// Replaces the access list. The links that it does not allow are cut before any task can read it, so they never
     /// carry a new secret. The link with `still_answered` carries answers until
     /// [`close_if_shut_out`](Self::close_if_shut_out).

@@ -11,6 +11,7 @@
 pub(crate) mod access;
 pub(crate) mod budget;
 pub(crate) mod refusals;
+pub(crate) mod rejections;
 pub(crate) mod ticket;
 
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};

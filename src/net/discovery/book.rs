@@ -20,9 +20,11 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
+use super::redial::Redial;
 use crate::address::ip_of;
 use roundtable_core::backoff::Backoff;
 use roundtable_core::id::NodeId;
+use roundtable_core::wire::RedialState;
 
 /// First wait after a failed dial. It doubles with each further failure.
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
@@ -138,6 +140,7 @@ struct DialRequest {
     is_accounted_for: bool,
     next_dial: Option<Instant>,
     dialling: Option<Dialling>,
+    redial: Option<Box<Redial>>,
 }
 
 /// A dial in progress.
@@ -248,6 +251,24 @@ impl Book {
             let soon = if request.failures == 0 { now } else { now + MAX_BACKOFF };
             request.dial_by(soon);
         }
+    }
+
+    /// [`request_link`](Self::request_link) with a new dial, which waits neither for a backoff nor for a dial that hangs.
+    pub(crate) fn redial(&mut self, node: NodeId, addresses: Vec<Multiaddr>, now: Instant) {
+        let given = self.reached().filter(|(_, answered)| *answered == node);
+        let also_at = given.map(|(address, _)| address.clone()).take(MAX_ADDRESSES).collect();
+        self.request_link(node, addresses, now);
+        if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
+            request.redial = Some(Box::new(Redial::new(also_at)));
+            request.dialling = None;
+            request.dial_by(now);
+        }
+    }
+
+    /// What has come of the last [`redial`](Self::redial).
+    pub(crate) fn redial_state(&self, node: NodeId) -> RedialState {
+        let redial = self.requests.get(&DialTarget::Node(node)).and_then(|request| request.redial.as_deref());
+        redial.map_or(RedialState::Queued, Redial::state)
     }
 
     /// Ends [`keep`](Self::keep) and [`want`](Self::want). Discovery reports each address only once, so those stay until
@@ -370,12 +391,23 @@ impl Book {
         }
     }
 
-    /// `node` has accepted the connection, and the handshake begins.
-    pub(crate) fn answered(&mut self, node: NodeId) {
+    /// An address of `node` has accepted the connection, and the handshake begins.
+    pub(crate) fn answered(&mut self, node: NodeId, address: Multiaddr) {
         let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) else { return };
         request.is_accounted_for = true;
         if let Some(dial) = &mut request.dialling {
             dial.soft_timeout = SLOW_DIAL;
+        }
+        if let Some(redial) = &mut request.redial {
+            redial.accepted(address);
+        }
+    }
+
+    /// The dial of one address of `node` has ended. It `may_be_node` if the handshake has shown that id, or a busy process.
+    pub(crate) fn address_ended(&mut self, node: NodeId, address: &Multiaddr, may_be_node: bool) {
+        if let Some(redial) = self.requests.get_mut(&DialTarget::Node(node)).and_then(|it| it.redial.as_mut())
+        {
+            redial.ended(address, may_be_node);
         }
     }
 
@@ -591,6 +623,10 @@ impl Book {
             }
             let mut addresses = request.addresses.clone();
             addresses.extend(request.hints.iter().filter(|hint| !request.addresses.contains(hint)).cloned());
+            if let Some(redial) = &mut request.redial {
+                redial.has_begun = true;
+                addresses.extend(redial.also_at.iter().filter(|it| !request.addresses.contains(it)).cloned());
+            }
             request.next_dial = None;
             if !addresses.is_empty() {
                 free -= 1;
@@ -704,7 +740,7 @@ mod tests {
         for number in 1..=9 {
             book.hint(node(number), address(7400), now);
         }
-        book.answered(node(1));
+        book.answered(node(1), address(7400));
         book.link_up(node(2), true, now);
         book.link_down(node(2), now);
         book.keep(node(3), vec![address(7400)], now);
@@ -746,6 +782,35 @@ mod tests {
         }
         book.link_up(node(3), true, at(60));
         assert_eq!(book.rejected_for(at(60)), Duration::ZERO);
+    }
+
+    #[test]
+    fn a_redial_begins_at_once_and_counts_only_what_follows() {
+        let (now, mut book) = (start(), Book::of_client(node(0), 0));
+        let (target, tunnel) = (DialTarget::Node(node(1)), DialTarget::Address(address(9)));
+        book.dial(address(9), now);
+        book.succeeded(&tunnel, node(1), now);
+        // A link with another node, so the tunnel is not dialled by itself.
+        book.link_up(node(2), true, now);
+        book.request_link(node(1), vec![address(1)], now);
+        assert_eq!(book.due(now, 8), [(target.clone(), vec![address(1)])]);
+        book.answered(node(1), address(1));
+        book.redial(node(1), vec![address(1)], now);
+        book.address_ended(node(1), &address(1), true);
+        assert_eq!(book.redial_state(node(1)), RedialState::Queued);
+        assert_eq!(book.due(now, 8), [(target, vec![address(1), address(9)])]);
+        for (is_accepted, may_be_node, expected) in [
+            (false, true, RedialState::Unanswered),
+            (true, false, RedialState::Unanswered),
+            (true, true, RedialState::Answered),
+        ] {
+            if is_accepted {
+                book.answered(node(1), address(1));
+                assert_eq!(book.redial_state(node(1)), RedialState::InHandshake);
+            }
+            book.address_ended(node(1), &address(1), may_be_node);
+            assert_eq!(book.redial_state(node(1)), expected);
+        }
     }
 
     #[test]
@@ -1149,7 +1214,7 @@ mod tests {
             book.hint(node(peer), address(peer.into()), now);
         }
         let mut dials = book.due(now, 8);
-        book.answered(node(1));
+        book.answered(node(1), address(7400));
         for round in 1..=3 {
             dials.extend(book.due(now + UNANSWERED_DIAL * round, 8));
             assert_eq!(dials.len(), 4 + 3 * round as usize, "only the handshake keeps its slot");

@@ -8,5 +8,6 @@ mod given;
 pub(crate) mod instance;
 pub(crate) mod listener;
 pub(crate) mod mdns;
+mod redial;
 #[doc(hidden)]
 pub mod rendezvous;

@@ -11,6 +11,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{Link, Rhythm};
 use crate::address::ip_of;
+use crate::auth::rejections::Objection;
 use crate::auth::{self, AuthError, LocalNode, Verdict, WITHOUT_LEVELS};
 use crate::date::steady_date;
 use crate::discovery::book::{DialFailure, DialTarget};
@@ -105,6 +106,7 @@ pub(crate) async fn serve(shared: Arc<NetState>, connection: Connection, opened:
         }
     };
     roundtable_core::log::debug!(?node, end, "link down");
+    lock(&shared.rejections).clear();
     claim.withdraw(&link);
     lock(&shared.book).link_down(node, Instant::now());
     shared.book_changed.notify_one();
@@ -228,6 +230,9 @@ impl NetState {
 
     /// A dial did not lead to a link. The book will retry.
     pub(crate) fn failed(&self, target: &DialTarget, failure: DialFailure) {
+        if failure.is_stranger() {
+            lock(&self.rejections).note_refusal(Instant::now());
+        }
         lock(&self.book).failed(target, failure, Instant::now());
         self.book_changed.notify_one();
         self.dial_ended.notify_waiters();
@@ -312,6 +317,7 @@ impl NetState {
                     self.refuse(connection, "this ticket was revoked");
                 }
                 (_, Verdict::Outdated) => {
+                    lock(&self.rejections).note_objection(node, Objection::Outdated, Instant::now());
                     let reason = "the swarm's secret has changed. Get a new ticket or code";
                     self.refuse_as(connection, DialFailure::Rejected, reason);
                 }
@@ -319,6 +325,7 @@ impl NetState {
                     self.refuse(connection, "this ticket is for clients, not for nodes");
                 }
                 (_, Verdict::WrongSecret) if self.us.role == Role::Client => {
+                    lock(&self.rejections).note_objection(node, Objection::Unknown, Instant::now());
                     self.refuse_as(connection, DialFailure::Rejected, UNKNOWN_TICKET);
                 }
                 (Verdict::WrongSecret, _) | (_, Verdict::WrongSecret) => {

@@ -132,7 +132,11 @@ pub(crate) struct Guarded {
     pub(crate) limit: Duration,
     /// The last event was an incoming connection.
     pub(crate) has_accepted: bool,
+    pub(crate) on_dial_end: OnDialEnd,
 }
+
+/// Learns how the dial of one address of a peer has ended. libp2p reports only the end of all addresses together.
+pub(crate) type OnDialEnd = Arc<dyn Fn(PeerId, &Multiaddr, Option<&io::Error>) + Send + Sync>;
 
 async fn in_time<T>(handshake: impl Future<Output = io::Result<T>>, limit: Duration) -> io::Result<T> {
     let done = tokio::time::timeout(limit, handshake).await;
@@ -163,14 +167,19 @@ impl Transport for Guarded {
             Protocol::P2p(peer) => Some(peer),
             _ => None,
         });
-        let handshake = self.transport.dial(address, options)?;
+        let handshake = self.transport.dial(address.clone(), options)?;
+        let on_dial_end = Arc::clone(&self.on_dial_end);
         Ok(Box::pin(async move {
-            match in_time(handshake, limit).await? {
-                (peer, _) if meant.is_some_and(|meant| meant != peer) => {
+            let result = match in_time(handshake, limit).await {
+                Ok((peer, _)) if meant.is_some_and(|meant| meant != peer) => {
                     Err(io::Error::other(OtherNode(peer)))
                 }
-                connection => Ok(connection),
+                result => result,
+            };
+            if let Some(meant) = meant {
+                on_dial_end(meant, &address, result.as_ref().err());
             }
+            result
         }))
     }
 

@@ -6,6 +6,7 @@ mod lab {
     mod blocked_output;
     mod environments;
     mod many_keys;
+    mod own_swarm;
     mod scripts;
     mod service;
     mod several_swarms;

@@ -39,6 +39,7 @@ pub(crate) struct Subscribe {
 impl Command for Subscribe {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
+        let _telling = session.tell_of_outdated_secret();
         let first = session.client.subscribe(&self.channels[0].0).report_gaps();
         let all = self.channels[1..].iter().fold(first, |all, channel| all.and(&channel.0));
         let mut messages = if self.pattern { all.patterns() } else { all }.await?;

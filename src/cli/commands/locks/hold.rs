@@ -54,12 +54,16 @@ impl Hold {
         let session = connect(target).await?;
         let guard = tokio::select! {
             guard = self.acquire(name, permits, &session.client) => guard?,
+            failure = session.outdated_secret() => {
+                return Err(Failure::new(failure.code, format!("the command was not run: {}", failure.message)));
+            }
             never = say_who_holds(name, &session.client) => match never {},
             _ = signals.next() => {
                 tokio::time::sleep(SEND_TIME).await;
                 return Err(Failure::new(Code::Interrupted, "interrupted: left the queue, the command was not run"));
             }
         };
+        let _telling = session.tell_of_outdated_secret();
         let outcome = self.supervise(&guard, &mut signals, output).await;
         let was_held = guard.is_held();
         let released = guard.release().await;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::commands::Command;
-use crate::connect::{Target, connect};
+use crate::connect::{Session, Target, connect};
 use crate::machine::signals::{Signal, Signals, interruptible};
 use crate::options::input::{Key, Source};
 use crate::os::words::ON_COMMANDS;
@@ -50,8 +50,22 @@ pub(crate) struct Register {
 
 impl Command for Register {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
-        let value = self.value.read()?;
+        let value = self.value.clone().read()?;
         let session = connect(target).await?;
+        if self.command.is_empty() {
+            tokio::select! {
+                ended = self.register(value, &session, output) => ended,
+                failure = session.outdated_secret() => Err(failure),
+            }
+        } else {
+            let _telling = session.tell_of_outdated_secret();
+            self.register(value, &session, output).await
+        }
+    }
+}
+
+impl Register {
+    async fn register(self, value: Vec<u8>, session: &Session, output: Output) -> Result<(), Failure> {
         let mut signals = Signals::new()?;
         outlet::detach_errors()?;
         let registering = session

@@ -77,6 +77,7 @@ impl Command for Shards {
 
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
+        let _telling = session.tell_of_outdated_secret();
         let pool = session.client.shards(&self.name.0);
         if let Some(count) = self.set_count {
             pool.set_count(count).await?;

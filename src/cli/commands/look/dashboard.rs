@@ -35,6 +35,7 @@ impl Command for Dashboard {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let mut signals = Signals::new()?;
         let session = connect(target).await?;
+        let _telling = session.tell_of_outdated_secret();
         let listener = self.guard.listen(self.listen.unwrap_or_default(), &[]).await?;
         let server = listener.serve(&session.client);
         introduce(&server, self.guard.has_new_token(), output)?;

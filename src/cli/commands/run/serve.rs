@@ -42,8 +42,11 @@ impl Command for Serve {
         output.detach()?;
         let server = listener.serve(&self.cache.client(&session.client));
         introduce(&server, tls.is_some(), output)?;
-        signals.next().await;
+        let ended = tokio::select! {
+            _ = signals.next() => Ok(()),
+            failure = session.outdated_secret() => Err(failure),
+        };
         server.stop().await;
-        Ok(())
+        ended
     }
 }

@@ -6,8 +6,9 @@
 //! **Properties**, for each of the two swarms. Its members and its clients stay with it. Among its clients, the lock has
 //! one holder. It has every write that was acknowledged to them.
 //!
-//! A client without a node follows the copy once it reaches no member of the original: see `own_swarm.rs` of the client.
-//! So here that client reaches the other swarm only while it also reaches its own, until the original is lost for good.
+//! A client without a node knows an address of the other swarm, which answers faster than its own. Its links break again and
+//! again. It may follow the copy once no member of the original answers: see `own_swarm.rs` of the client. So here it reaches
+//! the other swarm only while it could also reach a member with data of its own, until the original is lost for good.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -37,6 +38,12 @@ const LONGEST_OUTAGE_MS: u64 = 45_000;
 /// Longer than all replicas need to store a write, and a new member to store its swarm.
 const STORED: Duration = Duration::from_secs(2);
 const LEASE: Duration = Duration::from_secs(3);
+/// The longest backoff before a dial, as in the real network.
+const LONGEST_DIAL_MS: u64 = 2_000;
+/// A member that has been in reach for this long has answered a client that dials it all the time.
+const IN_REACH: Duration = Duration::from_secs(3);
+/// A client without a node loses all links this often, as after a pause.
+const LINKS_LAST: Duration = Duration::from_secs(15);
 
 const MEMBERS_STAY: &str = "members stay with their swarm";
 const CLIENTS_STAY: &str = "clients stay with their swarm";
@@ -49,6 +56,8 @@ struct Side {
     swarm: SwarmId,
     /// The last one has no data and no directory.
     members: Vec<NodeId>,
+    /// How many of them, from the first on, have data.
+    with_data: usize,
     results: Arc<Mutex<Results>>,
 }
 
@@ -79,6 +88,47 @@ impl Side {
     }
 }
 
+/// The dials of a client without a node.
+struct Dials {
+    rng: StdRng,
+    /// Since when each node has been in reach.
+    in_reach: BTreeMap<NodeId, Timestamp>,
+    /// When the link with each node is up, if the node stays in reach.
+    up_at: BTreeMap<NodeId, Timestamp>,
+    break_at: Timestamp,
+}
+
+impl Dials {
+    fn request(&mut self, node: NodeId, now: Timestamp) {
+        let backoff = Duration::from_millis(self.rng.random_range(100..LONGEST_DIAL_MS));
+        self.up_at.entry(node).or_insert(now + backoff);
+    }
+
+    /// The links of a client of `side` that could reach these nodes now.
+    fn linked(&mut self, side: &Side, reached: &[NodeId], now: Timestamp) -> Vec<NodeId> {
+        self.in_reach.retain(|node, _| reached.contains(node));
+        for node in reached {
+            self.in_reach.entry(*node).or_insert(now);
+        }
+        if now >= self.break_at {
+            self.up_at.clear();
+            self.break_at = now + LINKS_LAST;
+        }
+        let has_answered = |node| self.in_reach.get(node).is_some_and(|since| now.since(*since) >= IN_REACH);
+        let sees_other = side.members[..side.with_data].iter().any(has_answered);
+        let is_visible =
+            |node: &NodeId| reached.contains(node) && (sees_other || side.members.contains(node));
+        self.up_at.retain(|node, at| *at > now || is_visible(node));
+        if self.up_at.values().all(|at| *at > now) {
+            // Its given addresses: one of the other swarm, which answers at once, and one of its own.
+            let other = reached.iter().find(|node| !side.members.contains(node) && is_visible(node));
+            self.up_at.extend(other.map(|node| (*node, now)));
+            self.request(side.members[0], now);
+        }
+        self.up_at.iter().filter(|(_, at)| **at <= now).map(|(node, _)| *node).collect()
+    }
+}
+
 /// The links of a client. They note a write that goes to another swarm than the client's own.
 #[derive(Clone)]
 struct SideLinks {
@@ -86,6 +136,8 @@ struct SideLinks {
     side: Side,
     /// The member within which the client runs.
     home: Option<NodeId>,
+    /// Only a client without a `home` dials.
+    dials: Arc<Mutex<Dials>>,
 }
 
 impl Rpc for SideLinks {
@@ -103,16 +155,20 @@ impl Rpc for SideLinks {
 
     fn linked(&self) -> Vec<NodeId> {
         let reached = self.rpc.linked();
-        let is_needed =
-            |node: &NodeId| self.home.map_or(self.side.members.contains(node), |home| home == *node);
-        if reached.iter().any(is_needed) { reached } else { Vec::new() }
+        match self.home {
+            Some(home) if reached.contains(&home) => reached,
+            Some(_) => Vec::new(),
+            None => lock(&self.dials).linked(&self.side, &reached, self.rpc.now()),
+        }
     }
 
     fn home(&self) -> Option<NodeId> {
         self.home
     }
 
-    fn request_link(&self, _: NodeId, _: &[String]) {}
+    fn request_link(&self, node: NodeId, _: &[String]) {
+        lock(&self.dials).request(node, self.rpc.now());
+    }
 }
 
 /// Takes the lock, writes a new key and holds on for a while, again and again. Returns how often it held the lock.
@@ -217,13 +273,25 @@ impl Simulation {
         for node in &members {
             self.world.sync_members(*node);
         }
-        Ok(Side { swarm: self.world.swarm_of(members[0]), members, results: Arc::default() })
+        Ok(Side { swarm: self.world.swarm_of(members[0]), members, with_data: size, results: Arc::default() })
     }
 
     fn client_of(&mut self, side: &Side, home: Option<NodeId>) -> Client {
         let rpc = self.library.rpc();
-        let links =
-            SideLinks { rpc: rpc.beside(home.or(side.members.last().copied())), side: side.clone(), home };
+        let now = self.world.now;
+        let dials = Dials {
+            rng: StdRng::from_rng(&mut self.world.rng),
+            in_reach: BTreeMap::new(),
+            // Its first link is with its own swarm.
+            up_at: BTreeMap::from([(side.members[0], now)]),
+            break_at: now + LINKS_LAST,
+        };
+        let links = SideLinks {
+            rpc: rpc.beside(home.or(side.members.last().copied())),
+            side: side.clone(),
+            home,
+            dials: Arc::new(Mutex::new(dials)),
+        };
         Client::new(links, rpc.clock(0), StdRng::from_rng(&mut self.world.rng)).erased()
     }
 
@@ -346,5 +414,14 @@ mod tests {
         };
         let finder = search(Mutation::MemberMovesToCopy, 0..20, |seed| broken(seed) == all);
         assert_eq!(broken(finder), BTreeSet::new(), "nothing but the fault may have broken them");
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn a_client_that_follows_the_first_answer_leaves_a_swarm_that_serves() {
+        let leaves =
+            |seed| simulation(seed).run_beside_copy().unwrap().iter().any(|it| it.property == CLIENTS_STAY);
+        let finder = search(Mutation::ClientFollowsCopyAtOnce, 0..20, leaves);
+        assert!(!leaves(finder), "nothing but the fault may have moved it");
     }
 }

@@ -204,7 +204,7 @@ fn a_watch_finds_its_node_at_another_port_and_waits_beside_an_empty_swarm_for_th
     lab.script(0, r#""$0" backup night.rtb"#);
     lab.kill(0);
     fs::remove_dir_all(lab.data_dir(0)).unwrap();
-    start(&mut lab, 7403);
+    start(&mut lab, 7402);
     watch.says("another swarm has replaced", LIMIT);
     lab.has_saved("second");
     lab.script(0, r#""$0" restore night.rtb && "$0" put banner third"#);

@@ -37,7 +37,7 @@ With --prefix, it prints a line for each existing key, then one for each change.
 separated by tabs; a deleted key has the version `deleted`.
 
 A watch survives a failover. An outage longer than --timeout ends it, unless you give --reconnect. Any watch ends with exit \
-code 6 when all nodes that it knows reject its secret.
+code 6 when its swarm rejects its secret.
 
 A command runs once at the start, then after each change, one run at a time. Changes during a run cause one more run, \
 so the last run sees the last state. If it fails, the watch goes on, as it does through any outage. Its standard input \

@@ -158,6 +158,9 @@ impl Visit {
         tasks.spawn(boxed(greet(room.clone(), people, setting.screen.clone())));
         tasks.spawn(boxed(look(session.client.clone(), view, setting.screen.clone())));
         tasks.spawn(boxed(stay(room.clone(), nick_receiver, setting.from)));
+        let (outdated, screen) = (session.outdated_secret(), setting.screen.clone());
+        // A closed screen ends the chat elsewhere.
+        tasks.spawn(boxed(async move { drop(screen.show(&outdated.await.text()).await) }));
         Ok(Self { room, shown, said: 0, nick, tasks })
     }
 

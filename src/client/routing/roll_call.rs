@@ -1,0 +1,157 @@
+//! Finds out whether a client's swarm is out of reach, before the client follows a restored copy.
+//!
+//! **Problem.** To have no link with a member says little: after a rolling restart or a pause, a copy may only have answered
+//! first. Its client would write to the copy, and hold locks there, while the original serves.
+//!
+//! **Method.** A task dials every member with data anew. The swarm is *silent* once none has answered for [`SILENCE`] after
+//! the last of those dials has begun. The task goes on dialling, so that this is still true when the client moves. It ends
+//! after an answer, after a pause of the process, and when the client no longer asks. The next question starts it again.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::any_rpc::AnyRpc;
+use crate::handle::Clock;
+use roundtable_core::future::boxed;
+use roundtable_core::sync::lock;
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{MemberView, RedialState, Rpc};
+
+/// How long the members have to answer. Each is dialled at least twice in this time.
+const SILENCE: Duration = Duration::from_secs(5);
+/// Time between two looks at the dials.
+const TICK: Duration = Duration::from_millis(100);
+/// A longer time between two looks shows that the process was paused.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The task ends if the client has not asked for this long.
+const UNASKED: Duration = Duration::from_secs(10);
+
+/// Dropping it ends its task.
+#[derive(Debug, Default)]
+pub(super) struct RollCall {
+    task: JoinSet<()>,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    asked_at: Timestamp,
+    /// The time of the last look, if the swarm was silent then.
+    silent_at: Option<Timestamp>,
+}
+
+impl RollCall {
+    /// Whether these members are silent by now. Begins to dial them, unless that is under way.
+    pub(super) fn is_silent(&mut self, members: Vec<MemberView>, rpc: &AnyRpc, clock: &Clock) -> bool {
+        let now = clock();
+        self.task.try_join_next();
+        let mut state = lock(&self.state);
+        state.asked_at = now;
+        if self.task.is_empty() {
+            state.silent_at = None;
+            self.task.spawn(boxed(run(members, rpc.clone(), Arc::clone(clock), Arc::clone(&self.state))));
+        }
+        state.silent_at.is_some_and(|at| now.since(at) < PAUSE)
+    }
+}
+
+async fn run(members: Vec<MemberView>, rpc: AnyRpc, clock: Clock, state: Arc<Mutex<State>>) {
+    for member in &members {
+        rpc.redial(member.node, &member.addresses);
+    }
+    let mut all_dialled_at = None;
+    loop {
+        let before = clock();
+        sleep(TICK).await;
+        let now = clock();
+        let dials: Vec<RedialState> = members.iter().map(|member| rpc.redial_state(member.node)).collect();
+        if !dials.contains(&RedialState::Queued) {
+            all_dialled_at.get_or_insert(now);
+        }
+        let is_over = all_dialled_at.is_some_and(|at| now.since(at) >= SILENCE);
+        let mut state = lock(&state);
+        state.silent_at = None;
+        // An answer ends the task no sooner than silence would, so a busy member isn't dialled again and again.
+        let has_answer = is_over && dials.contains(&RedialState::Answered);
+        if has_answer || now.since(before) >= PAUSE || now.since(state.asked_at) >= UNASKED {
+            return;
+        }
+        if is_over && dials.iter().all(|dial| *dial == RedialState::Unanswered) {
+            state.silent_at = Some(now);
+        }
+        drop(state);
+        for member in &members {
+            rpc.request_link(member.node, &member.addresses);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+    use crate::report::testing::{node, view};
+    use roundtable_core::id::NodeId;
+    use roundtable_core::wire::{Request, Response, RpcError};
+
+    /// The state of each dial after so many seconds.
+    #[derive(Clone)]
+    struct Dials {
+        start: Instant,
+        state: fn(NodeId, u64) -> RedialState,
+    }
+
+    impl Rpc for Dials {
+        async fn call(&self, _: NodeId, _: Request, _: Duration) -> Result<Response, RpcError> {
+            Err(RpcError::NotSent("no link"))
+        }
+
+        fn linked(&self) -> Vec<NodeId> {
+            Vec::new()
+        }
+
+        fn request_link(&self, _: NodeId, _: &[String]) {}
+
+        fn redial_state(&self, node: NodeId) -> RedialState {
+            (self.state)(node, self.start.elapsed().as_secs())
+        }
+    }
+
+    /// After how many seconds of running three members are silent. After 3 s, the process is paused for `pause`.
+    async fn silent_after(state: fn(NodeId, u64) -> RedialState, pause: Duration) -> Option<u64> {
+        let start = Instant::now();
+        let clock: Clock = Arc::new(move || {
+            let paused = if start.elapsed().as_secs() >= 3 { pause } else { Duration::ZERO };
+            Timestamp::ZERO + start.elapsed() + paused
+        });
+        let members = view(3).members;
+        let (rpc, mut call) = (AnyRpc::new(Dials { start, state }), RollCall::default());
+        while start.elapsed().as_secs() < 60 {
+            if call.is_silent(members.clone(), &rpc, &clock) {
+                return Some(start.elapsed().as_secs());
+            }
+            sleep(TICK).await;
+        }
+        None
+    }
+
+    /// The state of the third member's dial until 20 s. All else is unanswered.
+    fn third(member: NodeId, seconds: u64, state: RedialState) -> RedialState {
+        if member == node(3) && seconds < 20 { state } else { RedialState::Unanswered }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silence_counts_from_the_last_new_dial_and_not_through_a_pause() {
+        use RedialState::{Answered, InHandshake, Queued, Unanswered};
+        let none = Duration::ZERO;
+        assert_eq!(silent_after(|_, _| Unanswered, none).await, Some(5));
+        assert_eq!(silent_after(|_, _| Unanswered, Duration::from_secs(25)).await, Some(8));
+        assert_eq!(silent_after(|member, at| third(member, at, Queued), none).await, Some(25));
+        assert_eq!(silent_after(|member, at| third(member, at, InHandshake), none).await, Some(20));
+        assert_eq!(silent_after(|member, _| third(member, 0, Answered), none).await, None);
+    }
+}
