@@ -18,7 +18,7 @@ use crate::sim::world::library::Seen;
 use crate::sim::world::network::SlowLink;
 use crate::sim::world::rpc::SimulatedRpc;
 use roundtable_client::client::{Client, Map};
-use roundtable_core::congestion::allowance;
+use roundtable_core::congestion::{SMALL_BYTES, allowance};
 use roundtable_core::id::SessionId;
 use roundtable_core::state_machine::{Operation, Origin};
 use roundtable_core::time::Timestamp;
@@ -32,7 +32,7 @@ const DEMANDED_BYTES: usize = 12_000_000;
 const LASTS: Duration = Duration::from_secs(8);
 const LEASE: Duration = Duration::from_secs(4);
 const LOCKS: usize = 4;
-/// The longest write of the modest client meanwhile.
+/// The longest that one commit of the modest client takes meanwhile.
 const BOUND: Duration = Duration::from_millis(1200);
 /// This long after the load, its writes are fast again.
 const RECOVERED: Duration = Duration::from_secs(2);
@@ -61,6 +61,17 @@ struct Overload {
     shortage: Shortage,
     greed: Greed,
     value_bytes: usize,
+}
+
+impl Overload {
+    /// The longest write of the modest client. Small writes of a neighbour use up the reserve of the client's send window,
+    /// so a modest write waits for one of their commits, and then for its own. Each may take [`BOUND`], because the
+    /// windows for all leaders fill the queue of every disk.
+    fn bound(self) -> Duration {
+        let waits_twice = (self.shortage, self.greed) == (Shortage::Disk, Greed::Neighbour)
+            && self.value_bytes <= SMALL_BYTES;
+        if waits_twice { 2 * BOUND } else { BOUND }
+    }
 }
 
 impl Simulation {
@@ -137,7 +148,7 @@ async fn run_clients(overload: Overload, rpc: SimulatedRpc, mut rng: StdRng) -> 
     }
     sleep(RECOVERED).await;
     let (slowest, afterwards) = (slowest?, write_modestly(&modest, rpc.now() + FAST * 10).await?);
-    if slowest > BOUND || afterwards > FAST {
+    if slowest > overload.bound() || afterwards > FAST {
         return Err(unserved(format!("a write took {slowest:?} meanwhile, and {afterwards:?} afterwards")));
     }
     // Each disk takes every write. Each link takes those that another node leads, which are at most all.
@@ -243,6 +254,12 @@ mod tests {
     #[ignore = "slow"]
     fn a_modest_client_overtakes_a_greedy_one_at_the_same_port() {
         finds(Mutation::WritesWaitInOneLine, || holds(Shortage::Network, Greed::Neighbour, 12_000));
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn on_slow_disks_a_modest_write_waits_for_one_small_write_of_its_neighbour() {
+        finds(Mutation::WritesWaitInOneLine, || holds(Shortage::Disk, Greed::Neighbour, 15_000));
     }
 
     #[test]
