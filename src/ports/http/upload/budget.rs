@@ -4,15 +4,17 @@
 //! with the bytes that have arrived: a slow upload must not keep others waiting for memory that it doesn't use. But then
 //! the budget can fill with bodies that are all half read, or that have stalled.
 //!
-//! **Method.** While the budget is full, a body waits for whichever comes first:
+//! **Method.** A body gets room in one of three ways:
 //!
-//! - Free bytes of the *budget* go to the oldest body, so that some bodies end, and free more.
-//! - The *lane* lets one body at a time be read to its end beside the budget. It takes the newest, which so overtakes
-//!   those that have stalled. It passes on when that request is answered, or after the time that the rest of the body
-//!   needs at [`LANE_BYTES_PER_SECOND`], or after [`MAX_LANE_TIME`].
+//! - A *promise* lets it be read to its end, even if the budget fills meanwhile. So later uploads that stall can't hold it
+//!   up. Promises go to the oldest bodies, as long as their whole lengths together are at most [`BUDGET_BYTES`].
+//! - Any other body takes free bytes of the *budget* as they arrive, the oldest body first.
+//! - The *lane* lets one more body at a time be read to its end. It takes the newest that waits, which so overtakes those
+//!   that have stalled. It passes on when that request is answered, or after the time that the rest of the body needs at
+//!   [`LANE_BYTES_PER_SECOND`], or after [`MAX_LANE_TIME`].
 //!
-//! **Bound.** A body that has had the lane never waits again, and so ends within 30 s. Those that have outstayed the lane
-//! hold about 30 MiB beside the budget, or 30 bodies if these are larger than 1 MiB.
+//! **Bound.** Promises may add as much again to the budget. A body that has had the lane never waits again, and so ends
+//! within 30 s. Those that have outstayed the lane add about 30 MiB, or 30 bodies if these are larger than 1 MiB.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -23,7 +25,7 @@ use tokio::time::{Instant, timeout_at};
 
 use roundtable_core::sync::lock;
 
-/// Bytes of the larger bodies that a port reads or handles at the same time.
+/// With so many bytes of larger bodies in memory, further ones wait.
 pub(super) const BUDGET_BYTES: usize = 32 * 1024 * 1024;
 /// The rate at which the lane lets in uploads that are slow or stall.
 const LANE_BYTES_PER_SECOND: u32 = 1024 * 1024;
@@ -36,8 +38,10 @@ pub(in crate::http) struct UploadBudget(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    // Invariant: the sum of `Room::counted`, and at most `BUDGET_BYTES`.
+    // Invariant: the sum of `Room::counted`.
     used: usize,
+    // Invariant: the sum of `Room::promised`, and at most `BUDGET_BYTES`.
+    promised: usize,
     /// The number of the newest body.
     last_number: u64,
     /// The number of the body that has the lane, and until when.
@@ -51,8 +55,10 @@ struct State {
 pub(super) struct Room<'a> {
     budget: &'a UploadBudget,
     number: u64,
-    /// Its bytes in the budget.
+    /// Its bytes that have arrived.
     counted: usize,
+    /// Its greatest length, if it has a promise.
+    promised: usize,
     has_waited: bool,
     has_had_lane: bool,
 }
@@ -62,13 +68,20 @@ impl UploadBudget {
     pub(super) fn room(&self) -> Room<'_> {
         let mut state = lock(&self.0);
         state.last_number += 1;
-        Room { budget: self, number: state.last_number, counted: 0, has_waited: false, has_had_lane: false }
+        Room {
+            budget: self,
+            number: state.last_number,
+            counted: 0,
+            promised: 0,
+            has_waited: false,
+            has_had_lane: false,
+        }
     }
 
     #[cfg(test)]
     pub(super) fn is_unused(&self) -> bool {
         let state = lock(&self.0);
-        state.used == 0 && state.lane.is_none() && state.waiting.is_empty()
+        state.used == 0 && state.promised == 0 && state.lane.is_none() && state.waiting.is_empty()
     }
 }
 
@@ -89,10 +102,12 @@ impl Room<'_> {
 
     /// Waits until the body may have so many `bytes`, of at most `most`.
     pub(super) async fn grow_to(&mut self, bytes: usize, most: usize) {
-        while !self.has_had_lane {
+        loop {
             let (turn, lane_ends) = {
                 let state = &mut *lock(&self.budget.0);
-                if self.take_from_budget(state, bytes) || self.take_lane(state, most) {
+                if self.may_have(state, bytes, most) {
+                    state.used += bytes - self.counted;
+                    self.counted = bytes;
                     return state.leave_queue(self.number);
                 }
                 let turn = Arc::clone(state.waiting.entry(self.number).or_default());
@@ -106,15 +121,17 @@ impl Room<'_> {
         }
     }
 
-    fn take_from_budget(&mut self, state: &mut State, bytes: usize) -> bool {
-        let is_oldest = state.waiting.first_key_value().is_none_or(|(first, _)| *first >= self.number);
-        let used = state.used - self.counted + bytes;
-        let has_room = is_oldest && used <= BUDGET_BYTES;
-        if has_room {
-            state.used = used;
-            self.counted = bytes;
+    fn may_have(&mut self, state: &mut State, bytes: usize, most: usize) -> bool {
+        if self.promised > 0 || self.has_had_lane {
+            return true;
         }
-        has_room
+        let is_oldest = state.waiting.first_key_value().is_none_or(|(first, _)| *first >= self.number);
+        if is_oldest && state.promised + most <= BUDGET_BYTES {
+            state.promised += most;
+            self.promised = most;
+            return true;
+        }
+        (is_oldest && state.used - self.counted + bytes <= BUDGET_BYTES) || self.take_lane(state, most)
     }
 
     fn take_lane(&mut self, state: &mut State, most: usize) -> bool {
@@ -135,8 +152,9 @@ impl Room<'_> {
 impl Drop for Room<'_> {
     fn drop(&mut self) {
         let mut state = lock(&self.budget.0);
-        debug_assert!((self.counted..=BUDGET_BYTES).contains(&state.used));
+        debug_assert!(self.counted <= state.used && (self.promised..=BUDGET_BYTES).contains(&state.promised));
         state.used -= self.counted;
+        state.promised -= self.promised;
         state.lane.take_if(|(number, _)| *number == self.number);
         state.leave_queue(self.number);
     }

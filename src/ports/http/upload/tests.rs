@@ -101,7 +101,7 @@ async fn many_uploads_at_once_stay_within_the_budget_and_all_succeed() {
         let port = Port::default();
         let results = join_all((0..100).map(|_| port.put(MIB, in_chunks, Duration::ZERO))).await;
         assert!(results.iter().all(Result::is_ok));
-        assert!(port.most_held.get() <= BUDGET_BYTES + MIB + 100 * (OWN_BYTES + PIECE.len()));
+        assert!(port.most_held.get() <= 2 * BUDGET_BYTES + MIB + 100 * (OWN_BYTES + PIECE.len()));
         assert!(port.budget.is_unused());
     }
 }
@@ -120,7 +120,7 @@ async fn stalled_uploads_have_a_bound_and_keep_nobody_out() {
     };
     let (stalled, ()) = tokio::join!(biased; join_all((0..150).map(|_| port.put(MIB, false, NEVER))), others);
     assert!(stalled.iter().all(|result| *result == Err(StatusCode::REQUEST_TIMEOUT)));
-    assert!(port.most_held.get() <= BUDGET_BYTES + 32 * MIB + 150 * (OWN_BYTES + PIECE.len()));
+    assert!(port.most_held.get() <= 2 * BUDGET_BYTES + 32 * MIB + 150 * (OWN_BYTES + PIECE.len()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -150,6 +150,16 @@ async fn slow_uploads_count_only_with_the_bytes_that_have_arrived() {
         };
         assert_eq!(tokio::join!(biased; join_all(slow), other).1, Ok(Duration::ZERO));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn later_uploads_that_stall_do_not_hold_up_one_that_is_under_way() {
+    let (port, pause) = (Port::default(), Duration::from_secs(3));
+    let stalled = async {
+        sleep(Duration::from_secs(1)).await;
+        join_all((0..100).map(|_| port.put(MIB, false, NEVER))).await
+    };
+    assert_eq!(tokio::join!(biased; port.put(MIB / 4, false, pause), stalled).0, Ok(pause));
 }
 
 #[tokio::test(start_paused = true)]
