@@ -181,8 +181,8 @@ impl LocalNodes {
             for swarm in passed_over(&us, &all) {
                 if passed.len() < MAX_WARNINGS && passed.insert(swarm) {
                     roundtable_core::log::warn!(
-                        "the swarm {swarm} has started on this machine with another secret. It keeps its data in memory, \
-                         as a test does, so this node goes on waiting. To join it, start this node again with that \
+                        "the swarm {swarm} has started on this machine with another secret. It was created in memory, as a \
+                         test's swarm is, so this node goes on waiting. To join it, start this node again with that \
                          swarm's secret or ticket."
                     );
                 }

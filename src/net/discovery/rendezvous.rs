@@ -108,6 +108,9 @@ pub struct Registration {
     /// node.
     #[serde(default)]
     pub is_transient: bool,
+    /// Whether it keeps data in a directory. Nodes up to 0.1.9 don't say so.
+    #[serde(default)]
+    pub has_data_on_disk: bool,
     /// The session in which `up` was run.
     #[serde(default)]
     pub started_in: Option<UnixSession>,
@@ -163,6 +166,11 @@ impl Registration {
         if let RegisteredStage::Member(swarm) = self.stage { Some(swarm) } else { None }
     }
 
+    /// A swarm's id tells only where its first node kept the data.
+    fn is_of_swarm_on_disk(&self) -> bool {
+        self.member_of().is_some_and(|swarm| self.has_data_on_disk || !swarm.seems_in_memory())
+    }
+
     /// Whether both nodes look for the same swarm or are in it.
     pub fn is_beside(&self, other: &Self) -> bool {
         self.node != other.node && self.swarm == other.swarm && self.is_of(other.secret().as_ref())
@@ -210,24 +218,25 @@ pub fn secret_giver(others: &[Registration]) -> Option<&Registration> {
 /// The member whose secret a waiting node takes in place of its own: the first of a swarm on disk. A swarm in memory may
 /// be that of a test, and would end with all writes. `None`: there is none, or its swarm is open.
 pub fn later_secret_giver<'a>(us: &Registration, others: &'a [Registration]) -> Option<&'a Registration> {
-    let on_disk = later_members(us, others).find(|(swarm, _)| !swarm.seems_in_memory());
-    on_disk.map(|(_, giver)| giver).filter(|giver| giver.secret().is_some())
+    later_members(us, others)
+        .find(|member| member.is_of_swarm_on_disk())
+        .filter(|giver| giver.secret().is_some())
 }
 
 /// The swarms in memory whose secret a waiting node doesn't take.
 #[doc(hidden)]
 pub fn passed_over(us: &Registration, others: &[Registration]) -> BTreeSet<SwarmId> {
-    let with_secret = later_members(us, others).filter(|(_, member)| member.secret().is_some());
-    with_secret.map(|(swarm, _)| swarm).filter(|swarm| swarm.seems_in_memory()).collect()
+    let is_passed = |member: &&Registration| member.secret().is_some() && !member.is_of_swarm_on_disk();
+    later_members(us, others).filter(is_passed).filter_map(Registration::member_of).collect()
 }
 
 /// The members that a waiting node considers: none if a swarm with its own secret exists or is being created.
 fn later_members<'a>(
     us: &Registration,
     others: &'a [Registration],
-) -> impl Iterator<Item = (SwarmId, &'a Registration)> + use<'a> {
+) -> impl Iterator<Item = &'a Registration> + use<'a> {
     let is_in_use = others.iter().any(|other| other.is_beside(us) && other.stage != RegisteredStage::Looking);
-    others.iter().filter(move |_| !is_in_use).filter_map(|other| Some((other.member_of()?, other)))
+    others.iter().filter(move |other| !is_in_use && other.is_member())
 }
 
 /// Two swarms of one name on this machine that can't meet, because one has made up a secret. Each has a member here.
@@ -448,6 +457,7 @@ mod tests {
             stage,
             is_invited: false,
             is_transient: false,
+            has_data_on_disk: false,
             started_in: None,
             client_ports: Vec::new(),
             reached: BTreeMap::new(),
@@ -498,6 +508,8 @@ mod tests {
         assert_eq!(later_secret_giver(&us, &nodes[..1]), None);
         assert_eq!(later_secret_giver(&us, &nodes), Some(&nodes[1]));
         assert_eq!(passed_over(&us, &nodes), BTreeSet::from([in_memory]));
+        let joined = [Registration { has_data_on_disk: true, ..nodes[0].clone() }];
+        assert_eq!(later_secret_giver(&us, &joined), Some(&joined[0]));
         let own = with_secret("own", RegisteredStage::Member(in_memory), Some(1));
         assert_eq!(passed_over(&us, &[own]), BTreeSet::new());
     }

@@ -794,6 +794,7 @@ impl NodeBuilder {
             stage: stage.unwrap_or(RegisteredStage::Looking),
             is_invited,
             is_transient: self.weight == Some(0) || self.data_dir.is_none() && !self.owns_process,
+            has_data_on_disk: self.weight != Some(0) && self.data_dir.is_some(),
             started_in: self.started_in,
             client_ports: Vec::new(),
             reached: std::collections::BTreeMap::new(),

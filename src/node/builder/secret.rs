@@ -67,6 +67,7 @@ mod tests {
             stage,
             is_invited: false,
             is_transient: false,
+            has_data_on_disk: false,
             started_in: None,
             client_ports: Vec::new(),
             reached: std::collections::BTreeMap::new(),

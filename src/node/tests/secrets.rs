@@ -29,6 +29,7 @@ fn debug_shows_no_secret() {
         secret: Some(Hidden(SECRET.to_text())),
         stage: RegisteredStage::Looking,
         is_transient: false,
+        has_data_on_disk: false,
         started_in: None,
         client_ports: Vec::new(),
         reached: std::collections::BTreeMap::new(),

@@ -46,6 +46,7 @@ fn machine(words: &str) -> Known {
                 is_secret_made_up: false,
                 is_invited: kind == "joined-node",
                 is_transient: kind == "app",
+                has_data_on_disk: false,
                 started_in: None,
                 client_ports: Vec::new(),
                 reached: std::collections::BTreeMap::new(),
