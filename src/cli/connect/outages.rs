@@ -125,9 +125,10 @@ impl<W: Watching> Follower<W> {
         if let Some(failure) = self.void_secret(view.as_deref()) {
             return Err(failure);
         }
+        let rejections = self.net.rejections(Duration::ZERO);
         let (state, text) = if error == Error::OtherSwarm {
             (Told::OtherSwarm, format!("{error}: reconnecting"))
-        } else if self.net.rejections(Duration::ZERO).is_refused {
+        } else if rejections.is_refused && rejections.outdated == 0 {
             (Told::Stranger, STRANGER.to_owned())
         } else {
             (Told::Outage, format!("{error}: reconnecting"))

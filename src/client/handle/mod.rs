@@ -367,7 +367,7 @@ impl<R: Rpc> Client<R> {
         if router.cached().is_none_or(|known| known.swarm != map.swarm) {
             self.shared.refresh_view().await;
         }
-        if router.own.is_replaced() { Err(Error::OtherSwarm) } else { Ok(map) }
+        router.own.replacement_error().map_or(Ok(map), Err)
     }
 
     /// The swarm as `node` sees it.

@@ -29,7 +29,7 @@ use std::time::Duration;
 use super::any_rpc::AnyRpc;
 use super::map::Map;
 use super::roll_call::RollCall;
-use crate::handle::Clock;
+use crate::handle::{Clock, Error};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::SwarmId;
 use roundtable_core::log::warn;
@@ -51,7 +51,7 @@ pub(crate) struct OwnSwarm(Mutex<LastSeen>);
 #[derive(Debug, Default)]
 struct LastSeen {
     view: Option<Arc<Map>>,
-    /// Since when only a swarm answers that the client doesn't follow.
+    /// Since when only a swarm answers that the client doesn't follow, or not yet.
     replaced_at: Option<Timestamp>,
     /// The search for this swarm's members, while a copy answers.
     roll_call: Option<RollCall>,
@@ -81,9 +81,12 @@ impl OwnSwarm {
         seen.roll_call = None;
     }
 
-    /// Whether only a swarm answers that the client doesn't follow.
-    pub(crate) fn is_replaced(&self) -> bool {
-        lock(&self.0).replaced_at.is_some()
+    /// The error of a request while only a swarm answers that the client doesn't follow.
+    pub(crate) fn replacement_error(&self) -> Option<Error> {
+        let seen = lock(&self.0);
+        // Beside a restored copy, the user has nothing to do: the client looks for its own swarm.
+        seen.replaced_at
+            .map(|_| if seen.roll_call.is_some() { Error::Unreachable } else { Error::OtherSwarm })
     }
 
     /// Whether the swarm has just been found below level 6.
@@ -119,6 +122,7 @@ impl OwnSwarm {
             return false;
         }
         if !succeeds {
+            seen.roll_call = None;
             if seen.replaced_at.is_none() {
                 seen.replaced_at = Some(now);
                 warn!(own = %own.swarm, other = %other.swarm, "another swarm answers: this client waits until its backup is restored there");

@@ -16,6 +16,7 @@ use tokio::time::sleep;
 use super::any_rpc::AnyRpc;
 use crate::handle::Clock;
 use roundtable_core::future::boxed;
+use roundtable_core::log::warn;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{MemberView, RedialState, Rpc};
@@ -41,6 +42,7 @@ struct State {
     asked_at: Timestamp,
     /// The time of the last look, if the swarm was silent then.
     silent_at: Option<Timestamp>,
+    has_warned: bool,
 }
 
 impl RollCall {
@@ -75,8 +77,17 @@ async fn run(members: Vec<MemberView>, rpc: AnyRpc, clock: Clock, state: Arc<Mut
         let mut state = lock(&state);
         state.silent_at = None;
         // An answer ends the task no sooner than silence would, so a busy member isn't dialled again and again.
-        let has_answer = is_over && dials.contains(&RedialState::Answered);
-        if has_answer || now.since(before) >= PAUSE || now.since(state.asked_at) >= UNASKED {
+        let answered = dials.iter().position(|dial| *dial == RedialState::Answered).filter(|_| is_over);
+        if let Some(at) = answered
+            && !std::mem::replace(&mut state.has_warned, true)
+        {
+            warn!(
+                member = %members[at].node,
+                "a restored copy answers, but so does a member of this client's own swarm, which may be busy or hang. The \
+                 client stays. If that swarm is lost for good, end that member, or restart this program."
+            );
+        }
+        if answered.is_some() || now.since(before) >= PAUSE || now.since(state.asked_at) >= UNASKED {
             return;
         }
         if is_over && dials.iter().all(|dial| *dial == RedialState::Unanswered) {

@@ -417,8 +417,15 @@ impl Router {
     /// Requests a link with it.
     pub(crate) async fn reach(&self, to: Option<NodeId>, attempt: usize) -> Option<NodeId> {
         let linked = self.rpc.linked();
-        let Some(node) = to.or(self.rpc.home()).or_else(|| linked.iter().copied().cycle().nth(attempt))
-        else {
+        let any_member = || {
+            // A copy may be linked too.
+            let mut pool = linked.clone();
+            if let Some(view) = self.cached() {
+                narrow(&mut pool, |node| is_member(&view, node));
+            }
+            pool.into_iter().cycle().nth(attempt)
+        };
+        let Some(node) = to.or(self.rpc.home()).or_else(any_member) else {
             self.dial_members();
             return None;
         };

@@ -546,6 +546,16 @@ async fn an_outside_client_stays_with_its_swarm_while_a_member_is_linked() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_outside_client_asks_its_own_members_about_the_swarm() {
+    let net = Net::new();
+    let client = net.client();
+    assert_eq!(swarm_of(&client).await, Some(SwarmId(7)));
+    net.world().linked = vec![node(9), node(1)];
+    net.world().others.insert(node(9), SwarmId(8));
+    assert_eq!(client.view().await.unwrap().swarm, SwarmId(7));
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_outside_client_stays_with_a_member_that_its_last_view_lacks() {
     for seed in 0..20 {
         let net = Net::new();

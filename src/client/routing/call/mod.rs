@@ -423,7 +423,7 @@ impl<'a> Call<'a> {
     fn give_up(&self) -> Result<CallOutcome, Error> {
         match self.action {
             _ if self.maybe_applied => Err(Error::Unknown),
-            _ if self.client.router.own.is_replaced() => Err(Error::OtherSwarm),
+            _ if let Some(error) = self.client.router.own.replacement_error() => Err(error),
             // The deadline is the expected end of a wait.
             Action::Wait(_) | Action::WaitAt { .. } if self.was_answered => Ok(CallOutcome::Unchanged),
             _ => Err(self.last.clone()),

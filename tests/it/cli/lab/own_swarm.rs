@@ -1,11 +1,14 @@
 //! A process stays with its swarm beside copies and strangers, and ends only when its own swarm refuses it.
 
+use std::fs;
+
 use crate::fixtures::lab::network::address;
 use crate::fixtures::lab::process::Process;
 use crate::fixtures::lab::script::secret_file;
 use crate::fixtures::lab::{LIMIT, Lab, within};
 
 const MOVED: &str = "has moved to another swarm";
+const STRANGER: &str = "answers in place of its swarm";
 const VOID: &str = "the secret is void";
 
 impl Lab {
@@ -76,9 +79,17 @@ fn a_client_follows_a_copy_only_when_no_member_of_its_swarm_answers() {
     lab.resume(0);
     lab.put(0, "banner", "tomorrow");
     watch.says("tomorrow", LIMIT);
-    assert!(!watch.output().contains(MOVED), "{}", watch.output());
+    assert!(
+        !watch.output().contains(MOVED) && !watch.output().contains("restore a backup"),
+        "{}",
+        watch.output()
+    );
 
+    // The node is lost. As a tunnel would, its port accepts connections, and closes them.
     lab.kill(0);
+    let tunnel =
+        "import socket\nport = socket.create_server(('', 7400))\nwhile True: port.accept()[0].close()";
+    let _tunnel = lab.start_script(0, "tunnel", &format!(r#"exec python3 -c "{tunnel}""#));
     watch.says("yesterday", LIMIT);
     assert!(watch.says(MOVED, LIMIT).contains("WARN"));
 }
@@ -94,13 +105,13 @@ fn a_watch_waits_while_a_stranger_has_the_address_of_its_node() {
         0,
         &["--lan", "--no-mdns", "--partitions", "1", "--secret-file", &secret_file(&lab, "other")],
     );
-    watch.says("answers in place of its swarm", LIMIT);
+    watch.says(STRANGER, LIMIT);
     lab.outlast_all_waits(1);
     lab.kill(0);
     lab.up_in_shop(0, &["--lan", "--no-mdns"]);
     lab.put(0, "banner", "tomorrow");
     watch.says("tomorrow", LIMIT);
-    assert_eq!(watch.output().matches("answers in place of its swarm").count(), 1);
+    assert_eq!(watch.output().matches(STRANGER).count(), 1);
 }
 
 #[test]
@@ -140,6 +151,7 @@ fn after_a_rotation_each_process_ends_or_says_once_that_its_secret_is_void() {
             process.output()
         );
     }
+    assert!(!fs::read_to_string(lab.file("watch")).unwrap().contains(STRANGER));
     server.says(VOID, LIMIT);
     chat.says(VOID, LIMIT);
     lab.outlast_all_waits(1);
