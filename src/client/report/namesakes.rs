@@ -23,7 +23,8 @@ pub fn text(Namesakes { made_up, other }: Namesakes<'_>) -> String {
 
 /// What to do. It names neither swarm, because only the user knows which one matters. The step that saves data comes first.
 pub fn advice(_: Namesakes<'_>) -> String {
-    "If they are meant to be one, choose which to give up, and stop writing to it. Save it with \
+    "If they are meant to be one, choose which to give up, and stop writing to it. In a shell without ROUNDTABLE_SECRET, \
+     save it with \
      `roundtable backup FILE --swarm id:ITS_ID`, and copy its keys with \
      `roundtable export --from FILE --database all | roundtable import - --if-absent --swarm id:OTHER_ID`. Keep the file: \
      datasets stay there, and so do the values of keys that the other swarm already has. Then end its nodes, and start them \
