@@ -133,9 +133,8 @@ pub(crate) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(
 fn note_in_book(shared: Arc<NetState>) -> OnDialEnd {
     Arc::new(move |peer, address, error| {
         if let Some(node) = NodeId::from_peer_id_bytes(&peer.to_bytes()) {
-            // Not `Cause::Cut`: a tunnel or proxy accepts and closes the connection when its node is gone.
-            let may_be_node =
-                error.is_none_or(|error| matches!(cause_of(error), Cause::Slow | Cause::HungUp));
+            // A close shows nothing: a tunnel or proxy accepts and closes the connection when its node is gone.
+            let may_be_node = error.is_none_or(|error| cause_of(error) == Cause::Slow);
             lock(&shared.book).address_ended(node, &without_peer(address), may_be_node);
         }
     })

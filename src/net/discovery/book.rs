@@ -403,7 +403,7 @@ impl Book {
         }
     }
 
-    /// The dial of one address of `node` has ended. It `may_be_node` if the handshake has shown that id, or a busy process.
+    /// The dial of one address of `node` has ended. It `may_be_node` if the handshake has shown that id, or has timed out.
     pub(crate) fn address_ended(&mut self, node: NodeId, address: &Multiaddr, may_be_node: bool) {
         if let Some(redial) = self.requests.get_mut(&DialTarget::Node(node)).and_then(|it| it.redial.as_mut())
         {
