@@ -86,6 +86,7 @@ pub struct Rendezvous {
 
 /// What a node tells other processes of the same user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Registration {
     /// Name of the swarm.
     pub swarm: String,
