@@ -242,6 +242,8 @@ pub enum Mutation {
     MemberMovesToCopy,
     /// A client follows a restored copy as soon as it has no link with its own swarm.
     ClientFollowsCopyAtOnce,
+    /// A candidate begins a new campaign before a slow voter has synced its vote.
+    CandidateDoesNotWait,
     /// An atomic scan lists the keys before all partitions record their changes.
     ListingBeforeLastMark,
     /// An atomic scan takes a wait that has ended without an answer for a clean check.

@@ -8,6 +8,9 @@
 //! campaigns as soon as its vote guard has passed, the next a step later. Raft's own timeouts remain, for leaders
 //! that fall silent while their links are up. They use the driver's random numbers, so that the same seed gives the
 //! same run.
+//!
+//! A voter answers only when its vote is on its disk. A candidate that began anew sooner would never be elected beside a
+//! very slow disk. So a candidate waits for the votes that it has asked for, and twice as long after each failure.
 
 use std::time::Duration;
 
@@ -19,12 +22,15 @@ use super::{Group, GroupContext, RawRaft};
 use crate::backoff::Backoff;
 use crate::id::{NodeId, ReplicaId};
 use crate::invariant::{Checked, ensure};
+use crate::mutation::{Mutation, planted};
 use crate::replication::{DriverConfig, Output, Refusal};
 use crate::time::Timestamp;
 
 /// Shortest and longest pause between campaigns in a group without a leader whose quorum is linked.
 const CAMPAIGN_RETRY: Duration = Duration::from_millis(100);
 const CAMPAIGN_RETRY_MAX: Duration = Duration::from_millis(1600);
+/// The longest that a candidate waits for votes. The first wait is [`CAMPAIGN_RETRY`].
+const VOTE_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// When a replica may vote, and when it campaigns.
 #[derive(Debug, Default)]
@@ -40,6 +46,17 @@ pub(super) struct ElectionState {
     // Invariant: a replica without state plans none.
     campaign_at: Option<Timestamp>,
     campaigns: u32,
+    vote_wait: VoteWait,
+}
+
+/// A candidate's wait for real votes, since the group had a leader or a voter's link changed.
+#[derive(Debug, Default)]
+struct VoteWait {
+    /// Until then, a candidate begins no new campaign.
+    until: Timestamp,
+    /// In how many terms it has asked for votes, and the last of them.
+    requests: u32,
+    term: u64,
 }
 
 impl ElectionState {
@@ -61,6 +78,35 @@ impl ElectionState {
 
     pub(super) fn end_campaigns(&mut self) {
         (self.campaign_at, self.campaigns) = (None, 0);
+        self.vote_wait = VoteWait::default();
+    }
+
+    /// The replica has become a candidate. Its requests go out when its own vote is on the disk.
+    pub(super) fn note_candidacy(&mut self, cx: &GroupContext) {
+        self.vote_wait.until = cx.now + VOTE_WAIT_MAX;
+    }
+
+    /// A request for a real vote in this term goes out now.
+    pub(super) fn note_vote_request(&mut self, term: u64, replicas: &Replicas, cx: &mut GroupContext) {
+        if term == self.vote_wait.term {
+            return;
+        }
+        let wait = Backoff::new(CAMPAIGN_RETRY, VOTE_WAIT_MAX).after(self.vote_wait.requests);
+        // The rank keeps two candidates from splitting the votes again.
+        let until = cx.now + (wait + cx.config.campaign_step * replicas.rank(cx)).min(VOTE_WAIT_MAX);
+        self.vote_wait = VoteWait { until, requests: self.vote_wait.requests + 1, term };
+        cx.timers.insert((until, replicas.partition()));
+    }
+
+    pub(super) fn wake_at_campaign(&self, replicas: &Replicas, cx: &mut GroupContext) {
+        cx.timers.extend(self.campaign_at.map(|at| (at.max(cx.now), replicas.partition())));
+    }
+
+    /// Whether the replica is a candidate that still waits for votes.
+    pub(super) fn awaits_votes(&self, raw: &RawRaft, now: Timestamp) -> bool {
+        raw.raft.state == StateRole::Candidate
+            && now < self.vote_wait.until
+            && !planted(Mutation::CandidateDoesNotWait)
     }
 
     /// Without a leader: campaigns once the vote guard has passed, unless a survivor with a lower rank has done so.
@@ -140,6 +186,10 @@ impl ElectionState {
         if now < at {
             return false;
         }
+        if self.awaits_votes(raw, now) {
+            cx.timers.insert((self.vote_wait.until, replicas.partition()));
+            return false;
+        }
         self.campaigns += 1;
         true
     }
@@ -155,6 +205,10 @@ impl Group {
     pub(in crate::replication) fn link_changed(&mut self, node: NodeId, up: bool, cx: &mut GroupContext) {
         self.replicas.relink(cx);
         let Some(id) = self.replicas.roster().replica_on(node) else { return };
+        if self.replicas.voting().votes(id.0) {
+            self.election.vote_wait = VoteWait::default();
+            self.election.wake_at_campaign(&self.replicas, cx);
+        }
         if up {
             return;
         }

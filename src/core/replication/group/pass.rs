@@ -151,6 +151,9 @@ impl Group {
                 RaftKind::Append if self.takes_over_on_full_disks(cx) => raft.mark_takeover(),
                 // The follower would refuse the entries. Tell it only how far its log matches, and the commit index.
                 RaftKind::Append => raft.strip_data(),
+                RaftKind::Vote if raft.term == self.raw.raft.term => {
+                    self.election.note_vote_request(raft.term, &self.replicas, cx);
+                }
                 RaftKind::HeartbeatResponse => {
                     raft.reject = cx.is_disk_full() || self.readability.is_halted(&self.raw);
                 }
@@ -173,6 +176,12 @@ impl Group {
         let stepped_down = term == self.seen.0 && self.seen.1 == StateRole::Leader;
         self.seen = (term, role);
         self.election.draw_timeout(cx);
+        if role == StateRole::Candidate {
+            self.election.note_candidacy(cx);
+        } else {
+            // Its campaign may have been put off for votes that it no longer waits for.
+            self.election.wake_at_campaign(&self.replicas, cx);
+        }
         if self.lead.as_ref().is_some_and(|lead| role != StateRole::Leader || lead.term != term) {
             self.end_lead(stepped_down, cx);
         }
@@ -298,7 +307,7 @@ impl Group {
             if !leads {
                 self.write_unstable(cx);
             }
-            if leads || self.may_campaign(cx) {
+            if leads || (self.may_campaign(cx) && !self.election.awaits_votes(&self.raw, now)) {
                 self.tick_raft(passed, beat);
             }
         }

@@ -12,6 +12,7 @@
 //! - `overload`: a greedy client writes more than network or disk can take, and the others must not suffer;
 //! - `readers`: clients read beside large writes, while each node crashes once;
 //! - `recoveries`: nodes return after a forced recovery;
+//! - `slow_voter`: a node ends while the disk of another takes seconds for a sync;
 //! - `unequal`: small machines run beside large ones;
 //! - `within_capacity`: clients ask for half of the capacity while conditions change, and nothing may be refused.
 
@@ -29,5 +30,7 @@ mod overload;
 #[cfg(test)]
 mod readers;
 mod recoveries;
+#[cfg(test)]
+mod slow_voter;
 mod unequal;
 mod within_capacity;
