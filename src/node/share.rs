@@ -10,8 +10,9 @@ use tokio::time::sleep;
 
 use super::Node;
 use roundtable_client::client::Client;
+use roundtable_client::health::lag::Marks;
 use roundtable_client::health::layout::Layout;
-use roundtable_client::health::ready::readiness;
+use roundtable_client::health::ready::own_readiness;
 use roundtable_client::health::{Checkup, Purpose};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::ring::Ring;
@@ -72,10 +73,14 @@ impl Node {
 /// Ends the node's start in each swarm as soon as it is ready, even if no probe asks. Otherwise a later first probe would
 /// blame it for another node that is down.
 pub(super) async fn note_readiness(client: Client, me: NodeId, mut swarm: watch::Receiver<Option<SwarmId>>) {
-    while swarm.wait_for(Option::is_some).await.is_ok() {
+    let (mut marks, mut marked_in) = (Marks::default(), None);
+    while let Ok(current) = swarm.wait_for(Option::is_some).await.map(|current| *current) {
+        if std::mem::replace(&mut marked_in, current) != current {
+            marks = Marks::default();
+        }
         sleep(MAX_PAUSE).await;
         let Ok(status) = client.status(me).await else { continue };
-        if readiness(&client, &status).await.is_ok() && swarm.changed().await.is_err() {
+        if own_readiness(&client, &status, &mut marks).await.is_ok() && swarm.changed().await.is_err() {
             return;
         }
     }

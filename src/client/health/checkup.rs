@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::differences::Differences;
 use super::inbound::{dials, elsewhere};
+use super::lag;
 use super::layout::Layout;
 use super::may_stop::statuses;
 use super::missing::QuorumLoss;
@@ -17,7 +18,7 @@ use super::votes::SwarmVotes;
 use crate::client::Client;
 use crate::report::rivals;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
-use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Describe, Diagnosis, NodeStatus, SwarmView};
@@ -45,6 +46,8 @@ pub struct Checkup {
     pub dials: Vec<(NodeId, bool)>,
     /// Of the members whose disks refuse writes, those that have said why: whether the disk hangs.
     pub(super) hangs: VecMap<NodeId, bool>,
+    /// The voters that are [behind](lag), each with the partition.
+    behind: BTreeSet<(NodeId, PartitionId)>,
 }
 
 /// What a caller knows already, so that no member is asked twice.
@@ -71,6 +74,7 @@ impl Checkup {
             peers: PeerHealth::default(),
             dials: Vec::new(),
             hangs: VecMap::new(),
+            behind: BTreeSet::new(),
         }
     }
 
@@ -95,16 +99,33 @@ impl Checkup {
             confirm_leaders(&mut view, &statuses);
         }
         let all: Vec<_> = statuses.iter().chain(&without_data).collect();
-        let (differences, mut peers, dials, mut hangs) = tokio::join!(
+        // A disk that refuses writes doesn't count anyway, and neither does a node that is to stop.
+        let may_count = |status: &NodeStatus| {
+            !refuses_writes(status) && (purpose != Purpose::SafeStop || status.node != view.node)
+        };
+        let (differences, mut peers, dials, mut hangs, behind) = tokio::join!(
             biased;
             unless_known(differences, purpose.needs(Fact::Differences), Differences::look(client, &statuses)),
             unless_known(None, purpose.needs(Fact::Peers), PeerHealth::look(client, &view, &statuses)),
             unless_known(None, purpose.needs(Fact::Dials), dials(client, &view, &all, &here)),
             unless_known(None, purpose.needs(Fact::Hangs), hangs(client, &view, &statuses)),
+            unless_known(None, purpose.needs(Fact::Lag), lag::behind(client, &statuses, may_count)),
         );
         peers.note_dials(&dials);
         hangs.insert(view.node, layout.disk_hangs);
-        Self { view, asked, statuses, without_data, layout, diagnosis, differences, peers, dials, hangs }
+        Self {
+            view,
+            asked,
+            statuses,
+            without_data,
+            layout,
+            diagnosis,
+            differences,
+            peers,
+            dials,
+            hangs,
+            behind,
+        }
     }
 
     /// Adds the verdict, the problems, the rivals and the differences to a JSON report.
@@ -120,7 +141,7 @@ impl Checkup {
     }
 
     pub(super) fn votes(&self) -> SwarmVotes<'_> {
-        SwarmVotes::new(self.view.swarm, &self.statuses)
+        SwarmVotes::new(self.view.swarm, &self.statuses).with_behind(self.behind.clone())
     }
 
     /// Whether `node` holds data, and no member on another machine has tried to dial it, although there is one.

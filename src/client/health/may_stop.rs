@@ -74,8 +74,7 @@ impl MayStop {
     }
 
     /// Combines a node's view of the swarm with the statuses of its members.
-    pub(super) fn judge(view: &SwarmView, statuses: &[NodeStatus], wanted: ReplicaCount) -> Self {
-        let votes = SwarmVotes::new(view.swarm, statuses);
+    pub(super) fn judge(view: &SwarmView, votes: &SwarmVotes<'_>, wanted: ReplicaCount) -> Self {
         let statuses = &votes.statuses;
         let there: BTreeSet<NodeId> = view.holders().map(|member| member.node).collect();
         let silent: Vec<NodeId> = there.iter().copied().filter(|node| !statuses.contains_key(node)).collect();
@@ -315,7 +314,7 @@ mod tests {
     }
 
     fn judge((view, statuses): &(SwarmView, Vec<NodeStatus>)) -> MayStop {
-        MayStop::judge(view, statuses, ReplicaCount::Three)
+        MayStop::judge(view, &SwarmVotes::new(view.swarm, statuses), ReplicaCount::Three)
     }
 
     #[test]
@@ -326,7 +325,9 @@ mod tests {
 
     #[test]
     fn with_five_replicas_each_missing_one_takes_one_node_from_those_that_may_stop() {
-        let judge = |(view, statuses): &(_, Vec<_>)| MayStop::judge(view, statuses, ReplicaCount::Five);
+        let judge = |(view, statuses): &(SwarmView, Vec<_>)| {
+            MayStop::judge(view, &SwarmVotes::new(view.swarm, statuses), ReplicaCount::Five)
+        };
         let all = [1, 2, 3, 4, 5];
         let mut five = swarm(&all, [&all, &all]);
         assert_eq!(judge(&five).text(), "any two nodes may stop now: every partition keeps a quorum");

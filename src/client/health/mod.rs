@@ -7,6 +7,7 @@
 mod checkup;
 pub mod differences;
 pub mod inbound;
+pub mod lag;
 pub mod layout;
 pub mod load;
 pub mod may_stop;

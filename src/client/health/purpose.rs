@@ -42,6 +42,8 @@ pub(super) enum Fact {
     Rivals,
     /// The stored results of all members' comparisons of replicas.
     Differences,
+    /// The voters that are behind their leaders. While one is, that takes a second.
+    Lag,
 }
 
 /// Whose statuses a checkup has.
@@ -57,9 +59,10 @@ pub enum Asked {
 
 impl Purpose {
     pub(super) fn needs(self, fact: Fact) -> bool {
-        use Fact::{Dials, Differences, Hangs, Peers, Rivals, WithoutData};
+        use Fact::{Dials, Differences, Hangs, Lag, Peers, Rivals, WithoutData};
         let left_out: &[Fact] = match self {
-            Self::Doctor => &[],
+            // It shows the problems, and not whether a node may stop.
+            Self::Doctor => &[Lag],
             // No member needs to dial a node without data.
             Self::Service => &[WithoutData],
             // They may run on any machine. The peers tell of the nodes' own earlier dials.
@@ -68,8 +71,8 @@ impl Purpose {
             Self::Status | Self::Metrics => &[WithoutData, Dials, Peers, Hangs],
             // They use only the verdict. A node reports its rivals as events.
             Self::Up | Self::SafeStop => &[WithoutData, Dials, Peers, Hangs, Rivals],
-            // A rival changes the advice. Replicas that differ still vote.
-            Self::Quorum => &[WithoutData, Dials, Peers, Hangs, Differences],
+            // A rival changes the advice. Replicas that differ or are behind still vote.
+            Self::Quorum => &[WithoutData, Dials, Peers, Hangs, Differences, Lag],
             // Only an operator mends replicas that differ, and a program must not wait for one.
             Self::Replication => &[WithoutData, Dials, Peers, Hangs, Rivals, Differences],
         };

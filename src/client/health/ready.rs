@@ -3,7 +3,8 @@
 //! **Problem.** A deployment stops the next node as soon as the last one is ready. A node can't tell that by itself: with
 //! an empty disk, all of its replicas are fine.
 //!
-//! **Rule.** After its start, a node is first ready when the leaders count its vote wherever it should have one. A new
+//! **Rule.** After its start, a node is first ready when the leaders count its vote wherever it should have one, and it
+//! has what each leader had at its first answer. A probe doesn't wait for a slow leader: the node asks that itself. A new
 //! node may replace one that is gone, so it also waits until every partition survives the loss of another voter. From
 //! then on it is ready while its replicas have a quorum: one failure must not take all nodes out of service. A node
 //! without replicas is ready while it reaches any partition that has one.
@@ -14,6 +15,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 
 use super::checkup::refuses_writes;
+use super::lag::Marks;
 use super::layout::Layout;
 use super::may_stop::statuses;
 use super::purpose::is_small;
@@ -23,11 +25,13 @@ use crate::client::{Client, Error};
 use crate::report::plural::some_of;
 use crate::report::view::missing_text;
 use crate::report::{names, units};
+use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::ring::DEFAULT_REPLICAS;
 use roundtable_core::wire::{
-    Describe, GetStartPhase, MemberView, NodeStatus, NoteReady, StartPhase, SwarmState, SwarmView,
+    Ask as _, Describe, GetStartPhase, MemberView, NodeStatus, NoteReady, PartitionStatus, Rpc as _,
+    StartPhase, Status, SwarmState, SwarmView,
 };
 
 /// How long a probe waits for an election, and the pause between its looks.
@@ -37,6 +41,8 @@ const ELECTION_PAUSE: Duration = Duration::from_millis(100);
 const FAILOVER_MS: u64 = 2000;
 /// How many members with data are asked at once whether they serve. One of them may hang.
 const ASKED_AT_ONCE: usize = 2;
+/// How long a node waits for the answer of a leader, which may be behind all that the node lacks.
+const LEADER_LIMIT: Duration = Duration::from_secs(60);
 
 /// Why a node is not ready.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -58,6 +64,10 @@ pub enum Unready {
         .1
     )]
     Missing(usize, String),
+    #[error("the node is still catching up in {}", units::partitions(*.0))]
+    CatchingUp(usize),
+    #[error("the disk of the node hangs")]
+    DiskHangs,
     #[error("the node does not answer: {0}")]
     Silent(#[from] Error),
 }
@@ -83,10 +93,6 @@ pub async fn status_after_elections(client: &Client, node: NodeId) -> Result<Nod
 /// The answer to `/readyz`: whether a member should get requests; both with the reason.
 pub async fn should_get_requests(client: &Client, node: NodeId) -> Result<String, String> {
     let status = status_after_elections(client, node).await.map_err(|error| error.to_string())?;
-    // A disk that is only full is no reason to send clients elsewhere.
-    if refuses_writes(&status) && client.ask(node, Describe).await.is_ok_and(|it| it.disk_hangs) {
-        return Err("the disk of the node hangs".to_owned());
-    }
     if let Some(why) = objection(&diagnose(client, node).await) {
         return Err(why);
     }
@@ -104,8 +110,30 @@ pub async fn should_get_requests(client: &Client, node: NodeId) -> Result<String
 
 /// Whether the node that has given this status is ready.
 pub async fn readiness(client: &Client, status: &NodeStatus) -> Result<(), Unready> {
+    readiness_by(client, status, &mut Marks::default()).await
+}
+
+/// [`readiness`] as the node itself finds it after its start. It waits for slow leaders, and keeps their first answers in
+/// `marks`, so that it needn't keep up with a load.
+pub async fn own_readiness(client: &Client, status: &NodeStatus, marks: &mut Marks) -> Result<(), Unready> {
+    let unmarked = status.replicas.iter().filter(|replica| !marks.has(replica.partition));
+    let leaders: BTreeSet<NodeId> = unmarked.filter_map(|replica| replica.leader).collect();
+    let ask = |leader| async move {
+        Status::answer_in(client.rpc().call(leader, Status.into(), LEADER_LIMIT).await.ok()?)
+    };
+    for leader in join_all(ALL_AT_ONCE, leaders.into_iter().map(ask)).await.into_iter().flatten() {
+        marks.note(&leader);
+    }
+    readiness_by(client, status, marks).await
+}
+
+async fn readiness_by(client: &Client, status: &NodeStatus, marks: &mut Marks) -> Result<(), Unready> {
+    // A disk that is only full is no reason to send clients elsewhere.
+    if refuses_writes(status) && client.ask(status.node, Describe).await.is_ok_and(|it| it.disk_hangs) {
+        return Err(Unready::DiskHangs);
+    }
     serves(status)?;
-    has_started(client, status).await?;
+    has_started(client, status, marks).await?;
     if status.replicas.is_empty() && !reaches_quorum(client, status).await? {
         return Err(Unready::NoLeader);
     }
@@ -138,21 +166,49 @@ async fn reaches_quorum(client: &Client, own: &NodeStatus) -> Result<bool, Error
 }
 
 /// The part of readiness that counts only until the node is first ready.
-async fn has_started(client: &Client, status: &NodeStatus) -> Result<(), Unready> {
+async fn has_started(client: &Client, status: &NodeStatus, marks: &mut Marks) -> Result<(), Unready> {
     let node = status.node;
     let phase = match client.ask(node, GetStartPhase).await {
         Ok(StartPhase::Started) => return Ok(()),
         // It runs an older binary, or is reached through one.
-        Err(Error::Unfinished | Error::Refused(_)) => StartPhase::Returning,
-        phase => phase?,
+        Err(Error::Unfinished | Error::Refused(_)) => None,
+        phase => Some(phase?),
     };
     let view = client.view_of(node).await?;
     if view.holders().any(|member| member.node == node) && !status.leaving {
-        look_at_start(client, view, status, phase).await?;
+        let statuses = look_at_start(client, view, status, phase.unwrap_or(StartPhase::Returning)).await?;
+        // Without a phase, the node may have been ready for long, and lag must not make it unready.
+        if phase.is_some() && !refuses_writes(status) {
+            has_caught_up(client, node, &statuses, marks).await?;
+        }
     }
     // Before the caller stops the next node. If this client lacks the right, the node finds out by itself.
     drop(client.ask(node, NoteReady).await);
     Ok(())
+}
+
+/// Whether a node has what each of its leaders had at its first answer. `statuses` are of those that have answered now.
+async fn has_caught_up(
+    client: &Client,
+    node: NodeId,
+    statuses: &[NodeStatus],
+    marks: &mut Marks,
+) -> Result<(), Unready> {
+    for status in statuses {
+        marks.note(status);
+    }
+    let is_too_large = |partition| {
+        let mut led = statuses.iter().flat_map(NodeStatus::led);
+        led.any(|it| it.partition == partition && it.too_large_for.contains(&node))
+    };
+    let lacks = |replica: &&PartitionStatus| {
+        (!marks.has(replica.partition) || marks.is_ahead_of(replica)) && !is_too_large(replica.partition)
+    };
+    // The leaders have answered later than the node's first status.
+    match client.status(node).await?.replicas.iter().filter(lacks).count() {
+        0 => Ok(()),
+        count => Err(Unready::CatchingUp(count)),
+    }
 }
 
 /// The part of readiness that holds at any time.
@@ -166,12 +222,13 @@ pub fn serves(status: &NodeStatus) -> Result<(), Unready> {
     }
 }
 
+/// Whether the node has its votes. Returns the statuses that show it.
 async fn look_at_start(
     client: &Client,
     mut view: SwarmView,
     own: &NodeStatus,
     phase: StartPhase,
-) -> Result<(), Unready> {
+) -> Result<Vec<NodeStatus>, Unready> {
     if let count @ 1.. = own.without_vote() {
         return Err(Unready::NoVote(count));
     }
@@ -210,7 +267,7 @@ async fn look_at_start(
         }
     };
     match NodeStatus::partitions(view.partitions, &statuses).into_iter().filter(lacks_vote).count() {
-        0 => Ok(()),
+        0 => Ok(statuses),
         count => Err(Unready::NoVote(count)),
     }
 }

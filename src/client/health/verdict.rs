@@ -48,7 +48,7 @@ impl Checkup {
     pub fn health(&self) -> Health {
         let Self { view, statuses, layout, differences, .. } = self;
         let mut node = match self.asked {
-            Asked::All => MayStop::judge(view, statuses, layout.replicas),
+            Asked::All => MayStop::judge(view, &self.votes(), layout.replicas),
             Asked::Voters | Asked::OwnNode => {
                 MayStop::judge_alone(statuses.iter().find(|it| it.node == view.node))
             }

@@ -17,6 +17,8 @@ use roundtable_core::wire::{NodeStatus, PartitionStatus, SwarmState};
 pub struct SwarmVotes<'a> {
     pub(super) statuses: VecMap<NodeId, &'a NodeStatus>,
     held: VecMap<PartitionId, Replicas<'a>>,
+    /// The voters that a further look has found behind, each with the partition.
+    behind: BTreeSet<(NodeId, PartitionId)>,
 }
 
 /// The voters of a partition that has a leader.
@@ -52,7 +54,12 @@ impl<'a> SwarmVotes<'a> {
         Self {
             statuses: members.clone().map(|status| (status.node, status)).collect(),
             held: Replicas::by_partition(members),
+            behind: BTreeSet::new(),
         }
+    }
+
+    pub(super) fn with_behind(self, behind: BTreeSet<(NodeId, PartitionId)>) -> Self {
+        Self { behind, ..self }
     }
 
     fn can_store(&self, node: NodeId, replicas: &Replicas<'_>) -> bool {
@@ -76,8 +83,10 @@ impl<'a> SwarmVotes<'a> {
                 || lacks_term(replica, leader)
                 || replica.quorum().margin(serves) < quorum.margin(serves)
         };
-        let behind =
-            present.iter().copied().filter(|node| replicas.on(*node).is_some_and(is_behind)).collect();
+        let lags = |node: &NodeId| {
+            self.behind.contains(&(*node, partition)) || replicas.on(*node).is_some_and(is_behind)
+        };
+        let behind = present.iter().copied().filter(lags).collect();
         Some(PartitionVotes { leader, quorum, present, absent, behind, unlinked })
     }
 
