@@ -98,7 +98,7 @@ fn table() -> Vec<Row> {
             false,
             &[],
         ),
-        row(Fault::FullMemory, Kind::Memory, &["the memory of NODE is full"], true, OWN_EVENT),
+        row(Fault::FullMemory, Kind::Memory, &["the memory of NODE is full"], false, OWN_EVENT),
         row(Fault::Dead, Kind::Missing, &["NODE at 10.0.0.3:7400 (down for", "NODE    dead"], false, &[]),
         row(Fault::Unlinked, Kind::Unlinked, &["no link"], false, &[]),
         row(Fault::Unsteady, Kind::Weak, &["NODE is unsteady"], true, NO_PEERS),

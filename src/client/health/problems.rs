@@ -8,6 +8,8 @@ use serde::Serialize;
 use super::checkup::{Checkup, refuses_writes};
 use super::inbound::CURE;
 use super::may_stop::{MayStop, Obstacle};
+use super::purpose::Asked;
+use super::replicas::Replicas;
 use crate::report::rivals;
 use crate::report::units::{first_few, partitions};
 use crate::report::view::{alive, missing_text, name};
@@ -99,12 +101,22 @@ impl fmt::Display for Problem {
     }
 }
 
+/// Why a voter can't store a write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Unwritable {
+    /// Its disk is full or hangs.
+    Full,
+    Damaged,
+    Dead,
+}
+
 impl Checkup {
     /// The problems that follow from the facts, the gravest first.
     pub fn problems(&self) -> Vec<Problem> {
         let mut problems = Problem::of_rivals(&self.diagnosis, Some(&self.view));
-        problems
-            .extend([self.no_quorum(), self.differing(), self.dead(), self.apart()].into_iter().flatten());
+        let verdict = self.health().node;
+        let of_swarm = [self.no_quorum(&verdict), self.differing(), self.dead(&verdict), self.apart()];
+        problems.extend(of_swarm.into_iter().flatten());
         for status in &self.statuses {
             problems.extend(self.disk(status));
             problems.extend(memory(status));
@@ -125,17 +137,75 @@ impl Checkup {
         problems
     }
 
-    /// How many partitions have a leader, but too few voters whose disks take writes.
+    /// How many partitions have too few voters that can store a write, because a disk is full or hangs.
     pub fn partitions_without_room(&self) -> usize {
-        let is_full = |node| self.statuses.iter().any(|status| status.node == node && refuses_writes(status));
-        let led = self.statuses.iter().flat_map(NodeStatus::led);
-        led.filter(|replica| !replica.quorum().is_met_by(|voter| !is_full(voter))).count()
+        self.without_room().count()
     }
 
-    fn no_quorum(&self) -> Option<Problem> {
-        let MayStop::Needed(Obstacle::NoQuorum(count)) = self.health().node else { return None };
-        let (loss, text) = (self.quorum_loss(), format!("{} without a quorum", partitions(count)));
-        (!loss.missing().is_empty()).then(|| Problem::new(ProblemKind::NoQuorum, text, &loss.advice()))
+    /// Why those partitions take no writes.
+    pub fn causes_without_room(&self) -> String {
+        let causes: BTreeSet<_> = self.without_room().flatten().collect();
+        let nodes = |cause| {
+            let nodes: Vec<_> =
+                causes.iter().filter(|(it, _)| *it == cause).map(|(_, node)| name(*node)).collect();
+            (!nodes.is_empty()).then(|| first_few(nodes.into_iter()).join(", "))
+        };
+        let texts = [
+            nodes(Unwritable::Full).map(|nodes| format!("the disk is full or hangs on {nodes}")),
+            nodes(Unwritable::Damaged).map(|nodes| format!("data is damaged on {nodes}")),
+            nodes(Unwritable::Dead).map(|nodes| format!("{nodes} is down")),
+        ];
+        texts.into_iter().flatten().collect::<Vec<_>>().join(", and ")
+    }
+
+    /// For each of those partitions, the voters that can't store a write. One that has only not answered in time can.
+    fn without_room(&self) -> impl Iterator<Item = Vec<(Unwritable, NodeId)>> {
+        let held: Vec<_> = Replicas::by_partition(&self.statuses).into_values().collect();
+        held.into_iter().filter_map(|replicas| {
+            let cause = |voter: NodeId| {
+                if self.statuses.iter().any(|status| status.node == voter && refuses_writes(status)) {
+                    Some(Unwritable::Full)
+                } else if replicas.on(voter).is_some_and(|replica| replica.damaged) {
+                    Some(Unwritable::Damaged)
+                } else {
+                    let mut members = self.view.members.iter();
+                    members
+                        .any(|it| it.node == voter && it.state == MemberState::Dead)
+                        .then_some(Unwritable::Dead)
+                }
+            };
+            let quorum = replicas.quorum();
+            let causes: Vec<_> = quorum.voters().filter_map(|voter| Some((cause(voter)?, voter))).collect();
+            let has_full_disk = causes.iter().any(|(cause, _)| *cause == Unwritable::Full);
+            (has_full_disk && !quorum.is_met_by(|voter| cause(voter).is_none())).then_some(causes)
+        })
+    }
+
+    fn no_quorum(&self, verdict: &MayStop) -> Option<Problem> {
+        let MayStop::Needed(Obstacle::NoQuorum(count)) = verdict else { return None };
+        let (loss, text) = (self.quorum_loss(), format!("{} without a quorum", partitions(*count)));
+        if loss.missing().is_empty() {
+            return self.lost_to_damage();
+        }
+        Some(Problem::new(ProblemKind::NoQuorum, text, &loss.advice()))
+    }
+
+    /// The partitions that no election brings back, because too few of their replicas are sound.
+    fn lost_to_damage(&self) -> Option<Problem> {
+        if self.asked != Asked::All {
+            return None;
+        }
+        let (mut count, mut nodes) = (0, BTreeSet::new());
+        for replicas in Replicas::by_partition(&self.statuses).values() {
+            if replicas.damaged().next().is_some() && !replicas.is_served() && !replicas.can_elect() {
+                count += 1;
+                nodes.extend(replicas.damaged());
+            }
+        }
+        let names = first_few(nodes.iter().map(|node| name(*node))).join(", ");
+        let text = format!("{} without a quorum, because data is damaged on {names}", partitions(count));
+        let advice = "too few replicas are sound for a rebuild; `roundtable recover` shows what is left";
+        (count > 0).then(|| Problem::new(ProblemKind::NoQuorum, text, advice).on(nodes))
     }
 
     fn differing(&self) -> Option<Problem> {
@@ -157,15 +227,27 @@ impl Checkup {
     }
 
     /// A member without data may end at any time.
-    fn dead(&self) -> Option<Problem> {
+    fn dead(&self, verdict: &MayStop) -> Option<Problem> {
         let members = &self.view.members;
         let dead: Vec<_> = members
             .iter()
             .filter(|member| member.state == MemberState::Dead && member.holds_data())
             .collect();
         let text = first_few(dead.iter().map(|member| missing_text(member.node, members))).join(", ");
-        let advice = "`roundtable members` shows the state of each";
-        (!dead.is_empty()).then(|| Problem::new(ProblemKind::Missing, text, advice))
+        let (first, each) = (name(dead.first()?.node), if dead.len() > 1 { "each" } else { "it" });
+        let may_return = dead.iter().any(|member| self.layout.may_return(member.node));
+        let has_quorum = !matches!(verdict, MayStop::Needed(Obstacle::NoQuorum(_)));
+        let remove =
+            if dead.len() > 1 { "`roundtable remove NAME`" } else { &format!("`roundtable remove {first}`") };
+        let advice = match (may_return, has_quorum) {
+            (true, true) => format!("start {each} again. If it is gone for good, run {remove}"),
+            (true, false) => format!("start {each} again"),
+            (false, true) => {
+                format!("a node in memory can't return from a crash. If it is gone for good, run {remove}")
+            }
+            (false, false) => "a node in memory can't return from a crash; check the network".to_owned(),
+        };
+        Some(Problem::new(ProblemKind::Missing, text, &advice))
     }
 
     fn apart(&self) -> Option<Problem> {
@@ -219,6 +301,7 @@ mod tests {
     use crate::health::layout::Layout;
     use crate::health::peers::PeerHealth;
     use crate::report::testing::{member, node, replica, status, view};
+    use roundtable_core::wire::{PartitionStatus, StorageStatus};
 
     fn kinds(view: &SwarmView, links: [&[u8]; 3], hidden: &[u8]) -> Vec<ProblemKind> {
         let linked = |(number, links): (u8, &[u8])| NodeStatus {
@@ -228,8 +311,9 @@ mod tests {
         let statuses: Vec<_> = (1..).zip(links).map(linked).collect();
         let mut peers = PeerHealth::default();
         peers.note_dials(&hidden.iter().map(|number| (node(*number), false)).collect::<Vec<_>>());
-        let checkup = Checkup::of(view.clone(), statuses, Layout::default(), Differences::default());
-        Checkup { peers, ..checkup }.problems().iter().map(|it| it.kind).collect()
+        let mut checkup = Checkup::of(view.clone(), statuses, Layout::default(), Differences::default());
+        checkup.peers = peers;
+        checkup.problems().iter().map(|it| it.kind).collect()
     }
 
     #[test]
@@ -248,6 +332,67 @@ mod tests {
         view.members[1].state = MemberState::Dead;
         let found = Checkup::of(view, Vec::new(), Layout::default(), Differences::default()).problems();
         assert!(matches!(&found[..], [one] if one.text.starts_with(&name(node(2)))), "{found:?}");
+    }
+
+    /// Three nodes with one partition, which node 1 leads if it has a quorum.
+    fn of_three(has_quorum: bool) -> Checkup {
+        let held = PartitionStatus { leader: Some(node(1)), has_quorum, ..replica(0, &[1, 2, 3], (9, 1)) };
+        let of =
+            |number| NodeStatus { links: (1..=3).map(node).collect(), ..status(number, vec![held.clone()]) };
+        let view = SwarmView { partitions: 1, ..view(3) };
+        Checkup::of(view, (1..=3).map(of).collect(), Layout::default(), Differences::default())
+    }
+
+    #[test]
+    fn damage_is_a_lost_quorum_only_if_the_sound_replicas_cannot_elect() {
+        for (damaged, asked, is_lost) in [
+            (0, Asked::All, false),
+            (1, Asked::All, false),
+            (2, Asked::All, true),
+            (2, Asked::OwnNode, false),
+        ] {
+            let mut checkup = of_three(false);
+            checkup.asked = asked;
+            for status in &mut checkup.statuses[..damaged] {
+                status.replicas[0].damaged = true;
+            }
+            let kinds: Vec<_> = checkup.problems().iter().map(|problem| problem.kind).collect();
+            assert_eq!(
+                kinds,
+                Vec::from_iter(is_lost.then_some(ProblemKind::NoQuorum)),
+                "{damaged}, {asked:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_full_disk_stops_writes_beside_a_dead_or_damaged_voter_but_not_a_late_one() {
+        let with = |change: fn(&mut Checkup)| {
+            let mut checkup = of_three(true);
+            checkup.statuses[1].storage = Some(StorageStatus { full: true, ..StorageStatus::default() });
+            change(&mut checkup);
+            (checkup.partitions_without_room(), checkup.causes_without_room())
+        };
+        let [full, third] = [2, 3].map(|number| name(node(number)));
+        assert_eq!(with(|_| {}).0, 0);
+        assert_eq!(with(|it| drop(it.statuses.pop())).0, 0);
+        let dead = with(|it| it.view.members[2].state = MemberState::Dead);
+        assert_eq!(dead, (1, format!("the disk is full or hangs on {full}, and {third} is down")));
+        assert!(
+            with(|it| it.statuses[2].replicas[0].damaged = true).1.ends_with(&format!("damaged on {third}"))
+        );
+    }
+
+    #[test]
+    fn the_removal_of_a_dead_member_is_advised_only_with_a_quorum() {
+        for has_quorum in [true, false] {
+            let mut checkup = of_three(has_quorum);
+            checkup.view.members[2].state = MemberState::Dead;
+            checkup.statuses.pop();
+            let dead = checkup.problems().into_iter().find(|it| it.kind == ProblemKind::Missing).unwrap();
+            assert!(dead.advice.starts_with("start it again"), "{dead}");
+            assert_eq!(dead.advice.contains(&format!("`roundtable remove {}`", name(node(3)))), has_quorum);
+        }
     }
 
     #[test]

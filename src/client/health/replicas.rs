@@ -42,6 +42,11 @@ impl<'a> Replicas<'a> {
         self.0.iter().copied().filter(|(_, replica)| replica.has_state())
     }
 
+    /// The nodes whose replicas have lost data on their disks.
+    pub(super) fn damaged(&self) -> impl Iterator<Item = NodeId> {
+        self.0.iter().filter(|(_, replica)| replica.damaged).map(|(node, _)| *node)
+    }
+
     /// Whether a replica leads with a quorum, or hears from a leader.
     pub fn is_served(&self) -> bool {
         self.0.iter().any(|(_, replica)| replica.has_quorum)

@@ -14,7 +14,7 @@ use roundtable_core::id::NodeId;
 /// A level (`good`, `care` or `bad`), and a sentence. `silent` are the voters that have not answered.
 pub(super) fn headline(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> (&'static str, String) {
     let (level, sentence) = of_verdict(checkup, silent);
-    let is_grave = |kind| matches!(kind, ProblemKind::Rival | ProblemKind::Disk);
+    let is_grave = |kind| matches!(kind, ProblemKind::Rival | ProblemKind::Disk | ProblemKind::Memory);
     let Some(problem) = checkup.problems().into_iter().find(|problem| is_grave(problem.kind)) else {
         return (level, sentence);
     };
@@ -24,7 +24,7 @@ pub(super) fn headline(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> (&'stati
     match checkup.partitions_without_room() {
         _ if level == "bad" => (level, sentence),
         0 => ("care", format!("Working, but {}", problem.text)),
-        count => ("bad", format!("No writes in {}: too many disks are full or hang", partitions(count))),
+        count => ("bad", format!("No writes in {}: {}", partitions(count), checkup.causes_without_room())),
     }
 }
 

@@ -79,7 +79,7 @@ fn the_page_shows_a_crash_and_finds_a_key() {
     browser.says(RING, "the ring changes", |now| now != ring && !now.contains('!'));
     measured("the page shows a crash", since(killed), SHOWN_LIMIT);
     browser.says(&format!("{problems}.innerText"), "the problem is listed with its advice", |text| {
-        text.contains("(down for") && text.contains("roundtable members")
+        text.contains("(down for") && text.contains("roundtable remove")
     });
     browser.keep("crash");
 
