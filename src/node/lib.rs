@@ -170,6 +170,7 @@ impl Node {
             stop: parts.signals.stop.clone(),
             tasks: [holding.clone(), parts.rpc.net.tasks()],
         };
+        let deletion = holder.directory.clone().map(|it| boxed(data::deletion::warn_of_deletion(it)));
         holder.note();
         let refusals = parts.runtime.refusals();
         tasks.spawn(boxed(holding.track_future(parts.runtime.run())));
@@ -190,7 +191,7 @@ impl Node {
         client.release_at_exit(parts.rpc.net.clone());
         tasks.spawn(boxed(own_client::end_with_node(client.erased(), Arc::clone(&parts.signals))));
         let views = boxed(own_client::update_views(client.erased(), parts.signals.events.subscribe()));
-        for check in [twins, dial_back, views] {
+        for check in [twins, dial_back, views].into_iter().chain(deletion) {
             let check = parts.signals.stop.clone().run_until_cancelled_owned(check);
             tasks.spawn(boxed(async { check.await.unwrap_or_default() }));
         }

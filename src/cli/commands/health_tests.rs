@@ -247,7 +247,7 @@ async fn shown(place: Place, client: &Client) -> String {
             serde_json::json!(checkup.problems().into_iter().map(finding).collect::<Vec<_>>()).to_string()
         }
         Place::Service => {
-            let (problems, _) = service::problems::look(client, node(1)).await;
+            let problems = service::problems::look(client, node(1)).await.problems;
             problems.iter().map(ToString::to_string).collect()
         }
         Place::Up => {

@@ -13,6 +13,7 @@
 //! so.
 
 mod closing;
+pub(crate) mod deletion;
 mod former;
 mod kept;
 mod older;

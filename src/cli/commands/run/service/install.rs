@@ -126,7 +126,7 @@ impl Install {
             note(&format!("the service no longer has {word}"));
         }
         let problems = if is_ready {
-            problems::in_swarm(&record, problems::SETTLING).await
+            problems::in_swarm(&record, problems::SETTLING).await.problems
         } else if joins_itself {
             Vec::from_iter(problems::of_search(&record, target).await)
         } else {

@@ -26,6 +26,7 @@ use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use install::Install;
 use roundtable_client::connection::rendezvous::swarms_here;
+use roundtable_client::health::may_stop::MayStop;
 use roundtable_node::DEFAULT_SWARM;
 use systemd::Manager;
 
@@ -219,12 +220,13 @@ impl NodeService {
         let (runs, obstacle) = (self.control("is-active").is_ok(), record.obstacle());
         let is_ready = runs && obstacle.is_none() && is_in_swarm(&record);
         let health = self.status_line().filter(|_| obstacle.is_none());
-        let problems = if is_ready {
-            problems::in_swarm(&record, Duration::ZERO).await
+        let (problems, verdict) = if is_ready {
+            let found = problems::in_swarm(&record, Duration::ZERO).await;
+            (found.problems, found.verdict)
         } else if runs && obstacle.is_none() {
-            Vec::from_iter(problems::of_search(&record, target).await)
+            (Vec::from_iter(problems::of_search(&record, target).await), None)
         } else {
-            Vec::new()
+            (Vec::new(), None)
         };
         let state = match obstacle {
             Some(why) => why,
@@ -233,6 +235,7 @@ impl NodeService {
         };
         let (swarm, log) = (record.swarm.map(|id| id.to_string()), self.log());
         let lines = [
+            ("verdict", verdict.as_ref().map(MayStop::text)),
             ("reported", health.clone()),
             ("swarm", swarm.as_ref().map(|id| format!("`{}` {id}", record.name))),
             ("options", Some(record.options.join(" "))),
@@ -248,7 +251,7 @@ impl NodeService {
                 json!({
                     "ready": is_ready, "state": state, "reported": health, "name": record.name, "swarm": swarm,
                     "options": record.options, "data_dir": record.directory, "unit": self.unit, "log": log,
-                    "problems": problems,
+                    "problems": problems, "any_one_node": verdict.as_ref().map(MayStop::json),
                 })
             },
         )?;

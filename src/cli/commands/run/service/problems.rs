@@ -14,6 +14,7 @@ use crate::machine::service::Record;
 use crate::options::given::given;
 use roundtable_client::client::Client;
 use roundtable_client::connection::{GIVE_A_TICKET, split};
+use roundtable_client::health::may_stop::MayStop;
 use roundtable_client::health::problems::{Problem, ProblemKind};
 use roundtable_client::health::rivals::diagnose;
 use roundtable_client::health::{Checkup, Gathered, Purpose};
@@ -29,16 +30,26 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 /// How long a node that has just started may take to link with the other members.
 pub(super) const SETTLING: Duration = Duration::from_secs(3);
 
-/// The standing problems of the swarm, as the service's node sees them; none if it doesn't answer. They count only if
-/// they are still there after `patience`.
-pub(super) async fn in_swarm(record: &Record, patience: Duration) -> Vec<Problem> {
+/// The health of a swarm, as the service's node sees it now.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    pub(crate) problems: Vec<Problem>,
+    /// `None`: the node has not told of its swarm.
+    pub(crate) verdict: Option<MayStop>,
+    /// Whether a member on another machine has tried to dial the node, if there is any.
+    is_complete: bool,
+}
+
+/// The standing problems of the swarm, and its verdict; none if the node doesn't answer. Problems count only if they are
+/// still there after `patience`.
+pub(super) async fn in_swarm(record: &Record, patience: Duration) -> Findings {
     let until = Instant::now() + patience;
-    let Some((connection, node)) = reach(record, ANSWER_LIMIT).await else { return Vec::new() };
+    let Some((connection, node)) = reach(record, ANSWER_LIMIT).await else { return Findings::default() };
     let client = connection.client().erased().with_deadline(ANSWER_LIMIT);
     loop {
-        let (problems, is_complete) = look(&client, node).await;
-        if (problems.is_empty() && is_complete) || Instant::now() >= until {
-            return problems;
+        let found = look(&client, node).await;
+        if (found.problems.is_empty() && found.is_complete) || Instant::now() >= until {
+            return found;
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -58,13 +69,18 @@ pub(super) async fn reach(record: &Record, limit: Duration) -> Option<(Connectio
     Some((builder.connect().await.ok()?, node))
 }
 
-/// The problems, and whether a member on another machine has tried to dial the node, if there is any.
-pub(crate) async fn look(client: &Client, node: NodeId) -> (Vec<Problem>, bool) {
+pub(crate) async fn look(client: &Client, node: NodeId) -> Findings {
     let (view, diagnosis) = tokio::join!(names::named_view(client), diagnose(client, node));
-    let Ok(view) = view else { return (Problem::of_rivals(&diagnosis, None), false) };
+    let Ok(view) = view else {
+        return Findings { problems: Problem::of_rivals(&diagnosis, None), ..Findings::default() };
+    };
     let known = Gathered { here: vec![node], diagnosis: Some(diagnosis), ..Gathered::default() };
     let checkup = Checkup::complete(client, view, Purpose::Service, known).await;
-    (checkup.problems(), !checkup.lacks_dial(node))
+    Findings {
+        problems: checkup.problems(),
+        verdict: Some(checkup.health().node),
+        is_complete: !checkup.lacks_dial(node),
+    }
 }
 
 /// The addresses and tickets that the service joins.
