@@ -10,13 +10,22 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           description: "Start it again. After 30 s the others rebuild its replicas, if there are enough nodes."
 
+      # Nodes up to 0.1.9 have only the second metric, which also counts a partition whose leader only they can't reach.
       - alert: RoundtableNoQuorum
-        expr: roundtable_partitions_without_quorum > 0
+        expr: (roundtable_partitions_without_leader or roundtable_partitions_without_quorum) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} partitions of {{ $labels.instance }} have no quorum"
-          description: "Their keys can't be read or written. Other nodes are missing: `roundtable status` names them."
+          description: "Their keys can't be read or written there. `roundtable status` names the missing or damaged nodes."
+
+      - alert: RoundtableSecondSwarmOrTwin
+        expr: roundtable_problem{kind="rival"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has met a second swarm of its name, or a second process with a member's id"
+          description: "Clients may see different keys and locks. `roundtable status` there says what to do."
 
       - alert: RoundtableDamaged
         expr: roundtable_partitions_damaged > 0

@@ -13,6 +13,7 @@ use super::may_stop::statuses;
 use super::missing::QuorumLoss;
 use super::peers::PeerHealth;
 use super::purpose::{Asked, Fact, Purpose};
+use super::replicas::Replicas;
 use super::rivals::diagnose;
 use super::votes::SwarmVotes;
 use crate::client::Client;
@@ -21,7 +22,7 @@ use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Describe, Diagnosis, NodeStatus, SwarmView};
+use roundtable_core::wire::{Describe, Diagnosis, NodeStatus, PartitionStatus, SwarmView};
 
 /// How long a member has to say whether its disk hangs.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
@@ -132,6 +133,15 @@ impl Checkup {
     pub fn beside(&self, mut report: Value) -> Value {
         report["problems"] = json!(self.problems());
         rivals::beside(&self.diagnosis, self.differences.beside(self.health().beside(report)))
+    }
+
+    /// In how many partitions of the node with this status no asked member has a quorum or hears from a leader. Unlike
+    /// the node's own count, that leaves out those whose leader only this node can't reach.
+    pub fn partitions_without_leader(&self, own: &NodeStatus) -> usize {
+        let held = Replicas::by_partition(&self.statuses);
+        let is_served =
+            |it: &&PartitionStatus| it.has_quorum || held.get(&it.partition).is_some_and(Replicas::is_served);
+        own.replicas.iter().filter(|replica| !is_served(replica)).count()
     }
 
     /// What is known of partitions that have no quorum.
@@ -268,7 +278,6 @@ mod tests {
     #[test]
     fn a_leader_without_a_quorum_leads_nothing() {
         use crate::report::testing::{node, replica, status, view};
-        use roundtable_core::wire::PartitionStatus;
         let mut view = SwarmView { leaders: [1, 2, 3].map(|number| Some(node(number))).to_vec(), ..view(3) };
         let led = |partition, has_quorum| PartitionStatus {
             leader: Some(node(1)),

@@ -111,6 +111,14 @@ pub(super) fn of_problems(problems: &[Problem]) -> String {
     page.0
 }
 
+/// The metric of the partitions that serve no client at all.
+pub(super) fn of_outage(without_leader: usize) -> String {
+    let mut page = MetricsText::default();
+    let help = "Partitions held here of which no member that answers knows a leader with a quorum.";
+    page.gauge("roundtable_partitions_without_leader", help, without_leader);
+    page.0
+}
+
 /// The metrics of a pool of shards.
 pub(super) fn of_pool(name: &[u8], owners: &[Option<Owner>], members: &[PoolMember]) -> String {
     let (mut page, pool) = (MetricsText::default(), escaped(&String::from_utf8_lossy(name)));
@@ -396,6 +404,7 @@ mod tests {
             check,
             &(text(&example(), CacheStats::default(), None)
                 + &of_problems(&[])
+                + &of_outage(0)
                 + &of_certificate(1)
                 + &of_differences(0)
                 + &of_load(&NodeLoad::default())

@@ -250,6 +250,7 @@ async fn counted(site: &HttpState) -> Result<Answer, Problem> {
             };
             let details = MemberDetails::look(&site.client, node).await;
             own + &metrics::of_problems(&checkup.problems())
+                + &metrics::of_outage(checkup.partitions_without_leader(&metrics.status))
                 + &metrics::of_peers(&peers.0, &checkup.view.members, &details)
                 + &metrics::of_labels(&details.labels(node))
         }
