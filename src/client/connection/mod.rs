@@ -165,19 +165,9 @@ impl ConnectionBuilder {
         }
         let local: Vec<NodeId> =
             neighbours.iter().filter_map(|neighbour| neighbour.node.parse().ok()).collect();
-        let mut dials = vec![given];
-        if self.join.is_empty() {
-            // Any member will do, so clients spread over all of them.
-            neighbours.shuffle(&mut rand::rng());
-            neighbours.sort_by_key(|neighbour| !neighbour.is_member());
-            neighbours.retain(|neighbour| !neighbour.addresses.is_empty());
-            dials = neighbours
-                .chunks(NODES_TO_DIAL)
-                .map(|some| some.iter().flat_map(|neighbour| neighbour.addresses.clone()).collect())
-                .collect();
-            if dials.is_empty() {
-                return Err(ConnectError::NoNode { swarm });
-            }
+        let dials = if self.join.is_empty() { rounds_of_dials(&mut neighbours) } else { vec![given] };
+        if dials.is_empty() {
+            return Err(ConnectError::NoNode { swarm });
         }
 
         let has_secret = config.secret.is_some();
@@ -261,6 +251,18 @@ fn neighbours(
             found: several.iter().map(described).collect(),
         }),
     }
+}
+
+/// The addresses of this machine's nodes, grouped into rounds of dials. Members come first.
+fn rounds_of_dials(neighbours: &mut Vec<Registration>) -> Vec<Vec<String>> {
+    // Any member will do, so clients spread over all of them.
+    neighbours.shuffle(&mut rand::rng());
+    neighbours.sort_by_key(|neighbour| !neighbour.is_member());
+    neighbours.retain(|neighbour| !neighbour.addresses.is_empty());
+    neighbours
+        .chunks(NODES_TO_DIAL)
+        .map(|some| some.iter().flat_map(|neighbour| neighbour.addresses.clone()).collect())
+        .collect()
 }
 
 /// A swarm, and the address of a node of it on this machine.
