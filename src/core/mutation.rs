@@ -244,6 +244,8 @@ pub enum Mutation {
     ClientFollowsCopyAtOnce,
     /// A candidate begins a new campaign before a slow voter has synced its vote.
     CandidateDoesNotWait,
+    /// A leader hands its partition to the owner, although that needs seconds to sync its vote.
+    SlowVoterGetsLeadership,
     /// An atomic scan lists the keys before all partitions record their changes.
     ListingBeforeLastMark,
     /// An atomic scan takes a wait that has ended without an answer for a clean check.

@@ -10,19 +10,22 @@
 //! same run.
 //!
 //! A voter answers only when its vote is on its disk. A candidate that began anew sooner would never be elected beside a
-//! very slow disk. So a candidate waits for the votes that it has asked for, and twice as long after each failure.
+//! very slow disk. So a candidate waits for the votes that it has asked for, and at least twice as long after each
+//! failure. After a transfer of leadership it waits for the longest time at once.
 
 use std::time::Duration;
 
 use raft::StateRole;
 use rand::RngExt;
 
+use super::messages::TRANSFER_CONTEXT;
 use super::replicas::Replicas;
 use super::{Group, GroupContext, RawRaft};
 use crate::backoff::Backoff;
 use crate::id::{NodeId, ReplicaId};
 use crate::invariant::{Checked, ensure};
 use crate::mutation::{Mutation, planted};
+use crate::replication::message::RaftMessage;
 use crate::replication::{DriverConfig, Output, Refusal};
 use crate::time::Timestamp;
 
@@ -57,6 +60,10 @@ struct VoteWait {
     /// In how many terms it has asked for votes, and the last of them.
     requests: u32,
     term: u64,
+    /// When it asked in that term.
+    asked_at: Timestamp,
+    /// How long the latest response to that request took; zero without one.
+    response_time: Duration,
 }
 
 impl ElectionState {
@@ -86,16 +93,36 @@ impl ElectionState {
         self.vote_wait.until = cx.now + VOTE_WAIT_MAX;
     }
 
-    /// A request for a real vote in this term goes out now.
-    pub(super) fn note_vote_request(&mut self, term: u64, replicas: &Replicas, cx: &mut GroupContext) {
+    /// This request for a real vote goes out now.
+    pub(super) fn note_vote_request(
+        &mut self,
+        request: &RaftMessage,
+        replicas: &Replicas,
+        cx: &mut GroupContext,
+    ) {
+        let term = request.term;
         if term == self.vote_wait.term {
             return;
         }
-        let wait = Backoff::new(CAMPAIGN_RETRY, VOTE_WAIT_MAX).after(self.vote_wait.requests);
+        let wait = if request.context == TRANSFER_CONTEXT {
+            // The former leader may have handed over because of its slow disk. If its vote is lost, it campaigns itself.
+            VOTE_WAIT_MAX
+        } else {
+            // A response that came too late shows how long to wait. A lost one doesn't.
+            let doubled = Backoff::new(CAMPAIGN_RETRY, VOTE_WAIT_MAX).after(self.vote_wait.requests);
+            doubled.max(2 * self.vote_wait.response_time)
+        };
         // The rank keeps two candidates from splitting the votes again.
         let until = cx.now + (wait + cx.config.campaign_step * replicas.rank(cx)).min(VOTE_WAIT_MAX);
-        self.vote_wait = VoteWait { until, requests: self.vote_wait.requests + 1, term };
+        let requests = self.vote_wait.requests + 1;
+        self.vote_wait = VoteWait { until, requests, term, asked_at: cx.now, response_time: Duration::ZERO };
         cx.timers.insert((until, replicas.partition()));
+    }
+
+    pub(super) fn note_vote_response(&mut self, term: u64, now: Timestamp) {
+        if term == self.vote_wait.term {
+            self.vote_wait.response_time = now.since(self.vote_wait.asked_at);
+        }
     }
 
     pub(super) fn wake_at_campaign(&self, replicas: &Replicas, cx: &mut GroupContext) {

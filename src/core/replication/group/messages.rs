@@ -19,7 +19,7 @@ const MAX_CONTEXT_BYTES: usize = 64;
 /// Terms and indices above this are invalid: far below the point where arithmetic overflows.
 pub(super) const MAX_NUMBER: u64 = 1 << 60;
 /// Marks a vote that overrides vote guards; defined by Raft.
-const TRANSFER_CONTEXT: &[u8] = raft::CAMPAIGN_TRANSFER;
+pub(super) const TRANSFER_CONTEXT: &[u8] = raft::CAMPAIGN_TRANSFER;
 
 impl RaftMessage {
     fn is_sane_append(&self, replicas: &Replicas) -> bool {
@@ -192,7 +192,11 @@ impl Group {
                     return true;
                 }
             }
-            RaftKind::VoteResponse | RaftKind::PreVoteResponse => self.write_unstable(cx),
+            RaftKind::VoteResponse => {
+                self.election.note_vote_response(message.term, cx.now);
+                self.write_unstable(cx);
+            }
+            RaftKind::PreVoteResponse => self.write_unstable(cx),
             RaftKind::Append | RaftKind::Heartbeat => {
                 if message.term >= self.raw.raft.term {
                     self.hear(cx);

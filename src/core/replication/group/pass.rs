@@ -152,7 +152,7 @@ impl Group {
                 // The follower would refuse the entries. Tell it only how far its log matches, and the commit index.
                 RaftKind::Append => raft.strip_data(),
                 RaftKind::Vote if raft.term == self.raw.raft.term => {
-                    self.election.note_vote_request(raft.term, &self.replicas, cx);
+                    self.election.note_vote_request(&raft, &self.replicas, cx);
                 }
                 RaftKind::HeartbeatResponse => {
                     raft.reject = cx.is_disk_full() || self.readability.is_halted(&self.raw);

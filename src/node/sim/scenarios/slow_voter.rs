@@ -12,12 +12,15 @@ use crate::sim::{Feature, Options, Scenario};
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, finds_in_seeds};
 use roundtable_core::seeds::seeds;
+use roundtable_core::wire::NodeStatus;
 
 const PARTITIONS: u32 = 8;
 /// Long enough for the slow node to give its leaderships away.
 const NOTICED: Duration = Duration::from_secs(15);
 /// The most time until all partitions have leaders again.
 const ELECTED: Duration = Duration::from_secs(40);
+/// Long enough for several transfers of leadership, each of which would cost an election.
+const WATCHED_SECONDS: usize = 60;
 
 impl Simulation {
     fn elect_beside_slow_disk(&mut self) -> Result<(), Failure> {
@@ -31,26 +34,35 @@ impl Simulation {
         self.run_for(NOTICED)?;
         self.world.crash(ending, false);
         self.run_for(ELECTED)?;
-        let (led, elections) = (self.led_by(other) + self.led_by(slow), self.elections());
-        self.run_for(NOTICED)?;
-        if led < PARTITIONS as usize || self.led_by(other) + self.led_by(slow) < led {
-            let what = format!("syncs of {sync_us} us, {elections} elections:\n{}", self.world.groups());
-            return Err(Violation::new("a slow voter is enough for an election", what).into());
+        for second in 0..WATCHED_SECONDS {
+            if self.led_by(other) + self.led_by(slow) < PARTITIONS as usize {
+                let what = format!("syncs of {sync_us} us, in second {second}:\n{}", self.world.groups());
+                return Err(Violation::new("a slow voter is enough for a lasting leader", what).into());
+            }
+            self.run_for(Duration::from_secs(1))?;
         }
         Ok(())
     }
 
     fn led_by(&self, node: NodeId) -> usize {
         let (_, statuses) = self.world.reports(node).expect("it runs");
-        statuses.iter().filter(|status| status.node == node).flat_map(|status| status.led()).count()
+        statuses.iter().filter(|status| status.node == node).flat_map(NodeStatus::led).count()
     }
+}
+
+fn elects(seed: u64) {
+    let mut run = Simulation::new(Scenario::of(seed).without(&Feature::ALL), &Options::default());
+    assert_eq!(run.elect_beside_slow_disk(), Ok(()), "ROUNDTABLE_SEED={seed}");
 }
 
 #[test]
 #[ignore = "slow"]
 fn partitions_elect_leaders_with_the_vote_of_a_very_slow_disk() {
-    finds_in_seeds(Mutation::CandidateDoesNotWait, seeds(8), |seed| {
-        let mut run = Simulation::new(Scenario::of(seed).without(&Feature::ALL), &Options::default());
-        assert_eq!(run.elect_beside_slow_disk(), Ok(()), "ROUNDTABLE_SEED={seed}");
-    });
+    finds_in_seeds(Mutation::CandidateDoesNotWait, seeds(8), elects);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_leader_keeps_its_partition_from_an_owner_with_a_very_slow_disk() {
+    finds_in_seeds(Mutation::SlowVoterGetsLeadership, seeds(2), elects);
 }

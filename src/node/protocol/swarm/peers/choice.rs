@@ -17,6 +17,8 @@ use roundtable_core::wire::{Handicap, LinkQuality};
 
 /// A leader gives the lead away when its syncs were slow in this many seconds. By then, the others have told theirs.
 const YIELD_SECONDS: usize = 5;
+/// A leader cancels a transfer after this time. A successor has to sync its own vote before that.
+const TRANSFER_MS: u32 = 500;
 
 impl Peers {
     /// Moves the node that should lead to the front of a partition's `targets`, where the ring has put the owner. This node
@@ -53,6 +55,7 @@ impl Peers {
             _ if self.has_slow_disk(node, voters) && !self.has_slow_disk(self.me, voters) => {
                 Some(Handicap::Unsteady)
             }
+            _ if self.syncs_too_late_for_transfer(node) => Some(Handicap::Unsteady),
             (false, is_unsteady) if is_unsteady || self.is_unsteady(node) => Some(Handicap::Unsteady),
             (true, false) => None,
             _ => is_far.then_some(Handicap::Far),
@@ -96,6 +99,16 @@ impl Peers {
             disk.faults >= SLOW_SECONDS
                 && u32::from(disk.distance_ms) > self.majority_sync_ms(voters) * 2 + 40
         })
+    }
+
+    /// Whether a voter's disk is much slower than this node's, and too slow to take over. That counts even if the majority
+    /// needs this disk: each cancelled transfer would cost an election that waits for it.
+    fn syncs_too_late_for_transfer(&self, node: NodeId) -> bool {
+        let ours = self.told(self.me, self.me).map_or(0, |disk| u32::from(disk.distance_ms));
+        let is_too_slow = |disk: LinkQuality| {
+            disk.faults >= SLOW_SECONDS && u32::from(disk.distance_ms) > TRANSFER_MS.max(ours * 2)
+        };
+        self.told(node, node).is_some_and(is_too_slow) && !planted(Mutation::SlowVoterGetsLeadership)
     }
 
     /// Whether this node's disk is so slow that it should give the lead away.
