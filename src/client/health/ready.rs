@@ -30,7 +30,7 @@ use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::ring::DEFAULT_REPLICAS;
 use roundtable_core::wire::{
-    Ask as _, Describe, GetStartPhase, MemberView, NodeStatus, NoteReady, PartitionStatus, Rpc as _,
+    Describe, GetStartPhase, Listed as _, MemberView, NodeStatus, NoteReady, PartitionStatus, Rpc as _,
     StartPhase, Status, SwarmState, SwarmView,
 };
 

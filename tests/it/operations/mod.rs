@@ -10,4 +10,5 @@ mod lab {
     mod recover;
     mod replacing_machines;
     mod second_network;
+    mod verdicts;
 }

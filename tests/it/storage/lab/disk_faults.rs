@@ -140,7 +140,10 @@ fn others_lead_while_a_disk_hangs_and_every_report_says_so() {
         stream.read_to_string(&mut answer).expect("an answer");
         answer
     };
-    let leads = |lab: &Lab| lab.json(0, &["status", &id])?["leads"].as_u64();
+    let leads = |lab: &Lab| {
+        let status = lab.cli(0, &["status", &id, "--format", "json"]).out;
+        serde_json::from_str::<serde_json::Value>(&status).ok()?["leads"].as_u64()
+    };
     let is_healthy = |lab: &Lab| {
         let is_reported =
             get("/metrics").contains("\nroundtable_node_may_stop 1\n") && get("/readyz").contains(" 200 ");
@@ -157,8 +160,9 @@ fn others_lead_while_a_disk_hangs_and_every_report_says_so() {
     let ready = get("/readyz");
     assert!(ready.contains(" 503 ") && ready.contains("hangs"), "{ready}");
     assert!(get("/metrics").contains("\nroundtable_node_may_stop 0\n"));
-    let status = lab.cli(0, &["status", &id]).out;
-    assert!(status.contains("HANGS") && status.contains("do not stop a node now"), "{status}");
+    let status = lab.cli(0, &["status", &id]);
+    assert_eq!(status.code, Some(5));
+    assert!(status.out.contains("HANGS") && status.out.contains("do not stop a node now"), "{status:?}");
     lab.writes_and_reads(0, "value");
 
     Faults::set(&lab, 0, "");
@@ -168,6 +172,21 @@ fn others_lead_while_a_disk_hangs_and_every_report_says_so() {
         lab.put(1, "first", "again");
         is_healthy(&lab)
     });
+}
+
+#[test]
+#[ignore = "slow"]
+fn partitions_elect_leaders_although_a_needed_disk_is_very_slow() {
+    let Some(mut lab) = Faults::swarm() else { return };
+    Faults::set(&lab, 2, "sync-slow 1200");
+    lab.kill(1);
+    let killed = now();
+    within(LIMIT, "all partitions have leaders", || {
+        (lab.json(0, &["status"])?["without_quorum"] == 0 && lab.json(0, &["members"])?["alive"] == 2)
+            .then_some(())
+    });
+    say(&format!("elections beside a slow disk took {:.1?}", since(killed)));
+    lab.output_of(0, &["put", "key", "value", "--timeout", "60s"]);
 }
 
 #[test]
