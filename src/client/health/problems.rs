@@ -108,6 +108,8 @@ enum Unwritable {
     Full,
     Damaged,
     Dead,
+    /// It has no link with any other voter that can store one.
+    Unlinked,
 }
 
 impl Checkup {
@@ -154,6 +156,7 @@ impl Checkup {
             nodes(Unwritable::Full).map(|nodes| format!("the disk is full or hangs on {nodes}")),
             nodes(Unwritable::Damaged).map(|nodes| format!("data is damaged on {nodes}")),
             nodes(Unwritable::Dead).map(|nodes| format!("{nodes} is down")),
+            nodes(Unwritable::Unlinked).map(|nodes| format!("{nodes} have no link with each other")),
         ];
         texts.into_iter().flatten().collect::<Vec<_>>().join(", and ")
     }
@@ -161,8 +164,9 @@ impl Checkup {
     /// For each of those partitions, the voters that can't store a write. One that has only not answered in time can.
     fn without_room(&self) -> impl Iterator<Item = Vec<(Unwritable, NodeId)>> {
         let held: Vec<_> = Replicas::by_partition(&self.statuses).into_values().collect();
-        held.into_iter().filter_map(|replicas| {
-            let cause = |voter: NodeId| {
+        let apart = unlinked(&self.view, &self.statuses);
+        held.into_iter().filter_map(move |replicas| {
+            let own_cause = |voter: NodeId| {
                 if self.statuses.iter().any(|status| status.node == voter && refuses_writes(status)) {
                     Some(Unwritable::Full)
                 } else if replicas.on(voter).is_some_and(|replica| replica.damaged) {
@@ -175,6 +179,14 @@ impl Checkup {
                 }
             };
             let quorum = replicas.quorum();
+            let is_cut_off = |voter: NodeId| {
+                let mut others =
+                    quorum.voters().filter(|it| *it != voter && own_cause(*it).is_none()).peekable();
+                others.peek().is_some()
+                    && others.all(|other| apart.contains(&[voter.min(other), voter.max(other)]))
+            };
+            let cause =
+                |voter| own_cause(voter).or_else(|| is_cut_off(voter).then_some(Unwritable::Unlinked));
             let causes: Vec<_> = quorum.voters().filter_map(|voter| Some((cause(voter)?, voter))).collect();
             let has_full_disk = causes.iter().any(|(cause, _)| *cause == Unwritable::Full);
             (has_full_disk && !quorum.is_met_by(|voter| cause(voter).is_none())).then_some(causes)
@@ -366,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_stops_writes_beside_a_dead_or_damaged_voter_but_not_a_late_one() {
+    fn a_full_disk_stops_writes_beside_a_dead_damaged_or_unlinked_voter_but_not_a_late_one() {
         let with = |change: fn(&mut Checkup)| {
             let mut checkup = of_three(true);
             checkup.statuses[1].storage = Some(StorageStatus { full: true, ..StorageStatus::default() });
@@ -376,6 +388,9 @@ mod tests {
         let [full, third] = [2, 3].map(|number| name(node(number)));
         assert_eq!(with(|_| {}).0, 0);
         assert_eq!(with(|it| drop(it.statuses.pop())).0, 0);
+        assert_eq!(with(|it| it.statuses[0].links.retain(|other| *other != node(2))).0, 0);
+        let (count, causes) = with(|it| it.statuses[0].links.retain(|other| *other != node(3)));
+        assert!(count == 1 && causes.ends_with("have no link with each other"), "{causes}");
         let dead = with(|it| it.view.members[2].state = MemberState::Dead);
         assert_eq!(dead, (1, format!("the disk is full or hangs on {full}, and {third} is down")));
         assert!(
