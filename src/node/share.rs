@@ -25,7 +25,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(2);
 
 impl Node {
     /// Waits until every partition has three replicas that serve, and so keeps its quorum if any one node stops. `false`:
-    /// this node has ended.
+    /// this node has ended. A replica that needs more than a second to get what its leader has doesn't count.
     ///
     /// It doesn't look for replicas that differ, or for a second swarm of the same name: only an operator can mend those.
     /// `roundtable members` shows them, and the node logs them.

@@ -1,7 +1,7 @@
 //! Finds the voters that lack what their leaders had a moment ago.
 //!
 //! Under load, every follower lacks some entries at any moment, and no count of entries says how long they will take. So a
-//! voter is *behind* if it still lacks, [`PATIENCE`] later, what its leader had at the first look.
+//! voter is *behind* if it still lacks, a second later, what its leader had at the first look.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,15 +22,15 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
-/// The index of the last entry that the leader of each partition had, when it first told.
+/// The index and term of the last entry that the leader of each partition had, when it first told.
 #[derive(Debug, Default)]
-pub struct Marks(VecMap<PartitionId, u64>);
+pub struct Marks(VecMap<PartitionId, (u64, u64)>);
 
 impl Marks {
     /// Notes the partitions that this node leads, unless they have a mark.
     pub(super) fn note(&mut self, leader: &NodeStatus) {
         for replica in leader.led() {
-            self.0.entry(replica.partition).or_insert(replica.last.0);
+            self.0.entry(replica.partition).or_insert(replica.last);
         }
     }
 
@@ -38,9 +38,11 @@ impl Marks {
         self.0.contains_key(&partition)
     }
 
-    /// Whether a replica lacks entries up to its partition's mark.
+    /// Whether a replica lacks entries up to its partition's mark. A later leader may have dropped the marked entry, so
+    /// an entry of a later term counts too.
     pub(super) fn is_ahead_of(&self, replica: &PartitionStatus) -> bool {
-        self.0.get(&replica.partition).is_some_and(|mark| replica.last.0 < *mark)
+        let (index, term) = replica.last;
+        self.0.get(&replica.partition).is_some_and(|mark| (term, index) < (mark.1, mark.0))
     }
 
     /// The partitions in which a node votes and follows, and has not reached the mark.
@@ -65,7 +67,7 @@ pub(super) async fn behind(
 ) -> BTreeSet<(NodeId, PartitionId)> {
     let leaders = Replicas::by_partition(statuses);
     let marks =
-        leaders.iter().filter_map(|(partition, replicas)| Some((*partition, replicas.leader()?.last.0)));
+        leaders.iter().filter_map(|(partition, replicas)| Some((*partition, replicas.leader()?.last)));
     let marks = &Marks(marks.collect());
     let looks = statuses.iter().filter(|it| of_interest(it)).map(|status| async move {
         let missed = still_missed(client, status, marks).await;
@@ -110,4 +112,13 @@ async fn a_voter_is_behind_only_if_it_lacks_a_second_later_what_its_leader_had()
         assert_eq!(found, is_behind.then_some((node(3), PartitionId(0))).into_iter().collect());
         assert!(start.elapsed().as_millis() <= longest_ms, "{delay_ms}: {:?}", start.elapsed());
     }
+}
+
+#[cfg(test)]
+#[test]
+fn an_entry_of_a_later_leader_passes_a_mark_that_its_leader_never_committed() {
+    use crate::report::testing::replica;
+    let marks = Marks([(PartitionId(0), (20, 2))].into_iter().collect());
+    let lacks = [(19, 2), (25, 1), (20, 2), (18, 3)].map(|last| marks.is_ahead_of(&replica(0, &[1], last)));
+    assert_eq!(lacks, [true, true, false, false]);
 }

@@ -57,6 +57,8 @@ pub enum Obstacle {
     Few(usize, &'static str),
     /// The replicas of this many partitions differ.
     Differing(usize),
+    /// These nodes (as text) need more than a second to get what their leaders have.
+    Behind(String),
 }
 
 /// The statuses of all present members with data that answer.
@@ -134,7 +136,8 @@ impl MayStop {
         } else if let Some([one, other]) = unlinked {
             Obstacle::Unlinked(format!("{} and {}", name(one), name(other)))
         } else if copying > 0 {
-            Obstacle::Copying(copying)
+            let behind = votes.nodes_behind();
+            if behind.is_empty() { Obstacle::Copying(copying) } else { Obstacle::Behind(named(&behind)) }
         } else if few > 0 {
             Obstacle::Few(there.len(), which_count(view))
         } else {
@@ -207,6 +210,7 @@ impl MayStop {
                 format!("no room for a replica of {}", units::partitions(*count))
             }
             Self::Needed(Obstacle::OneDisk(_)) => "writes are on one disk until the other is back".to_owned(),
+            Self::Needed(Obstacle::Behind(_)) => "replicas are far behind".to_owned(),
             Self::Needed(Obstacle::Disks(_)) => "a disk is full or hangs".to_owned(),
             Self::Needed(Obstacle::Unlinked(_)) => "two nodes have no link with each other".to_owned(),
             Self::Needed(why @ (Obstacle::Few(..) | Obstacle::Differing(_))) => why.text(),
@@ -274,6 +278,9 @@ impl Obstacle {
                  start another node",
                 units::partitions(*count)
             ),
+            Self::Behind(nodes) => {
+                format!("the replicas on {nodes} are far behind; wait until they catch up")
+            }
             Self::OneDisk(nodes) => format!("writes are on one disk until {nodes} is back"),
             Self::Differing(count) => format!("the replicas of {} differ", units::partitions(*count)),
             Self::Few(1, which) => format!("there is only one{which}; with 3, any one may stop"),

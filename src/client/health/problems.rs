@@ -246,18 +246,18 @@ impl Checkup {
             .filter(|member| member.state == MemberState::Dead && member.holds_data())
             .collect();
         let text = first_few(dead.iter().map(|member| missing_text(member.node, members))).join(", ");
-        let (first, each) = (name(dead.first()?.node), if dead.len() > 1 { "each" } else { "it" });
-        let may_return = dead.iter().any(|member| self.layout.may_return(member.node));
-        let has_quorum = !matches!(verdict, MayStop::Needed(Obstacle::NoQuorum(_)));
-        let remove =
-            if dead.len() > 1 { "`roundtable remove NAME`" } else { &format!("`roundtable remove {first}`") };
-        let advice = match (may_return, has_quorum) {
-            (true, true) => format!("start {each} again. If it is gone for good, run {remove}"),
-            (true, false) => format!("start {each} again"),
-            (false, true) => {
-                format!("a node in memory can't return from a crash. If it is gone for good, run {remove}")
-            }
-            (false, false) => "a node in memory can't return from a crash; check the network".to_owned(),
+        let first = name(dead.first()?.node);
+        let (which, removed) = if dead.len() > 1 { ("one", "NAME") } else { ("it", first.as_str()) };
+        let start = match dead.iter().filter(|member| self.layout.may_return(member.node)).count() {
+            0 => "a node in memory can't return from a crash; check the network",
+            count if count < dead.len() => "start those with data on disk again",
+            1 => "start it again",
+            _ => "start them again",
+        };
+        let advice = if matches!(verdict, MayStop::Needed(Obstacle::NoQuorum(_))) {
+            start.to_owned()
+        } else {
+            format!("{start}. If {which} is gone for good, run `roundtable remove {removed}`")
         };
         Some(Problem::new(ProblemKind::Missing, text, &advice))
     }

@@ -58,6 +58,12 @@ impl<'a> SwarmVotes<'a> {
         }
     }
 
+    /// The nodes that a further look has found behind in some partition.
+    pub(super) fn nodes_behind(&self) -> Vec<NodeId> {
+        let nodes: BTreeSet<NodeId> = self.behind.iter().map(|(node, _)| *node).collect();
+        nodes.into_iter().collect()
+    }
+
     pub(super) fn with_behind(self, behind: BTreeSet<(NodeId, PartitionId)>) -> Self {
         Self { behind, ..self }
     }

@@ -23,6 +23,10 @@ pub(super) fn headline(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> (&'stati
     }
     match checkup.partitions_without_room() {
         _ if level == "bad" => (level, sentence),
+        // The verdict may warn against a stop.
+        0 if level == "care" && problem.kind == ProblemKind::Memory => {
+            (level, format!("{sentence}. Also, {}", problem.text))
+        }
         0 => ("care", format!("Working, but {}", problem.text)),
         count => ("bad", format!("No writes in {}: {}", partitions(count), checkup.causes_without_room())),
     }
@@ -51,6 +55,9 @@ fn of_verdict(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> (&'static str, St
         }
         MayStop::Needed(Obstacle::Copying(count)) => {
             ("care", format!("Working, but do not stop a node yet: {} still to be copied", partitions(count)))
+        }
+        MayStop::Needed(Obstacle::Behind(nodes)) => {
+            ("care", format!("Working, but do not stop a node yet: the replicas on {nodes} are far behind"))
         }
         MayStop::Needed(Obstacle::TooLarge(count, nodes)) => {
             ("care", format!("Working, but {nodes} has no room for a replica of {}", partitions(count)))
