@@ -50,7 +50,7 @@ pub(crate) async fn follow(client: &Client, shown: &watch::Sender<u64>) -> Resul
     loop {
         let number = *shown.borrow() + 1;
         match receive(client, number).await {
-            Ok(text) => {
+            Ok((number, text)) => {
                 show(text);
                 shown.send_replace(number);
             }
@@ -61,18 +61,21 @@ pub(crate) async fn follow(client: &Client, shown: &watch::Sender<u64>) -> Resul
     }
 }
 
-/// Waits for the message with this number, and returns the line to show.
-async fn receive(client: &Client, number: u64) -> Result<String, Error> {
-    let key = message_key(number);
+/// Waits for the message with this number. Returns the number that it has got, and the line to show.
+async fn receive(client: &Client, mut number: u64) -> Result<(u64, String), Error> {
     loop {
+        let key = message_key(number);
         // This returns as soon as the key exists, or with `None` at the client's deadline.
         if let Some(entry) = client.wait_for_change(&key, None).await? {
-            return Ok(String::from_utf8_lossy(&entry.value).into_owned());
+            return Ok((number, String::from_utf8_lossy(&entry.value).into_owned()));
         }
-        // A message that was sent, but isn't there, has expired while this machine slept.
-        let was_sent = last_number(client).await? >= number;
-        if was_sent && client.get(&key).await?.is_none() {
-            return Ok("* a message is missing".to_owned());
+        let last = last_number(client).await?;
+        if last + 1 < number {
+            // The messages were deleted, or restored from a backup: go on with the last 20.
+            number = last.saturating_sub(20) + 1;
+        } else if last >= number && client.get(&key).await?.is_none() {
+            // It was sent, and has expired while this machine slept.
+            return Ok((number, "* a message is missing".to_owned()));
         }
     }
 }

@@ -9,11 +9,11 @@ use clap::{ArgMatches, Args, FromArgMatches as _};
 
 use super::connect::{Global, Target};
 use super::legacy;
+use crate::commands::help::meant::meant;
 use crate::commands::{Entry, Ready, command, guide};
 use crate::commands::{access, data, help, keys, locks, look, operate, run};
 use crate::options::variables;
 use crate::output::render::Format;
-use roundtable_core::os::HAS_SERVICE_AND_OFFERS;
 
 /// All commands, grouped by purpose. To add a command, add its file and a line here.
 const COMMANDS: &[(&str, &[Entry])] = &[
@@ -103,46 +103,6 @@ const UNLISTED: &[Entry] = &[
     command::<help::version::Version>("version"),
     guide::<help::completions::Completions>("completions"),
     guide::<help::man::Man>("man"),
-];
-
-const IN_BACKGROUND: &str = if HAS_SERVICE_AND_OFFERS {
-    "`service install` (at each boot) or `up --background`"
-} else {
-    "`up --background`"
-};
-
-/// Words that users try before they know a command's name.
-const MEANT: &[(&[&str], &str)] = &[
-    (&["example", "tour", "try"], "`demo`"),
-    (&["start", "server", "node"], "`up`"),
-    (&["join"], "`up --join`"),
-    (&["daemon", "systemd", "install", "enable"], IN_BACKGROUND),
-    (&["redis"], "`up --redis` (in a node) or `serve --redis` (beside an application)"),
-    (&["run"], "`up` (run a node) or `job run` (run a program)"),
-    (&["down", "exit", "quit", "shutdown", "restart"], "`stop` or `leave`"),
-    (&["kick", "ban", "evict"], "`expel` (a node) or `revoke` (a ticket)"),
-    (&["forget", "decommission"], "`leave` (a node that runs) or `remove` (one that does not)"),
-    (&["rotate", "password"], "`secret rotate`"),
-    (&["user", "acl", "auth", "token", "grant", "tickets"], "`ticket --rights` or `ticket --list`"),
-    (&["split", "reshard", "repartition", "scale"], "`grow`"),
-    (&["logout"], "`login --forget`"),
-    (&["swarms", "context", "switch", "use"], "`login` (list the swarms) or `login --use` (switch)"),
-    (&["set", "write", "store", "add"], "`put`"),
-    (&["cas", "swap"], "`put --if-version`"),
-    (&["read", "cat", "show"], "`get`"),
-    (&["delete", "rm", "unset"], "`del`"),
-    (&["touch"], "`expire`"),
-    (&["list", "ls", "keys", "find"], "`scan`"),
-    (&["listen", "wait"], "`watch` (keys) or `subscribe` (channels)"),
-    (&["data", "file", "upload", "download"], "`dataset`"),
-    (&["nodes", "peers", "cluster"], "`members`"),
-    (&["info", "health", "stats"], "`status`"),
-    (&["ui", "web", "http", "metrics", "page", "browser"], "`dashboard` or `up --http`"),
-    (&["check", "diagnose"], "`doctor`"),
-    (&["completion", "complete"], "`completions`"),
-    (&["dump", "save"], "`backup` or `export`"),
-    (&["transaction", "multi", "batch"], "`txn`"),
-    (&["load"], "`restore` or `import`"),
 ];
 
 /// Commands whose answers may advise other commands. The answers of all others may have data of the user.
@@ -385,9 +345,7 @@ fn explained(error: clap::Error, args: &[OsString], definition: &mut clap::Comma
     if args.iter().take_while(|arg| *arg != typed.as_str()).any(has_subcommands) {
         return error;
     }
-    let Some((_, meant)) = MEANT.iter().find(|(words, _)| words.contains(&typed.as_str())) else {
-        return error;
-    };
+    let Some(meant) = meant(typed) else { return error };
     let sentence = format!("no command `{typed}`: did you mean {meant}?");
     definition.error(ErrorKind::InvalidSubcommand, sentence)
 }
@@ -397,7 +355,9 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::commands::help::meant::MEANT;
     use roundtable_core::hidden::Hidden;
+    use roundtable_core::os::HAS_SERVICE_AND_OFFERS;
 
     fn parse_words(line: &str) -> Result<Invocation, String> {
         let args = std::iter::once("roundtable").chain(line.split_whitespace());
@@ -622,7 +582,8 @@ mod tests {
                 for line in
                     aimed.trim_matches('`').split(" | ").filter_map(|it| it.strip_prefix("roundtable "))
                 {
-                    let words = crate::options::words::split(line.split(" > ").next().unwrap()).unwrap();
+                    let unredirected = line.split(" > ").flat_map(|it| it.split(" < ")).next().unwrap();
+                    let words = crate::options::words::split(unredirected).unwrap();
                     let names_swarm = command.contains("--swarm")
                         || ["login", "up --join"].iter().any(|it| line.starts_with(it));
                     // Advice may name a command whose arguments only the user knows.

@@ -53,7 +53,8 @@ impl Aim {
 
     /// The words after the program's name, with the options that this command takes and doesn't have yet.
     fn command(&self, line: &str) -> String {
-        let end = [" -- ", " > ", " | "].iter().filter_map(|it| line.find(it)).min().unwrap_or(line.len());
+        let end =
+            [" -- ", " > ", " < ", " | "].iter().filter_map(|it| line.find(it)).min().unwrap_or(line.len());
         let (own, rest) = line.split_at(end);
         let has = |option: &str| own.split([' ', '=']).any(|word| word == option);
         let servers = (!self.servers.is_empty()).then(|| self.servers.join(","));

@@ -35,14 +35,18 @@ pub(crate) fn entry_line(key: &[u8], entry: &AnyEntry) -> String {
 
 /// Explains why no key begins with this prefix, if it looks like a pattern. A wider `del` is never advised.
 pub(crate) fn note_if_pattern(prefix: &[u8]) {
-    let typed = visible(prefix);
-    if let Some((before, _)) = typed.split_once('*') {
-        let meant =
-            if before.is_empty() { String::new() } else { format!(" '{}'", before.replace('\'', r"'\''")) };
-        note(&format!(
-            "no key begins with `{typed}`: this is a prefix, not a pattern; try `roundtable scan{meant}`"
-        ));
+    if let Some(hint) = pattern_hint(prefix, "roundtable scan") {
+        note(&hint);
     }
+}
+
+/// That explanation, which advises the command `scan`.
+pub(crate) fn pattern_hint(prefix: &[u8], scan: &str) -> Option<String> {
+    let typed = visible(prefix);
+    let (before, _) = typed.split_once('*')?;
+    let meant =
+        if before.is_empty() { String::new() } else { format!(" '{}'", before.replace('\'', r"'\''")) };
+    Some(format!("no key begins with `{typed}`: this is a prefix, not a pattern; try `{scan}{meant}`"))
 }
 
 #[cfg(test)]

@@ -77,10 +77,15 @@ impl From<Code> for ExitCode {
     }
 }
 
+/// Whether a word has the form and the length of a ticket.
+pub(crate) fn is_ticket(word: &str) -> bool {
+    word.len() >= MIN_TICKET_CHARS && Ticket::looks_like(word)
+}
+
 /// Hides the tickets in an error. One may have been given in place of a file's name, and errors end up in logs.
 pub(crate) fn without_tickets(message: &str) -> String {
     let words = message.split(|c: char| !c.is_ascii_alphanumeric());
-    let tickets = words.filter(|word| word.len() >= MIN_TICKET_CHARS && Ticket::looks_like(word));
+    let tickets = words.filter(|word| is_ticket(word));
     tickets.fold(message.to_owned(), |message, ticket| message.replace(ticket, "(a ticket, not shown)"))
 }
 

@@ -137,6 +137,7 @@ mod tests {
     use super::*;
     use crate::commands::look::members::members_text;
     use crate::output::render::Format;
+    use roundtable_client::report::members::MemberDetails;
     use roundtable_client::report::testing::view;
     use roundtable_core::gossip::MemberState;
 
@@ -159,7 +160,7 @@ mod tests {
         view.members[2].state = MemberState::Left;
         view.members[2].on_ring = false;
         assert_eq!(shares(&view, &Layout::default()).len(), 2);
-        let text = members_text(&view, &[], plain());
+        let text = members_text(&view, MemberDetails::default(), &[], plain());
         assert!(text.contains("left"), "{text}");
         assert!(text.contains("2 alive"), "{text}");
         assert!(ring_text(&view, &Layout::default(), plain()).contains("2 replicas of each"));

@@ -46,6 +46,13 @@ impl Lab {
     }
 }
 
+/// Waits for a prompt, counted from 1. Between two prompts, Ctrl-C is a signal. Each prompt asks for bracketed paste.
+fn at_prompt(chat: &Process, number: usize) {
+    within(LIMIT, "the next prompt", || {
+        (chat.output().matches("\x1b[?2004h").count() == number).then_some(())
+    });
+}
+
 #[test]
 fn what_is_typed_arrives_as_typed_or_fails_the_script() {
     let lab = one_node();
@@ -101,6 +108,47 @@ fn every_pasted_command_runs() {
     chat.types("/exit\r");
     assert!(chat.ended(LIMIT).success());
     assert_eq!(chat.output().lines().filter(|line| line.trim() == "100").count(), 2, "{}", chat.output());
+}
+
+#[test]
+fn a_pasted_value_and_a_half_typed_line_go_nowhere() {
+    let lab = one_node();
+    let Some(mut chat) = lab.chat_in_terminal("ann") else { return };
+    chat.types("\x1b[200~/put key \"BEGIN\rhidden\rEND\"\x1b[201~\r");
+    chat.says("nothing was run or sent", LIMIT);
+    at_prompt(&chat, 2);
+    chat.types("half\x03");
+    at_prompt(&chat, 3);
+    // The key for the previous entry, of which there is none.
+    chat.types("\x1b[Awhole\r/history\r");
+    chat.says("ann: whole", LIMIT);
+    at_prompt(&chat, 5);
+    chat.types("\x03");
+    assert!(chat.ended(LIMIT).success());
+
+    assert_eq!(lab.cli(0, &["get", "key"]).code, Some(3));
+    let room = lab.chat("bot", b"/scan *\n");
+    assert!(room.out.ends_with("lists the commands\nann: whole\nno keys\n"), "{room:?}");
+    assert!(room.err.contains("try `/scan`"), "{room:?}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_chat_names_a_stopped_node_and_the_problem() {
+    let mut lab = Lab::this_machine();
+    lab.up_all_durable_with(0..3, &["--partitions", "1"]);
+    lab.settled();
+    assert_eq!(lab.chat("bot", b"/members\n").err, "");
+    lab.stop(2);
+    let said = within(LIMIT, "the node has stopped", || {
+        Some(lab.chat("bot", b"/members\n")).filter(|said| said.err.contains("start it again"))
+    });
+    assert!(said.out.contains(" stopped ") && !said.out.contains("start it again"), "{said:?}");
+    assert_eq!(lab.chat("bot", b"hello\n").err, "");
+    let Some(chat) = lab.chat_in_terminal("ann") else { return };
+    within(LIMIT, "the problem is shown at the start", || {
+        chat.output().contains("start it again").then_some(())
+    });
 }
 
 #[test]

@@ -117,8 +117,13 @@ pub(crate) async fn answer(
 }
 
 /// The members as a table.
-pub(crate) fn members_text(view: &SwarmView, statuses: &[NodeStatus], output: Output) -> String {
-    listing(view, &Shown::default(), statuses, None, output)
+pub(crate) fn members_text(
+    view: &SwarmView,
+    details: MemberDetails,
+    statuses: &[NodeStatus],
+    output: Output,
+) -> String {
+    listing(view, &Shown { details, is_chosen: false }, statuses, None, output)
 }
 
 /// The table of members, with round trips, versions and the level if they are known.

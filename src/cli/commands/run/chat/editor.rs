@@ -3,17 +3,19 @@
 //! Both block, so each reads on its own thread. It reads a line only when the chat asks for one: the answer to a command
 //! comes before the next prompt, and the terminal is as it was whenever the chat ends.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::{io, thread};
 
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;
+use rustyline::hint::Hinter;
 use rustyline::history::DefaultHistory;
-use rustyline::{Context, Editor, Helper, Highlighter, Hinter, Validator};
+use rustyline::{Context, Editor, Helper, Highlighter, Validator};
 use tokio::sync::mpsc;
 
-use super::line::COMMANDS;
+use super::line::{COMMANDS, rest_of_a_value};
 use super::screen::Screen;
 use roundtable_core::text::Reader;
 
@@ -61,10 +63,10 @@ pub(super) fn from_pipe() -> io::Result<Input> {
     })
 }
 
-/// Reads from the terminal. Ends at Ctrl-D, or Ctrl-C.
+/// Reads from the terminal. Ends at Ctrl-D or Ctrl-C on an empty line.
 pub(super) fn from_terminal() -> Result<(Input, Screen), ReadlineError> {
-    let mut editor: Editor<Commands, DefaultHistory> = Editor::new()?;
-    editor.set_helper(Some(Commands));
+    let mut editor: Editor<Prompt, DefaultHistory> = Editor::new()?;
+    editor.set_helper(Some(Prompt::default()));
     let history = history_file();
     if let Some(file) = &history {
         // There is no history file before the first use.
@@ -75,11 +77,12 @@ pub(super) fn from_terminal() -> Result<(Input, Screen), ReadlineError> {
     let mut entered = VecDeque::new();
     let input = Input::spawn(move || {
         if entered.is_empty() {
-            match editor.readline("> ") {
-                Ok(entry) => entered.extend(entry.split('\n').map(str::to_owned)),
-                Err(ReadlineError::Eof | ReadlineError::Interrupted) => return Ok(None),
-                Err(error) => return Err(io::Error::other(error)),
+            let Some(entry) = read_entry(&mut editor)? else { return Ok(None) };
+            // The parser refuses it as a whole. It may be a private key, so it stays out of the history.
+            if rest_of_a_value(&entry).is_some() {
+                return Ok(Some(entry));
             }
+            entered.extend(entry.split('\n').map(str::to_owned));
             // The chat works without a history.
             for line in &entered {
                 let _ = editor.add_history_entry(line.as_str());
@@ -91,6 +94,20 @@ pub(super) fn from_terminal() -> Result<(Input, Screen), ReadlineError> {
     Ok((input, screen))
 }
 
+/// The next entry; `None` if the user leaves. Ctrl-C drops a half-typed one.
+fn read_entry(editor: &mut Editor<Prompt, DefaultHistory>) -> io::Result<Option<String>> {
+    loop {
+        let read = editor.readline("> ");
+        let had_text = editor.helper().is_some_and(|prompt| prompt.has_text.take());
+        match read {
+            Ok(entry) => return Ok(Some(entry)),
+            Err(ReadlineError::Interrupted) if had_text => {}
+            Err(ReadlineError::Eof | ReadlineError::Interrupted) => return Ok(None),
+            Err(error) => return Err(io::Error::other(error)),
+        }
+    }
+}
+
 /// The history file in the user's state directory; `None` if that directory is unknown or cannot be created.
 fn history_file() -> Option<PathBuf> {
     let directory = crate::machine::state::directory()?;
@@ -98,11 +115,23 @@ fn history_file() -> Option<PathBuf> {
     Some(directory.join("chat_history"))
 }
 
-/// Completes commands.
-#[derive(Debug, Helper, Highlighter, Hinter, Validator)]
-struct Commands;
+/// Completes commands, and notes whether the line has text.
+#[derive(Debug, Default, Helper, Highlighter, Validator)]
+struct Prompt {
+    has_text: Cell<bool>,
+}
 
-impl Completer for Commands {
+/// The editor asks for a hint after each change of the line. At Ctrl-C, it doesn't return the line.
+impl Hinter for Prompt {
+    type Hint = String;
+
+    fn hint(&self, line: &str, _: usize, _: &Context<'_>) -> Option<String> {
+        self.has_text.set(!line.is_empty());
+        None
+    }
+}
+
+impl Completer for Prompt {
     type Candidate = Pair;
 
     fn complete(&self, line: &str, cursor: usize, _: &Context<'_>) -> rustyline::Result<(usize, Vec<Pair>)> {

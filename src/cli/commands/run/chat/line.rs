@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use super::words::{Word, words};
+use crate::commands::help::meant::meant;
+use crate::output::exit::is_ticket;
 use roundtable_client::report::units::parse_positive_duration;
 use roundtable_core::text::narrow;
 
@@ -86,6 +88,11 @@ pub(super) enum ChatInput {
     Members,
     /// Show how many partitions each node holds.
     Ring,
+    /// Show the last messages of the room.
+    History {
+        /// How many.
+        count: u64,
+    },
     /// Show who is in the room.
     Who,
     /// Connect to another node.
@@ -124,9 +131,10 @@ pub(super) const COMMANDS: &[(&str, &str)] = &[
     ("/lock NAME", "take a lock until /unlock or /quit"),
     ("/unlock NAME", "release a lock, or stop waiting for it"),
     ("/locks", "show holders and waiters of locks"),
-    ("/members", "show the swarm's members"),
+    ("/members", "show the swarm's members and problems"),
     ("/ring", "show how many partitions each node holds"),
     ("/who", "show who is in the room"),
+    ("/history [N]", "show the last N messages; by default 100"),
     ("/room [NAME]", "enter another room"),
     ("/say TEXT", "send a message that looks like a command"),
     ("/server ADDRESS", "connect to another node, by its address or ticket"),
@@ -139,6 +147,9 @@ pub(super) const COMMANDS: &[(&str, &str)] = &[
 /// Maximum number of characters of a message, and of a name: what fits a screen.
 pub(super) const MAX_MESSAGE_CHARS: usize = 4_000;
 const MAX_NAME_CHARS: usize = 32;
+/// How many messages `/history` shows without a number, and at most.
+const USUAL_HISTORY: u64 = 100;
+const MAX_HISTORY: u64 = 1_000;
 
 /// Parses one line. `/` begins a command, `//` a message that begins with `/`.
 ///
@@ -195,6 +206,11 @@ pub(super) fn parse(line: &str) -> Result<ChatInput, String> {
         ("members", &[]) => Ok(ChatInput::Members),
         ("ring", &[]) => Ok(ChatInput::Ring),
         ("who", &[]) => Ok(ChatInput::Who),
+        ("history", &[]) => Ok(ChatInput::History { count: USUAL_HISTORY }),
+        ("history", &[count]) => match count.parse() {
+            Ok(count @ 1..=MAX_HISTORY) => Ok(ChatInput::History { count }),
+            _ => Err(format!("usage: /history [N], with N from 1 to {MAX_HISTORY}")),
+        },
         ("help", &[]) => Ok(ChatInput::Help),
         ("quit" | "exit", &[]) => Ok(ChatInput::Quit),
         (_, words) => legacy(name, words).unwrap_or_else(|| {
@@ -203,10 +219,22 @@ pub(super) fn parse(line: &str) -> Result<ChatInput, String> {
     }
 }
 
-/// [`parse`] for a person. It holds back a command without its slash: the room would keep it, perhaps with a password.
-/// `commands` are those of the shell.
+/// [`parse`] for a person. It holds back a ticket, and a command without its slash, which may have a password: the room
+/// would keep them. `commands` are those of the shell.
 pub(super) fn parse_typed(line: &str, commands: &[&str]) -> Result<ChatInput, String> {
+    if let Some(number) = rest_of_a_value(line) {
+        return Err(format!(
+            "nothing was run or sent: line {number} is no command, so it may belong to the value before it. Write a \
+             value's line breaks as \\n within double quotes, or run `roundtable put KEY - < FILE` in a shell."
+        ));
+    }
     let line = line.trim();
+    if is_ticket(line) {
+        return Err(
+            "not sent: it looks like a ticket; `/server` before it connects with it, and `/say` sends it to the room"
+                .to_owned(),
+        );
+    }
     let command = line.strip_prefix("roundtable ").unwrap_or(line).trim_start();
     if let Some(name) = command_in(command, command != line) {
         return Err(format!(
@@ -220,6 +248,29 @@ pub(super) fn parse_typed(line: &str, commands: &[&str]) -> Result<ChatInput, St
         );
     }
     parse(line)
+}
+
+/// The number of the first pasted line that follows a `/put` and is no command. Line by line, the key would get a part of
+/// its value, and the room the rest.
+pub(super) fn rest_of_a_value(entry: &str) -> Option<usize> {
+    let is_command = |name: &str| usage(name).is_some() || LEGACY_COMMANDS.contains(&name);
+    let lines = (1..).zip(entry.lines().map(str::trim)).filter(|(_, line)| !line.is_empty());
+    let mut later = lines.skip_while(|(_, line)| !may_begin_a_value(line)).skip(1);
+    later.find(|(_, line)| !name_in(line).is_some_and(is_command)).map(|(number, _)| number)
+}
+
+/// Whether a line is a `/put` in any spelling. Without its slash it may be talk, unless it leaves a quote open.
+fn may_begin_a_value(line: &str) -> bool {
+    if let Some(name) = name_in(line) {
+        return ["put", "set", "cas"].iter().any(|put| name.eq_ignore_ascii_case(put));
+    }
+    let command = line.strip_prefix("roundtable ").unwrap_or(line);
+    line.matches('"').count() % 2 == 1 && command_in(command, false).is_some_and(|name| name == "put")
+}
+
+/// The first word after a line's slash.
+fn name_in(line: &str) -> Option<&str> {
+    line.strip_prefix('/')?.split(char::is_whitespace).next()
 }
 
 /// The name of the command that a line without a slash spells: as the chat does, or in capitals as other tools do, or
@@ -240,13 +291,17 @@ fn command_in(line: &str, is_announced: bool) -> Option<String> {
         _ if wide.is_some() => true,
         // Also with a wrong option.
         "put" if has_value => true,
-        "say" => false,
+        // Without its slash, `history` has no secret, and is a word.
+        "say" | "history" => false,
         name => is_announced || parse(&format!("/{name} {rest}")).is_ok(),
     };
     is_command.then_some(name)
 }
 
 /// The commands of the preview, which `/help` doesn't list.
+const LEGACY_COMMANDS: [&str; 2] = ["cas", "join"];
+
+/// Parses one of [`LEGACY_COMMANDS`].
 fn legacy(name: &str, words: &[&str]) -> Option<Result<ChatInput, String>> {
     match (name, words) {
         ("cas", &[key, expected, value]) => {
@@ -315,7 +370,15 @@ fn version(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| format!("`{text}` is not a version: /put prints one, for example 12"))
 }
 
+/// The error for a name that no command has, with the one that the user may have meant.
 fn unknown(name: &str) -> Result<ChatInput, String> {
+    let lower = name.to_ascii_lowercase();
+    let similar = meant(&lower).map(|meant| meant.trim_matches('`'));
+    if let Some(command) =
+        [lower.as_str()].into_iter().chain(similar).find(|command| usage(command).is_some())
+    {
+        return Err(format!("no command `/{name}`: did you mean `/{command}`?"));
+    }
     Err(format!(
         "no command `/{}`; /help lists all, and `//` begins a message with a slash",
         name.escape_debug()
@@ -435,6 +498,60 @@ mod tests {
             "／(^o^)／",
         ] {
             assert_eq!(parse_typed(line, &[]), Ok(ChatInput::Say(line.to_owned())));
+        }
+    }
+
+    #[test]
+    fn a_pasted_value_of_several_lines_is_refused_whole() {
+        for entry in [
+            "/put key \"-----BEGIN\nabc\n-----END\"",
+            "hello\n  /put key {\n\n}\n/get key",
+            "/put paths '/usr/bin\n/usr/local/bin'",
+            "/put code a\n// a comment",
+            "/SET key {\n}",
+            "put key \"BEGIN\nEND\"",
+            "roundtable put key \"BEGIN\nEND\"",
+        ] {
+            assert!(parse_typed(entry, &[]).expect_err(entry).starts_with("nothing was run"), "{entry}");
+        }
+        for entry in [
+            "/put k v",
+            "/put k v\n \n",
+            "hello\nworld",
+            "put the \"kettle\" on\nand come",
+            "hello\n/put k v\n/cas k 1 w\n/say done",
+            "/get k\nis it right?",
+        ] {
+            assert_eq!(rest_of_a_value(entry), None, "{entry}");
+        }
+        assert_eq!(rest_of_a_value("/put a 1\n\n/put b 2\n/gett a"), Some(4));
+    }
+
+    #[test]
+    fn a_ticket_on_a_line_of_its_own_is_held_back_from_a_person() {
+        let ticket = format!("rt1{}", "a".repeat(60));
+        let error = parse_typed(&format!(" {ticket} "), &[]).expect_err("a ticket");
+        assert!(error.contains("`/server`") && !error.contains(&ticket), "{error}");
+        let said = Ok(ChatInput::Say(ticket.clone()));
+        assert_eq!([parse(&ticket), parse_typed(&format!("/say {ticket}"), &[])], [said.clone(), said]);
+        for talk in ["rt10", "history"] {
+            assert_eq!(parse_typed(talk, &[]), Ok(ChatInput::Say(talk.to_owned())));
+        }
+    }
+
+    #[test]
+    fn a_command_of_other_tools_gets_a_hint() {
+        for (line, meant) in [("/GET k", "get"), ("/set k v", "put"), ("/KEYS *", "scan"), ("/rm k", "del")] {
+            assert!(parse(line).expect_err(line).ends_with(&format!("did you mean `/{meant}`?")), "{line}");
+        }
+        assert!(parse("/touch k").expect_err("only the shell has `expire`").contains("/help"));
+    }
+
+    #[test]
+    fn the_history_has_a_bound() {
+        assert_eq!(parse("/history 1000"), Ok(ChatInput::History { count: MAX_HISTORY }));
+        for line in ["/history 0", "/history 1001", "/history all"] {
+            assert!(parse(line).expect_err(line).starts_with("usage: /history"), "{line}");
         }
     }
 

@@ -8,6 +8,7 @@ mod clock;
 mod editor;
 mod held;
 mod line;
+mod members;
 mod people;
 mod room;
 mod screen;
@@ -25,35 +26,29 @@ use tokio::task::JoinSet;
 
 use crate::commands::Guide;
 use crate::commands::locks;
-use crate::commands::look::members::members_text;
 use crate::commands::look::ring::ring_text;
 use crate::commands::look::r#where::{self, locate};
 use crate::connect::{Client, Session, Target, connect};
-use crate::output::entry::{not_found, readable};
+use crate::output::advice::aimed;
+use crate::output::entry::{not_found, pattern_hint, readable};
 use crate::output::exit::{Code, Failure};
-use crate::output::render::{Output, note, visible, write_line};
+use crate::output::render::{Output, harmless, note, visible, write_line};
 use editor::Input;
 use held::Held;
 use line::{COMMANDS, ChatInput, WriteCondition, check_name};
 use people::People;
-use room::{Listener, PRESENCE_EVERY, Room};
+use room::{Heard, Listener, PRESENCE_EVERY, Room};
 use roundtable_client::client::{Error, ListOptions, Outcome};
 use roundtable_client::health::layout::Layout;
-use roundtable_client::health::may_stop::statuses;
-use roundtable_client::report::members::MemberDetails;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
-use roundtable_client::report::view::{alive, name, standing};
+use roundtable_client::report::view::alive;
 use roundtable_core::future::boxed;
-use roundtable_core::id::{NodeId, Version};
-use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::SwarmView;
+use roundtable_core::id::Version;
 use screen::Screen;
 use watches::Watches;
 
-/// Interval between checks of the membership.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before a listener retries after an error.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// How long a room waits for a quorum: longer than a failover after a power loss.
@@ -123,8 +118,8 @@ struct Talk {
 /// A user's stay in one room.
 struct Visit {
     room: Room,
-    /// Number of the last message shown.
-    shown: watch::Receiver<u64>,
+    /// The highest number of the user's own messages that have come back.
+    shown: watch::Sender<u64>,
     /// Number of the last message sent.
     said: u64,
     nick: watch::Sender<String>,
@@ -151,12 +146,12 @@ impl Visit {
             write_line(&timed(&line, &setting.screen))?;
         }
 
-        let (shown_sender, shown) = watch::channel(0);
+        let shown = watch::Sender::new(0);
         let (nick, nick_receiver) = watch::channel(setting.nick.clone());
         let mut tasks = JoinSet::new();
-        tasks.spawn(boxed(hear(listener, setting.screen.clone(), setting.from, shown_sender)));
+        tasks.spawn(boxed(hear(listener, setting.screen.clone(), setting.from, shown.clone())));
         tasks.spawn(boxed(greet(room.clone(), people, setting.screen.clone())));
-        tasks.spawn(boxed(look(session.client.clone(), view, setting.screen.clone())));
+        tasks.spawn(boxed(members::follow(session.client.clone(), view, setting.screen.clone())));
         tasks.spawn(boxed(stay(room.clone(), nick_receiver, setting.from)));
         let (outdated, screen) = (session.outdated_secret(), setting.screen.clone());
         // A closed screen ends the chat elsewhere.
@@ -164,11 +159,20 @@ impl Visit {
         Ok(Self { room, shown, said: 0, nick, tasks })
     }
 
+    async fn say(&mut self, message: &room::ChatMessage) -> Result<(), Error> {
+        let number = self.room.say(message).await?;
+        // The counter has fallen, so the earlier numbers say nothing of this message.
+        self.shown.send_modify(|shown| *shown = if *shown > number { 0 } else { *shown });
+        self.said = number;
+        Ok(())
+    }
+
     /// Without a terminal, waits until the last message is shown.
     async fn catch_up(&mut self, setting: &Setting) {
         let said = self.said;
         if !setting.screen.is_typed_at() {
-            let all_shown = self.shown.wait_for(|shown| *shown >= said);
+            let mut shown = self.shown.subscribe();
+            let all_shown = shown.wait_for(|shown| *shown >= said);
             if tokio::time::timeout(setting.target.timeout, all_shown).await.is_err() {
                 note("roundtable: the last message was sent, but did not come back in time");
             }
@@ -183,7 +187,11 @@ impl Visit {
 
 impl Talk {
     async fn enter(setting: Setting, session: Session) -> Result<Self, Failure> {
-        let (visit, held) = (Visit::begin(&setting, &session).await?, Held::new(setting.screen.clone()));
+        let mut visit = Visit::begin(&setting, &session).await?;
+        if setting.screen.is_typed_at() {
+            visit.tasks.spawn(boxed(members::show_problems(session.client.clone(), setting.screen.clone())));
+        }
+        let held = Held::new(setting.screen.clone());
         Ok(Self { setting, session, visit, held, watches: Watches::default() })
     }
 
@@ -246,7 +254,7 @@ impl Talk {
             ChatInput::Say(text) => {
                 let (nick, from) = (self.setting.nick.clone(), self.setting.from);
                 let message = room::ChatMessage { nick, text, from, age_ms: None };
-                self.visit.said = self.visit.room.say(&message).await.map_err(not_sent)?;
+                self.visit.say(&message).await.map_err(not_sent)?;
                 return Ok(None);
             }
             ChatInput::Help => help(),
@@ -287,7 +295,10 @@ impl Talk {
                 };
                 existed.then(|| "deleted".to_owned()).ok_or_else(|| not_found(key.as_bytes()))?
             }
-            ChatInput::Scan { prefix } => scan(client, prefix).await?,
+            ChatInput::Scan { prefix } => match scan(client, &prefix).await? {
+                Some(keys) => keys,
+                None => self.with_remarks("no keys".to_owned(), pattern_hint(prefix.as_bytes(), "/scan")),
+            },
             ChatInput::Watch { prefix } => {
                 self.watches.begin(&self.session, prefix, self.setting.screen.clone()).await?
             }
@@ -303,9 +314,10 @@ impl Talk {
             ChatInput::Unlock { name } => self.held.unlock(&name).await?,
             ChatInput::Locks => list_locks(client).await?,
             ChatInput::Members => {
-                let view = client.view().await?;
-                members_text(&view, &statuses(client, &view).await, output)
+                let (table, problems) = members::list(client, output).await?;
+                self.with_remarks(table, problems)
             }
+            ChatInput::History { count } => history(&self.visit.room, count, &self.setting.screen).await?,
             ChatInput::Ring => {
                 let view = client.view().await?;
                 ring_text(&view, &Layout::look(client, &view).await, output)
@@ -322,6 +334,18 @@ impl Talk {
                 return Ok(None);
             }
         }))
+    }
+
+    /// Adds remarks to an answer for a person. A script gets them on standard error.
+    fn with_remarks(&self, mut answer: String, remarks: impl IntoIterator<Item = String>) -> String {
+        for remark in remarks {
+            if self.setting.screen.is_typed_at() {
+                answer.extend(["\n", &harmless(&aimed(&remark))]);
+            } else {
+                note(&remark);
+            }
+        }
+        answer
     }
 
     /// Enters another room. The user keeps all locks and watches.
@@ -382,16 +406,24 @@ async fn hear(mut listener: Listener, screen: Screen, from: u64, shown: watch::S
     let mut is_waiting = false;
     loop {
         match listener.next().await {
-            Ok((number, line)) => {
+            Ok(Heard::Reset) => {
+                if screen.show("* the room's messages were deleted, or restored from a backup").await.is_err()
+                {
+                    return;
+                }
+            }
+            Ok(Heard::Message(number, line)) => {
                 is_waiting = false;
                 let typed_here = screen.is_typed_at() && line.from == from;
                 if !typed_here && screen.show(&timed(&line, &screen)).await.is_err() {
                     return;
                 }
-                shown.send_replace(number);
+                if line.from == from {
+                    shown.send_modify(|shown| *shown = number.max(*shown));
+                }
             }
             Err(error) => {
-                // `look` reports a swarm that doesn't answer at all.
+                // `members::follow` reports a swarm that doesn't answer at all.
                 let is_news = error == Error::NoQuorum && !std::mem::replace(&mut is_waiting, true);
                 if is_news
                     && screen
@@ -423,39 +455,6 @@ async fn greet(room: Room, mut people: People, screen: Screen) {
     }
 }
 
-/// Shows nodes that join and leave the swarm.
-async fn look(client: Client, mut before: SwarmView, screen: Screen) {
-    let mut answered = true;
-    let mut ticks = tokio::time::interval(POLL_INTERVAL);
-    loop {
-        ticks.tick().await;
-        let lines = match named_view(&client).await {
-            Ok(now) => {
-                let mut lines = changes(&before, &now, &MemberDetails::default());
-                if !lines.is_empty() {
-                    lines = changes(&before, &now, &MemberDetails::look(&client, now.node).await);
-                }
-                if !answered {
-                    lines.insert(0, "the swarm answers again".to_owned());
-                }
-                answered = true;
-                before = now;
-                lines
-            }
-            Err(error) if answered => {
-                answered = false;
-                vec![format!("the swarm does not answer: {error}")]
-            }
-            Err(_) => Vec::new(),
-        };
-        for line in lines {
-            if screen.show(&line).await.is_err() {
-                return;
-            }
-        }
-    }
-}
-
 /// Renews the user's presence in the room.
 async fn stay(room: Room, nick: watch::Receiver<String>, from: u64) {
     let mut ticks = tokio::time::interval(PRESENCE_EVERY);
@@ -467,8 +466,8 @@ async fn stay(room: Room, nick: watch::Receiver<String>, from: u64) {
     }
 }
 
-/// Lists keys; those of the chat only if they are asked for.
-async fn scan(client: &Client, prefix: String) -> Result<String, Error> {
+/// Lists keys; those of the chat only if they are asked for. `None`: there are none.
+async fn scan(client: &Client, prefix: &str) -> Result<Option<String>, Error> {
     let own = room::PREFIX.as_bytes();
     let mut skips_own = !prefix.starts_with(room::PREFIX);
     let list = |after| {
@@ -494,10 +493,12 @@ async fn scan(client: &Client, prefix: String) -> Result<String, Error> {
         lines.truncate(MAX_SHOWN);
         lines.push("... and more; `roundtable scan` lists all".to_owned());
     }
-    if lines.is_empty() {
-        lines.push("no keys".to_owned());
-    }
-    Ok(lines.join("\n"))
+    Ok((!lines.is_empty()).then(|| lines.join("\n")))
+}
+
+async fn history(room: &Room, count: u64, screen: &Screen) -> Result<String, Error> {
+    let lines: Vec<String> = room.history(count).await?.iter().map(|(_, line)| timed(line, screen)).collect();
+    Ok(if lines.is_empty() { "no messages".to_owned() } else { lines.join("\n") })
 }
 
 async fn list_locks(client: &Client) -> Result<String, Error> {
@@ -533,41 +534,6 @@ fn help() -> String {
     lines.join("\n")
 }
 
-/// A line for each member whose state changed between two views.
-fn changes(before: &SwarmView, now: &SwarmView, details: &MemberDetails) -> Vec<String> {
-    let standings = |view: &SwarmView| -> VecMap<NodeId, &'static str> {
-        view.members.iter().map(|member| (member.node, standing(member))).collect()
-    };
-    let (old, new) = (standings(before), standings(now));
-    let alive = alive(now);
-    let changed = new.iter().filter(|(node, standing)| {
-        let was = old.get(node).copied();
-        // A member that was absent and still is needs no line.
-        was != Some(**standing) && !(was.is_none() && matches!(**standing, "dead" | "left"))
-    });
-    let mut lines: Vec<String> = changed
-        .map(|(node, standing)| {
-            let sign = match *standing {
-                "alive" => '+',
-                "suspect" => '?',
-                "leaving" => '~',
-                _ => '-',
-            };
-            let words = match *standing {
-                "alive" => String::new(),
-                "dead" if details.has_stopped(*node) => " stopped".to_owned(),
-                other => format!(" {other}"),
-            };
-            format!("members: {alive} alive ({sign} {}{words})", name(*node))
-        })
-        .collect();
-    let gone = old
-        .iter()
-        .filter(|(node, standing)| !new.contains_key(node) && !matches!(**standing, "dead" | "left"));
-    lines.extend(gone.map(|(node, _)| format!("members: {alive} alive (- {})", name(*node))));
-    lines
-}
-
 /// The user's login name if the chat allows it, otherwise `guest`.
 fn user_name() -> String {
     let name = std::env::var("USER").or_else(|_| std::env::var("USERNAME")).unwrap_or_default();
@@ -577,47 +543,6 @@ fn user_name() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_core::gossip::MemberState;
-    use roundtable_core::id::SwarmId;
-    use roundtable_core::wire::MemberView;
-
-    fn view(members: &[(u8, MemberState)]) -> SwarmView {
-        let member = |&(number, state): &(u8, MemberState)| MemberView {
-            node: NodeId::from_public_key([number; 32]),
-            addresses: Vec::new(),
-            weight: 1,
-            state,
-            since_ms: Some(1_000),
-            draining: false,
-            on_ring: true,
-        };
-        SwarmView {
-            swarm: SwarmId(1),
-            name: "default".to_owned(),
-            partitions: 1,
-            node: NodeId::from_public_key([1; 32]),
-            members: members.iter().map(member).collect(),
-            leaders: Vec::new(),
-        }
-    }
-
-    #[test]
-    fn changes_of_membership_are_reported_once_each() {
-        use MemberState::{Alive, Dead, Left, Suspect};
-        let changes = |before: &SwarmView, now: &SwarmView| changes(before, now, &MemberDetails::default());
-        let one = view(&[(1, Alive)]);
-        let two = view(&[(1, Alive), (2, Alive)]);
-        let short = name(NodeId::from_public_key([2; 32]));
-        assert_eq!(changes(&one, &two), [format!("members: 2 alive (+ {short})")]);
-        assert!(changes(&two, &two).is_empty());
-        let suspect = view(&[(1, Alive), (2, Suspect)]);
-        assert_eq!(changes(&two, &suspect), [format!("members: 2 alive (? {short} suspect)")]);
-        let dead = view(&[(1, Alive), (2, Dead)]);
-        assert_eq!(changes(&suspect, &dead), [format!("members: 1 alive (- {short} dead)")]);
-        assert!(changes(&dead, &one).is_empty());
-        assert!(changes(&one, &view(&[(1, Alive), (2, Left)])).is_empty());
-        assert_eq!(changes(&two, &one), [format!("members: 1 alive (- {short})")]);
-    }
 
     #[test]
     fn a_message_cannot_move_the_cursor() {

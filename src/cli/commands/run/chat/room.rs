@@ -5,9 +5,12 @@
 //! listener sees the same messages in the same order, and a newcomer sees the last ones. A listener skips a number
 //! whose message does not appear within [`LINE_WAIT`]: earlier versions write twice, and may die in between.
 //!
+//! A deletion or a restore may lower the counter. A listener then goes on as a newcomer does.
+//!
 //! Each person in the room has a key that expires unless the chat renews it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -87,19 +90,18 @@ impl Room {
     /// # Errors
     /// As [`Client::get`].
     pub(super) async fn listen(&self) -> Result<Listener, Error> {
-        let head = self.client.get(self.key("head")).await?;
-        let (number, version) = match &head {
-            Some(entry) => (number_in(&entry.value)?, Some(entry.version)),
-            None => (0, None),
-        };
-        let mut listener = Listener {
-            room: self.clone(),
-            version,
-            next: number.saturating_sub(HISTORY) + 1,
-            waiting: Vec::new(),
-        };
-        listener.read_to(number, Gap::Skip).await?;
-        Ok(listener)
+        let (last, version) = self.head().await?;
+        let waiting = self.lines(latest(HISTORY, last), Gap::Skip).await?.into();
+        Ok(Listener { room: self.clone(), version, last: Some(last), waiting })
+    }
+
+    /// The last `count` messages, as far as they have not expired.
+    ///
+    /// # Errors
+    /// As [`Client::get`].
+    pub(super) async fn history(&self, count: u64) -> Result<Vec<(u64, ChatMessage)>, Error> {
+        let (last, _) = self.head().await?;
+        self.lines(latest(count, last), Gap::Skip).await
     }
 
     /// Adds a person to the room, or renews the presence.
@@ -160,6 +162,21 @@ impl Room {
         self.key(&format!("{number:020}"))
     }
 
+    /// The number of the last message, and the counter's version.
+    async fn head(&self) -> Result<(u64, Option<Version>), Error> {
+        match self.client.get(self.key("head")).await? {
+            Some(entry) => Ok((number_in(&entry.value)?, Some(entry.version))),
+            None => Ok((0, None)),
+        }
+    }
+
+    /// The messages with these numbers, in order.
+    async fn lines(&self, numbers: RangeInclusive<u64>, gap: Gap) -> Result<Vec<(u64, ChatMessage)>, Error> {
+        let read = |number| async move { Ok(self.line(number, gap).await?.map(|line| (number, line))) };
+        let reads = futures::stream::iter(numbers).map(read).buffered(READ_AHEAD);
+        reads.try_filter_map(futures::future::ok).try_collect().await
+    }
+
     /// The message with this number; `None` if it does not exist (any more) or cannot be parsed.
     async fn line(&self, number: u64, gap: Gap) -> Result<Option<ChatMessage>, Error> {
         let key = self.line_key(number);
@@ -191,10 +208,19 @@ pub(super) struct Listener {
     room: Room,
     /// The counter's version at the last read.
     version: Option<Version>,
-    /// Number of the next message to read.
-    next: u64,
-    /// Messages read but not yet returned, the next one last.
-    waiting: Vec<(u64, ChatMessage)>,
+    /// The counter's number at the last read. `None`: the counter has been deleted.
+    last: Option<u64>,
+    /// Messages read but not yet returned.
+    waiting: VecDeque<(u64, ChatMessage)>,
+}
+
+/// What a listener hears.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Heard {
+    /// A message, with its number.
+    Message(u64, ChatMessage),
+    /// The counter was deleted, or has fallen.
+    Reset,
 }
 
 impl Listener {
@@ -202,46 +228,50 @@ impl Listener {
     ///
     /// # Errors
     /// If the store does not answer. The next call continues and misses nothing.
-    pub(super) async fn next(&mut self) -> Result<(u64, ChatMessage), Error> {
+    pub(super) async fn next(&mut self) -> Result<Heard, Error> {
         loop {
-            if let Some(line) = self.waiting.pop() {
-                return Ok(line);
+            if let Some((number, line)) = self.waiting.pop_front() {
+                return Ok(Heard::Message(number, line));
             }
             let (client, key) = (&self.room.client, self.room.key("head"));
             let head = match client.wait_for_change(key.clone(), self.version).await {
-                Ok(head) => head,
-                // A failover can end a wait near its deadline. A read has a whole one.
-                Err(_) => client.get(key).await?,
+                Ok(Some(head)) => Some(head),
+                // At its deadline, a wait doesn't tell a counter that is unchanged from one that is gone. And a failover
+                // can end it near that deadline. A read has a whole one.
+                Ok(None) | Err(_) => client.get(key).await?,
             };
+            let version = head.as_ref().map(|head| head.version);
             // Nothing new within the deadline: wait again.
-            let Some(head) = head.filter(|head| Some(head.version) != self.version) else { continue };
-            self.read_to(number_in(&head.value)?, Gap::Wait).await?;
-            self.version = Some(head.version);
+            if version == self.version {
+                continue;
+            }
+            let number = head.map(|head| number_in(&head.value)).transpose()?;
+            let has_fallen = self.last.is_some_and(|last| number.is_none_or(|number| number <= last));
+            let lines = match (self.last, number) {
+                (_, None) => Vec::new(),
+                (Some(last), Some(number)) if !has_fallen => {
+                    self.room.lines(last + 1..=number, Gap::Wait).await?
+                }
+                (_, Some(number)) => self.room.lines(latest(HISTORY, number), Gap::Skip).await?,
+            };
+            self.waiting = lines.into();
+            self.last = number;
+            self.version = version;
+            if has_fallen {
+                return Ok(Heard::Reset);
+            }
         }
     }
 
     /// Takes the messages that were read but not yet returned.
     pub(super) fn take_waiting(&mut self) -> Vec<(u64, ChatMessage)> {
-        let mut waiting = std::mem::take(&mut self.waiting);
-        waiting.reverse();
-        waiting
+        std::mem::take(&mut self.waiting).into()
     }
+}
 
-    /// Reads the messages up to and including number `last`.
-    async fn read_to(&mut self, last: u64, gap: Gap) -> Result<(), Error> {
-        let room = &self.room;
-        let reads = (self.next..=last).map(|number| async move { (number, room.line(number, gap).await) });
-        let mut reads = futures::stream::iter(reads).buffered(READ_AHEAD);
-        let mut read = Vec::new();
-        while let Some((number, line)) = reads.next().await {
-            read.extend(line?.map(|line| (number, line)));
-        }
-        drop(reads);
-        read.reverse();
-        self.next = self.next.max(last + 1);
-        self.waiting = read;
-        Ok(())
-    }
+/// The last `count` numbers up to `last`.
+fn latest(count: u64, last: u64) -> RangeInclusive<u64> {
+    last.saturating_sub(count) + 1..=last
 }
 
 fn number_in(value: &[u8]) -> Result<u64, Error> {
@@ -251,6 +281,7 @@ fn number_in(value: &[u8]) -> Result<u64, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use roundtable_client::client::testing::Net;
     use roundtable_node::Node;
 
     async fn alone() -> Node {
@@ -271,8 +302,10 @@ mod tests {
     }
 
     async fn hear(listener: &mut Listener) -> (u64, String) {
-        let (number, line) = listener.next().await.expect("heard");
-        (number, line.text)
+        match listener.next().await.expect("heard") {
+            Heard::Message(number, line) => (number, line.text),
+            Heard::Reset => panic!("the counter has not fallen"),
+        }
     }
 
     #[tokio::test]
@@ -305,7 +338,48 @@ mod tests {
         let waiting = room.listen().await.expect("listening").take_waiting();
         let numbers: Vec<u64> = waiting.iter().map(|(number, _)| *number).collect();
         assert_eq!(numbers, (6..=HISTORY + 5).collect::<Vec<_>>());
+        assert_eq!(room.history(100).await.expect("read").len() as u64, HISTORY + 5);
+        assert_eq!(room.history(1).await.expect("read")[0].0, HISTORY + 5);
         node.stop().await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_listener_hears_nothing_while_the_room_is_quiet() {
+        let room = Room::new(Net::new().upgraded().client(), "tea");
+        let mut listener = room.listen().await.expect("listening");
+        for number in 1..=2 {
+            let heard = tokio::time::timeout(Duration::from_secs(60), listener.next()).await;
+            assert!(heard.is_err(), "{heard:?}");
+            say(&room, "hello").await;
+            assert_eq!(hear(&mut listener).await, (number, "hello".to_owned()));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_listener_goes_on_after_the_counter_is_deleted_or_falls() {
+        let client = Net::new().upgraded().client();
+        let room = Room::new(client.clone(), "tea");
+        say(&room, "old").await;
+        let mut listener = room.listen().await.expect("listening");
+        assert_eq!(hear(&mut listener).await, (1, "old".to_owned()));
+
+        client.delete_prefix(PREFIX).await.expect("deleted");
+        assert_eq!(listener.next().await, Ok(Heard::Reset));
+        say(&room, "1").await;
+        say(&room, "2").await;
+        assert_eq!(hear(&mut listener).await, (1, "1".to_owned()));
+        for number in 2..=HISTORY + 10 {
+            assert_eq!(hear(&mut listener).await, (number, number.to_string()));
+            say(&room, &(number + 1).to_string()).await;
+        }
+
+        // As after a restore.
+        client.put("chat/tea/head", (HISTORY + 5).to_string()).await.expect("written");
+        assert_eq!(listener.next().await, Ok(Heard::Reset));
+        let numbers: Vec<u64> = listener.take_waiting().iter().map(|(number, _)| *number).collect();
+        assert_eq!(numbers, (6..=HISTORY + 5).collect::<Vec<_>>());
+        say(&room, "new").await;
+        assert_eq!(hear(&mut listener).await, (HISTORY + 6, "new".to_owned()));
     }
 
     #[tokio::test]
