@@ -106,7 +106,7 @@ fn healthy(health: &Health) -> (&'static str, String) {
     }
 }
 
-/// Nodes by their names. Their cards on the page say more.
+/// Nodes by their names. Their rows on the page say more.
 fn named(nodes: &BTreeSet<NodeId>) -> String {
     let names = units::first_few(nodes.iter().copied().map(name));
     match names.split_last() {

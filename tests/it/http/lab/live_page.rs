@@ -13,6 +13,7 @@ use crate::fixtures::lab::{LIMIT, Lab, measured, now, setting, since, within};
 const SHOWN_LIMIT: Duration = Duration::from_secs(3);
 
 const SENTENCE: &str = "document.getElementById('sentence').textContent";
+const COUNTS: &str = "document.getElementById('counts').innerText";
 /// Letters of the leaders around the ring.
 const RING: &str = "[...document.querySelectorAll('#ring .letter')].map(text => text.textContent).join('')";
 
@@ -55,9 +56,12 @@ fn the_page_shows_a_crash_and_finds_a_key() {
     assert_eq!(browser.value(&format!("{problems}.hidden")), true);
     let about = "document.getElementById('about').textContent";
     browser.says(about, "the page names its node", |text| text.contains(", as first.."));
-    let cards = "document.getElementById('members').textContent";
-    browser.says(cards, "a label stays text", |text| text.contains("role=<b>web"));
-    browser.says(cards, "the others have a round trip", |text| text.matches(" msmemory").count() == 2);
+    let table = "document.getElementById('members').innerText";
+    browser.says(table, "a label stays text", |text| text.contains("role=<b>web"));
+    browser.says(table, "the others have a round trip", |text| text.matches(" ms\t").count() == 2);
+    browser.says(COUNTS, "all are counted", |text| text.starts_with("3 of 3 nodes\n3 keys\n"));
+    let scale = "document.getElementById('rates-top').textContent";
+    browser.says(scale, "a graph has a scale", |text| text.ends_with("0 a second"));
     browser.value("document.getElementById('key').value = 'gr'");
     browser.value("document.getElementById('list').click()");
     let found = "document.getElementById('found').textContent";
@@ -81,6 +85,12 @@ fn the_page_shows_a_crash_and_finds_a_key() {
     browser.says(&format!("{problems}.innerText"), "the problem is listed with its advice", |text| {
         text.contains("(down for") && text.contains("roundtable remove")
     });
+    let code = "[...document.querySelectorAll('#problems code')].map(code => code.textContent).join()";
+    browser
+        .says(code, "the command is code", |text| text.contains("roundtable remove") && !text.contains('`'));
+    browser.says(COUNTS, "the dead node is counted", |text| text.starts_with("2 of 3 nodes"));
+    let first_state = "document.getElementById('members').rows[0].cells[1].textContent";
+    browser.says(first_state, "the dead node comes first", |text| text.starts_with("dead"));
     browser.keep("crash");
 
     // The page never shows old as new.
