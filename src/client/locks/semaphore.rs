@@ -104,6 +104,15 @@ impl<R: Rpc> RwLock<R> {
         take_another(self.client.erased(), terms, true)
     }
 
+    /// Takes the lock together with other readers, if no writer holds it or waits for it.
+    ///
+    /// # Errors
+    /// [`LockError::NotAcquired`] if a writer does.
+    pub fn try_read(&self) -> impl Future<Output = Result<LockGuard<R>, LockError>> + Send + use<R> {
+        let terms = LockTerms { mode: LockMode::Shared, ..self.terms.clone() };
+        take_another(self.client.erased(), terms, false)
+    }
+
     /// Takes the lock exclusively.
     ///
     /// # Cancel safety

@@ -9,6 +9,7 @@ use crate::options::input::Key;
 use crate::os::words::ON_COMMANDS;
 use crate::output::exit::Failure;
 use crate::output::render::Output;
+use roundtable_client::client::LockMode;
 
 /// Run a command on the elected leader only
 #[derive(Debug, Args)]
@@ -29,6 +30,6 @@ pub(crate) struct Elect {
 impl Command for Elect {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         // An election is the lock of its name.
-        self.hold.run(&self.name.0, None, target, output).await
+        self.hold.run(&self.name.0, LockMode::Exclusive, target, output).await
     }
 }

@@ -2,7 +2,6 @@
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, IsTerminal as _};
-use std::num::NonZeroU32;
 use std::time::Duration;
 
 use clap::Args;
@@ -13,7 +12,7 @@ use crate::machine::signals::Signals;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
 use crate::supervisor::{Launch, passed_on};
-use roundtable_client::client::{LockError, LockGuard};
+use roundtable_client::client::{LockError, LockGuard, LockMode};
 use roundtable_client::report::units::{parse_duration, parse_positive_duration};
 
 /// Time to send the last message when the wait is interrupted.
@@ -42,18 +41,18 @@ pub(crate) struct Hold {
 }
 
 impl Hold {
-    /// Runs the command while this process holds the lock `name`, or one of its permits.
+    /// Runs the command while this process holds the lock `name` in this mode.
     pub(crate) async fn run(
         &self,
         name: &[u8],
-        permits: Option<NonZeroU32>,
+        mode: LockMode,
         target: &Target,
         output: Output,
     ) -> Result<(), Failure> {
         let mut signals = Signals::for_command()?;
         let session = connect(target).await?;
         let guard = tokio::select! {
-            guard = self.acquire(name, permits, &session.client) => guard?,
+            guard = self.acquire(name, mode, &session.client) => guard?,
             failure = session.outdated_secret() => {
                 return Err(Failure::new(failure.code, format!("the command was not run: {}", failure.message)));
             }
@@ -75,31 +74,37 @@ impl Hold {
         outcome
     }
 
-    async fn acquire(
-        &self,
-        name: &[u8],
-        permits: Option<NonZeroU32>,
-        client: &Client,
-    ) -> Result<LockGuard, Failure> {
+    async fn acquire(&self, name: &[u8], mode: LockMode, client: &Client) -> Result<LockGuard, Failure> {
         let program = self.program().to_string_lossy();
         let text = self.note.clone().unwrap_or_else(|| {
             let host = host_name().map(|host| format!(" on {host}")).unwrap_or_default();
             format!("{program} ({}){host}", std::process::id())
         });
         let at_once = self.wait == Some(Duration::ZERO);
-        let guard = if let Some(permits) = permits {
-            let semaphore = client.semaphore(name, permits.get()).lease(self.lease).note(text);
-            match self.wait {
-                _ if at_once => semaphore.try_acquire().await,
-                Some(wait) => semaphore.wait(wait).acquire().await,
-                None => semaphore.acquire().await,
+        let guard = match mode {
+            LockMode::Exclusive => {
+                let lock = client.lock(name).lease(self.lease).note(text);
+                match self.wait {
+                    _ if at_once => lock.try_acquire().await,
+                    Some(wait) => lock.wait(wait).acquire().await,
+                    None => lock.acquire().await,
+                }
             }
-        } else {
-            let lock = client.lock(name).lease(self.lease).note(text);
-            match self.wait {
-                _ if at_once => lock.try_acquire().await,
-                Some(wait) => lock.wait(wait).acquire().await,
-                None => lock.acquire().await,
+            LockMode::Shared => {
+                let lock = client.rw_lock(name).lease(self.lease).note(text);
+                match self.wait {
+                    _ if at_once => lock.try_read().await,
+                    Some(wait) => lock.wait(wait).read().await,
+                    None => lock.read().await,
+                }
+            }
+            LockMode::Permit { of } => {
+                let semaphore = client.semaphore(name, of).lease(self.lease).note(text);
+                match self.wait {
+                    _ if at_once => semaphore.try_acquire().await,
+                    Some(wait) => semaphore.wait(wait).acquire().await,
+                    None => semaphore.acquire().await,
+                }
             }
         };
         Ok(guard?)

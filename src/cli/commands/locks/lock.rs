@@ -1,4 +1,4 @@
-//! `lock`: runs a command while holding a lock, or a permit of a semaphore.
+//! `lock`: runs a command while holding a lock, the reader's side of one, or a permit of a semaphore.
 
 use std::num::NonZeroU32;
 
@@ -11,6 +11,7 @@ use crate::options::input::Key;
 use crate::os::words::ON_COMMANDS;
 use crate::output::exit::Failure;
 use crate::output::render::Output;
+use roundtable_client::client::LockMode;
 
 /// Run a command while holding a lock
 #[derive(Debug, Args)]
@@ -18,6 +19,7 @@ use crate::output::render::Output;
 Examples:
   roundtable lock nightly -- ./backup.sh
   roundtable lock pool -n 3 --wait 1m -- ./crunch
+  roundtable lock schema --shared -- ./report
 
 --wait limits the wait for the lock, and --timeout doesn't: it applies to each request to the swarm. Neither limits the \
 command. For that, run `timeout 2h ./backup.sh` as the command.
@@ -36,13 +38,21 @@ pub(crate) struct Lock {
     /// Let N processes hold the lock at the same time
     #[arg(short = 'n', long, value_name = "N")]
     permits: Option<NonZeroU32>,
+    /// Hold the lock together with others that give --shared, and never beside one that doesn't
+    #[arg(long, conflicts_with = "permits")]
+    shared: bool,
     #[command(flatten)]
     hold: Hold,
 }
 
 impl Command for Lock {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
-        self.hold.run(&self.name.0, self.permits, target, output).await
+        let mode = match self.permits {
+            Some(permits) => LockMode::Permit { of: permits.get() },
+            None if self.shared => LockMode::Shared,
+            None => LockMode::Exclusive,
+        };
+        self.hold.run(&self.name.0, mode, target, output).await
     }
 }
 
@@ -58,5 +68,6 @@ mod tests {
         assert_eq!(lock.hold.command, ["ls", "-l", "--wait"]);
         assert!(parsed::<Lock>("").expect_err("no name").contains("LOCK"));
         assert!(parsed::<Lock>("name").expect_err("no command").contains("COMMAND"));
+        assert!(parsed::<Lock>("name --shared -n 2 -- ls").expect_err("two modes").contains("--shared"));
     }
 }

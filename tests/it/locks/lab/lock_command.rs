@@ -21,6 +21,23 @@ impl Lab {
 }
 
 #[test]
+fn readers_run_together_and_never_beside_a_writer() {
+    let lab = one_node();
+    let tried = |flags: &[&str]| lab.cli(0, &[&["lock", "schema"], flags, &["--", "true"]].concat()).code;
+    let mut reader = lab.begin("reader", &["lock", "schema", "--shared", "--", "cat"]);
+    lab.held("schema");
+    assert_eq!([tried(&["--shared", "--wait=0s"]), tried(&["--shared"])], [Some(0); 2]);
+    assert_eq!(tried(&["--wait=0s"]), Some(8));
+
+    let mut writer = lab.begin("writer", &["lock", "schema", "--", "sh", "-c", "echo writes; cat"]);
+    reader.close_input();
+    writer.says("writes", LIMIT);
+    assert_eq!([tried(&["--shared", "--wait=0s"]), tried(&["--shared", "--wait=100ms"])], [Some(8); 2]);
+    writer.close_input();
+    assert!(reader.ended(LIMIT).success() && writer.ended(LIMIT).success());
+}
+
+#[test]
 fn a_lock_runs_one_command_at_a_time() {
     let lab = one_node();
     let script = "echo $ROUNDTABLE_LOCK_NAME $ROUNDTABLE_LOCK_TOKEN; exit 7";
