@@ -205,6 +205,8 @@ impl JsonKeys<'_> {
             self.others.etcd_key(line::from_object(object)?, self.sink)
         } else if has("flags") {
             self.others.consul_key(line::from_object(object)?, self.sink)
+        } else if has("Key") && has("ModifyIndex") {
+            Err("this is a listing of Consul's HTTP interface. Import the output of `consul kv export` instead".to_owned())
         } else if !has("key")
             && (has("kvs") || object.get("header").is_some_and(|it| it.get("revision").is_some()))
         {
@@ -321,6 +323,21 @@ mod tests {
             assert_eq!(found(text).unwrap(), expected);
         }
         assert_eq!(found(&br#"{"header":{"revision":2}}"#[..]).unwrap(), [""; 0]);
+    }
+
+    #[test]
+    fn the_answer_of_etcds_gateway_is_read_and_that_of_consuls_is_explained() {
+        let header = r#""header":{"cluster_id":"7","revision":"3"}"#;
+        let keys =
+            r#"{"key":"YQ==","mod_revision":"2","value":"aGk="},{"key":"Yg==","value":"aGk=","lease":"9"}"#;
+        let range = format!(r#"{{{header},"kvs":[{keys}],"count":"2"}}"#);
+        assert_eq!(found(range.as_bytes()).unwrap(), ["a=hi", "without `b`"]);
+        let counted = |count| found(format!(r#"{{{header},"count":"{count}"}}"#).as_bytes()).unwrap();
+        assert!(counted(0).is_empty() && counted(2)[0].starts_with("lacking"));
+
+        let listing =
+            r#"[{"LockIndex":0,"Key":"a","Flags":0,"Value":"aGk=","CreateIndex":7,"ModifyIndex":7}]"#;
+        assert!(found(listing.as_bytes()).unwrap_err().contains("`consul kv export`"));
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub(super) struct ConsulKey {
     namespace: String,
 }
 
-/// A key of `etcdctl get -w json`, which leaves out what is empty or 0.
+/// A key of `etcdctl get -w json`, or of `/v3/kv/range`. Both leave out what is empty or 0.
 #[derive(Deserialize)]
 pub(super) struct EtcdKey {
     key: String,
@@ -39,8 +39,24 @@ pub(super) struct EtcdAnswer {
     kvs: Option<IgnoredAny>,
     #[serde(default)]
     more: bool,
-    #[serde(default)]
-    count: u64,
+    count: Option<EtcdCount>,
+}
+
+/// A number as `etcdctl` prints it, or in quotes, as etcd's HTTP gateway does.
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "`count` must be a whole number, with or without quotes")]
+enum EtcdCount {
+    Plain(u64),
+    Quoted(String),
+}
+
+impl EtcdCount {
+    fn is_zero(&self) -> bool {
+        match self {
+            Self::Plain(count) => *count == 0,
+            Self::Quoted(count) => count == "0",
+        }
+    }
 }
 
 /// What the earlier keys of an input have shown.
@@ -96,7 +112,9 @@ impl OtherStores {
 
     pub(super) fn etcd_answer(&mut self, answer: &EtcdAnswer, sink: Sink<'_>) -> Result<(), String> {
         self.end_etcd(sink)?;
-        if answer.more || (answer.kvs.is_none() && answer.count > 0) {
+        if answer.more
+            || (answer.kvs.is_none() && answer.count.as_ref().is_some_and(|count| !count.is_zero()))
+        {
             let why = "etcd has more keys than it has printed: ask it without --limit and --count-only";
             sink(SourceItem::Lacking(why.to_owned()))?;
         }
