@@ -95,7 +95,7 @@ pub mod client {
     pub use crate::kv::collections::{Database, Hash, List, Set, SortedSet, Take};
     pub use crate::kv::listing::{ListBudget, ListOptions};
     pub use crate::kv::mirror::{Mirror, MirrorBuilder, MirrorChange};
-    pub use crate::kv::moment::{MAX_ATOMIC_SCAN_BYTES, Marks, ScanError, collect_listing};
+    pub use crate::kv::moment::{MAX_ATOMIC_SCAN_BYTES, Marks, ScanError, ScanFailure, collect_listing};
     pub use crate::kv::values::{AttemptValues, Contents, HeldValues, Update, Values};
     pub use crate::kv::watch::Watcher;
     pub use crate::kv::watch::{Changes, KeyChange};

@@ -35,7 +35,7 @@ use crate::output::render::{Format, note};
 use choice::{Choice, Source};
 use known::{Known, Swarm};
 pub(super) use roundtable_client::client::Client;
-use roundtable_client::client::{Error, LockError, ScanError};
+use roundtable_client::client::{Error, LockError, ScanError, ScanFailure};
 use roundtable_client::connection::GIVE_A_TICKET;
 use roundtable_client::net::{Secret, SecretError, Ticket};
 use roundtable_client::report::units::first_few;
@@ -336,15 +336,15 @@ impl From<LockError> for Failure {
     }
 }
 
-impl From<ScanError> for Failure {
-    fn from(error: ScanError) -> Self {
-        let (code, advice) = match error {
+impl From<ScanFailure> for Failure {
+    fn from(failure: ScanFailure) -> Self {
+        let (code, advice) = match failure.error {
             ScanError::Store(error) => return error.into(),
             ScanError::KeptChanging => (Code::Conflict, "Use a longer prefix, or a longer --timeout."),
             ScanError::TooLarge => (Code::Failed, "Use a longer prefix, or `roundtable export --atomic`."),
             _ => (Code::Failed, "Try again, or use a longer --timeout."),
         };
-        Self::new(code, format!("{error}: nothing was printed. {advice}"))
+        Self::new(code, format!("{failure}: nothing was printed. {advice}"))
     }
 }
 
@@ -386,7 +386,7 @@ impl From<Error> for Failure {
             Error::TimedOut => (Code::Unreachable, "nothing was changed. Try a longer --timeout."),
             Error::Denied(_) | Error::Revoked => (
                 Code::Failed,
-                "nothing was changed. An admin can make another one with `roundtable ticket --rights write`.",
+                "nothing was changed. For another ticket, ask an admin of a node's machine to run `roundtable ticket --rights write` there, or with the rights that you need.",
             ),
             Error::Unknown => (Code::Unknown, "read the key to find out"),
             _ => (Code::Failed, "nothing was changed"),

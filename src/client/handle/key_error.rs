@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::{Error, Outcome};
+use crate::kv::moment::ScanError;
 
 /// Why an operation on a key, a prefix or a channel failed.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
@@ -40,6 +41,9 @@ pub enum KeyErrorKind {
     /// The subscriber has missed this many messages. 0: it may have missed any number. The subscription goes on.
     #[error("{}", missed(*.0))]
     Missed(u64),
+    /// The keys with this prefix could not be listed at one moment. A failed request is [`KeyErrorKind::Store`] instead.
+    #[error(transparent)]
+    Scan(ScanError),
 }
 
 fn missed(count: u64) -> String {
@@ -56,7 +60,11 @@ impl KeyError {
 
     /// As [`Error::is_retryable`].
     pub fn is_retryable(&self) -> bool {
-        matches!(&self.kind, KeyErrorKind::Store(error) if error.is_retryable())
+        match &self.kind {
+            KeyErrorKind::Store(error) => error.is_retryable(),
+            KeyErrorKind::Scan(error) => error.is_retryable(),
+            _ => false,
+        }
     }
 
     /// Whether the failed operation may have been applied.

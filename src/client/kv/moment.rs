@@ -10,6 +10,7 @@
 //!
 //! **Exception.** Each partition expires keys by its own clock.
 
+use std::fmt;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -79,6 +80,31 @@ impl ScanError {
     }
 }
 
+/// A [`ScanError`], with a key that has changed if the check has found one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct ScanFailure {
+    pub error: ScanError,
+    changed: Option<Vec<u8>>,
+}
+
+impl<E: Into<ScanError>> From<E> for ScanFailure {
+    fn from(error: E) -> Self {
+        Self { error: error.into(), changed: None }
+    }
+}
+
+impl fmt::Display for ScanFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.changed {
+            Some(key) => {
+                write!(f, "{}, such as `{}`", self.error, String::from_utf8_lossy(key).escape_debug())
+            }
+            None => self.error.fmt(f),
+        }
+    }
+}
+
 /// # Listings of one moment
 impl<R: Rpc> Client<R> {
     /// All keys that begin with `prefix` (empty: all), in byte order, as they were at one moment during the call. So it
@@ -105,27 +131,27 @@ impl<R: Rpc> Client<R> {
     ) -> Result<Vec<(Vec<u8>, Entry)>, ScanError> {
         let (client, prefix) = (self.erased(), bytes_of(prefix));
         let list = |reader: Client| collect_listing(reader.scan(&prefix), |entry: &Entry| entry.value.len());
-        boxed(client.at_one_moment(&prefix, list)).await
+        boxed(client.at_one_moment(&prefix, list)).await.map_err(|failure| failure.error)
     }
 }
 
 impl Client {
     /// Repeats a listing of this prefix until it is of one moment. `list` must read with the client that it gets.
     #[doc(hidden)]
-    pub async fn at_one_moment<T, E: From<ScanError>, F: Future<Output = Result<T, E>>>(
+    pub async fn at_one_moment<T, E: From<ScanFailure>, F: Future<Output = Result<T, E>>>(
         &self,
         prefix: &[u8],
         mut list: impl FnMut(Client) -> F,
     ) -> Result<T, E> {
         let (reader, until) = (linearizable(self.clone()), self.now() + self.deadline());
-        let (mut pauses, mut attempts, mut cause) = (PAUSES, 0, ScanError::Unconfirmed);
+        let (mut pauses, mut attempts, mut cause) = (PAUSES, 0, ScanFailure::from(ScanError::Unconfirmed));
         loop {
             let marks = Marks::set(self, prefix);
             let (marks, listed) = if planted(Mutation::ListingBeforeLastMark) {
                 let (marks, listed) = join(marks, list(reader.clone())).await;
-                (marks.map_err(ScanError::from)?, Ok(listed))
+                (marks.map_err(ScanFailure::from)?, Ok(listed))
             } else {
-                let mut marks = marks.await.map_err(ScanError::from)?;
+                let mut marks = marks.await.map_err(ScanFailure::from)?;
                 let listed = marks.during(list(reader.clone())).await;
                 (marks, listed)
             };
@@ -138,9 +164,11 @@ impl Client {
             };
             match checked {
                 Ok(listed) => return Ok(listed),
-                Err(ScanError::KeptChanging) => cause = ScanError::KeptChanging,
-                Err(ScanError::Unconfirmed) => {}
-                Err(error) => return Err(error.into()),
+                Err(failure) => match failure.error {
+                    ScanError::KeptChanging => cause = failure,
+                    ScanError::Unconfirmed => {}
+                    _ => return Err(failure.into()),
+                },
             }
             attempts += 1;
             if attempts >= MIN_ATTEMPTS && self.now() >= until {
@@ -157,12 +185,12 @@ impl Client {
 pub async fn collect_listing<V>(
     entries: impl Stream<Item = Result<(Vec<u8>, V), Error>>,
     value_bytes: fn(&V) -> usize,
-) -> Result<Vec<(Vec<u8>, V)>, ScanError> {
+) -> Result<Vec<(Vec<u8>, V)>, ScanFailure> {
     let (mut entries, mut all, mut bytes) = (pin!(entries), Vec::new(), 0);
     while let Some((key, value)) = entries.try_next().await? {
         bytes += PageSize::of_entry(&key, value_bytes(&value));
         if bytes > MAX_ATOMIC_SCAN_BYTES {
-            return Err(ScanError::TooLarge);
+            return Err(ScanError::TooLarge.into());
         }
         all.push((key, value));
     }
@@ -196,14 +224,14 @@ impl Marks {
     ///
     /// # Errors
     /// As soon as the check is sure to fail. The listing is dropped then.
-    pub async fn during<T>(&mut self, listing: impl Future<Output = T>) -> Result<T, ScanError> {
+    pub async fn during<T>(&mut self, listing: impl Future<Output = T>) -> Result<T, ScanFailure> {
         let renew = async {
             loop {
                 sleep(RENEWAL).await;
                 match self.later_positions().await {
                     Ok(positions) => self.positions = positions,
                     // The pages may fill a slow link. The last check decides.
-                    Err(ScanError::Store(_)) => {}
+                    Err(ScanFailure { error: ScanError::Store(_), .. }) => {}
                     Err(doubt) => return doubt,
                 }
             }
@@ -218,7 +246,7 @@ impl Marks {
     ///
     /// # Errors
     /// If it may not be.
-    pub async fn check(self) -> Result<(), ScanError> {
+    pub async fn check(self) -> Result<(), ScanFailure> {
         self.later_positions().await.map(drop)
     }
 
@@ -259,15 +287,17 @@ impl Marks {
     }
 
     /// The present position of each partition, if no key with the prefix has changed.
-    async fn later_positions(&self) -> Result<Vec<(PartitionRef, Position)>, ScanError> {
+    async fn later_positions(&self) -> Result<Vec<(PartitionRef, Position)>, ScanFailure> {
         let check = |(partition, after)| async move {
             match self.ask(partition, Some(after), SHORTEST_WAIT).await {
-                Ok(Answer::Changes { position, changes: Some(changes) }) if changes.is_empty() => {
-                    Ok((partition, position))
-                }
-                Ok(Answer::Changes { changes: Some(_), .. }) => Err(ScanError::KeptChanging),
+                Ok(Answer::Changes { position, changes: Some(changes) }) => match changes.first() {
+                    None => Ok((partition, position)),
+                    Some((key, _)) => {
+                        Err(ScanFailure { error: ScanError::KeptChanging, changed: Some(key.to_vec()) })
+                    }
+                },
                 Ok(Answer::Changes { changes: None, .. }) | Err(Error::Split | Error::Dissolved) => {
-                    Err(ScanError::Unconfirmed)
+                    Err(ScanError::Unconfirmed.into())
                 }
                 Ok(_) => Err(unexpected().into()),
                 Err(error) => Err(error.into()),

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::HttpState;
 use super::response::{Answer, JSON, Problem, whole};
-use roundtable_client::client::{Client, ListOptions, ScanError};
+use roundtable_client::client::{Client, ListOptions, ScanError, ScanFailure};
 use roundtable_client::report::json::entry_json;
 
 /// The longest answer.
@@ -84,8 +84,8 @@ fn too_large(what: &str) -> Problem {
     ))
 }
 
-impl From<ScanError> for Problem {
-    fn from(error: ScanError) -> Self {
+impl From<ScanFailure> for Problem {
+    fn from(ScanFailure { error, .. }: ScanFailure) -> Self {
         match error {
             ScanError::Store(error) => error.into(),
             ScanError::KeptChanging => Self::new(StatusCode::CONFLICT, error.to_string()),

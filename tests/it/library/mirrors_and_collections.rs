@@ -8,6 +8,20 @@ use roundtable::{Client, Connection, Error, KeyError, KeyErrorKind, MAX_DEADLINE
 use crate::fixtures::swarm::{client_of, machine, on, private_swarm, start, within};
 
 #[tokio::test]
+async fn typed_values_are_listed_at_one_moment_or_not_at_all() {
+    let swarm = private_swarm(1).await;
+    let client = client_of(swarm.node(0));
+    let limits = client.json::<u32>();
+    limits.put_many([("limits/b", 2), ("limits/a", 1), ("other", 3)]).await.unwrap();
+    let expected = vec![(b"limits/a".to_vec(), 1), (b"limits/b".to_vec(), 2)];
+    assert_eq!(limits.scan_atomic("limits/").await, Ok(expected));
+
+    client.put("limits/c", "many").await.unwrap();
+    let error = limits.scan_atomic("limits/").await.unwrap_err();
+    assert!(error.key == b"limits/c" && matches!(error.kind, KeyErrorKind::Json(_)), "{error}");
+}
+
+#[tokio::test]
 async fn a_ticket_limits_all_of_them_and_its_end_stops_them() {
     let swarm = private_swarm(1).await;
     let admin = client_of(swarm.node(0));

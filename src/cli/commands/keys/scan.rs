@@ -14,7 +14,7 @@ use crate::connect::{Client, Target, connect};
 use crate::output::entry::{entry_json, entry_line, note_if_pattern};
 use crate::output::exit::Failure;
 use crate::output::render::{Output, printable};
-use roundtable_client::client::{Error, ListOptions, ScanError, collect_listing};
+use roundtable_client::client::{Error, ListOptions, ScanFailure, collect_listing};
 use roundtable_client::report::json::NamedBytes;
 use roundtable_core::state_machine::collection::AnyEntry;
 
@@ -79,7 +79,7 @@ impl Scan {
     /// Returns the count.
     async fn print_count(&self, client: &Client, output: Output) -> Result<u64, Failure> {
         let count = |client: Client| {
-            self.list(&client).err_into::<ScanError>().try_fold(0, async |count, _| Ok(count + 1))
+            self.list(&client).err_into::<ScanFailure>().try_fold(0, async |count, _| Ok(count + 1))
         };
         let count = if self.atomic {
             client.at_one_moment(self.prefix(), count).await?

@@ -18,8 +18,10 @@ pub use scoped::{AttemptValues, HeldValues};
 use super::any_kind::AnyChange;
 use super::bulk::{BulkError, put_in_rounds};
 use super::listing::ListOptions;
+use super::moment::{ScanError, collect_listing};
 use crate::handle::{Client, Error, KeyError, KeyErrorKind};
 use crate::locks::{Registration, RegistrationBuilder};
+use roundtable_core::future::boxed;
 use roundtable_core::id::Version;
 use roundtable_core::state_machine::collection::{AnyEntry, Score, id_text, split_id};
 use roundtable_core::state_machine::logged::Kind;
@@ -110,6 +112,35 @@ impl<T: 'static> Values<T> {
             values.decode(&key, entry).map(|value| (key, value))
         });
         entries.boxed()
+    }
+
+    /// As [`Client::scan_atomic`]: all keys with a prefix as they were at one moment, or none.
+    ///
+    /// ```no_run
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
+    /// for (key, limit) in client.json::<u32>().scan_atomic("limits/").await? {
+    ///     println!("{} = {limit}", key.escape_ascii());
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The error of the first key whose value is not of this type. [`KeyErrorKind::Scan`] if there is no listing of one
+    /// moment, or [`KeyErrorKind::Store`] if a request has failed.
+    pub async fn scan_atomic(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<(Vec<u8>, T)>, KeyError> {
+        let prefix = prefix.as_ref();
+        let list = |reader: Client| {
+            collect_listing(reader.list_keys(prefix, ListOptions::default()), |entry: &AnyEntry| {
+                entry.value.len()
+            })
+        };
+        let listed = boxed(self.client.at_one_moment(prefix, list)).await;
+        let entries = listed.map_err(|failure| match failure.error {
+            ScanError::Store(error) => KeyError::new(prefix, error),
+            error => KeyError::new(prefix, KeyErrorKind::Scan(error)),
+        })?;
+        entries.into_iter().map(|(key, entry)| self.decode(&key, entry).map(|value| (key, value))).collect()
     }
 
     /// As [`Client::watch`], with the errors of [`Values::scan`].

@@ -9,7 +9,7 @@ use crate::sim::run::{Options, Simulation};
 use crate::sim::workloads::listings::Listings;
 use crate::sim::world::network::LinkConditions;
 use crate::sim::{Feature, Scenario};
-use roundtable_client::client::{Client, Error, ScanError};
+use roundtable_client::client::{Client, Error, ScanError, ScanFailure};
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::mutation::{Mutation, finds_in_seeds};
 use roundtable_core::seeds::seeds;
@@ -79,7 +79,7 @@ fn beside_writes<T: Send + 'static>(
 }
 
 /// The number of attempts of a listing that takes this long, and its result.
-fn slow_listing(client: Client, takes: Duration) -> Boxed<'static, (u32, Result<(), ScanError>)> {
+fn slow_listing(client: Client, takes: Duration) -> Boxed<'static, (u32, Result<(), String>)> {
     boxed(async move {
         let mut attempts = 0;
         let list = |_| {
@@ -90,7 +90,7 @@ fn slow_listing(client: Client, takes: Duration) -> Boxed<'static, (u32, Result<
             }
         };
         let result = client.at_one_moment(b"db/", list).await;
-        (attempts, result)
+        (attempts, result.map_err(|failure: ScanFailure| failure.to_string()))
     })
 }
 
@@ -108,7 +108,7 @@ fn a_long_listing_of_a_busy_prefix_gets_two_attempts() {
         |_| "db/counter".to_owned(),
         |client| slow_listing(client.with_deadline(SECOND), 400 * SECOND),
     );
-    assert_eq!(listed, (2, Err(ScanError::KeptChanging)));
+    assert_eq!(listed, (2, Err(format!("{}, such as `db/counter`", ScanError::KeptChanging))));
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,7 +14,7 @@ use crate::connect::Client;
 use crate::output::exit::Failure;
 use crate::output::render::note;
 use crate::output::spool::spool;
-use roundtable_client::client::{Error, Marks, ScanError};
+use roundtable_client::client::{Error, Marks, ScanFailure};
 
 /// How long a run waits for a listing of one moment.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -24,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 pub(super) enum Proof {
     OneMoment,
     /// It may show half of a transaction.
-    Failed(ScanError),
+    Failed(ScanFailure),
     /// The swarm is below level 6.
     Impossible,
 }
