@@ -386,7 +386,7 @@ impl From<Error> for Failure {
             Error::TimedOut => (Code::Unreachable, "nothing was changed. Try a longer --timeout."),
             Error::Denied(_) | Error::Revoked => (
                 Code::Failed,
-                "nothing was changed. For another ticket, ask an admin of a node's machine to run `roundtable ticket --rights write` there, or with the rights that you need.",
+                "nothing was changed. For another ticket, ask an admin of a node's machine to run `roundtable ticket --rights write` there. To manage the swarm, it needs --rights admin.",
             ),
             Error::Unknown => (Code::Unknown, "read the key to find out"),
             _ => (Code::Failed, "nothing was changed"),

@@ -76,8 +76,8 @@ impl Command for Invite {
                 None => "stop it, and run `roundtable up --lan`".to_owned(),
             };
             note(&format!(
-                "this node listens on this machine only, so no other machine can use the code. To let others \
-                 reach it, {cure}."
+                "this node has no address beyond this machine, so no other machine can use the code. If it has --lan, \
+                 connect this machine to a network, and invite again. If not, {cure}."
             ));
         }
         if let Ok(view) = session.client.view().await

@@ -6,6 +6,7 @@ use serde_json::json;
 use super::holding::Holding;
 use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
+use crate::machine::signals::interruptible;
 use crate::options::input::Key;
 use crate::output::entry::{not_found, note_if_pattern};
 use crate::output::exit::{Code, Failure};
@@ -74,7 +75,13 @@ impl Command for Del {
 /// Returns how many keys it removed.
 async fn delete_all(client: &Client, prefix: Vec<u8>) -> Result<u64, Failure> {
     let bar = counting("deleted", None);
-    let deleted = client.delete_prefix_telling(prefix, &|count| bar.set_position(count)).await;
+    let deleted = interruptible(client.delete_prefix_telling(prefix, &|count| bar.set_position(count))).await;
+    let deleted = deleted.map_err(|Failure { code, message, .. }| {
+        let done = counted(bar.position(), "key");
+        let message =
+            format!("{message} after deleting at least {done}. To delete the rest, run the command again.");
+        Failure::new(code, message).partly()
+    })?;
     deleted.map_err(|BulkError { done, cause, .. }| {
         let failure = match cause {
             Error::Unknown => {

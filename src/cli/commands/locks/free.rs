@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::connect::Client;
+use crate::output::advice::quoted;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
 use roundtable_client::client::{ClaimView, Error};
@@ -52,7 +53,20 @@ pub(super) async fn free(
         "if that holder still runs, it may go on for {}, beside the next one. Only its writes under the lock fail at once.",
         lease(holder)
     ));
+    if let Some(members) = members_lock(&shown) {
+        note(&format!(
+            "this is a shard. Its pool keeps it for that holder as long as the holder has the lock `{members}`. Free that \
+             too: `roundtable locks {}` shows the token.",
+            quoted(&members)
+        ));
+    }
     Ok(())
+}
+
+/// If `name` is the lock of a shard, the lock that the members of its pool hold.
+fn members_lock(name: &str) -> Option<String> {
+    let (pool, shard) = name.rsplit_once("/.shards/")?;
+    shard.parse::<u32>().is_ok().then(|| format!("{pool}/.shards/members"))
 }
 
 /// Says who holds a lock, and how else its grant can end.
@@ -67,4 +81,11 @@ fn safe_ways(name: &str, holder: &ClaimView) -> String {
 
 fn lease(holder: &ClaimView) -> String {
     units::duration(Duration::from_millis(holder.lease_ms))
+}
+
+#[cfg(test)]
+#[test]
+fn only_the_lock_of_a_shard_has_a_lock_of_members() {
+    assert_eq!(members_lock("shop/carts/.shards/12").as_deref(), Some("shop/carts/.shards/members"));
+    assert_eq!(["carts/.shards/members", "carts/12"].map(members_lock), [None, None]);
 }

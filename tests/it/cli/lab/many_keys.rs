@@ -3,9 +3,10 @@
 use std::fs;
 use std::process::Command;
 
+use rustix::process::Signal;
 use serde_json::json;
 
-use crate::fixtures::lab::{Lab, Said, binary};
+use crate::fixtures::lab::{LIMIT, Lab, Said, binary, within};
 use crate::fixtures::skip::skip;
 
 fn one_node() -> Lab {
@@ -108,6 +109,40 @@ fn many_keys_are_imported_counted_listed_and_deleted() {
     assert_eq!(lab.out("del --prefix many/"), "deleted 600 keys\n");
     assert_eq!(lab.out("del --prefix many/"), "deleted 0 keys\n");
     assert_eq!(lab.json(0, &["scan", "--keys-only"]), Some(json!({"key": "many", "key_encoding": "utf8"})));
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_interrupted_deletion_says_that_keys_are_gone() {
+    let mut lab = Lab::this_machine();
+    lab.up_all(0..2, &["--partitions", "1"]);
+    lab.settled();
+    lab.put(0, "many/1", "v");
+    // Without a quorum, it is still at work when the signal comes.
+    lab.pause(1);
+    let mut del = lab.begin("del", &["del", "--prefix", "many/", "--timeout", "5m"]);
+    within(LIMIT, "it has begun", || del.catches(Signal::TERM).then_some(()));
+    del.signal(Signal::TERM);
+    assert_eq!(del.ended(LIMIT).code(), Some(143));
+    assert!(del.output().contains("interrupted after deleting at least 0 keys"), "{}", del.output());
+}
+
+#[test]
+fn a_temporary_file_that_cannot_grow_is_not_blamed_on_the_output() {
+    let lab = one_node();
+    lab.put(0, "large", &"x".repeat(20_000));
+    for command in ["export --atomic", "watch --prefix l -- true"] {
+        // The message fits within the limit, and the key doesn't.
+        let line = format!(r#"trap "" XFSZ; ulimit -f 4; exec "$0" {command}"#);
+        lab.start_script(0, "said", &line).says("TMPDIR chooses another directory", LIMIT);
+    }
+}
+
+#[test]
+fn advice_for_more_rights_does_not_use_the_weak_ticket() {
+    let lab = one_node();
+    let said = lab.try_script(0, r#""$0" ticket --rights read --save weak >&2; "$0" put a 1 --server @weak"#);
+    assert!(said.err.contains("run `roundtable ticket --rights write` there"), "{said:?}");
 }
 
 #[test]

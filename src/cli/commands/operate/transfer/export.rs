@@ -19,7 +19,7 @@ use crate::output::entry::note_if_pattern;
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::counting;
 use crate::output::render::{Output, harmless_json};
-use crate::output::spool::spool;
+use crate::output::spool::{spool, unwritten};
 use roundtable_client::client::{Error, ListOptions, unexpected};
 use roundtable_client::report::plural::counted;
 use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
@@ -70,17 +70,44 @@ fn databases(text: &str) -> Result<Box<[Database]>, &'static str> {
 pub(super) struct Lines {
     out: io::BufWriter<Box<dyn io::Write>>,
     bar: ProgressBar,
-    is_terminal: bool,
+    destination: Destination,
+}
+
+/// Where the lines go.
+#[derive(Clone, Copy)]
+enum Destination {
+    Terminal,
+    /// A standard output that is a file or a pipe.
+    Redirected,
+    /// A temporary file.
+    Spool,
+}
+
+impl Destination {
+    fn failure(self, error: io::Error) -> Failure {
+        match self {
+            Self::Spool => unwritten(&error),
+            _ => error.into(),
+        }
+    }
 }
 
 impl Lines {
-    pub(super) fn print(&mut self, key: &Key, shown: Shown<'_>) -> io::Result<()> {
+    pub(super) fn print(&mut self, key: &Key, shown: Shown<'_>) -> Result<(), Failure> {
         self.bar.inc((!shown.continues).into());
-        self.write(line::line(key, shown)?)
+        self.write(line::line(key, shown).map_err(io::Error::from)?)
     }
 
-    fn write(&mut self, line: String) -> io::Result<()> {
-        writeln!(self.out, "{}", if self.is_terminal { harmless_json(&line) } else { line })
+    fn write(&mut self, line: String) -> Result<(), Failure> {
+        let line = match self.destination {
+            Destination::Terminal => harmless_json(&line),
+            Destination::Redirected | Destination::Spool => line,
+        };
+        writeln!(self.out, "{line}").map_err(|error| self.destination.failure(error))
+    }
+
+    fn flush(&mut self) -> Result<(), Failure> {
+        self.out.flush().map_err(|error| self.destination.failure(error))
     }
 }
 
@@ -103,7 +130,7 @@ impl Command for Export {
         let mut lines = Lines {
             out: io::BufWriter::new(Box::new(io::stdout().lock())),
             bar,
-            is_terminal: output.terminal,
+            destination: if output.terminal { Destination::Terminal } else { Destination::Redirected },
         };
         let printed = match &self.from {
             Some(file) => saved::print(file, prefix, &self.database, &mut lines).await,
@@ -124,7 +151,7 @@ impl Command for Export {
         if lines.bar.position() == 0 {
             note_if_pattern(prefix);
         }
-        Ok(lines.out.flush()?)
+        lines.flush()
     }
 }
 
@@ -155,9 +182,9 @@ pub(crate) async fn export_to(
     note: impl Fn(&[u8]),
 ) -> Result<(), Failure> {
     let out = io::BufWriter::new(Box::new(file.try_clone()?) as _);
-    let mut lines = Lines { out, bar: ProgressBar::hidden(), is_terminal: false };
+    let mut lines = Lines { out, bar: ProgressBar::hidden(), destination: Destination::Spool };
     print_sorted(client, prefix, note, &mut lines).await?;
-    Ok(lines.out.flush()?)
+    lines.flush()
 }
 
 async fn print(
@@ -235,14 +262,14 @@ async fn get(client: &Client, key: &Key) -> Result<Option<AnyEntry>, Error> {
 async fn print_entry(client: &Client, key: &Key, entry: &AnyEntry, lines: &mut Lines) -> Result<(), Failure> {
     let AnyEntry { kind, ttl_ms, .. } = *entry;
     if entry.length.is_none() {
-        return Ok(lines.print(key, Shown::whole(kind, &entry.value, ttl_ms))?);
+        return lines.print(key, Shown::whole(kind, &entry.value, ttl_ms));
     }
     // Try to read it in one request, which concurrent changes can't interrupt.
     let each = vec![Edits::of(kind, Action::Flat)];
     let tried = client.try_edits(key.clone(), None, Edits::default(), each).await?.pop();
     match tried.filter(|tried| tried.exists).and_then(|tried| tried.result.ok()) {
         Some(flat) if strings(&flat.strings).count() < MAX_NAMED => {
-            Ok(lines.print(key, Shown::whole(kind, &flat.strings, ttl_ms))?)
+            lines.print(key, Shown::whole(kind, &flat.strings, ttl_ms))
         }
         _ => large(client, key, |shown| lines.print(key, shown)).await,
     }
@@ -252,11 +279,11 @@ async fn print_entry(client: &Client, key: &Key, entry: &AnyEntry, lines: &mut L
 async fn large(
     client: &Client,
     key: &Key,
-    mut print: impl FnMut(Shown<'_>) -> io::Result<()>,
+    mut print: impl FnMut(Shown<'_>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let Some(found) = get(client, key).await? else { return Ok(()) };
     let AnyEntry { kind, version, ttl_ms, .. } = found;
-    let Some(length) = found.length else { return Ok(print(Shown::whole(kind, &found.value, ttl_ms))?) };
+    let Some(length) = found.length else { return print(Shown::whole(kind, &found.value, ttl_ms)) };
     let ask = async |action| {
         let each = vec![Edits::of(kind, action)];
         let mut tried = client.try_edits(key.clone(), Some(version), Edits::default(), each).await?;

@@ -1,7 +1,6 @@
 //! `export --from`: reads a backup without a swarm.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::Path;
 
 use serde_json::json;
@@ -47,7 +46,7 @@ pub(super) async fn print(
 }
 
 /// The `pieces` of a large collection wait for its last item, which has the time to live.
-fn print_item(item: Imported, pieces: &mut Vec<(Kind, Vec<u8>)>, lines: &mut Lines) -> io::Result<()> {
+fn print_item(item: Imported, pieces: &mut Vec<(Kind, Vec<u8>)>, lines: &mut Lines) -> Result<(), Failure> {
     match item {
         Imported::Key { key, value, ttl_ms } => {
             lines.print(&key.into(), Shown::whole(Kind::String, &value, ttl_ms))?;

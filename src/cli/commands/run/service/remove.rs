@@ -16,6 +16,7 @@ use roundtable_client::health::stopping::loss_warning;
 use roundtable_client::health::{Checkup, Purpose};
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::view::name;
+use roundtable_core::gossip::MemberState;
 
 /// How long the service's node has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
@@ -95,7 +96,8 @@ fn membership(checkup: Option<&Checkup>) -> String {
             "{STAYS}. {LEAVE}. While the others have a quorum, `roundtable remove NODE` there does that too."
         );
     };
-    if view.members.iter().all(|member| member.node == view.node || !member.holds_data()) {
+    let mut others = view.members.iter().filter(|member| member.node != view.node);
+    if !others.any(|member| member.holds_data() && member.state != MemberState::Left) {
         format!("{STAYS}, in which no other node holds data.")
     } else if checkup.lost_by_stop() > 0
         || matches!(checkup.health().node, MayStop::Needed(Obstacle::NoQuorum(_)))
@@ -104,4 +106,20 @@ fn membership(checkup: Option<&Checkup>) -> String {
     } else {
         format!("{STAYS}. {LEAVE}, or `roundtable remove {}` on another machine.", name(view.node))
     }
+}
+
+#[cfg(test)]
+#[test]
+fn a_member_that_has_left_is_no_other_machine_and_a_dead_one_is() {
+    use roundtable_client::report::testing::view;
+
+    let is_last = |state| {
+        let mut view = view(2);
+        view.members[1].state = state;
+        view.members[1].on_ring = false;
+        let (layout, differences) = Default::default();
+        membership(Some(&Checkup::of(view, Vec::new(), layout, differences)))
+            .contains("no other node holds data")
+    };
+    assert_eq!([MemberState::Left, MemberState::Dead].map(is_last), [true, false]);
 }

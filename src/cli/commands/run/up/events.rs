@@ -17,10 +17,12 @@ use roundtable_client::report::plural::counted;
 use roundtable_client::report::view::{link_moved_text, name, plain_address};
 use roundtable_client::report::{units, unreached};
 use roundtable_core::id::NodeId;
-use roundtable_node::{MemberChange, NodeEvent};
+use roundtable_node::{MemberChange, NodeEvent, Reach};
 
 const JOINS_ITSELF: &str = "is this node's own address, and it has no other to join, so it waits until a member finds \
     it. Give --join the address of a member. To create a swarm here, start with --lan instead of --join.";
+const NO_MULTICAST: &str = "\n--listen turns multicast off, so this node and those of other machines don't find each other \
+    by themselves: all but the first need --join";
 const DISK_HANGS: &str =
     "the disk hangs: other nodes accept writes if they are a majority, and reads continue";
 const WITHOUT_DATA: &str =
@@ -36,13 +38,16 @@ pub(crate) struct EventPrinter {
     pub(crate) swarm: String,
     /// Whether other machines can join.
     pub(crate) is_on_network: bool,
+    /// Whether the node listens only at the addresses of `--listen`, which turns multicast off.
+    has_exact_addresses: bool,
     /// The member of which the previous event said that it has stopped.
     stopped: Cell<Option<NodeId>>,
 }
 
 impl EventPrinter {
-    pub(crate) fn new(swarm: &str, is_on_network: bool) -> Self {
-        Self { swarm: swarm.to_owned(), is_on_network, stopped: Cell::new(None) }
+    pub(crate) fn new(swarm: &str, is_on_network: bool, reach: &Reach) -> Self {
+        let has_exact_addresses = matches!(reach, Reach::Exact(_));
+        Self { swarm: swarm.to_owned(), is_on_network, has_exact_addresses, stopped: Cell::new(None) }
     }
 
     /// Prints an event, and tells systemd if it changes the node's state.
@@ -110,7 +115,8 @@ impl EventPrinter {
             ),
             NodeEvent::JoinsItself { address } => format!("{} {JOINS_ITSELF}", plain_address(address)),
             NodeEvent::Created(swarm) => {
-                format!("created the swarm `{}` {swarm}{}", self.swarm, self.invitation())
+                let alone = if self.is_on_network && self.has_exact_addresses { NO_MULTICAST } else { "" };
+                format!("created the swarm `{}` {swarm}{alone}{}", self.swarm, self.invitation())
             }
             NodeEvent::Joined(swarm) => {
                 format!("joined the swarm `{}` {swarm}{}", self.swarm, self.invitation())
@@ -308,7 +314,11 @@ mod tests {
     use roundtable_core::id::SwarmId;
 
     fn printer(is_on_network: bool) -> EventPrinter {
-        EventPrinter::new("default", is_on_network)
+        EventPrinter::new(
+            "default",
+            is_on_network,
+            if is_on_network { &Reach::Lan } else { &Reach::ThisMachine },
+        )
     }
 
     fn member(change: MemberChange, alive: usize) -> NodeEvent {
@@ -340,6 +350,16 @@ mod tests {
         let created = NodeEvent::Created(SwarmId(7));
         assert!(!printer(false).text(&created).contains("invite"));
         assert!(printer(true).text(&created).ends_with("run `roundtable invite` here"));
+    }
+
+    #[test]
+    fn a_node_that_creates_a_swarm_without_multicast_says_so() {
+        let exact = Reach::Exact(Vec::new());
+        let says = |printer: EventPrinter, event| printer.text(&event).contains("multicast");
+        assert!(says(EventPrinter::new("default", true, &exact), NodeEvent::Created(SwarmId(7))));
+        assert!(!says(EventPrinter::new("default", true, &exact), NodeEvent::Joined(SwarmId(7))));
+        assert!(!says(EventPrinter::new("default", false, &exact), NodeEvent::Created(SwarmId(7))));
+        assert!(!says(printer(true), NodeEvent::Created(SwarmId(7))));
     }
 
     #[test]

@@ -105,7 +105,7 @@ pub(crate) struct Up {
     #[arg(long, env = "ROUNDTABLE_NO_MDNS", hide_env_values = true)]
     no_mdns: bool,
     /// Listen on this address only (repeatable), for example 10.0.0.5:7400; the node waits until the machine has the
-    /// address
+    /// address. It turns multicast DNS off, so other nodes need --join
     #[arg(
         long,
         value_name = "ADDRESS",

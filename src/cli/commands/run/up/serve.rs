@@ -92,7 +92,7 @@ impl NodeRun<'_> {
         self.aim(&started.node, target);
         let (mut redis, mut http) = self.open(&started, &storage, ports, target, output)?;
         let Started { node, share, .. } = started;
-        let printer = EventPrinter::new(node.swarm_name(), is_on_network(&node));
+        let printer = EventPrinter::new(node.swarm_name(), is_on_network(&node), node.reach());
         let mut screen = Screen::new(node.client().erased(), output);
         let notes = join(note_other_count(&node, self.up.replicas), warn_if_out_of_reach(&node));
         let mut notes = std::pin::pin!(notes.fuse());
