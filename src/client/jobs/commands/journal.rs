@@ -262,13 +262,15 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (path, outputs) = (directory.path().join("journal"), [&b"a\n\n"[..], b"", b"\0\xff{"]);
         let journal = Journal::create(&path, "it").unwrap();
-        let length = || std::fs::read(&path).unwrap().len();
+        let length = || usize::try_from(path.metadata().unwrap().len()).unwrap();
         let (header, mut ends) = (length(), Vec::new());
         for (record, output) in outputs.iter().enumerate() {
             journal.append(Entry { record, ..Entry::default() }, output).await.unwrap();
             ends.push(length());
         }
         assert!(Journal::resume(&path, "it").unwrap_err().to_string().contains("still running"));
+        // Windows lets no other handle read a locked file.
+        drop(journal);
         let whole = std::fs::read(&path).unwrap();
         for at in header..whole.len() {
             let mut damaged = whole.clone();

@@ -165,14 +165,16 @@ mod tests {
     fn only_old_and_short_journals_go_and_none_of_a_running_job() {
         let directory = tempfile::tempdir().unwrap();
         let path = |number: usize| directory.path().join(format!("{number}{SUFFIX}"));
+        let written_at = |number: usize| {
+            let file = File::options().write(true).open(path(number)).unwrap();
+            file.set_modified(UNIX_EPOCH + Duration::from_secs(number as u64)).unwrap();
+        };
         let _running = Journal::create(&path(0), "it").unwrap();
-        for number in 0..=MAX_JOURNALS {
-            fs::write(path(number), if number == 1 { "many results" } else { "results" }).unwrap();
-            File::open(path(number))
-                .unwrap()
-                .set_modified(UNIX_EPOCH + Duration::from_secs(number as u64))
-                .unwrap();
+        // That of the running job is the oldest and the shortest.
+        for number in 1..=MAX_JOURNALS {
+            fs::write(path(number), "results".repeat(if number == 1 { 200 } else { 100 })).unwrap();
         }
+        (0..=MAX_JOURNALS).for_each(written_at);
         assert_eq!(make_room(directory.path()), [path(2)]);
         assert_eq!(newest_first(directory.path(), "").len(), MAX_JOURNALS);
     }
