@@ -91,6 +91,11 @@ use_the_swarm() {
     rt elm dataset put large large
     prints '^grüße 7$' rt ash get row/7
     refuses 3 '' rt ash get nothing
+    # Windows PowerShell would garble all but ASCII.
+    rt oak put face 'ü😀'
+    prints '"\\u00fc\\ud83d\\ude00"' rt ash export face
+    prints '"\\u00fc\\ud83d\\ude00"' rt ash export face --atomic
+    MSYSTEM=MINGW64 prints '"ü😀"' rt ash export face
     refuses 42 '' rt ash lock codes -- cmd /c exit 42
     prints '^leads$' rt elm elect leader -- cmd /c echo leads
 

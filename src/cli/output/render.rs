@@ -220,13 +220,25 @@ fn as_lines(bytes: &[u8]) -> String {
 
 /// The same JSON for a terminal. JSON itself allows DEL and the C1 controls in a string.
 pub(crate) fn harmless_json(json: &str) -> String {
+    escaped_json(json, char::is_control)
+}
+
+/// The same JSON in ASCII.
+pub(crate) fn ascii_json(json: &str) -> String {
+    escaped_json(json, |c| !c.is_ascii())
+}
+
+/// Compact JSON has such characters only within its strings.
+fn escaped_json(json: &str, is_escaped: fn(char) -> bool) -> String {
     let mut shown = String::with_capacity(json.len());
     for c in json.chars() {
-        if c.is_control() {
-            // Writing to a `String` cannot fail.
-            let _ = write!(shown, "\\u{:04x}", u32::from(c));
-        } else {
+        if !is_escaped(c) {
             shown.push(c);
+            continue;
+        }
+        for unit in c.encode_utf16(&mut [0; 2]) {
+            // Writing to a `String` cannot fail.
+            let _ = write!(shown, "\\u{unit:04x}");
         }
     }
     shown
@@ -353,6 +365,14 @@ mod tests {
         advises: false,
         priority: Priority::Info,
     };
+
+    #[test]
+    fn json_in_ascii_has_the_same_value() {
+        let json = r#"{"key":"J\\ürgen","value":"北\n😀"}"#;
+        assert_eq!(ascii_json(json), r#"{"key":"J\\\u00fcrgen","value":"\u5317\n\ud83d\ude00"}"#);
+        let value = |json: &str| serde_json::from_str::<Value>(json).unwrap();
+        assert_eq!(value(&ascii_json(json)), value(json));
+    }
 
     #[test]
     fn bytes_that_could_move_a_cursor_are_escaped() {

@@ -63,6 +63,11 @@ pub(crate) fn is_console(_: impl AsOpenFile) -> bool {
     false
 }
 
+/// Whether the shell may change the bytes that it redirects. No shell of Unix does.
+pub(crate) fn shell_may_recode_output() -> bool {
+    false
+}
+
 /// Writes to standard output or standard error, without a buffer.
 pub(crate) fn write_directly(stream: &mut (impl AsOpenFile + io::Write), bytes: &[u8]) -> io::Result<usize> {
     Ok(rustix::io::write(stream, bytes)?)

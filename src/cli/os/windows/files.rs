@@ -75,6 +75,12 @@ pub(crate) fn is_console(file: impl AsOpenFile) -> bool {
     file.as_handle().is_terminal() && io::stdout().is_terminal()
 }
 
+/// Whether the shell may change the bytes that it redirects. Windows PowerShell decodes them by the console's code page,
+/// and a program can't tell it from `cmd.exe`. The shells of MSYS2 and Git pass bytes on, and set this variable.
+pub(crate) fn shell_may_recode_output() -> bool {
+    std::env::var_os("MSYSTEM").is_none()
+}
+
 /// Writes to standard output or standard error, without a buffer.
 pub(crate) fn write_directly(stream: &mut (impl AsOpenFile + Write), bytes: &[u8]) -> io::Result<usize> {
     if stream.as_handle().is_terminal() {

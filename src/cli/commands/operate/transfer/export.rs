@@ -15,10 +15,11 @@ use super::saved;
 use super::writer::named;
 use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
+use crate::os;
 use crate::output::entry::note_if_pattern;
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::counting;
-use crate::output::render::{Output, harmless_json};
+use crate::output::render::{Output, ascii_json, harmless_json};
 use crate::output::spool::{spool, unwritten};
 use roundtable_client::client::{Error, ListOptions, unexpected};
 use roundtable_client::report::plural::counted;
@@ -79,11 +80,23 @@ enum Destination {
     Terminal,
     /// A standard output that is a file or a pipe.
     Redirected,
+    /// Such an output behind a shell that may decode it wrongly. Only ASCII survives that.
+    Recoded,
     /// A temporary file.
     Spool,
 }
 
 impl Destination {
+    fn standard(output: Output) -> Self {
+        if output.terminal {
+            Self::Terminal
+        } else if os::shell_may_recode_output() {
+            Self::Recoded
+        } else {
+            Self::Redirected
+        }
+    }
+
     fn failure(self, error: io::Error) -> Failure {
         match self {
             Self::Spool => unwritten(&error),
@@ -101,6 +114,7 @@ impl Lines {
     fn write(&mut self, line: String) -> Result<(), Failure> {
         let line = match self.destination {
             Destination::Terminal => harmless_json(&line),
+            Destination::Recoded => ascii_json(&line),
             Destination::Redirected | Destination::Spool => line,
         };
         writeln!(self.out, "{line}").map_err(|error| self.destination.failure(error))
@@ -130,7 +144,7 @@ impl Command for Export {
         let mut lines = Lines {
             out: io::BufWriter::new(Box::new(io::stdout().lock())),
             bar,
-            destination: if output.terminal { Destination::Terminal } else { Destination::Redirected },
+            destination: Destination::standard(output),
         };
         let printed = match &self.from {
             Some(file) => saved::print(file, prefix, &self.database, &mut lines).await,
