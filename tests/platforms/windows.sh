@@ -150,6 +150,13 @@ keep_locks() {
     refuses 42 '' rt oak lock printer -- cmd /c 'roundtable up --background --swarm stray --in-memory && exit 42'
     is_gone "$daemon" || fail "the daemon of a command that has failed runs without the lock"
 
+    mkdir WindowsApps
+    cp "$windows" WindowsApps/store.exe
+    rt oak lock printer -- '.\WindowsApps\store.exe' version 2>warned >/dev/null
+    grep -q 'Microsoft Store' warned || fail "a program from the Store got no warning"
+    rt oak lock printer -- roundtable version 2>warned >/dev/null
+    [ ! -s warned ] || fail "another program got a warning: $(<warned)"
+
     # A command may run for many leases, and the daemon of one that succeeds stays.
     prints '^done$' rt oak lock printer --lease 2s -- cmd /c 'ping -n 8 127.0.0.1 >nul & echo done'
     rt oak lock printer -- roundtable up --background --swarm stray --in-memory

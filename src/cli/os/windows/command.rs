@@ -7,13 +7,16 @@
 //! [gate](super::gate), owns the inner one, and ends at the deadline if this process hangs. To end the command, this
 //! process kills the gate, and waits until the outer job is empty.
 //!
+//! **Exception.** The children of a program from the Microsoft Store may start outside both jobs.
+//!
 //! Windows can't ask a process to end. So a command gets time only after an event of the console, which has reached it too.
 
 use std::ffi::OsString;
 use std::io;
 use std::os::windows::process::{CommandExt as _, ExitStatusExt as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
+use std::sync::Once;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -70,6 +73,9 @@ impl Running {
 impl Running {
     /// `prepare` gives the command its input and its variables.
     pub(crate) fn start(start: &Start<'_>, prepare: impl FnOnce(&mut Command)) -> io::Result<Self> {
+        if start.has_lock {
+            warn_once_of_store(start);
+        }
         let (job, (pipe, name)) = (killing_job()?, pipe_to_helper()?);
         let mut gate = Command::new(std::env::current_exe()?);
         prepare(gate.args([gate::ROLE, &name, format_word(start.is_json)]).args(start.words));
@@ -205,6 +211,26 @@ impl Drop for Running {
             spare(&self.job);
         }
     }
+}
+
+/// Warns if the command is a program from the Microsoft Store. By public reports, its children start outside our jobs.
+fn warn_once_of_store(start: &Start<'_>) {
+    static CHECKED: Once = Once::new();
+    CHECKED.call_once(|| {
+        let found = start.words.first().and_then(|program| which::which(program).ok());
+        if let Some(path) = found.filter(|path| is_from_store(path)) {
+            (start.note)(&format!(
+                "WARNING: {} is from the Microsoft Store. The processes that it starts may not end with the lock, and \
+                 may run on beside the next holder. Use that program from its own installer, or check the fencing token.",
+                path.display()
+            ));
+        }
+    });
+}
+
+/// The Store keeps its programs, and their aliases in a user's PATH, in folders of this name.
+fn is_from_store(program: &Path) -> bool {
+    program.iter().any(|name| name.eq_ignore_ascii_case("WindowsApps"))
 }
 
 /// Sends the gate each deadline, and takes the command's exit code from it.
