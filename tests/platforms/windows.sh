@@ -97,6 +97,8 @@ use_the_swarm() {
     prints '"\\u00fc\\ud83d\\ude00"' rt ash export face --atomic
     MSYSTEM=MINGW64 prints '"ü😀"' rt ash export face
     refuses 42 '' rt ash lock codes -- cmd /c exit 42
+    echo 'Write-Output done' >job.ps1
+    refuses 126 'powershell -File' rt ash lock codes -- '.\job.ps1'
     prints '^leads$' rt elm elect leader -- cmd /c echo leads
 
     rt oak put menu soup

@@ -5,15 +5,18 @@
 
 use std::ffi::{OsStr, OsString};
 use std::io;
+use std::path::Path;
 use std::process::ExitCode;
 
 use futures::{StreamExt as _, stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::windows::named_pipe::ClientOptions;
 use tokio::process::Command;
+use winsafe::co;
 
 use super::Signals;
 use super::command::{killing_job, spare, without_job};
+use super::files::is_error;
 use crate::os::{NotRun, TICK, format_word};
 use roundtable_core::time::{Clock, Timestamp};
 
@@ -54,7 +57,8 @@ async fn attend(pipe: &OsStr, program: &OsStr, args: &[OsString]) -> io::Result<
     // `std` looks only for NAME.exe.
     let found = which::which(program)
         .map_err(|_| io::Error::new(io::ErrorKind::NotFound, format!("it {NO_PROGRAM}")))?;
-    let (mut command, mut has_exited) = (Command::new(found).args(args).spawn()?, false);
+    let mut command = Command::new(&found).args(args).spawn().map_err(|error| with_interpreter(error, &found))?;
+    let mut has_exited = false;
     loop {
         tokio::select! {
             // Deadlines that have piled up in the pipe are old.
@@ -78,4 +82,18 @@ async fn attend(pipe: &OsStr, program: &OsStr, args: &[OsString]) -> io::Result<
         }
     }
     Ok(())
+}
+
+/// Adds to the error for a file that is no program how to run it as a script.
+fn with_interpreter(error: io::Error, file: &Path) -> io::Error {
+    if !is_error(&error, co::ERROR::BAD_EXE_FORMAT) {
+        return error;
+    }
+    let advice = match file.extension().map(OsStr::to_ascii_lowercase).as_deref().and_then(OsStr::to_str) {
+        Some("ps1") => "Write `powershell -File` before it",
+        Some("py" | "pyw") => "Write `python` before it",
+        Some("vbs") => "Write `cscript` before it",
+        _ => "If it is a script, write its interpreter before it",
+    };
+    io::Error::new(error.kind(), format!("not run: it is no program for this Windows. {advice}."))
 }
