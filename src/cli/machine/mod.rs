@@ -1,5 +1,6 @@
 //! This machine: its directories, files, services and signals.
 
+mod console_text;
 pub(super) mod directories;
 pub(super) mod inherited;
 pub(crate) mod ports;

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use tokio::io::AsyncWriteExt as _;
 
+use super::console_text::ConsoleText;
 use super::signals::{self, interruptible};
 use crate::os::places::STDOUT;
 use crate::os::{self, is_at, sync_name, take_rights};
@@ -47,6 +48,8 @@ pub(crate) struct UserFile {
     partial: Option<PathBuf>,
     /// The file whose rights and links stay.
     replaced: Option<File>,
+    /// `Some` if it is a console that takes only text.
+    console: Option<ConsoleText>,
 }
 
 impl UserFile {
@@ -92,7 +95,8 @@ impl UserFile {
             if readers != Readers::AsBefore && os::is_ordinary(&file) {
                 os::make_private(&file);
             }
-            return Ok(Self { file: file.into(), path, partial: None, replaced: None });
+            let console = os::is_console(&file).then(ConsoleText::default);
+            return Ok(Self { file: file.into(), path, partial: None, replaced: None, console });
         };
         // A rename would replace a write-protected file too.
         let replaced = match File::options().write(true).open(&path) {
@@ -108,7 +112,7 @@ impl UserFile {
                 _ => error,
             })?
             .into();
-        Ok(Self { file, path, partial: Some(partial), replaced })
+        Ok(Self { file, path, partial: Some(partial), replaced, console: None })
     }
 
     /// Whether it takes each write at once, and cannot be synced.
@@ -122,11 +126,9 @@ impl UserFile {
     }
 
     pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
-        let written = if self.is_stream() && os::is_console(&self.file) {
-            let mut console = tokio::io::stdout();
-            console.write_all(bytes).await.and(console.flush().await)
-        } else {
-            self.file.write_all(bytes).await
+        let written = match &mut self.console {
+            Some(console) => show(&console.next(bytes)).await,
+            None => self.file.write_all(bytes).await,
         };
         written.map_err(|error| self.failure(&error))
     }
@@ -149,6 +151,9 @@ impl UserFile {
     /// Syncs the content, and commits it unless a signal has come.
     pub(crate) async fn finish(mut self) -> Result<(), Failure> {
         interruptible(self.flush()).await??;
+        if let Some(console) = self.console.take() {
+            show(&console.end()).await.map_err(|error| self.failure(&error))?;
+        }
         let Some(partial) = self.partial.clone() else { return Ok(()) };
         let new = self.file.try_clone().await.map_err(|error| self.failure(&error))?.into_std().await;
         // A new file could lose a link or a right of the old one.
@@ -179,6 +184,13 @@ impl Drop for UserFile {
         // If this fails, the next writer deletes the file.
         drop(self.partial.as_ref().map(fs::remove_file));
     }
+}
+
+/// Writes to a console through the standard stream, which converts the text.
+async fn show(text: &str) -> io::Result<()> {
+    let mut console = tokio::io::stdout();
+    console.write_all(text.as_bytes()).await?;
+    console.flush().await
 }
 
 fn holds_ticket(path: &Path) -> bool {

@@ -212,6 +212,11 @@ pub(crate) fn visible(bytes: &[u8]) -> String {
     escaped(bytes, char::is_control)
 }
 
+/// Escapes only the bytes that are no UTF-8.
+pub(crate) fn as_utf8(bytes: &[u8]) -> String {
+    escaped(bytes, |_| false)
+}
+
 /// [`visible`], but with line ends and tabs. A carriage return alone could hide the text before it.
 fn as_lines(bytes: &[u8]) -> String {
     let text = escaped(bytes, |c| c.is_control() && !matches!(c, '\n' | '\r' | '\t'));
