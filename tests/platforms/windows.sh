@@ -91,6 +91,7 @@ use_the_swarm() {
     rt elm dataset put large large
     prints '^grüße 7$' rt ash get row/7
     refuses 3 '' rt ash get nothing
+    prints '--join "@FILE"' rt oak ticket --save swarm.ticket
     # Windows PowerShell would garble all but ASCII.
     rt oak put face 'ü😀'
     prints '"\\u00fc\\ud83d\\ude00"' rt ash export face

@@ -14,6 +14,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::state;
 use crate::os;
+use crate::output::advice::quoted;
 use crate::output::exit::Failure;
 use roundtable_client::report::units::first_few;
 use roundtable_core::hidden::Hidden;
@@ -212,8 +213,8 @@ impl Candidates {
             let weight = if node.is_weightless == Some(true) { " --weight 0" } else { "" };
             Some(format!(
                 "{path} has data of the swarm `{}` ({}) from a machine with another id. If that was this one, \
-                 `roundtable up --data-dir {path}{weight}` continues with it.",
-                node.swarm_name, node.swarm?
+                 `roundtable up --data-dir {}{weight}` continues with it.",
+                node.swarm_name, node.swarm?, quoted(&path.to_string())
             ))
         });
         let lines: Vec<String> = lines.collect();

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::{Terms, prepare, save};
 use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
+use crate::output::advice::quoted;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, Table, printable};
 use roundtable_core::access::{Grant, TicketId};
@@ -47,9 +48,10 @@ impl Command for Ticket {
         if self.list {
             return list(&session.client, output).await;
         }
+        let file = quoted("@FILE");
         let (ticket, advice) = match self.terms.issue(&session.client).await? {
-            Some(ticket) => (ticket.to_string(), "clients use it with `--server @FILE`"),
-            None => (session.client.ticket().await?, "`roundtable up --join @FILE` joins with it"),
+            Some(ticket) => (ticket.to_string(), format!("clients use it with `--server {file}`")),
+            None => (session.client.ticket().await?, format!("`roundtable up --join {file}` joins with it")),
         };
         let Some(path) = self.save else {
             return Ok(output.answer(|| ticket.clone(), || json!({"ticket": ticket}))?);

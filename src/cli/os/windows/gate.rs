@@ -57,7 +57,8 @@ async fn attend(pipe: &OsStr, program: &OsStr, args: &[OsString]) -> io::Result<
     // `std` looks only for NAME.exe.
     let found = which::which(program)
         .map_err(|_| io::Error::new(io::ErrorKind::NotFound, format!("it {NO_PROGRAM}")))?;
-    let mut command = Command::new(&found).args(args).spawn().map_err(|error| with_interpreter(error, &found))?;
+    let mut command =
+        Command::new(&found).args(args).spawn().map_err(|error| with_interpreter(error, &found))?;
     let mut has_exited = false;
     loop {
         tokio::select! {

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use crate::machine::state;
 use crate::os;
+use crate::output::advice::quoted;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use roundtable_client::jobs::Journal;
@@ -107,7 +108,7 @@ impl Journals {
         if let Some(path) = longest.filter(|_| !output.json()) {
             note(&format!(
                 "an earlier run of this job got further: `--resume --journal {}` continues it",
-                path.display()
+                quoted(&path.to_string_lossy())
             ));
         }
     }
