@@ -7,6 +7,7 @@
 //! - [`shards`]: one process owns each room, device or cart, and gets its requests;
 //! - [`http`]: the live page, health, metrics, and keys for any program that speaks HTTP;
 //! - [`deployment`]: nodes on one machine, on a network, as a service and in containers; how many, and how large;
+//! - [`windows`]: installing there, PowerShell, and what else differs;
 //! - [`security`]: rights, shutting a machine out, and what an attacker can do;
 //! - [`upgrading`]: restarting, upgrading and removing nodes while clients use the swarm;
 //! - [`monitoring`]: health checks, what to alert on, and logs;
@@ -41,6 +42,7 @@ chapter!(queues, "queues.md");
 chapter!(shards, "shards.md");
 chapter!(http, "http.md");
 chapter!(deployment, "deployment.md");
+chapter!(windows, "windows.md");
 chapter!(security, "security.md");
 chapter!(upgrading, "upgrading.md");
 chapter!(monitoring, "monitoring.md");

@@ -13,7 +13,7 @@ const WITHOUT_SYSTEMD: &str = "To start a node at boot, run `roundtable up --bac
     --join and --new.";
 
 const ON_WINDOWS: &str = "nothing was changed: Roundtable installs no service on Windows. Run `roundtable up` with your \
-    options once. Then let the Task Scheduler run it at each boot, as the manual's chapter on deployment shows.";
+    options once. Then let the Task Scheduler run it at each boot, as the manual's chapter on Windows shows.";
 
 /// The manager that runs the services of this user.
 #[derive(Debug, Clone, Copy)]
