@@ -110,8 +110,9 @@ pub(crate) struct World {
     pub(crate) views: u32,
     /// The nodes refuse the queries of a higher level.
     level: Level,
-    /// The encoded length of all answers to linearizable reads.
+    /// The encoded length of all answers to linearizable reads and glances.
     pub(crate) read_bytes: usize,
+    writes: usize,
     pub(crate) wanted: Vec<NodeId>,
     /// Renewals that arrived, and the messages that brought them.
     pub(crate) renewals: usize,
@@ -176,6 +177,7 @@ impl Net {
             views: 0,
             level: Level::LATEST,
             read_bytes: 0,
+            writes: 0,
             wanted: Vec::new(),
             renewals: 0,
             renewal_messages: 0,
@@ -355,6 +357,16 @@ impl Net {
     pub fn asked(&self) -> usize {
         self.world().asked.len()
     }
+
+    /// The writes that have reached a leader. Each costs a log entry.
+    pub fn writes(&self) -> usize {
+        self.world().writes
+    }
+
+    /// The bytes that linearizable reads and glances have returned.
+    pub fn read_bytes(&self) -> usize {
+        self.world().read_bytes
+    }
 }
 
 impl World {
@@ -475,6 +487,7 @@ impl World {
         }
         match request {
             Request::Write { partition, origin, turn, operation, .. } => {
+                self.writes += 1;
                 self.renewals += usize::from(matches!(operation, Operation::Renew { .. }));
                 if let Operation::Import { items, .. } = operation {
                     for key in items.iter().filter_map(Imported::key) {
@@ -553,7 +566,9 @@ impl World {
                     let state = &self.partitions[partition.0 as usize];
                     state.read(&query, state.time())
                 };
-                Response::Glances(keys.iter().map(read).collect())
+                let answers: Vec<_> = keys.iter().map(read).collect();
+                self.read_bytes += roundtable_core::wire::encode(&answers).len();
+                Response::Glances(answers)
             }
             Request::Access(_) => {
                 Response::Refused(Refusal::BadRequest("this swarm has no secret".to_owned()))

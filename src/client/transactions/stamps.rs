@@ -27,38 +27,37 @@ impl Client {
     /// # Errors
     /// [`Error::Refused`] if a node runs a binary of level 1.
     pub(super) async fn confirm(&self, conditions: &[(Key, Condition)]) -> Result<(), TransactionError> {
-        let all = self.stamps(conditions).await?;
-        for (number, (_, stamp)) in &all {
+        let keys: Vec<&Key> = conditions.iter().map(|(key, _)| key).collect();
+        let all = self.stamps(&keys).await?;
+        for (number, (_, stamp)) in all.iter().enumerate() {
             let found = if let Stamp::At(version) = stamp { Some(*version) } else { None };
-            if conditions[*number].1 != found.map_or(Condition::Absent, Condition::Version) {
-                return Err(TransactionError::Condition { number: *number, found });
+            if conditions[number].1 != found.map_or(Condition::Absent, Condition::Version) {
+                return Err(TransactionError::Condition { number, found });
             }
         }
         if conditions.iter().all(|(_, condition)| *condition != Condition::Absent) {
             return Ok(());
         }
         // Absence is proved only by two equal stamps, and the other keys must stay unchanged between those, too.
-        if self.stamps(conditions).await? == all { Ok(()) } else { Err(TransactionError::Contended) }
+        if self.stamps(&keys).await? == all { Ok(()) } else { Err(TransactionError::Contended) }
     }
 
-    async fn stamps(&self, conditions: &[(Key, Condition)]) -> Result<BTreeMap<usize, TermStamp>, Error> {
+    /// The stamp of each key, in their order.
+    #[doc(hidden)]
+    pub async fn stamps(&self, keys: &[&Key]) -> Result<Vec<TermStamp>, Error> {
         loop {
-            match self.stamps_by_partition(conditions).await {
+            match self.stamps_by_partition(keys).await {
                 Err(Error::Split) => {}
-                result => return result,
+                result => return Ok(result?.into_values().collect()),
             }
         }
     }
 
-    async fn stamps_by_partition(
-        &self,
-        conditions: &[(Key, Condition)],
-    ) -> Result<BTreeMap<usize, TermStamp>, Error> {
+    async fn stamps_by_partition(&self, keys: &[&Key]) -> Result<BTreeMap<usize, TermStamp>, Error> {
         let view = self.known_view().await?;
         let mut numbers = BTreeMap::<_, Vec<usize>>::new();
         let mut seen = BTreeMap::new();
-        let keys: Vec<_> = conditions.iter().map(|(key, _)| key).collect();
-        for (number, answer) in self.read_batch(&keys, false).await.into_iter().enumerate() {
+        for (number, answer) in self.read_batch(keys, false).await.into_iter().enumerate() {
             if let Some(Answer::Stamps { term, stamps }) = answer
                 && let [stamp] = stamps[..]
             {
@@ -72,7 +71,7 @@ impl Client {
             pages.extend(numbers.chunks(PAGE_KEYS).map(|page| (partition, page.to_vec())));
         }
         let ask = |(partition, page): (PartitionRef, Vec<usize>)| async move {
-            let keys = page.iter().map(|number| conditions[*number].0.clone()).collect();
+            let keys = page.iter().map(|number| keys[*number].clone()).collect();
             match self.read_at(partition, Query::Stamps { keys }).await? {
                 Answer::Stamps { term, stamps } if stamps.len() == page.len() => Ok(page
                     .into_iter()

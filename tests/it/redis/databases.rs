@@ -40,6 +40,21 @@ const FILLED: &[(&str, &str)] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_key_that_exists_calls_absent_is_gone_for_all() {
+    let machine = machine();
+    let node = start(on(&machine)).await;
+    let (server, client) = (serve(&node).await, client_of(&node));
+    let mut redis = Redis::connect(&server.address().to_string()).await;
+    for exists in [&["exists", "k"][..], &["exists", "k", "other"]].repeat(5) {
+        check(&mut redis, &[("set k v px 5", "+OK")]).await;
+        while redis.ask(exists).await.unwrap() == ":1" {}
+        // This read finds a key whose time is over, until its partition deletes it.
+        assert_eq!(client.get("k").await, Ok(None), "{exists:?}");
+    }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn all_databases_survive_a_crash() {
     let machine = machine();
     let node = start(durable(&machine, "data")).await;

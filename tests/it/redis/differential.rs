@@ -94,6 +94,9 @@ const COLLECTIONS: &str = "lpush L E E,rpush L E E E,rpushx L E,lpop L,rpop L 2,
     xadd X J f E,xadd X maxlen 3 9-* f E,xadd X 9-* f E g E,xlen X,xrange X J + count 2,xrevrange X + J,xdel X J,\
     xtrim X minid J,xread count 2 streams X X J J,hset H E E,hdel H E,hgetall H,hincrby H F 2,hmget H E F,\
     del L T,del Z X H,rename L L,copy Z Z replace,copy X X,rename H H,expire L S,type L,exists T Z X H";
+/// Writes that an `EXPIRE` of their key often follows.
+const SHORT_WRITES: &str = "incr K,incrby K N,set K V,set K V nx,append K V,getdel K,hset H E E,hsetnx H E E,hincrby H F N,\
+    hdel H E,lpush L E E,rpush L E,rpushx L E,lpop L,sadd T E,zadd Z C E,zadd Z gt ch C E,zadd Z xx C E,zadd Z nx C E";
 /// Two of them make a collection large.
 static LONG: LazyLock<[String; 3]> = LazyLock::new(|| ["x", "y", "z"].map(|letter| letter.repeat(2100)));
 /// What cannot be part of a transaction here, or is about one.
@@ -141,6 +144,23 @@ fn draw(rng: &mut StdRng, commands: &[&'static str]) -> Vec<&'static str> {
     command.split(' ').map(word).collect()
 }
 
+/// One or two writes to a key and its `EXPIRE`, between commands that join no group. Then a look at what they have left.
+fn short_pipeline(rng: &mut StdRng) -> Vec<Vec<&'static str>> {
+    let writes: Vec<_> = SHORT_WRITES.split(',').collect();
+    let first = draw(rng, &writes);
+    let (key, mut second) = (first[1], draw(rng, &["ltrim L I I", "ltrim L 0 I", "ltrim L I -1", "incr K"]));
+    second[1] = key;
+    let mut commands = vec![vec!["dbsize"], first];
+    commands.extend(rng.random::<bool>().then_some(second));
+    commands.extend([
+        vec!["expire", key, "100000"],
+        vec!["dbsize"],
+        vec!["exists", key],
+        vec!["persist", key],
+    ]);
+    commands
+}
+
 fn pipeline(rng: &mut StdRng) -> Vec<Vec<&'static str>> {
     let mut commands = Vec::new();
     // Some pipelines have few kinds of commands: those take other ways.
@@ -153,6 +173,7 @@ fn pipeline(rng: &mut StdRng) -> Vec<Vec<&'static str>> {
         match rng.random_range(kinds.clone()) {
             0 => commands.push(draw(rng, OUTSIDE)),
             1 => commands.push(draw(rng, SCRIPTS)),
+            6 | 7 => commands.extend(short_pipeline(rng)),
             2 | 3 => {
                 if rng.random() {
                     // It exists: a key that comes and goes between two looks is not noticed.

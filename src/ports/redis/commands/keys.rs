@@ -46,8 +46,7 @@ fn delete(arguments: Arguments) -> Planned {
 }
 
 fn count(arguments: Arguments) -> Planned {
-    let part = |key| Update::one(key, |slot| Ok(Reply::count(slot.exists()))).only_reading();
-    Ok(Plan::Split { parts: arguments.keys().map(part).collect(), join: sum })
+    Ok(Plan::Split { parts: arguments.keys().map(Update::exists).collect(), join: sum })
 }
 
 fn kind(mut arguments: Arguments) -> Planned {

@@ -105,6 +105,10 @@ impl PipelineStore<'_> {
             answer_of(&self.client()?.write(operation(key.clone(), None, change.clone())).await?)
         } else if update.passes > 1 {
             None
+        } else if update.is_exists
+            && let Some(exists) = Box::pin(self.exists(key)).await?
+        {
+            Some(Reply::count(exists))
         } else if update.only_reads {
             match self.read_one(key, update.is_get).await? {
                 Some(AnyEntry { value, kind: Kind::String, .. }) if update.is_get => Some(Reply::Bulk(value)),

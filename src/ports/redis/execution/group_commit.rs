@@ -42,6 +42,9 @@ const MAX_PAUSE: Duration = Duration::from_millis(20);
 impl PipelineStore<'_> {
     /// [`PipelineStore::execute`], together with others.
     pub(super) async fn commit(&self, own: &Arc<RedisTransaction>) -> Executed {
+        if let Some(outputs) = self.run_exists(own).await? {
+            return Ok(Some(outputs));
+        }
         let Some(key) = own.first_key() else { return self.commit_alone(own).await };
         let name = if own.is_pipeline() { PIPELINES } else { &key };
         if own.is_small_mixed() && own.names().any(|key| key != name && self.client.is_contended(key)) {
@@ -197,7 +200,7 @@ impl PipelineStore<'_> {
         self.commit_alone(own).await
     }
 
-    fn engine(&self, attempts: u32) -> Result<Engine, Error> {
+    pub(super) fn engine(&self, attempts: u32) -> Result<Engine, Error> {
         Ok(Engine::new(&self.client()?).staging().with_attempts(attempts))
     }
 }

@@ -3,10 +3,12 @@
 //!
 //! `pipeline` and `blocking` hand single plans to `dispatch`, which chooses the route. A transaction waits for others in
 //! `group_commit`. Then `attempt` fetches what its commands need in their `view`. All requests go through a `store`.
+//! `gets`, `existence`, `short_group` and `unread` are faster ways for some commands.
 
 mod attempt;
 mod blocking;
 mod dispatch;
+mod existence;
 mod gets;
 mod group_commit;
 mod keyspace;
@@ -16,6 +18,7 @@ mod pipeline;
 mod publish;
 mod sentinel;
 mod server_commands;
+mod short_group;
 mod store;
 mod stored_scripts;
 mod unread;

@@ -20,7 +20,7 @@ use crate::redis::reply::Reply;
 use crate::redis::scripts::Interrupted;
 use roundtable_client::client::Outcome;
 
-/// Fewer commands than this are faster one by one. A group that has failed is cut into this many.
+/// Fewer commands than this are faster one by one, except a [short group](super::short_group). A group that has failed is cut into this many.
 const MIN_GROUP: usize = 4;
 
 /// Neighbouring commands.
@@ -91,6 +91,12 @@ impl PipelineStore<'_> {
             let has_transactions = group.iter().any(|plan| is_transaction(plan));
             let requests = group.iter().filter(|plan| !matches!(***plan, Plan::Answer(_))).count();
             if requests < if has_transactions { 2 } else { MIN_GROUP } {
+                if requests > 1
+                    && let Some(replies) = Box::pin(self.run_short_group(&group)).await
+                {
+                    replies.into_iter().for_each(answer);
+                    continue;
+                }
                 for plan in group {
                     answer(self.run(plan).await);
                 }
@@ -112,11 +118,7 @@ impl PipelineStore<'_> {
                     if has_transactions
                         && failure.error().is_none_or(|it| it.outcome() == Outcome::NotApplied) =>
                 {
-                    // The failed group has used up the deadline of its first command.
-                    self.extend();
-                    if failure.is_of_the_swarm() {
-                        self.stop_waiting_for_quorums();
-                    }
+                    self.begin_again_after(&failure);
                     for part in
                         group.chunk_by(|one, next| !is_transaction(one) && !is_transaction(next)).rev()
                     {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::redis::budget::{Reads, Share};
+use crate::redis::failure::ExecFailure;
 use crate::redis::plan::Slot;
 use crate::redis::server::ServerState;
 use roundtable_client::client::{Client, Error, failure, unexpected};
@@ -73,9 +74,13 @@ impl<'a> PipelineStore<'a> {
         }
     }
 
-    /// The pipeline has waited for a partition in vain. Further waits would cost its other commands their time.
-    pub(super) fn stop_waiting_for_quorums(&self) {
-        self.waits_for_quorums.store(false, Ordering::Relaxed);
+    /// Gives a fresh deadline to the commands of a failed group, which has used up that of the first. If the group has
+    /// waited for a partition in vain, they don't wait again: that would cost the other commands their time.
+    pub(super) fn begin_again_after(&self, failure: &ExecFailure) {
+        self.extend();
+        if failure.is_of_the_swarm() {
+            self.waits_for_quorums.store(false, Ordering::Relaxed);
+        }
     }
 
     /// Each success gives the commands behind it more time.

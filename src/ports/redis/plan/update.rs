@@ -39,6 +39,8 @@ pub(in crate::redis) struct Update {
     pub(in crate::redis) single: Option<Arc<Single>>,
     /// It is a `GET`, which a cache may answer outside of transactions.
     pub(in crate::redis) is_get: bool,
+    /// It is a part of an `EXISTS`: its answer is 1 if its one key exists, and otherwise 0.
+    pub(in crate::redis) is_exists: bool,
     pub(in crate::redis) only_reads: bool,
     /// How often it may go through each byte of what the keys hold.
     pub(in crate::redis) passes: usize,
@@ -48,12 +50,26 @@ impl Update {
     /// A function of several keys, which must be distinct.
     pub(in crate::redis) fn several(keys: Vec<Key>, run: impl OnKeys<[Slot]>) -> Self {
         let run = Box::new(run);
-        Self { keys, run, shortcut: None, single: None, is_get: false, only_reads: false, passes: 1 }
+        Self {
+            keys,
+            run,
+            shortcut: None,
+            single: None,
+            is_get: false,
+            is_exists: false,
+            only_reads: false,
+            passes: 1,
+        }
     }
 
     /// A function of one key.
     pub(in crate::redis) fn one(key: Key, run: impl OnKeys<Slot>) -> Self {
         Self::several(vec![key], move |slots| run(&mut slots[0]))
+    }
+
+    /// Asks whether a key exists.
+    pub(in crate::redis) fn exists(key: Key) -> Self {
+        Self { is_exists: true, ..Self::one(key, |slot| Ok(Reply::count(slot.exists()))).only_reading() }
     }
 
     /// Actions on a collection.

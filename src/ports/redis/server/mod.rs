@@ -11,7 +11,7 @@ mod publish_order;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use rand::RngExt as _;
@@ -107,6 +107,8 @@ pub(super) struct ServerState {
     pub(super) batch_sizes: BatchSizes,
     /// So many of the next pipelines of `GET` run as transactions.
     pub(super) gets_to_skip: AtomicUsize,
+    /// So many of the next short groups run one by one, by the hash of their key.
+    short_groups_to_skip: [AtomicU16; 256],
     pub(super) channels: Arc<Channels>,
     pub(super) publish_order: PublishOrder,
     pub(super) scripts: Scripts,
@@ -119,6 +121,11 @@ pub(super) struct ServerState {
 }
 
 impl ServerState {
+    /// How many of the next short groups on this key run one by one. Keys may share the count.
+    pub(super) fn short_groups_to_skip(&self, key: &[u8]) -> &AtomicU16 {
+        &self.short_groups_to_skip[crc32c::crc32c(key) as usize % self.short_groups_to_skip.len()]
+    }
+
     pub(super) fn new(password: Option<Password>, address: SocketAddr, max_clients: usize) -> Self {
         let failover = Failover::new(password.is_some());
         let digits = [0; 5].map(|_| format!("{:08x}", rand::rng().random::<u32>()));
@@ -139,6 +146,7 @@ impl ServerState {
             lone_pipelines: Semaphore::new(MAX_LONE_PIPELINES),
             batch_sizes: BatchSizes::default(),
             gets_to_skip: AtomicUsize::new(0),
+            short_groups_to_skip: std::array::from_fn(|_| AtomicU16::new(0)),
             publish_order: PublishOrder::default(),
             scripts: Scripts::default(),
             has_databases: AtomicBool::new(false),

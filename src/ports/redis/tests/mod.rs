@@ -2,6 +2,7 @@
 
 mod channels;
 mod commits;
+mod costs;
 mod databases;
 mod locks;
 mod order;
