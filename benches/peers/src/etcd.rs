@@ -276,7 +276,9 @@ impl Client for EtcdClient {
                 let answer = self.kv.txn(Txn::new().and_then(puts.collect::<Vec<_>>())).await?;
                 ensure!(answer.succeeded(), "etcd refused the transaction");
             }
-            Step::Pipeline { .. } | Step::Queue { .. } => bail!("pipelines and queues are not measured"),
+            Step::Pipeline { .. } | Step::Queue { .. } | Step::Application { .. } => {
+                bail!("pipelines and queues are not measured")
+            }
             Step::Publish { .. } | Step::Request { .. } => bail!("etcd has no messages"),
             Step::Cycle { lock } => {
                 let options = LockOptions::new().with_lease(self.lease);

@@ -14,6 +14,7 @@ use rustix::time::{ClockId, clock_gettime};
 use serde::Serialize;
 use tokio::task::JoinSet;
 
+use crate::applications::{Application, PAGE_BYTES, Pipeline};
 use crate::day;
 use crate::servers::Servers;
 
@@ -63,6 +64,8 @@ pub(crate) enum Op {
     PipelinedGet,
     /// Pushes to one list and pops from it, in turn.
     Queue,
+    /// Requests of an application with a Redis client.
+    Application(Application),
     /// The mix of [`day`].
     Day,
     /// Transactions that set one key.
@@ -90,6 +93,14 @@ impl Op {
             Self::OneChannel => Some(1),
             Self::ManyChannels => Some(1000),
             _ => None,
+        }
+    }
+
+    /// The number of its keys or channels.
+    pub(crate) fn keys(self) -> usize {
+        match self {
+            Self::Application(application) => application.keys(),
+            _ => self.channels().unwrap_or(KEYS),
         }
     }
 }
@@ -145,6 +156,8 @@ pub(crate) enum Step<'a> {
     Pipeline { keys: &'a [String], value: Option<&'a [u8]> },
     /// Push a value to a list; without one, pop a value, which must exist.
     Queue { key: &'a str, value: Option<&'a [u8]> },
+    /// Send these pipelines on one key, one after the other.
+    Application { key: &'a str, pipelines: &'a [Pipeline] },
     /// Take and release a lock.
     Cycle { lock: &'a str },
     /// Publish a message.
@@ -179,6 +192,9 @@ pub(crate) async fn measure<C: Client>(
 ) -> Result<Sample> {
     match task.op {
         Op::Get | Op::PipelinedGet => clients = write_keys(clients, task.keys).await?,
+        Op::Application(Application::PageCache) => {
+            clients = write_before(clients, task.keys, |_| PAGE_BYTES, None).await?.0;
+        }
         Op::Day => clients = write_before(clients, task.keys, day::value_bytes, None).await?.0,
         _ => {}
     }
@@ -281,9 +297,15 @@ async fn closed_loop<C: Client>(mut client: C, number: usize, task: Task, end: I
     let operations = if matches!(op, Op::PipelinedPut | Op::PipelinedGet) { PIPELINE } else { 1 };
     while Instant::now() < end {
         let chosen = if op == Op::Day { day::key(&mut rng, all) } else { rng.random_range(0..all) };
-        let key = key_name(chosen);
+        let key =
+            if let Op::Application(application) = op { application.key(chosen) } else { key_name(chosen) };
         let keys: Vec<String>;
+        let pipelines: Vec<Pipeline>;
         let step = match op {
+            Op::Application(application) => {
+                pipelines = application.request(&key, &mut rng);
+                Step::Application { key: &key, pipelines: &pipelines }
+            }
             Op::PipelinedPut | Op::PipelinedGet => {
                 keys = (0..PIPELINE).map(|_| key_name(rng.random_range(0..all))).collect();
                 rng.fill_bytes(&mut value);

@@ -1,5 +1,6 @@
 //! Benchmarks Roundtable against comparable stores; see `benches/peers/run`.
 
+mod applications;
 mod bulk;
 #[path = "../../../src/cli/commands/look/bench/day.rs"]
 mod day;
@@ -103,6 +104,7 @@ async fn run(setup: &Setup) -> Result<()> {
             Mode::Kv => results.kv(&peers, &setup.clients),
             Mode::Transactions => results.transactions(&peers, setup.transaction_clients),
             Mode::RedisClients => results.redis_clients(&peers),
+            Mode::Applications => results.applications(&peers),
             Mode::Queues => results.queues(&peers),
             Mode::Day => results.day(&peers, &setup.clients),
             Mode::Locks => results.locks(&peers, setup.lock_clients),
@@ -136,6 +138,9 @@ async fn measure(setup: &Setup, mode: Mode, peer: Peer, results: &mut Results) -
             [Op::Put, Op::OneKey, Op::TwoKeys].map(|op| (op, setup.transaction_clients)).to_vec()
         }
         Mode::RedisClients => load::REDIS_LOADS.to_vec(),
+        Mode::Applications => {
+            applications::loads().map(|(it, clients)| (Op::Application(it), clients)).collect()
+        }
         Mode::Queues => vec![(Op::Put, load::QUEUE_CLIENTS), (Op::Queue, load::QUEUE_CLIENTS)],
         Mode::Day => setup.clients.iter().map(|clients| (Op::Day, *clients)).collect(),
         Mode::Locks => vec![(Op::LockDistinct, setup.lock_clients), (Op::LockContended, setup.lock_clients)],
@@ -164,7 +169,7 @@ async fn measure(setup: &Setup, mode: Mode, peer: Peer, results: &mut Results) -
         }
     };
     for (op, clients) in plan {
-        let keys = op.channels().unwrap_or(load::KEYS);
+        let keys = op.keys();
         let sample = running.measure(Task { op, clients, keys, duration: setup.duration() }).await?;
         eprintln!("  {op:?}, {clients} clients: {} in {:.1} s", sample.operations, sample.seconds);
         results.add(peer, op, clients, sample);

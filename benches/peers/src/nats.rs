@@ -222,7 +222,9 @@ impl Client for NatsClient {
             Step::Request { key, body } => {
                 self.core.request(format!("requests.{key}"), Bytes::copy_from_slice(body)).await?;
             }
-            Step::Pipeline { .. } | Step::Queue { .. } => bail!("pipelines and queues are not measured"),
+            Step::Pipeline { .. } | Step::Queue { .. } | Step::Application { .. } => {
+                bail!("pipelines and queues are not measured")
+            }
             Step::Transaction { .. } | Step::Cycle { .. } => bail!("NATS has no transactions and no locks"),
         }
         Ok(())

@@ -115,11 +115,23 @@ impl Peer {
             }
             (
                 Self::Etcd,
-                Mode::Kv | Mode::RedisClients | Mode::Queues | Mode::Day | Mode::Failover | Mode::Idle,
+                Mode::Kv
+                | Mode::RedisClients
+                | Mode::Applications
+                | Mode::Queues
+                | Mode::Day
+                | Mode::Failover
+                | Mode::Idle,
             ) => "put: on the disk of two of three; get: linearizable; failover loses nothing",
             (
                 Self::ZooKeeper,
-                Mode::Kv | Mode::RedisClients | Mode::Queues | Mode::Day | Mode::Failover | Mode::Idle,
+                Mode::Kv
+                | Mode::RedisClients
+                | Mode::Applications
+                | Mode::Queues
+                | Mode::Day
+                | Mode::Failover
+                | Mode::Idle,
             ) => {
                 "put: setData, in kv mode, or create, on the disk of two of three; get: getData without sync, from the \
                  leader alone: may be stale after a partition (from a follower, always); failover loses \
@@ -141,14 +153,26 @@ impl Peer {
             }
             (
                 Self::Roundtable,
-                Mode::Kv | Mode::RedisClients | Mode::Queues | Mode::Day | Mode::Failover | Mode::Idle,
+                Mode::Kv
+                | Mode::RedisClients
+                | Mode::Applications
+                | Mode::Queues
+                | Mode::Day
+                | Mode::Failover
+                | Mode::Idle,
             ) => {
                 "put: in the memory of two of three; get: linearizable; failover loses nothing, a crash of all loses \
                  everything; encrypted"
             }
             (
                 Self::RoundtableDisk,
-                Mode::Kv | Mode::RedisClients | Mode::Queues | Mode::Day | Mode::Failover | Mode::Idle,
+                Mode::Kv
+                | Mode::RedisClients
+                | Mode::Applications
+                | Mode::Queues
+                | Mode::Day
+                | Mode::Failover
+                | Mode::Idle,
             ) => "put: on the disk of two of three; get: linearizable; failover loses nothing; encrypted",
             (Self::Etcd, Mode::Locks) => {
                 "on the disk of two of three; waiters in order; a growing revision that the holder may use to fence"
@@ -181,7 +205,9 @@ impl Peer {
     /// Whether `mode` measures this store.
     pub(crate) fn does(self, mode: Mode) -> bool {
         match self {
-            _ if mode == Mode::Queues => matches!(self, Self::RedisDisk | Self::RoundtableRedisDisk),
+            _ if matches!(mode, Mode::Applications | Mode::Queues) => {
+                matches!(self, Self::RedisDisk | Self::RoundtableRedisDisk)
+            }
             _ if mode == Mode::Channels => {
                 matches!(
                     self,

@@ -10,6 +10,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
+use crate::applications::Pipeline;
 use crate::bulk::{BulkStore, PREFIX, Pair};
 use crate::failover::{self, Connect, Outage};
 use crate::links::address;
@@ -381,6 +382,26 @@ impl OwnClient {
         if self.waits { acknowledged(connection.reply().await?) } else { Ok(()) }
     }
 
+    /// Sends pipelines to the master of a key, each when the one before has its replies.
+    async fn in_turn(&mut self, key: &str, pipelines: &[Pipeline]) -> Result<()> {
+        let connection = &mut self.connections[self.slots.master_of(key)];
+        for pipeline in pipelines {
+            let waits = self.waits && pipeline.writes;
+            self.out.clone_from(&pipeline.encoded);
+            if waits {
+                command(&mut self.out, &[b"WAIT", b"1", WAIT_MILLIS.as_bytes()]);
+            }
+            connection.send(&self.out).await?;
+            for _ in 0..pipeline.commands {
+                found(connection.reply().await?)?;
+            }
+            if waits {
+                acknowledged(connection.reply().await?)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Sends each master its commands in one packet, with one `WAIT` for all writes, and then reads all replies.
     async fn pipeline(&mut self, keys: &[String], value: Option<&[u8]>) -> Result<()> {
         let waits = self.waits && value.is_some();
@@ -444,6 +465,7 @@ impl Client for OwnClient {
             }
             Step::Queue { key, value: None } => self.write(key, &[b"RPOP", key.as_bytes()]).await,
             Step::Pipeline { keys, value } => self.pipeline(keys, value).await,
+            Step::Application { key, pipelines } => self.in_turn(key, pipelines).await,
             Step::Publish { channel, message } => {
                 command(&mut self.out, &[b"SPUBLISH", channel.as_bytes(), message]);
                 let connection = &mut self.connections[self.slots.master_of(channel)];
@@ -589,7 +611,10 @@ impl Client for SharedClient {
             Step::Publish { channel, message } => {
                 found(self.call(channel, &[b"SPUBLISH", channel.as_bytes(), message], false).await?)
             }
-            Step::Transaction { .. } | Step::Pipeline { .. } | Step::Queue { .. } => {
+            Step::Transaction { .. }
+            | Step::Pipeline { .. }
+            | Step::Queue { .. }
+            | Step::Application { .. } => {
                 bail!("this needs a connection of its own")
             }
             Step::Cycle { .. } => bail!("Redis Cluster has no locks; see Redlock"),

@@ -262,7 +262,7 @@ impl Roundtable {
             return measure(&mut self.servers, clients, task).await;
         }
         let (op, keys) = match task.op {
-            Op::PipelinedPut | Op::PipelinedGet | Op::Queue => {
+            Op::PipelinedPut | Op::PipelinedGet | Op::Queue | Op::Application(_) => {
                 bail!("only Redis clients have pipelines and queues")
             }
             Op::Day => ("day", task.keys),

@@ -115,6 +115,8 @@ pub(crate) enum Mode {
     Transactions,
     /// `SET` and `GET` by Redis clients, with 1, 50 and 500 connections and in pipelines.
     RedisClients,
+    /// A rate limit, sessions, a capped list and a cache of pages by Redis clients, on disk
+    Applications,
     /// Pushes to a list and pops from it by Redis clients, on disk
     Queues,
     /// A mixed day: 90 % gets, popular keys, values of 16 B to 64 KiB.

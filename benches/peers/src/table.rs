@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use crate::applications;
 use crate::bulk::BulkTimes;
 use crate::failover::Outage;
 use crate::load::{Op, PIPELINE, QUEUE_CLIENTS, REDIS_LOADS, Sample};
@@ -111,7 +112,14 @@ impl Results {
             let at_once = if matches!(op, Op::Put | Op::Get) { 1 } else { PIPELINE };
             (format!("{clients}, {at_once} {command} at a time"), op, clients)
         });
-        self.beside_redis(peers, loads)
+        self.beside(Peer::Redis, peers, loads)
+    }
+
+    /// The table of the applications.
+    pub(crate) fn applications(&self, peers: &[Peer]) -> String {
+        let loads = applications::loads()
+            .map(|(it, clients)| (format!("{clients}, {}", it.label()), Op::Application(it), clients));
+        self.beside(Peer::RedisDisk, peers, loads)
     }
 
     /// The table of the queue.
@@ -133,7 +141,11 @@ impl Results {
 
     /// The table of the mixed day.
     pub(crate) fn day(&self, peers: &[Peer], clients: &[usize]) -> String {
-        self.beside_redis(peers, clients.iter().map(|clients| (clients.to_string(), Op::Day, *clients)))
+        self.beside(
+            Peer::Redis,
+            peers,
+            clients.iter().map(|clients| (clients.to_string(), Op::Day, *clients)),
+        )
     }
 
     /// The table of channels mode.
@@ -142,7 +154,7 @@ impl Results {
             let channels = if op == Op::OneChannel { "1 channel" } else { "1,000 channels" };
             (format!("{clients}, {channels}"), op, clients)
         });
-        self.beside_redis(peers, loads)
+        self.beside(Peer::Redis, peers, loads)
     }
 
     /// The table of requests mode.
@@ -162,15 +174,20 @@ impl Results {
         table
     }
 
-    /// A row for each named load and peer.
-    fn beside_redis(&self, peers: &[Peer], loads: impl Iterator<Item = (String, Op, usize)>) -> String {
+    /// A row for each named load and peer, with its ratio to this `redis`.
+    fn beside(
+        &self,
+        redis: Peer,
+        peers: &[Peer],
+        loads: impl Iterator<Item = (String, Op, usize)>,
+    ) -> String {
         let mut table =
             "| clients | | per second | p50 ms | p99 ms | server CPU | client CPU | times Redis Cluster |\n\
                          |---|---|---|---|---|---|---|---|\n"
                 .to_owned();
         for (name, op, clients) in loads {
             for peer in peers {
-                let times = self.rate(*peer, op, clients) / self.rate(Peer::Redis, op, clients);
+                let times = self.rate(*peer, op, clients) / self.rate(redis, op, clients);
                 let times = if times.is_finite() { format!("{times:.2}") } else { "-".to_owned() };
                 let cells = self.cells(*peer, op, clients);
                 let _ = writeln!(table, "| {name} | {} | {cells} | {times} |", peer.label());

@@ -220,7 +220,13 @@ impl Client for ZooKeeperClient {
                 ensure!(data != Err(Error::NoNode), Missing);
                 data?;
             }
-            (Step::Transaction { .. } | Step::Pipeline { .. } | Step::Queue { .. }, _) => {
+            (
+                Step::Transaction { .. }
+                | Step::Pipeline { .. }
+                | Step::Queue { .. }
+                | Step::Application { .. },
+                _,
+            ) => {
                 bail!("transactions and pipelines are not measured")
             }
             (Step::Publish { .. } | Step::Request { .. }, _) => bail!("ZooKeeper has no messages"),
