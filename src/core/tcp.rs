@@ -109,6 +109,8 @@ pub fn prepare(stream: &TcpStream, keepalive: Duration) {
 }
 
 /// Whether the other end has closed or reset the connection. Takes no byte, and doesn't wait.
+///
+/// On Windows, it misses a close behind unread bytes: the runtime hears of no further event until those are read.
 #[doc(hidden)]
 pub fn is_closed_by_peer(stream: &TcpStream) -> bool {
     match SockRef::from(stream).peek(&mut [MaybeUninit::uninit()]) {
@@ -139,14 +141,26 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_close_is_seen() {
+        see_a_close_after(b"").await;
+    }
+
+    // Windows misses it.
+    #[cfg(unix)]
+    #[tokio::test]
     async fn a_close_is_seen_also_behind_unread_bytes() {
+        see_a_close_after(b"unread").await;
+    }
+
+    async fn see_a_close_after(unread: &[u8]) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (accepted, _) = listener.accept().await.unwrap();
-        assert!(!is_closed_by_peer(&accepted));
-        client.writable().await.unwrap();
-        client.try_write(b"unread").unwrap();
-        accepted.peek(&mut [0]).await.unwrap();
+        if !unread.is_empty() {
+            client.writable().await.unwrap();
+            client.try_write(unread).unwrap();
+            accepted.peek(&mut [0]).await.unwrap();
+        }
         assert!(!is_closed_by_peer(&accepted));
         drop(client);
         let seen = async {
