@@ -82,14 +82,17 @@ async fn a_store_can_open_on_a_full_disk_and_reports_it() {
         store.close().await.unwrap();
     }
     let (store, _) = open().unwrap();
-    store.submit(1, vec![append(4, 3, 1)]).unwrap();
+    // Before the write, which may fit into the last block, and whose event would then come first.
     assert!(matches!(store.next_event().await, Event::Full));
+    store.submit(1, vec![append(4, 3, 1)]).unwrap();
     disk.set_capacity(None);
     let (mut room, mut kept) = (false, false);
     while !room || !kept {
         match store.next_event().await {
             Event::Persisted(1) => kept = true,
             Event::NotFull => room = true,
+            // From before there was room.
+            Event::Full => room = false,
             event => panic!("{event:?}"),
         }
     }
