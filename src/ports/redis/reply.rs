@@ -183,6 +183,8 @@ fn line(out: &mut Vec<u8>, kind: u8, text: impl Display) {
 
 fn string(out: &mut Vec<u8>, kind: u8, bytes: impl AsRef<[u8]>) {
     line(out, kind, bytes.as_ref().len());
+    // With the line end, for which the buffer would otherwise grow again, and copy a long string.
+    out.reserve(bytes.as_ref().len() + 2);
     out.extend(bytes.as_ref());
     out.extend(b"\r\n");
 }
