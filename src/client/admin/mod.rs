@@ -5,7 +5,7 @@ pub(super) mod grow;
 pub(super) mod upgrade;
 
 use crate::handle::{Client, Error};
-use crate::routing::call::ask;
+use crate::routing::ask_node::ask;
 use crate::routing::map::Map;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::wire::{Discard, JoinTicket, Leave, NodeStatus, Recover, Rpc, Status, Stop};

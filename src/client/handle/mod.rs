@@ -44,7 +44,8 @@ use roundtable_core::level::UNFINISHED;
 use roundtable_core::ring::Growth;
 use roundtable_core::state_machine::{Answer, MAX_DEADLINE, Operation, Query, Reply};
 
-use crate::routing::call::{Action, Call, Lanes, ask, unexpected};
+use crate::routing::ask_node::ask;
+use crate::routing::call::{Action, Call, Lanes, unexpected};
 use crate::routing::driven::driven;
 use crate::routing::router::Router;
 use crate::routing::session::Session;
@@ -421,13 +422,13 @@ impl<R: Rpc> Client<R> {
     #[doc(hidden)]
     pub async fn read(&self, query: Query) -> Result<Answer, Error> {
         query.check()?;
-        Call::new(self, Action::Ask { query }).run().await?.answer()
+        Call::new(self, Action::read(query)).run().await?.answer()
     }
 
     /// Queries the given partition.
     #[doc(hidden)]
     pub async fn read_at(&self, partition: PartitionRef, query: Query) -> Result<Answer, Error> {
-        Call::new(self, Action::Scan { partition, query }).run().await?.answer()
+        Call::new(self, Action::read_at(partition, query)).run().await?.answer()
     }
 
     /// Tells all linked nodes something about the swarm. Waits for each at most `limit`.

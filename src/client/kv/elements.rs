@@ -4,7 +4,7 @@ use rand::RngExt as _;
 
 use crate::handle::{Client, Error, failure};
 use crate::routing::call::unexpected;
-use crate::routing::call::{Action, Call, CallOutcome};
+use crate::routing::call::{Action, Call, CallOutcome, Wait};
 use roundtable_core::id::Version;
 use roundtable_core::state_machine::Entry;
 use roundtable_core::state_machine::{Answer, Edited, Edits, Key, Operation, Query, Reply, Want, Watch};
@@ -19,7 +19,7 @@ impl Client {
         }
         let query = Query::GetIn { key: key.clone() };
         query.check()?;
-        Call::new(self, Action::Ask { query }).run().await?.entry()
+        Call::new(self, Action::read(query)).run().await?.entry()
     }
 
     /// Changes a collection, exactly once.
@@ -62,6 +62,6 @@ impl Client {
     ) -> Result<bool, Error> {
         let watch = Watch::Elements { key, want, place: position };
         watch.check()?;
-        Ok(!matches!(Call::new(self, Action::Wait(watch)).run().await?, CallOutcome::Unchanged))
+        Ok(!matches!(Wait::new(self, watch).run().await?, CallOutcome::Unchanged))
     }
 }

@@ -7,7 +7,7 @@ use futures::stream::BoxStream;
 use super::listing::{self, ListOptions};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, failure, ttl_ms, version};
-use crate::routing::call::{Action, Call};
+use crate::routing::call::{Action, Call, Wait};
 use roundtable_core::id::Version;
 use roundtable_core::state_machine::{Entry, Operation, Query, Reply, Watch};
 use roundtable_core::wire::Rpc;
@@ -29,7 +29,7 @@ impl<R: Rpc> Client<R> {
         }
         let query = Query::Get { key };
         query.check()?;
-        Call::new(self, Action::Ask { query }).run().await?.entry()
+        Call::new(self, Action::read(query)).run().await?.entry()
     }
 
     /// Reads a key from any replica: [`Client::stale`] for one read.
@@ -215,6 +215,6 @@ impl<R: Rpc> Client<R> {
     async fn wait_once(&self, key: Vec<u8>, seen: Option<Version>) -> Result<Option<Entry>, Error> {
         let watch = Watch::Key { key, seen };
         watch.check()?;
-        Call::new(self, Action::Wait(watch)).run().await?.entry()
+        Wait::new(self, watch).run().await?.entry()
     }
 }

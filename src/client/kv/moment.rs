@@ -22,7 +22,7 @@ use tokio::time::sleep;
 use super::watch::linearizable;
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, Outcome};
-use crate::routing::call::{Action, Call, CallOutcome, unexpected};
+use crate::routing::call::{CallOutcome, Wait, unexpected};
 use crate::routing::map::PartitionRef;
 use roundtable_core::backoff::Backoff;
 use roundtable_core::future::{boxed, try_join_all};
@@ -315,10 +315,10 @@ impl Marks {
         first_wait: Duration,
     ) -> Result<Answer, Error> {
         let watch = Watch::Prefix { prefix: self.prefix.clone(), after };
-        let mut call = Call::new(&self.client, Action::WaitAt { partition, watch });
+        let mut call = Wait::at(&self.client, partition, watch);
         let mut waits = Backoff::new(first_wait, LONGEST_WAIT);
         loop {
-            match (call.wait_once(waits.advance()).await?, after) {
+            match (call.run_slice(waits.advance()).await?, after) {
                 (CallOutcome::Unchanged, Some(position)) if planted(Mutation::UnchangedIsClean) => {
                     return Ok(Answer::Changes { position, changes: Some(Vec::new()) });
                 }

@@ -24,7 +24,7 @@ use super::change_feed::{ChangeFeeds, FeedReader, SharedWatch};
 use super::listing::{ListBudget, Lister, Page, Rest, Room};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error};
-use crate::routing::call::{Action, Call, CallOutcome, unexpected};
+use crate::routing::call::{CallOutcome, Wait, unexpected};
 use crate::routing::map::PartitionRef;
 use roundtable_core::id::Version;
 use roundtable_core::mutation::{Mutation, planted};
@@ -84,7 +84,7 @@ impl Client {
     pub(crate) async fn wait_until(&self, watch: &Watch) -> Result<Answer, Error> {
         watch.check()?;
         let client = self.with_full_quorum_wait();
-        let call = || Call::new(&client, Action::Wait(watch.clone()));
+        let call = || Wait::new(&client, watch.clone());
         loop {
             let heard = call().listen().await;
             let outcome =
@@ -106,8 +106,7 @@ impl Client {
         after: Option<Position>,
         watch: fn(Option<Position>) -> Watch,
     ) -> Result<(Option<Position>, Vec<(Key, KeyEvent)>), Error> {
-        let action = Action::WaitAt { partition, watch: watch(after) };
-        match Call::new(self, action).run().await? {
+        match Wait::at(self, partition, watch(after)).run().await? {
             CallOutcome::Unchanged => Ok((after, Vec::new())),
             CallOutcome::Answer(Answer::Events { position, events }) => Ok((Some(position), events)),
             _ => Err(unexpected()),
@@ -319,8 +318,7 @@ impl Watcher {
             if let Some(reader) = reader {
                 return reader.read(&client).await.map(PartitionNews::Read);
             }
-            let mut call =
-                Call::new(&client, Action::WaitAt { partition, watch: Watch::Prefix { prefix, after } });
+            let mut call = Wait::at(&client, partition, Watch::Prefix { prefix, after });
             match if is_interrupted { call.resume().await } else { call.listen().await } {
                 Err(error) if error.is_outage() && !is_interrupted => Ok(PartitionNews::Interrupted),
                 outcome => outcome.map(PartitionNews::Waited),

@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 
 use super::{DEFAULT_LEASE, short_ms};
 use crate::handle::{Client, Error, ttl_ms};
-use crate::routing::call::{Action, Call, unexpected};
+use crate::routing::call::{Wait, unexpected};
 use roundtable_core::id::{FencingToken, SessionId};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::{Claim, LockMode, Operation, Reply, Watch};
@@ -144,7 +144,7 @@ impl Client {
 
     /// Waits for a change, at most for `limit`. The caller's next request shows what has happened, or the failure.
     pub(super) async fn await_change(&self, watch: Watch, limit: Duration) {
-        drop(Call::new(&self.with_deadline(limit), Action::Wait(watch)).run().await);
+        drop(Wait::new(&self.with_deadline(limit), watch).run().await);
     }
 
     /// Renews the lease of a lock to its full length. `None`: it is no longer held.

@@ -42,7 +42,7 @@ use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::outage::OutageNotice;
 use crate::handle::{Client, Error, Outcome, Via, ttl_ms};
 use crate::routing::any_rpc::AnyRpc;
-use crate::routing::call::{Action, Call, CallOutcome, unexpected};
+use crate::routing::call::{Action, Call, CallOutcome, Wait, unexpected};
 pub(super) use keeper::Keeper;
 use keeper::LeaseView;
 pub(super) use releases::{Releases, TrackedRelease};
@@ -466,7 +466,7 @@ impl LockSession {
             let told = tokio::select! {
                 // In a fixed order, so that a simulated run can be repeated.
                 biased;
-                told = async { Call::new(&client, Action::Wait(watch)).run().await } => told,
+                told = async { Wait::new(&client, watch).run().await } => told,
                 // The renewals report the grant and the loss as well.
                 state = changed(&mut trust) => return state,
                 // The call gives a silent leader more time.

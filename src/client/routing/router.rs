@@ -129,13 +129,13 @@ enum Tie {
 
 /// Nodes that one call has asked without success.
 #[derive(Debug, Default)]
-pub(crate) struct Asked {
+pub(crate) struct Tried {
     /// In this round; forgotten when the call backs off.
-    pub(crate) tried: BTreeSet<NodeId>,
+    pub(crate) in_round: BTreeSet<NodeId>,
     /// Did not answer at all: asked again only if no other node is left.
     pub(crate) silent: BTreeSet<NodeId>,
     /// The call has backed off before.
-    pub(crate) has_rested: bool,
+    pub(crate) has_backed_off: bool,
 }
 
 /// The node to ask next.
@@ -176,7 +176,7 @@ impl Router {
 
     /// A request took this long. An unsteady or far node that has given the lead away forwards requests without saying so:
     /// only its slow answers show the detour.
-    pub(crate) fn note_answer(&self, took: Duration) {
+    pub(crate) fn note_latency(&self, took: Duration) {
         if took > SLOW_ANSWER && !planted(Mutation::ClientKeepsDetour) {
             let interval = self.rpc.home().map_or(SLOW_VIEW_INTERVAL, |_| SLOW_VIEW_INTERVAL_AT_HOME);
             let mut routes = lock(&self.routes);
@@ -368,11 +368,11 @@ impl Router {
     }
 
     /// The leader if it is linked and not yet tried; otherwise any node that may forward the request.
-    pub(crate) fn target(&self, view: &SwarmView, partition: PartitionId, asked: &Asked) -> NextNode {
+    pub(crate) fn target(&self, view: &SwarmView, partition: PartitionId, tried: &Tried) -> NextNode {
         let leader = self.leader(partition);
         if let Some(leader) = leader.filter(|leader| self.rpc.is_linked(*leader))
-            && !asked.tried.contains(&leader)
-            && !asked.silent.contains(&leader)
+            && !tried.in_round.contains(&leader)
+            && !tried.silent.contains(&leader)
         {
             return NextNode::Node(leader);
         }
@@ -381,7 +381,8 @@ impl Router {
             // A link saves a round trip, but nodes have only so many for all clients. Others forward the request; if
             // that fails, a link may still help.
             let allowed = lock(&self.routes).note_detour((self.clock)());
-            let has_enough = self.rpc.home().is_none() && linked.len() >= allowed && asked.tried.is_empty();
+            let has_enough =
+                self.rpc.home().is_none() && linked.len() >= allowed && tried.in_round.is_empty();
             if !has_enough {
                 let member = view.members.iter().find(|member| member.node == leader);
                 let addresses = member.map_or(&[][..], |member| &member.addresses);
@@ -392,10 +393,11 @@ impl Router {
             self.dial_members();
             return NextNode::NoLink;
         }
-        let mut pool: Vec<NodeId> = linked.into_iter().filter(|node| !asked.tried.contains(node)).collect();
+        let mut pool: Vec<NodeId> =
+            linked.into_iter().filter(|node| !tried.in_round.contains(node)).collect();
         narrow(&mut pool, |node| is_member(view, node));
-        narrow(&mut pool, |node| !asked.silent.contains(&node));
-        if !asked.has_rested {
+        narrow(&mut pool, |node| !tried.silent.contains(&node));
+        if !tried.has_backed_off {
             // The swarm keeps the lead away from unsteady and far nodes.
             narrow(&mut pool, |node| view.leaders.contains(&Some(node)) || self.rpc.home() == Some(node));
         }

@@ -19,7 +19,7 @@ use crate::handle::Error;
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::kv::values::exact_json;
 use crate::routing::burst::unconstrained_after_yield;
-use crate::routing::call::{Action, Call, CallOutcome};
+use crate::routing::call::{CallOutcome, Wait};
 use roundtable_core::backoff::Backoff;
 use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, Version};
@@ -205,7 +205,7 @@ impl Asking<'_> {
         if let Some((shard, seen)) = self.seen.take() {
             let change = Watch::Lock { name: self.pool.shard_lock(shard), seen };
             let client = self.pool.client.with_deadline(pause);
-            if let Ok(CallOutcome::Answer(_)) = Call::new(&client, Action::Wait(change)).run().await {
+            if let Ok(CallOutcome::Answer(_)) = Wait::new(&client, change).run().await {
                 return true;
             }
         }

@@ -8,7 +8,7 @@ use rand::RngExt as _;
 
 use crate::handle::{Client, Error};
 use crate::routing::call::unexpected;
-use crate::routing::call::{Action, Call, CallOutcome};
+use crate::routing::call::{CallOutcome, Wait};
 use crate::routing::map::PartitionRef;
 use roundtable_core::future::{Boxed, boxed, finish_anyway, join_all, try_join_all};
 use roundtable_core::mutation::{Mutation, planted};
@@ -78,7 +78,7 @@ impl KeyLeases {
         }
         let Some((key, _)) = self.single_key.clone() else { return Ok(()) };
         let watch = Watch::Turn { key, turn: self.holder, is_over: false };
-        Call::new(&self.client, Action::Wait(watch)).run().await.map(drop)
+        Wait::new(&self.client, watch).run().await.map(drop)
     }
 
     async fn take_by_partition(
@@ -133,11 +133,7 @@ impl KeyLeases {
                 .map(|partition| client.ask_leader(partition, Watch::EndLease { holder }));
             join_all(PARALLEL, ends).await;
             if let Some((key, _)) = single_key {
-                drop(
-                    Call::new(&client, Action::Wait(Watch::Turn { key, turn: holder, is_over: true }))
-                        .run()
-                        .await,
-                );
+                drop(Wait::new(&client, Watch::Turn { key, turn: holder, is_over: true }).run().await);
             }
         })
     }
@@ -202,7 +198,7 @@ impl Client {
 
     /// Begins or ends a key lease. Returns its rank, and the partition's mark.
     async fn ask_leader(&self, partition: PartitionRef, watch: Watch) -> Result<(u64, PartitionMark), Error> {
-        let mut call = Call::new(self, Action::WaitAt { partition, watch });
+        let mut call = Wait::at(self, partition, watch);
         match tokio::time::timeout(self.deadline(), call.run()).await.map_err(|_| Error::TimedOut)?? {
             CallOutcome::Answer(Answer::Lease { rank, mark }) => Ok((rank, mark)),
             CallOutcome::Unchanged => Err(Error::TimedOut),

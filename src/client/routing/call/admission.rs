@@ -19,17 +19,19 @@ use std::mem::{replace, take};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::{ATTEMPT_TIMEOUT, Action, Bulk, Call, CallOutcome, NextStep};
+use super::action::{Action, Bulk, CallOutcome};
+use super::{Call, NextStep};
 use crate::handle::{Client, Clock, Error};
 use crate::routing::driven::driven;
 use crate::routing::map::PartitionRef;
+use crate::routing::retries::Retries;
 use crate::routing::send_windows::{SendPermit, SendWindows};
 use crate::routing::session::Session;
 use roundtable_core::congestion::allowance;
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::{NodeId, SessionId};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::overload::Demand;
+use roundtable_core::overload::{ATTEMPT_TIMEOUT, Demand};
 use roundtable_core::state_machine::{MAX_DEADLINE, Query};
 
 /// The highest cost of a direct write.
@@ -104,15 +106,16 @@ impl<'a> Call<'a> {
 
     /// Moves a write that has no number yet to a task, and waits for its result.
     pub(super) fn finish_in_task(&mut self) -> Boxed<'static, Result<CallOutcome, Error>> {
-        debug_assert!(self.in_flight.is_none() && !self.maybe_applied);
+        debug_assert!(self.in_flight.is_none() && !self.retries.maybe_applied);
         let client: Client =
             Client { shared: Arc::clone(self.client), options: self.options.clone(), rpc: PhantomData };
         // This call is over, so any action can stand in.
-        let action = replace(&mut self.action, Action::Ask { query: Query::HomeClock });
-        let Self { began, deadline, whole, attempt_timeout, .. } = *self;
+        let action = replace(&mut self.action, Action::read(Query::HomeClock));
+        let Self { began, pinned_to, retries: Retries { deadline, attempt_timeout, .. }, .. } = *self;
         let write = boxed(async move {
             let call = Call::new(&client, action).in_task();
-            Call { began, deadline, whole, attempt_timeout, lane: Lane::Queued, ..call }.run().await
+            let retries = Retries::new(deadline, attempt_timeout);
+            Call { began, retries, pinned_to, lane: Lane::Queued, ..call }.run().await
         });
         boxed(async { driven(write).await.unwrap_or(Err(Error::Unknown)) })
     }
@@ -130,7 +133,7 @@ impl<'a> Call<'a> {
         // Later writes to its partition may be waiting for the number of a retry.
         demand.is_high_priority |= self.options.holds_keys || self.in_flight.is_some();
         let (latest, transfer) = (self.began + MAX_DEADLINE, allowance(demand.cost()));
-        let until = if self.bulk.is_some() { latest } else { self.deadline };
+        let until = if self.bulk.is_some() { latest } else { self.retries.deadline };
         let limit = until.since(self.client.now());
         let lanes = &self.client.lanes;
         let (queue, demand) = if self.bulk == Some(Bulk::Batch) {
@@ -142,21 +145,22 @@ impl<'a> Call<'a> {
 
         let has_moved = router.leader(id).is_some_and(|now| now != node && Some(now) != leader);
         if has_moved && !planted(Mutation::QueuedWriteKeepsLeader) {
-            return Err(NextStep::Move);
+            return Err(NextStep::Reroute);
         }
         // Sent too late for its answer, the write would have an unknown outcome instead of a definite refusal.
         let left = until.since(self.client.now());
         let is_late = left < (until.since(self.began) / 2).min(ATTEMPT_TIMEOUT + transfer);
-        if is_late && !self.maybe_applied {
+        if is_late && !self.retries.maybe_applied {
             if permit.node_is_silent() {
                 // The node may wake up in time, or another may take over.
-                (self.last, self.refresh_view) = (Error::Unreachable, true);
-                return Err(NextStep::Pause);
+                self.retries.last_error = Error::Unreachable;
+                self.refresh_view = true;
+                return Err(NextStep::BackOff);
             }
             permit.check_time(left, transfer).map_err(NextStep::Fail)?;
         }
         if self.bulk.is_some() && take(&mut self.may_renew_deadline) {
-            self.deadline = latest.min(self.client.now() + self.options.deadline + transfer);
+            self.retries.deadline = latest.min(self.client.now() + self.options.deadline + transfer);
         }
         // A write takes its number only now, because a partition remembers few.
         if !self.try_number(partition) {

@@ -1,0 +1,153 @@
+//! What a call does in a partition, and what it returns.
+
+use super::wait::WaitState;
+use crate::handle::error::Error;
+use crate::routing::map::PartitionRef;
+use roundtable_core::id::NodeId;
+use roundtable_core::state_machine::{Answer, Entry, Operation, Query, Reply};
+
+/// The operation that a call runs.
+pub(crate) enum Action {
+    /// A write to the partition of its key. It gets a sequence number, so that it is applied once.
+    Write(Operation),
+    /// A change of a whole partition, which can safely be repeated. So its error says why it failed, not whether it may
+    /// have been applied.
+    WritePartition { partition: PartitionRef, operation: Operation },
+    /// The commit of a transaction over several partitions, in its home partition. It can safely be repeated, but its
+    /// error says whether it may have arrived.
+    Commit { partition: PartitionRef, operation: Operation },
+    /// A query.
+    Read { target: Target, query: Query },
+    /// The start of an export of a partition, for a backup.
+    Export {
+        partition: PartitionRef,
+        /// Whether the export has all databases, which needs nodes of level 2.
+        is_whole: bool,
+    },
+    /// A wait for a change. [`Wait`](super::Wait) runs it.
+    Wait { target: Target, state: WaitState },
+}
+
+/// The partition that a read or a wait goes to.
+#[derive(Clone, Copy)]
+pub(crate) enum Target {
+    /// The partition that has the request's key. After a split, the call follows the key.
+    Key,
+    /// This partition. After a split, the call fails with [`Error::Split`].
+    Partition(PartitionRef),
+}
+
+impl Action {
+    /// A query about one key or lock.
+    pub(crate) fn read(query: Query) -> Self {
+        Self::Read { target: Target::Key, query }
+    }
+
+    /// A query to the given partition.
+    pub(crate) fn read_at(partition: PartitionRef, query: Query) -> Self {
+        Self::Read { target: Target::Partition(partition), query }
+    }
+
+    pub(super) fn target(&self) -> Target {
+        match self {
+            Self::Write(_) => Target::Key,
+            Self::Read { target, .. } | Self::Wait { target, .. } => *target,
+            Self::WritePartition { partition, .. }
+            | Self::Commit { partition, .. }
+            | Self::Export { partition, .. } => Target::Partition(*partition),
+        }
+    }
+
+    /// The key that decides the partition, if the target is [`Target::Key`]. `None`: a write has no key, so it is not
+    /// for clients.
+    pub(super) fn key(&self) -> Option<&[u8]> {
+        match self {
+            Self::Read { query, .. } => Some(query.key().unwrap_or_default()),
+            Self::Wait { state, .. } => Some(state.watch.key().unwrap_or_default()),
+            _ => self.operation()?.key(),
+        }
+    }
+
+    /// The operation of a write of any kind.
+    pub(super) fn operation(&self) -> Option<&Operation> {
+        match self {
+            Self::Write(operation)
+            | Self::WritePartition { operation, .. }
+            | Self::Commit { operation, .. } => Some(operation),
+            _ => None,
+        }
+    }
+
+    pub(super) fn is_write(&self) -> bool {
+        self.operation().is_some()
+    }
+
+    pub(super) fn is_wait(&self) -> bool {
+        matches!(self, Self::Wait { .. })
+    }
+}
+
+/// The role of a call within a long transfer: see [`Client::for_bulk`](crate::Client::for_bulk).
+///
+/// A write of either kind is always queued, and its time in the queue doesn't count towards its deadline.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Bulk {
+    /// A read. Once the node has begun to send the response, that may take beyond the deadline.
+    Page,
+    /// A write of keys. It yields to other clients, and has a longer timeout before it is retried.
+    Batch,
+    /// A write of a whole partition. It needn't yield: its swarm has no other writers.
+    Restore,
+}
+
+impl Bulk {
+    pub(super) fn of(action: &Action) -> Self {
+        match action {
+            Action::Write(_) => Self::Batch,
+            _ if action.is_write() => Self::Restore,
+            _ => Self::Page,
+        }
+    }
+}
+
+/// The result of a call that has succeeded.
+pub(crate) enum CallOutcome {
+    /// The result of a write.
+    Reply(Reply),
+    /// The result of a read, or the change that a wait was for.
+    Answer(Answer),
+    /// The node that has begun an export, and the export's number there.
+    Exported { node: NodeId, export: u64 },
+    /// A wait has ended without a change.
+    Unchanged,
+}
+
+impl CallOutcome {
+    pub(crate) fn answer(self) -> Result<Answer, Error> {
+        match self {
+            Self::Answer(answer) => Ok(answer),
+            _ => Err(unexpected()),
+        }
+    }
+
+    pub(crate) fn reply(self) -> Result<Reply, Error> {
+        match self {
+            Self::Reply(reply) => Ok(reply),
+            _ => Err(unexpected()),
+        }
+    }
+
+    pub(crate) fn entry(self) -> Result<Option<Entry>, Error> {
+        match self {
+            Self::Answer(Answer::Entry(entry)) => Ok(entry),
+            Self::Unchanged => Ok(None),
+            _ => Err(unexpected()),
+        }
+    }
+}
+
+/// The error for a response that doesn't match its request: the node does not speak our protocol.
+#[doc(hidden)]
+pub fn unexpected() -> Error {
+    Error::Refused("the node sent an unexpected answer".to_owned())
+}
