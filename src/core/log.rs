@@ -11,6 +11,7 @@ pub use tracing;
 const CRATES: &[(&str, &str)] = &[
     ("roundtable_client::locks", "roundtable::client::lock"),
     ("roundtable_client::handle::ending", "roundtable::client::lock::keeper"),
+    ("roundtable_client::routing::call::responses", "roundtable::routing::call"),
     ("roundtable_client::shards", "roundtable::client::shards"),
     ("roundtable_net::link::connection", "roundtable::net::connection"),
     ("roundtable_net::auth::refusals", "roundtable::net::refusals"),
@@ -19,6 +20,9 @@ const CRATES: &[(&str, &str)] = &[
     ("roundtable_cli::commands::run", "roundtable::cli"),
     ("roundtable_cli::connect::logins", "roundtable::cli::login"),
     ("roundtable_core::gossip", "roundtable::membership"),
+    ("roundtable_node::builder::start", "roundtable::node::builder"),
+    ("roundtable_node::builder::directory", "roundtable::node::builder"),
+    ("roundtable_node::builder::plan", "roundtable::node::builder"),
     ("roundtable_node::protocol::swarm::routing", "roundtable::node::core::swarm::requests"),
     ("roundtable_node::protocol::same_name::copies", "roundtable::node::core::remains"),
     ("roundtable_node::protocol", "roundtable::node::core"),
@@ -102,6 +106,8 @@ fn targets_are_the_paths_in_the_released_crate() {
         ("roundtable_ports::redis", "roundtable::redis"),
         ("roundtable_node::protocol::swarm", "roundtable::node::core::swarm"),
         ("roundtable_node", "roundtable::node"),
+        ("roundtable_node::builder::plan", "roundtable::node::builder"),
+        ("roundtable_client::routing::call::responses", "roundtable::routing::call"),
         ("roundtable_cli::commands::run::up", "roundtable::cli::up"),
     ] {
         assert_eq!(LogTarget::of(module).as_str(), target);

@@ -1,13 +1,15 @@
 //! How a program's node finds its swarm: where it listens for it, whether it waits for one that it has left, and what it
 //! says while it waits.
 
-use super::NodeBuilder;
+use std::path::{Path, PathBuf};
+
+use super::start::Start;
 use crate::DEFAULT_SWARM;
-use crate::data::{Data, FormerSwarm, LastStart};
+use crate::data::{Data, FormerSwarm};
 use crate::obstacles::Search;
 use crate::protocol::Creation;
 use crate::reach::{Reach, reach_of};
-use roundtable_client::net::{Secret, Ticket, canonical};
+use roundtable_client::net::{Secret, canonical};
 use roundtable_client::report::view::plain_address;
 use roundtable_core::access::AccessList;
 
@@ -16,62 +18,87 @@ const IF_ALL_HAVE_LEFT: &str = "If all members have left that swarm, none create
     a program that has no `join`, delete the file `left` in its `data_dir`, and start it. If the new swarm has another \
     secret, give `join` its ticket.";
 
-impl NodeBuilder {
-    /// Lets a program's node wait for the swarm that its directory has left, unless the options mean another one.
-    pub(super) fn await_former(&mut self, data: &Data, tickets: &[Ticket]) -> Option<FormerSwarm> {
-        if self.owns_process {
+/// A directory's note that its node has left a swarm. A program's node then waits for that swarm, and creates no other.
+#[derive(Debug)]
+pub(super) struct Departure {
+    /// `None`: the note can't be read.
+    pub(super) swarm: Option<FormerSwarm>,
+    /// The path of the note.
+    pub(super) note: PathBuf,
+}
+
+impl Start {
+    /// Reads the note of a leave. It counts only for a program's node, and unless the options mean another swarm.
+    pub(super) fn departure(&self, data: &Data) -> Option<Departure> {
+        if self.options.owns_process {
             return None;
         }
-        let former = match data.former_swarm() {
-            Ok(former) => Some(former.filter(|former| self.means(former, tickets))?),
+        let swarm = match data.former_swarm() {
+            Ok(former) => Some(former.filter(|former| self.means(former))?),
             Err(error) => {
                 roundtable_core::log::warn!(%error, "unknown which swarm this node has left");
                 None
             }
         };
-        if self.weight != Some(0) && self.creation(tickets, false) != Creation::Never {
-            self.held_back_by = Some(data.former_path());
-        }
-        self.only_joins = true;
-        self.has_left = true;
-        let former = former?;
-        self.secret = match self.given_secret(tickets) {
-            Some(given) => Some(latest(given, former.access.as_ref())),
-            None => former.secret.clone(),
-        };
-        self.open |= former.secret.is_none() && self.join.is_empty();
-        Some(former)
+        Some(Departure { swarm, note: data.former_path() })
+    }
+
+    /// The swarm that the node has left, and now waits for.
+    pub(super) fn former_swarm(&self) -> Option<&FormerSwarm> {
+        self.history.departure.as_ref()?.swarm.as_ref()
+    }
+
+    /// The note of a leave, if nothing else keeps the node from creating a swarm.
+    fn held_back_by(&self) -> Option<&Path> {
+        let would_create = self.options.weight != Some(0) && self.creation_if_new(false) != Creation::Never;
+        self.history.departure.as_ref().filter(|_| would_create).map(|departure| departure.note.as_path())
     }
 
     /// Whether the options have the name and the secret of this swarm, or leave them to the directory.
-    fn means(&self, former: &FormerSwarm, tickets: &[Ticket]) -> bool {
-        let name = tickets.first().map_or(&self.swarm, |ticket| &ticket.name);
-        let given = self.given_secret(tickets);
-        let has_name = *name == former.name || (name == DEFAULT_SWARM && self.join.is_empty());
+    fn means(&self, former: &FormerSwarm) -> bool {
+        let options = &self.options;
+        let name = self.tickets.first().map_or(&options.swarm, |ticket| &ticket.name);
+        let given = self.given_secret();
+        let has_name = *name == former.name || (name == DEFAULT_SWARM && options.join.is_empty());
         let has_secret = given.map(Secret::common_half) == former.secret.as_ref().map(Secret::common_half);
-        has_name && (has_secret || (given.is_none() && !self.open && self.join.is_empty()))
+        has_name && (has_secret || (given.is_none() && !options.open && options.join.is_empty()))
     }
 
-    fn given_secret<'a>(&'a self, tickets: &'a [Ticket]) -> Option<&'a Secret> {
-        self.secret.as_ref().or_else(|| tickets.first()?.secret.as_ref()).filter(|_| !self.open)
+    /// The secret of the options, or of their first ticket.
+    fn given_secret(&self) -> Option<&Secret> {
+        let of_ticket = || self.tickets.first()?.secret.as_ref();
+        self.options.secret.as_ref().or_else(of_ticket).filter(|_| !self.options.open)
+    }
+
+    /// The option `secret`. For a node that has left its swarm, this is the latest secret of that swarm.
+    pub(super) fn configured_secret(&self) -> Option<Secret> {
+        match (self.former_swarm(), self.given_secret()) {
+            (Some(former), Some(given)) => Some(latest(given, former.access.as_ref())),
+            (Some(former), None) => former.secret.clone(),
+            (None, _) => self.options.secret.clone(),
+        }
+    }
+
+    /// Whether the node's swarm has no secret: by the option `open`, or because the swarm that it has left had none.
+    pub(super) fn is_open(&self) -> bool {
+        let was_open = self.former_swarm().is_some_and(|former| former.secret.is_none());
+        self.options.open || (was_open && self.options.join.is_empty())
     }
 
     /// Which processes can reach the node: as configured, else as at the last start, or more if it joins other machines.
-    pub(super) fn choose_reach(
-        &self,
-        before: Option<&LastStart>,
-        joined: &[String],
-        has_secret: bool,
-    ) -> Reach {
-        if let Some(reach) = &self.reach {
+    pub(super) fn choose_reach(&self, has_secret: bool) -> Reach {
+        if let Some(reach) = &self.options.reach {
             return reach.clone();
         }
-        let saved = before.map(|before| before.reach.clone()).unwrap_or_default();
+        let saved = self.history.last_start.as_ref().map(|start| start.reach.clone()).unwrap_or_default();
         // No member needs to reach a node without data.
-        if saved != Reach::ThisMachine || reach_of(joined) == saved || self.weight == Some(0) {
+        if saved != Reach::ThisMachine
+            || reach_of(&self.join_addresses) == saved
+            || self.options.weight == Some(0)
+        {
             return saved;
         }
-        if has_secret || self.open {
+        if has_secret || self.is_open() {
             return Reach::Lan;
         }
         roundtable_core::log::warn!(
@@ -83,18 +110,18 @@ impl NodeBuilder {
     }
 
     /// What a program's log says about the search for the swarm at these `seeds`. `up` prints events instead.
-    pub(super) fn search(&self, swarm: &str, tickets: &[Ticket], seeds: &[String]) -> Option<Search> {
+    pub(super) fn search(&self, swarm: &str, seeds: &[String]) -> Option<Search> {
         let seeds: Vec<String> = seeds.iter().filter_map(|seed| canonical(seed).ok()).collect();
-        let wait = self.wait(swarm, tickets, &seeds);
-        (!self.owns_process).then(|| Search { swarm: swarm.to_owned(), seeds, wait })
+        let wait = self.wait(swarm, &seeds);
+        (!self.options.owns_process).then(|| Search { swarm: swarm.to_owned(), seeds, wait })
     }
 
     /// What a node that may not create the swarm waits for, and the next step.
-    fn wait(&self, swarm: &str, tickets: &[Ticket], seeds: &[String]) -> Option<String> {
+    fn wait(&self, swarm: &str, seeds: &[String]) -> Option<String> {
         let addresses: Vec<String> = seeds.iter().map(|seed| plain_address(seed)).collect();
         let at = if seeds.is_empty() { String::new() } else { format!(" at {}", addresses.join(", ")) };
         let waits = format!("waits for a member of the swarm `{swarm}`{at}");
-        if let Some(note) = &self.held_back_by {
+        if let Some(note) = self.held_back_by() {
             return Some(format!(
                 "this node has left its swarm, and creates no second one: it {waits}. Start one. To keep a node's \
                  place, end it with `Node::shutdown`. If all members have left, or to begin a new swarm, end this \
@@ -102,13 +129,15 @@ impl NodeBuilder {
                 note.display()
             ));
         }
-        let wait = match self.creation(tickets, false) {
-            Creation::Never if !self.join.is_empty() && reach_of(seeds) == Reach::ThisMachine => format!(
-                "this node {waits}, and `join` has only loopback addresses. If the swarm is on another machine, \
+        let wait = match self.creation(false) {
+            Creation::Never if !self.options.join.is_empty() && reach_of(seeds) == Reach::ThisMachine => {
+                format!(
+                    "this node {waits}, and `join` has only loopback addresses. If the swarm is on another machine, \
                  start a member there with `reach(Reach::Lan)` or --lan, and join with its new ticket. Otherwise \
                  start a member here."
-            ),
-            _ if self.weight == Some(0) => format!(
+                )
+            }
+            _ if self.options.weight == Some(0) => format!(
                 "this node has the weight 0, so it creates no swarm: it {waits}. Start one that holds data."
             ),
             Creation::Expecting(nodes) => format!(
@@ -117,7 +146,8 @@ impl NodeBuilder {
             Creation::Never => format!("this node {waits}. Start one, or check the network."),
             Creation::WhenAllowed | Creation::Free | Creation::AtOnce => return None,
         };
-        let may_have_left = self.has_left || self.data_dir.is_some() && !self.join.is_empty();
+        let may_have_left = self.history.departure.is_some()
+            || self.options.data_dir.is_some() && !self.options.join.is_empty();
         Some(if may_have_left { format!("{wait} {IF_ALL_HAVE_LEFT}") } else { wait })
     }
 }
@@ -130,7 +160,8 @@ pub(super) fn latest(given: &Secret, access: Option<&AccessList>) -> Secret {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Node;
+    use crate::{Node, NodeBuilder};
+    use roundtable_client::net::Ticket;
 
     const FAR: &str = "192.168.1.7:7400";
     const NEAR: &str = "127.0.0.1:7400";
@@ -151,9 +182,9 @@ mod tests {
             (plain(), Some(&lan), NEAR, true, &lan),
             (plain().weight(0), Some(&lan), FAR, false, &lan),
         ] {
-            let before = saved.map(|reach| plain().this_start(None, reach, &[]));
-            let reach = builder.choose_reach(before.as_ref(), &[joined.to_owned()], has_secret);
-            assert_eq!(reach, *expected, "{builder:?} after {saved:?} joins {joined}, secret: {has_secret}");
+            let mut start = Start::new(builder.join([joined])).unwrap();
+            start.history.last_start = saved.map(|reach| start.this_start(reach, &[]));
+            assert_eq!(start.choose_reach(has_secret), *expected, "{start:?}, secret: {has_secret}");
         }
     }
 
@@ -177,11 +208,13 @@ mod tests {
             (shop().open(true), false),
             (shop().swarm("office").secret(secret.clone()), false),
         ] {
-            assert_eq!(builder.means(&former, &[]), is_meant, "{builder:?}");
+            let start = Start::new(builder).unwrap();
+            assert_eq!(start.means(&former), is_meant, "{start:?}");
         }
         for (secret, is_meant) in [(Some(secret), true), (Some(Secret::random()), false), (None, false)] {
-            let ticket = Ticket::of_node("shop", None, secret.as_ref(), &[]);
-            assert_eq!(Node::builder().join([ticket.to_string()]).means(&former, &[ticket]), is_meant);
+            let ticket = Ticket::of_node("shop", None, secret.as_ref(), &[canonical(FAR).unwrap()]);
+            let start = Start::new(Node::builder().join([ticket.to_string()])).unwrap();
+            assert_eq!(start.means(&former), is_meant);
         }
     }
 
@@ -189,7 +222,7 @@ mod tests {
     fn only_a_program_that_may_not_create_the_swarm_says_what_it_waits_for() {
         let wait = |builder: NodeBuilder, seeds: &[&str]| {
             let seeds: Vec<String> = seeds.iter().map(|seed| (*seed).to_owned()).collect();
-            builder.join(&seeds).search("shop", &[], &seeds)?.wait
+            Start::new(builder.join(&seeds)).unwrap().search("shop", &seeds)?.wait
         };
         let three = std::num::NonZeroUsize::new(3).unwrap();
         for (builder, seeds, words) in [

@@ -1,7 +1,11 @@
-//! Configures and starts a node.
+//! The options of a node. `start` starts a node with them.
 
+mod directory;
 mod joining;
+mod launch;
+mod plan;
 mod secret;
+mod start;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,42 +14,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rand::RngExt;
-use tokio::sync::{broadcast, mpsc, watch};
-use tokio_util::sync::CancellationToken;
-
-use self::secret::ChosenSecret;
-use super::data::{BLOCKS, Data, FormerSwarm, LastStart, OpenedData, PreviousSwarm};
-use super::inbox::{Inlet, inlet};
-use super::local_nodes::LocalNodes;
-use super::machine::{self, MIN_MEMORY_LIMIT, Shares};
-use super::reach::{Reach, listen};
-use super::restoring::{Restoring, missing_backup};
-use super::runtime::{NodeSignals, Runtime};
-use super::services::{Offers, Programs, Services, WorkerSetup};
-use super::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES, Node, Parts, StartError};
-use crate::protocol::{Core, CoreConfig, Creation, Seeds, TakesData};
-use roundtable_client::connection::rendezvous::{
-    Registered, RegisteredStage, Registration, Rendezvous, UnixSession, may_create,
-};
-use roundtable_client::connection::{addresses_in, split};
+use self::start::Start;
+use crate::machine::MIN_MEMORY_LIMIT;
+use crate::reach::Reach;
+use crate::services::Offers;
+use crate::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES, Node, StartError};
+use roundtable_client::connection::rendezvous::UnixSession;
 use roundtable_client::jobs::MIN_JOB_MEMORY;
-use roundtable_client::net::{
-    DEFAULT_PORT, Guests, Identity, LinkBudget, Net, NetConfig, NetError, NetEvent, PortPolicy, Secret,
-    Ticket, canonical, port_in,
-};
-use roundtable_core::access::Rights;
+use roundtable_client::net::Secret;
 use roundtable_core::compute::Program;
-use roundtable_core::future::spawn_blocking;
 use roundtable_core::gossip::MAX_ADDRESSES;
 use roundtable_core::hidden::Hidden;
-use roundtable_core::id::NodeId;
-use roundtable_core::level::Level;
-use roundtable_core::os::{self, Machine};
-use roundtable_core::replication::DriverConfig;
 use roundtable_core::ring::{DomainName, MAX_WEIGHT, PartitionCount, ReplicaCount, ZoneError};
-use roundtable_core::storage::{BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET, Progress, StoreConfig};
-use roundtable_core::time::Clock;
+use roundtable_core::storage::Progress;
 use roundtable_core::wire::{LabelError, Labels, NodeName};
 
 /// The default number of partitions: few enough for simultaneous requests to share batches and disk writes, and
@@ -53,12 +34,6 @@ use roundtable_core::wire::{LabelError, Labels, NodeName};
 pub const DEFAULT_PARTITIONS: u32 = 32;
 /// The default number of replicas of each partition, if there are as many members.
 pub const REPLICAS: usize = 3;
-/// Events queued for a slow listener; it misses older ones.
-const EVENT_QUEUE: usize = 1024;
-/// Ports that a node tries in a row.
-const PORTS_TO_TRY: u16 = 1000;
-/// How long to wait for the lock of the runtime directory. Other nodes hold it only for a moment.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The configuration of a node; everything has a default. See [`Node::builder`].
 ///
@@ -105,10 +80,6 @@ pub struct NodeBuilder {
     join: Vec<Hidden<String>>,
     expect: Option<NonZeroUsize>,
     only_joins: bool,
-    /// The note of a former swarm, if nothing else keeps the node from creating one.
-    held_back_by: Option<PathBuf>,
-    /// Its directory has left the swarm that it looks for.
-    has_left: bool,
     backup: Option<u128>,
     announce: Vec<String>,
     mdns: Option<bool>,
@@ -164,8 +135,6 @@ impl Default for NodeBuilder {
             join: Vec::new(),
             expect: None,
             only_joins: false,
-            held_back_by: None,
-            has_left: false,
             backup: None,
             announce: Vec::new(),
             mdns: None,
@@ -459,416 +428,13 @@ impl NodeBuilder {
     ///
     /// # Errors
     /// If the options contradict each other or the node cannot listen. The node is not running then.
-    pub async fn start(mut self) -> Result<Node, StartError> {
-        let node_name = self.name.take().map(NodeName::try_from).transpose().map_err(StartError::Name)?;
-        self.check()?;
-        let (tickets, joined) = self.joined()?;
-        let machine = Machine::this();
-        let shares = Shares::of(&machine);
-        let (memory_limit, store) = self.memory(shares);
-        let (data, identity, kept) = match self.open_data(store).await? {
-            Some(OpenedData { data, identity, swarm }) => (Some(data), identity, swarm),
-            None => (None, Identity::generate(), None),
-        };
-        self.backup = missing_backup(self.data_dir.as_deref(), self.backup)?;
-        let kept_swarm = kept.as_ref().map(|kept| kept.resume.swarm);
-        let former = data.as_ref().and_then(|data| self.await_former(data, &tickets));
-        let swarm = self.swarm_name(&tickets, kept.as_ref(), former.as_ref())?;
-        let before = data.as_ref().filter(|_| kept.is_some() || former.is_some());
-        let before = before.and_then(|data| self.resume_options(data));
-        let (me, seeds) = (identity.node_id(), self.seeds(&joined, before.as_ref(), former));
-        let is_invited = !self.join.is_empty() || before.as_ref().is_some_and(|it| !it.join.is_empty());
-        let choose = |others: &[Registration]| self.choose_secret(kept.as_ref(), &tickets, others);
-        let (registered, secret) = if let Some(rendezvous) = self.rendezvous() {
-            let stage = (kept_swarm.map(RegisteredStage::Member), is_invited);
-            let (registered, secret) = self.register(&rendezvous, me, &swarm, stage, choose).await;
-            (registered.map(|registered| (rendezvous, registered)), secret)
-        } else {
-            (None, choose(&[]).secret)
-        };
-        let takes_later_secret = kept.is_none() && secret.is_some() && self.leaves_secret_to_machine();
-        let programs = self.all_programs(secret.is_none())?;
-        let reach = self.choose_reach(before.as_ref(), &joined, secret.is_some());
-
-        let (services, assignments) = Services::new(self.block_store(&machine, shares.blocks));
-        let (inlet, inbox) = inlet(services, memory_limit);
-        inlet.services.invitations.set_swarm(&swarm, kept_swarm);
-        inlet.restoring.begin(self.backup, data.as_ref().map(Data::directory));
-        let config = NetConfig {
-            secret: secret.clone(),
-            access: kept.as_ref().and_then(|kept| Some(kept.access.clone()?.resume(secret.as_ref()?))),
-            guests: Some(Arc::clone(&inlet.services.invitations) as Arc<dyn Guests>),
-            listen: listen(&reach, &seeds),
-            ..self.net_config(identity, &swarm, &reach, memory_limit)
-        };
-        let (net, net_events) =
-            self.start_net(config, before.as_ref().and_then(|it| it.port), &inlet).await?;
-        self.reach_out(&net, &reach, &seeds)?;
-
-        let (listening, addresses) = (net.listen_addresses(), net.announced_addresses());
-        if let Some(data) = &data {
-            self.keep_options(data, &self.this_start(before, &reach, &listening), kept.is_none())?;
-        }
-        let core_config = CoreConfig {
-            name: swarm.clone(),
-            node_name,
-            labels: self.checked_labels()?,
-            seeds: self.meant_swarms(&tickets, secret.is_some()),
-            partitions: PartitionCount::new(self.partitions)?,
-            replicas: self.replicas,
-            // The weight ignores what else runs in the control group now, so that a restart moves no replicas.
-            weight: self.weight.unwrap_or_else(|| machine::weight(self.memory_limit.unwrap_or(shares.kept))),
-            takes_data: self.takes_data(),
-            memory_limit,
-            container_limit: shares.container,
-            creation: self.creation(&tickets, registered.is_some()),
-            discovery_window: self.window(&reach, registered.is_some()),
-            replace_after: self.replace_after,
-            ignores_time_off: self.ignores_time_off,
-            slice_config: super::runtime::background::slice_config(),
-            ticket: Ticket::of_node(&swarm, kept_swarm, secret.as_ref(), &addresses).to_string().into(),
-            addresses,
-            durable: data.is_some(),
-            batch_snapshot_bytes: DriverConfig::default().batch_snapshot_bytes,
-            incarnation: 1,
-            binary: Level::LATEST,
-            boot: os::boot_id(),
-            zone: self.zone_name()?,
-        };
-        let mut core =
-            Core::new(me, core_config, kept.map(|kept| kept.resume), rand::rng().random(), Clock.now());
-        let local_nodes = registered.map(|(rendezvous, registered)| {
-            core.set_may_create(registered.registration().stage == RegisteredStage::Creating);
-            let (net, creates) = (net.clone(), self.creates());
-            LocalNodes { rendezvous, registered, net, creates, takes_later_secret }.listening_at(listening)
-        });
-        let (rpc, signals) = (inlet.rpc(net), Arc::new(signals(&core)));
-        let runtime = Runtime::new(core, swarm.clone(), inbox, rpc.clone(), net_events, Arc::clone(&signals))
-            .with_data(data);
-        let node = Node::assemble(Parts {
-            rpc,
-            signals,
-            search: self.search(&swarm, &tickets, &seeds),
-            swarm,
-            has_mdns: self.has_mdns(&reach),
-            owns_process: self.owns_process,
-            restoring: Arc::clone(&inlet.restoring),
-            reach,
-            runtime,
-            worker: WorkerSetup { assignments, programs, memory: self.job_memory.unwrap_or(shares.jobs) },
-        });
-        if let Some(local_nodes) = local_nodes {
-            node.keep_registered(local_nodes);
-        }
-        Ok(node)
+    pub async fn start(self) -> Result<Node, StartError> {
+        Start::new(self)?.run().await
     }
 
-    /// The tickets to join with, and all addresses to join, including theirs.
-    fn joined(&self) -> Result<(Vec<Ticket>, Vec<String>), StartError> {
-        let (tickets, mut addresses) = split(&self.join)?;
-        self.check_tickets(&tickets)?;
-        // It may be the name of a host too, so it is no error. The warning doesn't repeat it: a code is a secret.
-        if addresses.iter().any(|address| roundtable_client::invite::Code::looks_like(address)) {
-            roundtable_core::log::warn!(
-                "`NodeBuilder::join` got what looks like an invitation code, and takes it for the name of a host. A \
-                 program needs a ticket (rt1...) to join: `roundtable ticket` prints one."
-            );
-        }
-        addresses.extend(addresses_in(&tickets));
-        Ok((tickets, addresses))
-    }
-
-    fn takes_data(&self) -> TakesData {
-        match self.owns_process {
-            _ if self.weight.is_some() || self.data_dir.is_some() => TakesData::Always,
-            true => TakesData::UnlessOnThreeDisks,
-            false => TakesData::UnlessOnDisks,
-        }
-    }
-
-    /// Whether the node may create the swarm.
-    fn creation(&self, tickets: &[Ticket], is_registered: bool) -> Creation {
-        if self.backup.is_some() {
-            return Creation::AtOnce;
-        }
-        if self.only_joins {
-            return Creation::Never;
-        }
-        if let Some(nodes) = self.expect.filter(|_| tickets.iter().all(|ticket| ticket.swarm.is_none())) {
-            return Creation::Expecting(nodes.get());
-        }
-        match is_registered {
-            _ if !self.join.is_empty() => Creation::Never,
-            true => Creation::WhenAllowed,
-            false => Creation::Free,
-        }
-    }
-
-    /// Which swarms the node may join. One that expects others may have only its own address, so it takes any.
-    fn meant_swarms(&self, tickets: &[Ticket], has_secret: bool) -> Seeds {
-        if self.join.is_empty() || self.creation(tickets, false) != Creation::Never {
-            return Seeds::default();
-        }
-        Seeds::given(tickets.iter().filter_map(|ticket| ticket.swarm).collect(), has_secret, Clock.now())
-    }
-
-    /// Whether the node creates the swarm if no other node of this machine does.
-    fn creates(&self) -> bool {
-        self.join.is_empty() && self.expect.is_none() && self.weight != Some(0) && !self.only_joins
-    }
-
-    /// The addresses to dial. Without any to join, those of a former swarm count, and the names of the last start: all
-    /// members may have moved meanwhile.
-    fn seeds(
-        &self,
-        joined: &[String],
-        before: Option<&LastStart>,
-        former: Option<FormerSwarm>,
-    ) -> Vec<String> {
-        if !self.join.is_empty() {
-            return joined.to_vec();
-        }
-        let earlier = before.into_iter().flat_map(|before| &before.join);
-        let earlier = earlier.filter_map(|Hidden(text)| canonical(text).ok());
-        let names = earlier.filter(|address| address.starts_with("/dns"));
-        names.chain(former.into_iter().flat_map(|former| former.addresses)).collect()
-    }
-
-    /// A ticket contains the swarm's name: it need not be given again, but must not differ.
-    fn check_tickets(&self, tickets: &[Ticket]) -> Result<(), StartError> {
-        if let Some(ticket) = tickets.iter().find(|ticket| ticket.rights != Rights::Member) {
-            return Err(StartError::ClientTicket(ticket.rights.clone()));
-        }
-        match tickets.iter().find(|ticket| ticket.name != self.swarm) {
-            Some(other) if self.swarm != DEFAULT_SWARM => {
-                Err(StartError::OtherSwarm { ticket: other.name.clone(), swarm: self.swarm.clone() })
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// The name of the swarm: that of the data directory, else of a ticket, else as configured.
-    fn swarm_name(
-        &self,
-        tickets: &[Ticket],
-        kept: Option<&PreviousSwarm>,
-        former: Option<&FormerSwarm>,
-    ) -> Result<String, StartError> {
-        if let Some(former) = former {
-            return Ok(former.name.clone());
-        }
-        let requested = tickets.first().map_or_else(|| self.swarm.clone(), |ticket| ticket.name.clone());
-        match kept {
-            Some(kept) if kept.name != requested && requested != DEFAULT_SWARM => {
-                Err(StartError::OtherSwarmKept { kept: kept.name.clone(), swarm: requested })
-            }
-            Some(kept) => Ok(kept.name.clone()),
-            // Refuse this only for a new swarm: earlier versions allowed such names, and those swarms must go on.
-            None if self.join.is_empty() && requested.contains(char::is_control) => Err(StartError::Name(
-                format!("the swarm's name {requested:?} has control characters. Choose another."),
-            )),
-            None => Ok(requested),
-        }
-    }
-
-    /// How the node was last started in its swarm. Without a configured reach, it also takes over what belongs to that.
-    fn resume_options(&mut self, data: &Data) -> Option<LastStart> {
-        let before = data.last_start()?;
-        if self.reach.is_none() {
-            self.mdns = self.mdns.or(before.mdns);
-            if self.announce.is_empty() {
-                self.announce = data.last_announced();
-            }
-        }
-        Some(before)
-    }
-
-    fn has_mdns(&self, reach: &Reach) -> bool {
-        self.mdns.unwrap_or(*reach == Reach::Lan)
-    }
-
-    /// The configuration of the network, still without a secret.
-    fn net_config(&self, identity: Identity, swarm: &str, reach: &Reach, memory_limit: u64) -> NetConfig {
-        NetConfig {
-            budget: LinkBudget::of_this_process(),
-            client_queues: machine::client_queues(memory_limit),
-            mdns: self.has_mdns(reach),
-            ..NetConfig::new(identity, swarm)
-        }
-    }
-
-    /// Listens on the configured port, else on the usual or the last one if it is free, else on the first one that no other
-    /// node keeps.
-    async fn start_net(
-        &self,
-        mut config: NetConfig,
-        last_port: Option<u16>,
-        inlet: &Inlet,
-    ) -> Result<(Net, mpsc::Receiver<NetEvent>), NetError> {
-        let start = |config| Net::start(config, Arc::new(inlet.clone()));
-        for port in [self.port, self.usual_port, last_port].into_iter().flatten() {
-            config.port = PortPolicy::Exact(port);
-            match super::ending::outlasting_copies(port, || start(config.clone())).await {
-                Err(NetError::PortInUse { .. }) if self.port.is_none() => {}
-                started => return started,
-            }
-        }
-        let mut base = DEFAULT_PORT;
-        for &kept in self.ports_of_others.range(DEFAULT_PORT..DEFAULT_PORT + PORTS_TO_TRY) {
-            if kept > base {
-                config.port = PortPolicy::CountUp { base, tries: kept - base };
-                match start(config.clone()).await {
-                    Err(NetError::PortInUse { .. } | NetError::AllPortsInUse { .. }) => {}
-                    started => return started,
-                }
-            }
-            base = kept + 1;
-        }
-        config.port = PortPolicy::CountUp { base, tries: PORTS_TO_TRY };
-        start(config).await
-    }
-
-    /// Announces the node's addresses, and dials the seeds.
-    fn reach_out(&self, net: &Net, reach: &Reach, seeds: &[String]) -> Result<(), StartError> {
-        if *reach == Reach::Lan {
-            net.allow_ipv6();
-        }
-        let reached =
-            net.announce(&self.announce).and_then(|()| seeds.iter().try_for_each(|it| net.dial(it)));
-        reached.map_err(|error| StartError::Address(error.to_string()))
-    }
-
-    fn keep_options(&self, data: &Data, start: &LastStart, is_new: bool) -> Result<(), StartError> {
-        if is_new {
-            Restoring::record(data.directory(), self.backup)?;
-        }
-        data.keep_start(start)?;
-        data.keep_announced(&self.announce)?;
-        Ok(data.keep_weightless(self.weight == Some(0))?)
-    }
-
-    /// What the next start needs to know of this one.
-    fn this_start(&self, before: Option<LastStart>, reach: &Reach, listening: &[String]) -> LastStart {
-        LastStart {
-            swarm: self.swarm.clone(),
-            join: before
-                .map(|before| before.join)
-                .filter(|_| self.join.is_empty())
-                .unwrap_or_else(|| self.join.clone()),
-            reach: reach.clone(),
-            mdns: self.mdns,
-            port: listening
-                .iter()
-                .find_map(|address| port_in(address))
-                .filter(|_| !matches!(reach, Reach::Exact(_))),
-            machine: machine::id(),
-        }
-    }
-
-    /// How long to look for a swarm before creating one.
-    fn window(&self, reach: &Reach, is_registered: bool) -> Duration {
-        // The runtime directory shows all nodes that this one can reach: don't wait for others.
-        let sees_all = is_registered && *reach == Reach::ThisMachine && self.mdns != Some(true);
-        if sees_all && self.expect.is_none() { Duration::ZERO } else { self.discovery_window }
-    }
-
-    /// Registers the node in the runtime directory and chooses its secret. `stage` is that of a node with a swarm. Nodes
-    /// do this one after the other, so that those that start together have the same secret and one creates the swarm.
-    async fn register(
-        &self,
-        rendezvous: &Rendezvous,
-        me: NodeId,
-        swarm: &str,
-        (stage, is_invited): (Option<RegisteredStage>, bool),
-        choose_secret: impl FnOnce(&[Registration]) -> ChosenSecret,
-    ) -> (Option<Registered>, Option<Secret>) {
-        let lock = rendezvous.lock(swarm, LOCK_TIMEOUT).await;
-        let others = rendezvous.nodes(swarm);
-        let ChosenSecret { secret, is_made_up } = choose_secret(&others);
-        let mut registration = Registration {
-            swarm: swarm.to_owned(),
-            node: me.to_string(),
-            addresses: Vec::new(),
-            secret: secret.as_ref().map(|secret| Hidden(secret.to_text())),
-            is_secret_made_up: is_made_up,
-            stage: stage.unwrap_or(RegisteredStage::Looking),
-            is_invited,
-            is_transient: self.weight == Some(0) || self.data_dir.is_none() && !self.owns_process,
-            has_data_on_disk: self.weight != Some(0) && self.data_dir.is_some(),
-            started_in: self.started_in,
-            client_ports: Vec::new(),
-            reached: std::collections::BTreeMap::new(),
-        };
-        let beside: Vec<_> = others.into_iter().filter(|other| other.is_beside(&registration)).collect();
-        if stage.is_none() && self.creates() && matches!(lock, Ok(Some(_))) && may_create(&beside) {
-            registration.stage = RegisteredStage::Creating;
-        }
-        let registered = rendezvous.register(registration);
-        let registered = registered
-            .inspect_err(
-                |error| roundtable_core::log::warn!(%error, "local commands will not find this node"),
-            )
-            .ok();
-        (registered, secret)
-    }
-
-    /// `in_memory_budget` limits blocks in files that are in memory.
-    fn block_store(&self, machine: &Machine, in_memory_budget: u64) -> BlockStore {
-        let (location, in_memory) = if let Some(directory) = &self.data_dir {
-            (BlockLocation::Kept(directory.join(BLOCKS)), false)
-        } else {
-            let (directory, in_memory) = machine.temporary_directory();
-            (BlockLocation::Temporary(directory), in_memory)
-        };
-        let most = if in_memory { in_memory_budget } else { u64::MAX };
-        BlockStore::new(location, self.block_budget.unwrap_or(DEFAULT_BLOCK_BUDGET.min(most)))
-    }
-
-    /// The memory limit, and a store that can be read within the memory that is left.
-    fn memory(&self, Shares { kept, kept_alone, .. }: Shares) -> (u64, StoreConfig) {
-        match self.memory_limit {
-            None if self.owns_process && kept_alone > kept => {
-                (kept_alone, StoreConfig::for_reading_with(kept_alone / 3 * 2))
-            }
-            limit => (limit.unwrap_or(kept), StoreConfig::default()),
-        }
-    }
-
-    /// Opens the data directory, if there is one. First waits for a dropped node that still has it, or the port.
-    async fn open_data(&self, store: StoreConfig) -> Result<Option<OpenedData>, StartError> {
-        super::ending::released(self.data_dir.as_deref(), self.port).await;
-        let Some(path) = self.data_dir.clone() else { return Ok(None) };
-        if self.backup.is_some() {
-            // To open a directory changes it.
-            missing_backup(Some(&path), self.backup)?;
-        }
-        let on_loading = self.on_loading.clone();
-        let open = move || {
-            Data::open(&path, store, |progress| {
-                if let Some(LoadProgressCallback(report)) = &on_loading {
-                    report(progress);
-                }
-            })
-        };
-        match spawn_blocking(open).await {
-            Ok(Ok(OpenedData { swarm: Some(kept), .. }))
-                if self.weight == Some(0) && !kept.resume.stored.replicas.is_empty() =>
-            {
-                Err(StartError::HoldsData)
-            }
-            Ok(found) => {
-                let mut found = found?;
-                warn_unless_private(found.data.path());
-                if !self.owns_process {
-                    found.data.note_leave_of(found.identity.node_id());
-                }
-                Ok(Some(found))
-            }
-            Err(error) => std::panic::resume_unwind(error.into_panic()),
-        }
-    }
-
+    /// Checks each option, and that none contradicts another.
     fn check(&self) -> Result<(), StartError> {
+        self.node_name()?;
         if self.swarm.is_empty() || self.swarm.len() > MAX_SWARM_NAME_BYTES {
             return Err(StartError::SwarmName(self.swarm.len()));
         }
@@ -887,8 +453,8 @@ impl NodeBuilder {
         Ok(())
     }
 
-    fn all_programs(&self, is_open: bool) -> Result<Arc<Programs>, StartError> {
-        Ok(Arc::new(Programs::new(&self.programs)?.offering(self.offers.clone(), is_open)?))
+    fn node_name(&self) -> Result<Option<NodeName>, StartError> {
+        self.name.clone().map(NodeName::try_from).transpose().map_err(StartError::Name)
     }
 
     fn checked_labels(&self) -> Result<Labels, LabelError> {
@@ -897,42 +463,5 @@ impl NodeBuilder {
 
     fn zone_name(&self) -> Result<Option<DomainName>, ZoneError> {
         self.zone.clone().map(DomainName::try_from).transpose()
-    }
-
-    fn rendezvous(&self) -> Option<Rendezvous> {
-        let directory = match &self.runtime_directory {
-            RuntimeDirectory::None => return None,
-            RuntimeDirectory::Default => None,
-            RuntimeDirectory::At(directory) => Some(directory.clone()),
-        };
-        Rendezvous::open(directory)
-            .inspect(|rendezvous| rendezvous.apart().into_iter().for_each(warn_unless_private))
-            .inspect_err(|error| roundtable_core::log::warn!(%error, "no runtime directory: local commands will not find this node"))
-            .ok()
-    }
-}
-
-fn signals(core: &Core) -> NodeSignals {
-    NodeSignals {
-        events: broadcast::channel(EVENT_QUEUE).0,
-        swarm: watch::channel(core.swarm_id()).0,
-        entered: watch::channel(core.swarm_id()).0,
-        without_data: false.into(),
-        client_ports: watch::Sender::default(),
-        asked_to_stop: CancellationToken::new(),
-        expelled: CancellationToken::new(),
-        left: CancellationToken::new(),
-        stop: CancellationToken::new(),
-    }
-}
-
-/// Warns if the system doesn't keep other users out of a directory with the secret.
-fn warn_unless_private(directory: &std::path::Path) {
-    if !os::keeps_private(directory) {
-        roundtable_core::log::warn!(
-            "{} is outside your profile, so its rights are your job. It has the swarm's secret: let no other user read \
-             or change it, or choose a directory below %LOCALAPPDATA%.",
-            directory.display()
-        );
     }
 }

@@ -1,10 +1,9 @@
 //! Which secret a node begins with, and whether it may take another one later.
 
-use super::NodeBuilder;
 use super::joining::latest;
-use crate::data::PreviousSwarm;
+use super::start::Start;
 use roundtable_client::connection::rendezvous::{Registration, secret_giver};
-use roundtable_client::net::{Secret, Ticket};
+use roundtable_client::net::Secret;
 
 /// The secret with which a node begins.
 pub(super) struct ChosenSecret {
@@ -14,22 +13,19 @@ pub(super) struct ChosenSecret {
     pub(super) is_made_up: bool,
 }
 
-impl NodeBuilder {
-    pub(super) fn choose_secret(
-        &self,
-        kept: Option<&PreviousSwarm>,
-        tickets: &[Ticket],
-        local_nodes: &[Registration],
-    ) -> ChosenSecret {
+impl Start {
+    /// Chooses the secret: that of the options, else of the directory, else of the `local_nodes`, else a new one.
+    pub(super) fn choose_secret(&self, local_nodes: &[Registration]) -> ChosenSecret {
         let given = |secret| ChosenSecret { secret, is_made_up: false };
-        if self.open {
+        if self.is_open() {
             return given(None);
         }
-        let latest = |secret| latest(secret, kept.and_then(|kept| kept.access.as_ref()));
-        if let Some(secret) = &self.secret {
+        let kept = self.history.membership.as_ref();
+        let latest = |secret: &Secret| latest(secret, kept.and_then(|kept| kept.access.as_ref()));
+        if let Some(secret) = &self.configured_secret() {
             return given(Some(latest(secret)));
         }
-        if let Some(ticket) = tickets.first() {
+        if let Some(ticket) = self.tickets.first() {
             return given(ticket.secret.as_ref().map(latest));
         }
         if let Some(kept) = kept {
@@ -39,23 +35,31 @@ impl NodeBuilder {
             return ChosenSecret { secret: giver.secret(), is_made_up: giver.is_secret_made_up };
         }
         // Without a secret, an address alone only leads into an open swarm.
-        ChosenSecret { secret: self.join.is_empty().then(Secret::random), is_made_up: self.join.is_empty() }
+        let is_made_up = self.options.join.is_empty();
+        ChosenSecret { secret: is_made_up.then(Secret::random), is_made_up }
     }
 
     /// Whether the node can only wait for a member, and no option says of which swarm.
     pub(super) fn leaves_secret_to_machine(&self) -> bool {
-        let only_waits = self.only_joins || self.weight == Some(0);
-        only_waits && !self.has_left && self.secret.is_none() && self.join.is_empty() && !self.open
+        let options = &self.options;
+        let only_waits = options.only_joins || options.weight == Some(0);
+        let names_no_swarm = options.secret.is_none() && options.join.is_empty() && !options.open;
+        only_waits && names_no_swarm && self.history.departure.is_none()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::DEFAULT_SWARM;
+    use crate::builder::joining::Departure;
+    use crate::{DEFAULT_SWARM, NodeBuilder};
     use roundtable_client::connection::rendezvous::RegisteredStage;
     use roundtable_core::hidden::Hidden;
     use roundtable_core::id::SwarmId;
+
+    fn start(builder: NodeBuilder) -> Start {
+        Start::new(builder).unwrap()
+    }
 
     fn local_node(stage: RegisteredStage, secret: Option<&Secret>) -> Registration {
         Registration {
@@ -77,7 +81,7 @@ mod tests {
     #[test]
     fn a_node_that_still_looks_for_its_swarm_makes_no_other_one_open() {
         let choose = |local_nodes: &[Registration]| {
-            NodeBuilder::default().choose_secret(None, &[], local_nodes).secret.map(|secret| secret.to_text())
+            start(NodeBuilder::default()).choose_secret(local_nodes).secret.map(|secret| secret.to_text())
         };
         // It was started with `--join` and an address.
         let waiting = local_node(RegisteredStage::Looking, None);
@@ -91,16 +95,19 @@ mod tests {
     #[test]
     fn only_a_waiting_node_that_was_told_nothing_takes_a_later_secret() {
         let waits = || NodeBuilder::default().only_joining();
-        assert!(waits().leaves_secret_to_machine());
-        assert!(NodeBuilder::default().weight(0).leaves_secret_to_machine());
+        assert!(start(waits()).leaves_secret_to_machine());
+        assert!(start(NodeBuilder::default().weight(0)).leaves_secret_to_machine());
         for builder in [
             NodeBuilder::default(),
             waits().secret(Secret::random()),
             waits().join(["127.0.0.1:7400"]),
             waits().open(true),
-            NodeBuilder { has_left: true, ..waits() },
         ] {
-            assert!(!builder.leaves_secret_to_machine(), "{builder:?}");
+            let start = start(builder);
+            assert!(!start.leaves_secret_to_machine(), "{start:?}");
         }
+        let mut has_left = start(waits());
+        has_left.history.departure = Some(Departure { swarm: None, note: "left".into() });
+        assert!(!has_left.leaves_secret_to_machine());
     }
 }
