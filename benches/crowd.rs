@@ -10,8 +10,7 @@
 use std::error::Error;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use roundtable::client::MAX_DEADLINE;
-use roundtable::node::Connection;
+use roundtable::{Connection, MAX_DEADLINE};
 
 /// Clients that connect or read at the same time.
 const AT_ONCE: usize = 8;

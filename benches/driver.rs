@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use roundtable::codec;
-use roundtable::id::{NodeId, PartitionId, SessionId};
-use roundtable::replication::{
+use roundtable::{NodeId, PartitionId, SessionId};
+use roundtable_core::codec;
+use roundtable_core::os::{micros_since_boot, thread_time};
+use roundtable_core::replication::{
     Change, ChangeError, Driver, DriverConfig, GroupMessage, Outcome, Output, Role,
 };
-use roundtable::state_machine::{Operation, Origin, Query};
-use roundtable::time::Timestamp;
-use roundtable_core::os::{micros_since_boot, thread_time};
+use roundtable_core::state_machine::{Operation, Origin, Query};
+use roundtable_core::time::Timestamp;
 
 /// Groups, each with a replica on every node.
 const GROUPS: u32 = 64;

@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use roundtable::id::NodeId;
-use roundtable::net::{Identity, Inbound, LinkInfo, Net, NetConfig, PortPolicy, Responder, Unhandled};
+use roundtable::{Net, NodeId};
+use roundtable_net::{Identity, Inbound, LinkInfo, NetConfig, PortPolicy, Responder, Unhandled};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;

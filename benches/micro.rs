@@ -7,14 +7,13 @@
 
 use divan::Bencher;
 use divan::counter::{BytesCount, ItemsCount};
-use roundtable::codec::{decode, encode};
-use roundtable::id::{NodeId, PartitionId, ReplicaId, SessionId, SwarmId};
-use roundtable::replication::{Body, GroupMessage, LogEntry, RaftKind, RaftMessage};
-use roundtable::ring::{MIN_WEIGHT, PartitionCount, Ring};
-use roundtable::state_machine::{
-    Claim, Command, LockMode, Operation, Origin, PartitionTime, Query, StateMachine,
-};
-use roundtable::wire::{Message, Request};
+use roundtable::{Claim, LockMode, NodeId, PartitionId, SessionId, SwarmId};
+use roundtable_core::codec::{decode, encode};
+use roundtable_core::id::ReplicaId;
+use roundtable_core::replication::{Body, GroupMessage, LogEntry, RaftKind, RaftMessage};
+use roundtable_core::ring::{MIN_WEIGHT, PartitionCount, Ring};
+use roundtable_core::state_machine::{Command, Operation, Origin, PartitionTime, Query, StateMachine};
+use roundtable_core::wire::{Message, Request};
 
 fn main() {
     divan::main();

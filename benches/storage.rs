@@ -10,10 +10,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use roundtable::id::{PartitionId, ReplicaId, SwarmId};
-use roundtable::replication::{LogEntry, StoredSnapshot, Write};
-use roundtable::storage::{DataDir, Event, Store, StoreConfig};
+use roundtable::{PartitionId, SwarmId};
+use roundtable_core::id::ReplicaId;
 use roundtable_core::os::{micros_since_boot, process_time};
+use roundtable_core::replication::{LogEntry, StoredSnapshot, Write};
+use roundtable_core::storage::{DataDir, Event, Store, StoreConfig};
 
 const PARTITIONS: usize = 64;
 const VALUE_BYTES: usize = 150;

@@ -11,8 +11,8 @@ use std::error::Error;
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use roundtable::client;
-use roundtable::node::Connection;
+use roundtable::Connection;
+use roundtable_client::client;
 use tokio::io::{copy, sink, stdin};
 use tokio::time::{Instant, sleep};
 

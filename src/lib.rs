@@ -193,10 +193,12 @@
 //!
 //! # What stays stable
 //!
-//! All that this documentation shows keeps compiling with every 0.1 release. Modules that it hides, such as `wire` and
-//! `state_machine`, hold the types of the wire and the log. Their public names stay too, but their enums get new
-//! variants with each [level](docs::upgrading): match those with a wildcard. An item that is itself marked
-//! `#[doc(hidden)]` there is for Roundtable's own crates, and is not promised unless a release has documented it.
+//! All that this documentation shows keeps compiling with every 0.1 release.
+//!
+//! It hides some modules of earlier releases, such as `wire` and `state_machine`. Every public item, method and field
+//! that they had up to 0.1.9 stays too, unless that release marked it `#[doc(hidden)]` itself. Their enums get new
+//! variants with each [level](docs::upgrading), so match those with a wildcard. All else that is hidden is for
+//! Roundtable's own crates, and is not promised unless a release has documented it.
 //!
 //! # How it works
 //!
@@ -205,7 +207,9 @@
 #![forbid(unsafe_code)]
 
 pub mod docs;
+mod legacy;
 
+pub use legacy::*;
 #[doc(inline)]
 pub use {
     roundtable_client::{Client, Error, KeyError, KeyErrorKind, Outcome},
@@ -213,99 +217,138 @@ pub use {
     roundtable_ports::{http, redis, tls},
 };
 
-// The documentation shows the other names only in `by_task!`.
+// The other names are at the root too, but the documentation shows them only in the modules below.
 #[doc(hidden)]
 pub use {
     roundtable_client::api::*,
     roundtable_node::{MemberChange, NodeEvent, NodeRpc, Reach, ReplicaCount},
 };
 
-/// Writes a module for each task, with its names.
-macro_rules! by_task {
-    ($($(#[$about:meta])+ $task:ident: $($name:ident)+;)+) => {$(
-        $(#[$about])+
-        pub mod $task {
-            #[doc(inline)]
-            pub use roundtable_node::{$($name),+};
-        }
-    )+};
-}
-
-by_task! {
-    /// Keys as bytes or as your own types: [`Client::get`], [`Client::put`], [`Client::watch`], [`Client::json`].
-    keys: BulkError CacheStats Changes Contents DEFAULT_DEADLINE DEFAULT_TIMEOUT Entries Entry IntoBytes IntoPair KeyChange
-        Kind LimitError MAX_DEADLINE MAX_KEY_BYTES MAX_VALUE_BYTES ScanError Update Values Version;
-    /// Lists, sets, hashes and sorted sets, which Redis clients share: [`Client::list`] and its like.
-    collections: Database Hash List Set SortedSet Take;
-    /// Several keys at one moment: [`Client::transact`] and [`Client::transaction`].
-    transactions: Attempt AttemptValues Change Committed Condition Transaction TransactionError;
-    /// Locks, semaphores and elections: [`Client::lock`] and its like.
-    locks: Claim ClaimView DEFAULT_LEASE Election FencingToken Held HeldValues Leader Leadership Lock LockError
-        LockGuard LockMode LockView RwLock Semaphore SessionId;
-    /// Keys that live as long as their process, and local copies of keys: [`Client::register`] and [`Client::mirror`].
-    registry: Mirror MirrorBuilder MirrorChange Registration RegistrationBuilder;
-    /// Publish and subscribe: [`Client::publish`] and [`Client::subscribe`].
-    channels: Message Subscription SubscriptionBuilder;
-    /// One owner for each part of your application, and requests that reach it: [`Client::shards`].
-    shards: Owner PoolMember Serve Shard ShardError ShardRequest ShardResult Shards hangup_signal shutdown_signal;
-    /// Data larger than a value, immutable and in blocks on several nodes: [`Client::dataset`].
-    datasets: BlockInfo BlockRecords BlockRefusal CutError Dataset DatasetError DatasetId DatasetReader DatasetSummary
-        DatasetWriter Format RecordError SealedDataset;
-    /// Sorts and programs that run on all nodes at once: [`Client::sort`] and [`Client::job`].
-    computing: AllValues DEFAULT_JOB_MEMORY FailedRecord Job JobError JobProgress JobStage JobSummary Limits MIN_JOB_MEMORY
-        Order PairSink Program ProgramError ProgramName ProgramNameError ProgramRef ProgramSite ProgramsError RecordSink
-        Sort SortError SortKey SortProgress SortStage SortSummary UploadError Value WorkError sum;
-    /// The options, events and errors of a [`Node`], and connections without one.
-    nodes: AddressError ConnectError Connection ConnectionBuilder DataError DataFileError LoadProgress MemberChange NetError
-        NodeEvent OpenError PartitionCountError Reach ReplicaCount StartError StoreError ZoneError;
-    /// Who may use a swarm, and for what: [`Client::issue_ticket`] and its like.
-    tickets: AccessChanged Grant Hidden Invitation InvitationState Rights Secret SecretError Ticket TicketError TicketId;
-    /// The members of a swarm, with their labels: [`Client::members`].
-    members: LabelError Labels MAX_LABELS_BYTES MemberEvent MemberEvents MemberInfo Members Presence;
-    /// The state of a swarm, its growth and its upgrades: [`Client::view`], [`Client::status`], [`Client::grow`].
-    swarm: GrowError KeyPlacement KeyRule Level MemberState MemberView MemoryStatus NodeId NodeProgram NodeStatus ParseIdError PartitionId
-        PartitionStatus StorageStatus SwarmId SwarmState SwarmView UpgradeError UpgradeStatus;
-    /// [`Client::backup`] and [`Client::restore`].
-    backups: BackupError BackupProgress BackupSummary FileError RESTORE_LEAP RestoreError RestoreProgress RestoreSummary RestoredTickets;
-    /// How a [`Client`] reaches the swarm: its type parameter. Most programs keep a plain `Client`, and need none of these.
-    transport: AnyRpc Erasable Net NodeRpc Rpc;
-}
-
-// The modules that releases had. `docs/architecture.md` has their layers.
-#[cfg(not(roundtable_without_cli))]
-#[doc(hidden)]
-pub use roundtable_cli as cli;
-#[cfg(feature = "wasm")]
-#[doc(hidden)]
-pub use roundtable_client::wasm;
-#[doc(hidden)]
-pub use roundtable_client::{blocks, client, invite, net};
-#[cfg(feature = "mutations")]
-#[doc(hidden)]
-pub use roundtable_core::mutation;
-#[doc(hidden)]
-pub use roundtable_core::{
-    access, codec, compute, dataset, hidden, id, membership, replication, ring, sort, state_machine, storage,
-    tcp, time, wire,
-};
-#[cfg(feature = "sim")]
-#[doc(hidden)]
-pub use roundtable_node::sim;
-
-#[doc(hidden)]
-pub mod jobs {
-    pub use roundtable_client::jobs::*;
-    pub use roundtable_node::{Launcher, Offer, Offers};
-}
-
-#[doc(hidden)]
-pub mod node {
-    #[cfg(feature = "sim")]
-    pub use roundtable_node::sim;
-    pub use roundtable_node::{
-        ConnectError, Connection, Connection as Visitor, ConnectionBuilder,
-        ConnectionBuilder as VisitorBuilder, DEFAULT_JOB_MEMORY, DEFAULT_PARTITIONS, DEFAULT_SWARM,
-        DataError, MAX_SWARM_NAME_BYTES, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, MemberChange, Node, NodeBuilder,
-        NodeEvent, NodeRpc, ProgramsError, REPLICAS, Reach, ReplicaCount, StartError, TestSwarm,
+/// Keys as bytes or as your own types: [`Client::get`], [`Client::put`], [`Client::watch`], [`Client::json`].
+pub mod keys {
+    #[doc(inline)]
+    pub use roundtable_client::{
+        BulkError, CacheStats, Changes, Contents, DEFAULT_DEADLINE, DEFAULT_TIMEOUT, Entries, Entry,
+        IntoBytes, IntoPair, KeyChange, Kind, LimitError, MAX_DEADLINE, MAX_KEY_BYTES, MAX_VALUE_BYTES,
+        ScanError, Update, Values, Version,
     };
+}
+
+/// Lists, sets, hashes and sorted sets, which Redis clients share: [`Client::list`] and its like.
+pub mod collections {
+    #[doc(inline)]
+    pub use roundtable_client::{Database, Hash, List, Set, SortedSet, Take};
+}
+
+/// Several keys at one moment: [`Client::transact`] and [`Client::transaction`].
+pub mod transactions {
+    #[doc(inline)]
+    pub use roundtable_client::{
+        Attempt, AttemptValues, Change, Committed, Condition, Transaction, TransactionError,
+    };
+}
+
+/// Locks, semaphores and elections: [`Client::lock`] and its like.
+pub mod locks {
+    #[doc(inline)]
+    pub use roundtable_client::{
+        Claim, ClaimView, DEFAULT_LEASE, Election, FencingToken, Held, HeldValues, Leader, Leadership, Lock,
+        LockError, LockGuard, LockMode, LockView, RwLock, Semaphore, SessionId,
+    };
+}
+
+/// Keys that live as long as their process, and local copies of keys: [`Client::register`] and [`Client::mirror`].
+pub mod registry {
+    #[doc(inline)]
+    pub use roundtable_client::{Mirror, MirrorBuilder, MirrorChange, Registration, RegistrationBuilder};
+}
+
+/// Publish and subscribe: [`Client::publish`] and [`Client::subscribe`].
+pub mod channels {
+    #[doc(inline)]
+    pub use roundtable_client::{Message, Subscription, SubscriptionBuilder};
+}
+
+/// One owner for each part of your application, and requests that reach it: [`Client::shards`].
+pub mod shards {
+    #[doc(inline)]
+    pub use roundtable_client::{
+        Owner, PoolMember, Serve, Shard, ShardError, ShardRequest, ShardResult, Shards, hangup_signal,
+        shutdown_signal,
+    };
+}
+
+/// Data larger than a value, immutable and in blocks on several nodes: [`Client::dataset`].
+pub mod datasets {
+    #[doc(inline)]
+    pub use roundtable_client::{
+        BlockInfo, BlockRecords, BlockRefusal, CutError, Dataset, DatasetError, DatasetId, DatasetReader,
+        DatasetSummary, DatasetWriter, Format, RecordError, SealedDataset,
+    };
+}
+
+/// Sorts and programs that run on all nodes at once: [`Client::sort`] and [`Client::job`].
+pub mod computing {
+    #[doc(inline)]
+    pub use roundtable_client::{
+        AllValues, DEFAULT_JOB_MEMORY, FailedRecord, Job, JobError, JobProgress, JobStage, JobSummary,
+        Limits, MIN_JOB_MEMORY, Order, PairSink, Program, ProgramError, ProgramName, ProgramNameError,
+        ProgramRef, ProgramSite, ProgramsError, RecordSink, Sort, SortError, SortKey, SortProgress,
+        SortStage, SortSummary, UploadError, Value, WorkError, sum,
+    };
+}
+
+/// The options, events and errors of a [`Node`], and connections without one.
+pub mod nodes {
+    #[doc(inline)]
+    pub use roundtable_client::{
+        AddressError, ConnectError, Connection, ConnectionBuilder, DataError, DataFileError, LoadProgress,
+        NetError, OpenError, PartitionCountError, StartError, StoreError, ZoneError,
+    };
+    #[doc(inline)]
+    pub use roundtable_node::{MemberChange, NodeEvent, Reach, ReplicaCount};
+}
+
+/// Who may use a swarm, and for what: [`Client::issue_ticket`] and its like.
+pub mod tickets {
+    #[doc(inline)]
+    pub use roundtable_client::{
+        AccessChanged, Grant, Hidden, Invitation, InvitationState, Rights, Secret, SecretError, Ticket,
+        TicketError, TicketId,
+    };
+}
+
+/// The members of a swarm, with their labels: [`Client::members`].
+pub mod members {
+    #[doc(inline)]
+    pub use roundtable_client::{
+        LabelError, Labels, MAX_LABELS_BYTES, MemberEvent, MemberEvents, MemberInfo, Members, Presence,
+    };
+}
+
+/// The state of a swarm, its growth and its upgrades: [`Client::view`], [`Client::status`], [`Client::grow`].
+pub mod swarm {
+    #[doc(inline)]
+    pub use roundtable_client::{
+        GrowError, KeyPlacement, KeyRule, Level, MemberState, MemberView, MemoryStatus, NodeId, NodeProgram,
+        NodeStatus, ParseIdError, PartitionId, PartitionStatus, StorageStatus, SwarmId, SwarmState,
+        SwarmView, UpgradeError, UpgradeStatus,
+    };
+}
+
+/// [`Client::backup`] and [`Client::restore`].
+pub mod backups {
+    #[doc(inline)]
+    pub use roundtable_client::{
+        BackupError, BackupProgress, BackupSummary, FileError, RESTORE_LEAP, RestoreError, RestoreProgress,
+        RestoreSummary, RestoredTickets,
+    };
+}
+
+/// How a [`Client`] reaches the swarm: its type parameter. Most programs keep a plain `Client`, and need none of these.
+pub mod transport {
+    #[doc(inline)]
+    pub use roundtable_client::{AnyRpc, Erasable, Net, Rpc};
+    #[doc(inline)]
+    pub use roundtable_node::NodeRpc;
 }

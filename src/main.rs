@@ -18,5 +18,5 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 static ALLOCATOR_OPTIONS: &[u8; 27] = b"oversize_threshold:2097152\0";
 
 fn main() -> ExitCode {
-    roundtable::cli::run(std::env::args_os())
+    roundtable_cli::run(std::env::args_os())
 }

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use roundtable::jobs::{Launcher, Offer, Offers};
-use roundtable::wire::{Callers, WorkError};
-use roundtable::{Client, MAX_DEADLINE, Node, Program, TestSwarm};
+use roundtable::{Client, MAX_DEADLINE, Node, Program, TestSwarm, WorkError};
 use roundtable_client::connection::new_client;
 use roundtable_core::future::{Boxed, boxed};
+use roundtable_core::wire::Callers;
+use roundtable_node::internal::{Launcher, Offer, Offers};
 
 use super::Result;
 

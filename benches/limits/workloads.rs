@@ -10,13 +10,13 @@ use std::time::Duration;
 use futures::future::{LocalBoxFuture, try_join_all};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use roundtable::redis::Listener;
-use roundtable::state_machine::{
-    MAX_CLAIMS, MAX_DATASETS, MAX_HOLDERS, MAX_SCAN_ENTRIES, MAX_SESSIONS, MAX_STAGED_KEYS,
-    MAX_TRANSACTION_KEYS, MAX_WAITERS,
-};
 use roundtable::{
     Client, DEFAULT_LEASE, Format, Invitation, LockGuard, MAX_DEADLINE, Registration, Rights, Shard,
     ShardResult,
+};
+use roundtable_core::state_machine::{
+    MAX_CLAIMS, MAX_DATASETS, MAX_HOLDERS, MAX_SCAN_ENTRIES, MAX_SESSIONS, MAX_STAGED_KEYS,
+    MAX_TRANSACTION_KEYS, MAX_WAITERS,
 };
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;

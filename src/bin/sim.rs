@@ -18,7 +18,7 @@ use std::time::Duration;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser};
-use roundtable::sim::{Coverage, Feature, Options, Report, Scenario};
+use roundtable_node::sim::{Coverage, Feature, Options, Report, Scenario};
 use tracing_subscriber::filter::LevelFilter;
 
 /// Simulates whole nodes under faults and checks them after every step. Exit code 1 if anything is violated.
@@ -88,7 +88,7 @@ fn main() -> ExitCode {
         Args::command().error(ErrorKind::ArgumentConflict, contradiction).exit();
     }
     // `ROUNDTABLE_LOG=debug` adds the nodes' logs to the trace of a single seed.
-    roundtable::cli::log(LevelFilter::OFF);
+    roundtable_cli::log(LevelFilter::OFF);
     #[cfg(feature = "mutations")]
     if args.mutations {
         return find_mutations(&args);
@@ -132,7 +132,7 @@ fn main() -> ExitCode {
 /// Plants each fault and looks for a seed that finds it.
 #[cfg(feature = "mutations")]
 fn find_mutations(args: &Args) -> ExitCode {
-    use roundtable::mutation::{Mutation, plant};
+    use roundtable_core::mutation::{Mutation, plant};
     let (seeds, options) =
         (args.seeds.min(20), Options { operations: args.operations, ..Options::default() });
     // A panic counts as a find, and needs no backtrace.

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::client::{Client, Error};
+use crate::handle::{Client, Error};
 use crate::health::layout::Layout;
 use crate::report::json::NamedBytes;
 use roundtable_core::id::{KeyRule, NodeId, PartitionId};

@@ -11,6 +11,7 @@ pub struct Backoff {
 }
 
 impl Backoff {
+    /// A backoff that begins with `first`, and doubles up to `max`.
     pub const fn new(first: Duration, max: Duration) -> Self {
         Self { first, max, pause: first }
     }

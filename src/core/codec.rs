@@ -38,7 +38,6 @@ pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 ///
 /// # Panics
 /// As [`encode`]: never.
-#[doc(hidden)]
 pub fn encode_into<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {
     bincode::serde::encode_into_writer(value, Appender(bytes), config::standard())
         .expect("our own types encode");
@@ -59,7 +58,6 @@ impl bincode::enc::write::Writer for Appender<'_> {
 ///
 /// # Panics
 /// As [`encode`]: never.
-#[doc(hidden)]
 pub fn encoded_bytes<T: Serialize>(value: &T) -> usize {
     bincode::serde::encode_into_std_write(value, &mut std::io::sink(), config::standard())
         .expect("our own types encode")
@@ -82,7 +80,6 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
 ///
 /// # Errors
 /// If the sequence is longer; before any element is read.
-#[doc(hidden)]
 pub fn at_most<'de, D, T, const MAX: usize>(deserializer: D) -> Result<Vec<T>, D::Error>
 where
     D: Deserializer<'de>,
@@ -117,7 +114,6 @@ where
 ///
 /// Decoding copies them out of the received message. bincode's own way allocates zeroed memory first; with glibc that
 /// is never memory that was just freed, and every key and value that passes through a node would pay for it.
-#[doc(hidden)]
 pub mod bytes {
     use std::fmt;
     use std::marker::PhantomData;
@@ -125,10 +121,18 @@ pub mod bytes {
     use serde::de::{Error, Visitor};
     use serde::{Deserializer, Serializer};
 
+    /// Writes the value as one byte string.
+    ///
+    /// # Errors
+    /// If the serializer fails.
     pub fn serialize<S: Serializer>(bytes: &impl AsRef<[u8]>, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(bytes.as_ref())
     }
 
+    /// Reads one byte string.
+    ///
+    /// # Errors
+    /// If the input has none here.
     pub fn deserialize<'de, D, T>(deserializer: D) -> Result<T, D::Error>
     where
         D: Deserializer<'de>,

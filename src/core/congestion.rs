@@ -44,6 +44,7 @@ impl CongestionWindow {
         Self { window: SMALL_BYTES, widest, shortest: Duration::MAX, latest: Duration::ZERO }
     }
 
+    /// The most bytes that may be in flight.
     pub fn window(&self) -> usize {
         self.window
     }

@@ -21,6 +21,7 @@ pub const ALL_AT_ONCE: usize = usize::MAX;
 #[expect(missing_debug_implementations, reason = "a future has nothing to show")]
 pub struct Boxed<'a, T>(Mutex<BoxFuture<'a, T>>);
 
+/// Boxes a future, and erases its type.
 pub fn boxed<'a, T>(future: impl Future<Output = T> + Send + 'a) -> Boxed<'a, T> {
     Boxed(Mutex::new(Box::pin(future)))
 }
@@ -34,6 +35,9 @@ impl<T> Future for Boxed<'_, T> {
 }
 
 /// tokio's `spawn_blocking`, with one type of task for all work. The work starts at once.
+///
+/// # Panics
+/// Outside a runtime of tokio.
 pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> impl Future<Output = Result<T, JoinError>> {

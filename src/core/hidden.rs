@@ -24,15 +24,18 @@ impl<T> From<T> for Hidden<T> {
 
 /// A secret for tests, and a check that nothing shows it.
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
 pub mod testing {
     use std::fmt::Debug;
 
     use crate::access::Secret;
 
+    /// The secret that tests use.
     pub const SECRET: Secret = Secret::from_bytes([0xa7; 32]);
 
     /// Checks that `Debug` shows the value, but no form of the secret.
+    ///
+    /// # Panics
+    /// If it shows the secret, or not the value.
     pub fn assert_hidden(value: &impl Debug) {
         let shown = format!("{value:?}");
         assert!(shown.contains("(..)"), "the secret is not in it: {shown}");

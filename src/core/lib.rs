@@ -7,75 +7,53 @@
 //! `roundtable-client` for a smaller build.
 
 #![forbid(unsafe_code)]
+// Unlike a plain `doc(hidden)`, this keeps `missing_docs` at work.
+#![cfg_attr(doc, doc(hidden))]
 #![cfg_attr(
     not(feature = "member"),
     allow(dead_code, rustdoc::broken_intra_doc_links, reason = "some callers and targets need the feature")
 )]
 
-// The crate `roundtable` exports these. `cfg_attr` keeps `missing_docs` at work in them.
-#[cfg_attr(doc, doc(hidden))]
-pub mod access;
-#[cfg_attr(doc, doc(hidden))]
-pub mod codec;
-#[cfg_attr(doc, doc(hidden))]
+// Who is a member, and which members hold which partition.
 pub mod gossip;
-#[cfg_attr(doc, doc(hidden))]
-pub mod hidden;
-#[cfg_attr(doc, doc(hidden))]
-pub mod id;
-#[cfg_attr(doc, doc(hidden))]
-pub mod replication;
-#[cfg_attr(doc, doc(hidden))]
 pub mod ring;
-#[cfg_attr(doc, doc(hidden))]
+
+// A partition: its Raft group, what that replicates, and its files.
+pub mod replication;
 pub mod state_machine;
-#[cfg_attr(doc, doc(hidden))]
 pub mod storage;
-#[cfg_attr(doc, doc(hidden))]
-pub mod tcp;
-#[cfg_attr(doc, doc(hidden))]
-pub mod time;
-#[cfg_attr(doc, doc(hidden))]
+
+// What nodes and clients say to each other, who may say it, and how fast.
+pub mod access;
+pub mod overload;
 pub mod wire;
 
-mod batch;
-mod key_prefix;
-
-// Their released paths.
-#[doc(hidden)]
-pub use batch::{compute, dataset, sort, table};
-#[doc(hidden)]
-pub use gossip as membership;
-
-// Only the crates of the workspace use these.
-#[doc(hidden)]
-pub mod backoff;
-#[doc(hidden)]
-pub mod congestion;
-#[doc(hidden)]
-pub mod future;
-#[doc(hidden)]
-pub mod invariant;
-#[doc(hidden)]
-pub mod level;
-#[doc(hidden)]
-pub mod log;
-#[doc(hidden)]
-pub mod mutation;
-#[doc(hidden)]
-pub mod os;
-#[doc(hidden)]
-pub mod overload;
-#[doc(hidden)]
-pub mod private;
-#[doc(hidden)]
-pub mod request_map;
-#[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
-pub mod seeds;
-#[doc(hidden)]
-pub mod sync;
-#[doc(hidden)]
+// Datasets, sorts and programs, and the text that they read.
+pub mod batch;
 pub mod text;
-#[doc(hidden)]
+
+// Small shared types.
+pub mod backoff;
+pub mod codec;
+pub mod congestion;
+pub mod future;
+pub mod hidden;
+pub mod id;
+mod key_prefix;
+pub mod level;
+pub mod request_map;
+pub mod sync;
+pub mod time;
 pub mod vec_map;
+
+// The machine, and the log.
+pub mod log;
+pub mod os;
+pub mod private;
+pub mod tcp;
+
+// What tests and the simulator need inside the product.
+pub mod invariant;
+pub mod mutation;
+#[cfg(any(test, feature = "testing"))]
+pub mod seeds;

@@ -13,6 +13,7 @@ const CRATES: &[(&str, &str)] = &[
     ("roundtable_client::handle::ending", "roundtable::client::lock::keeper"),
     ("roundtable_client::routing::call::responses", "roundtable::routing::call"),
     ("roundtable_client::shards", "roundtable::client::shards"),
+    ("roundtable_net::handle", "roundtable::net"),
     ("roundtable_net::link::connection", "roundtable::net::connection"),
     ("roundtable_net::auth::refusals", "roundtable::net::refusals"),
     ("roundtable_net::transport::names", "roundtable::net::names"),
@@ -46,6 +47,7 @@ pub struct LogTarget {
 }
 
 impl LogTarget {
+    /// The target of the module with this path.
     pub const fn of(module_path: &str) -> Self {
         let mut at = 0;
         while !begins_with(module_path, CRATES[at].0) {
@@ -61,6 +63,7 @@ impl LogTarget {
         self
     }
 
+    /// The target as text.
     pub const fn as_str(&self) -> &str {
         match str::from_utf8(self.bytes.split_at(self.len).0) {
             Ok(text) => text,

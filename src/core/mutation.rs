@@ -331,7 +331,10 @@ mod planting {
         Mutation::ALL.into_iter().any(planted)
     }
 
-    /// Plants a fault, and returns the first seed that finds it. Panics if none does.
+    /// Plants a fault, and returns the first seed that finds it.
+    ///
+    /// # Panics
+    /// If no seed finds the fault.
     pub fn search(
         mutation: Mutation,
         seeds: impl IntoIterator<Item = u64>,
@@ -371,6 +374,9 @@ mod planting {
     }
 
     /// [`finds`], for a test that runs on a paused clock.
+    ///
+    /// # Panics
+    /// If the test passes with the fault.
     pub fn finds_in_time(mutation: Mutation, test: impl AsyncFn()) {
         let runtime =
             || tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();

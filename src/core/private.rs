@@ -7,7 +7,9 @@ use crate::os;
 pub use crate::os::{make_private_dir as make_directory, private_file as file};
 
 /// A temporary file without a name, to write and read. The system deletes it when it is closed.
-#[doc(hidden)]
+///
+/// # Errors
+/// If the file can't be created.
 pub fn unnamed_file() -> io::Result<File> {
     let path = std::env::temp_dir().join(format!("roundtable-{:032x}", rand::random::<u128>()));
     os::create_unnamed(&mut file(), &path)

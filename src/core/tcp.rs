@@ -26,13 +26,14 @@ pub struct Address<const PORT: u16> {
 
 impl<const PORT: u16> Address<PORT> {
     /// Whether only this machine can reach it.
-    #[doc(hidden)]
     pub fn is_loopback(&self) -> bool {
         self.ip.is_loopback()
     }
 
     /// Opens the port, and returns where it is.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If no port is free, or the address can't be bound.
     pub async fn listen(&self) -> io::Result<(TcpListener, SocketAddr)> {
         let ports = match self.port {
             Some(port) => port..=port,
@@ -101,7 +102,6 @@ pub struct AddressError<const PORT: u16>;
 
 /// Prepares an accepted connection. Without traffic for `keepalive`, it is probed, so that one whose client has vanished
 /// ends.
-#[doc(hidden)]
 pub fn prepare(stream: &TcpStream, keepalive: Duration) {
     // The connection works without either option, so errors are ignored.
     drop(SockRef::from(stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(keepalive)));
@@ -111,7 +111,6 @@ pub fn prepare(stream: &TcpStream, keepalive: Duration) {
 /// Whether the other end has closed or reset the connection. Takes no byte, and doesn't wait.
 ///
 /// On Windows, it misses a close behind unread bytes: the runtime hears of no further event until those are read.
-#[doc(hidden)]
 pub fn is_closed_by_peer(stream: &TcpStream) -> bool {
     match SockRef::from(stream).peek(&mut [MaybeUninit::uninit()]) {
         Ok(0) => true,

@@ -7,6 +7,8 @@
 //! **When to use it.** For keys whose number a constant bounds at a few thousand: replicas, partitions, members. A new
 //! key moves all entries behind it. So what users can fill, and what is decoded from a link, stays in a `BTreeMap`.
 
+#![expect(missing_docs, reason = "each method is documented at `BTreeMap`")]
+
 use std::borrow::Borrow;
 use std::ops::Index;
 use std::{fmt, iter, mem, slice, vec};

@@ -233,14 +233,15 @@ fn each_released_log_target_still_has_messages() {
     }
 }
 
-/// The root of this crate hides these names, so each needs a place in `by_task!`.
+/// The root of this crate hides these names, so each needs a place in one of its modules.
 #[test]
 fn the_documentation_shows_every_name_of_the_client() {
     let words = |text: &str| -> Vec<String> {
         text.split(|c: char| !c.is_alphanumeric() && c != '_').map(str::to_owned).collect()
     };
     let (shown, client) = (words(&code_of(&src().join("lib.rs"))), code_of(&src().join("client/lib.rs")));
-    let items = client.split_once("pub mod api").unwrap().1.split([',', ';', '}']);
+    let items =
+        client.split_once("pub mod api").unwrap().1.split_once("\n}").unwrap().0.split([',', ';', '}']);
     let names = items.filter_map(|item| words(item.trim()).pop());
     assert_eq!(names.filter(|name| !shown.contains(name)).collect::<Vec<_>>(), [""; 0]);
 }

@@ -81,8 +81,7 @@ pub(crate) fn ip_of(address: &Multiaddr) -> Option<IpAddr> {
     }
 }
 
-/// As [`ip_of`], for an address as text.
-#[doc(hidden)]
+/// The IP address in a multiaddress, which is given as text.
 pub fn ip_in(address: &str) -> Option<IpAddr> {
     ip_of(&address.parse().ok()?)
 }
@@ -94,20 +93,25 @@ pub(crate) fn port_of(address: &Multiaddr) -> Option<u16> {
     }
 }
 
-/// As [`port_of`], for an address as text.
-#[doc(hidden)]
+/// The port in a multiaddress, which is given as text.
 pub fn port_in(address: &str) -> Option<u16> {
     port_of(&address.parse().ok()?)
 }
 
 /// Whether a multiaddress has one of the first ports that nodes take. Other libp2p programs have other ports.
-#[doc(hidden)]
 pub fn has_usual_port(address: &str) -> bool {
     port_in(address).is_some_and(|port| (DEFAULT_PORT..DEFAULT_PORT + 100).contains(&port))
 }
 
+/// The multiaddresses among these texts. Invalid ones are left out.
+pub(crate) fn dialable(addresses: &[String]) -> Vec<Multiaddr> {
+    addresses.iter().filter_map(|text| parse(text).ok()).collect()
+}
+
 /// The multiaddress of an address that a user typed.
-#[doc(hidden)]
+///
+/// # Errors
+/// If the text is no address.
 pub fn canonical(text: &str) -> Result<String, AddressError> {
     Ok(without_peer(&parse(text)?).to_string())
 }

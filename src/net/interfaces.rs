@@ -19,7 +19,6 @@ use super::os::{Routes, is_bridge};
 
 /// The addresses of this machine.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct Interfaces(Vec<Interface>);
 
 /// One address of an interface.
@@ -169,7 +168,6 @@ impl Interfaces {
 
     /// The addresses of a ticket without those that a bridge of this machine has too, unless there are no others. A
     /// ticket doesn't say which node should answer, so the node of another swarm here would count.
-    #[doc(hidden)]
     pub fn worth_dialling(&self, mut addresses: Vec<String>) -> Vec<String> {
         let is_bridge = |address: &String| {
             parse(address).ok().and_then(|address| self.kind(ip_of(&address)?)) == Some(InterfaceKind::Bridge)

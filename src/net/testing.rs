@@ -13,6 +13,9 @@ pub fn ticket() -> String {
 }
 
 /// Checks that `Debug` shows the value, but neither the ticket nor any form of its secret.
+///
+/// # Panics
+/// If it shows either.
 pub fn assert_hidden(value: &impl Debug) {
     roundtable_core::hidden::testing::assert_hidden(value);
     let shown = format!("{value:?}");

@@ -3,7 +3,18 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::{Notify, mpsc};
+
 use super::*;
+use crate::discovery::book::Book;
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_core::sync::lock;
+use roundtable_core::wire::{self, PROTOCOL_VERSION, Refusal, Response, Rpc, RpcError};
 
 /// Time limit for everything that must happen. Only a failing test waits that long.
 const SOON: Duration = Duration::from_secs(120);

@@ -16,8 +16,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use roundtable_client::net::NetError;
 use roundtable_core::sync::lock;
+use roundtable_net::NetError;
 
 /// How long a start waits: the disk may hang, or nothing may drive the runtime of the other node.
 const RELEASE_LIMIT: Duration = Duration::from_secs(10);

@@ -16,7 +16,6 @@ use super::relay::RelayedRequest;
 use super::rpc::NodeRpc;
 use super::services::{Requester, Services};
 use crate::protocol::WarningLimiter;
-use roundtable_client::net::{Inbound, LinkInfo, Net, Responder, Role, Unhandled};
 use roundtable_core::access::Rights;
 use roundtable_core::codec::{MAX_MESSAGE_BYTES, decode, encode};
 use roundtable_core::id::{NodeId, SwarmId};
@@ -26,6 +25,7 @@ use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Message, Refusal, Renewed, Request, Response, Rival};
+use roundtable_net::{Inbound, LinkInfo, Net, Responder, Role, Unhandled};
 
 /// The most inputs queued for the core, per node. Beyond it, requests are refused and messages dropped.
 const MAX_QUEUED_INPUTS: usize = 16 * 1024;
@@ -59,7 +59,7 @@ pub(super) enum Input {
     /// Whether this node may create the swarm.
     MayCreate(bool),
     /// Take this secret, unless the node has had a swarm. The sender is dropped without an answer then.
-    TakeSecret(roundtable_client::net::Secret, oneshot::Sender<()>),
+    TakeSecret(roundtable_core::access::Secret, oneshot::Sender<()>),
     /// A member has said whether it has a data directory.
     HasDisk { node: NodeId, is_durable: bool },
     /// Another swarm has said whether it was restored from a backup of this one.

@@ -21,15 +21,15 @@ use tokio::time::Instant;
 use super::inbox::Input;
 use super::runtime::NodeSignals;
 use crate::protocol::NodeEvent;
-use roundtable_client::connection::rendezvous::{
-    Registered, RegisteredStage, Registration, Rendezvous, later_secret_giver, may_create, namesakes,
-    passed_over,
-};
-use roundtable_client::net::Net;
 use roundtable_client::report;
 use roundtable_core::backoff::Backoff;
 use roundtable_core::id::SwarmId;
 use roundtable_core::wire::Rpc;
+use roundtable_net::Net;
+use roundtable_net::rendezvous::{
+    Registered, RegisteredStage, Registration, Rendezvous, later_secret_giver, may_create, namesakes,
+    passed_over,
+};
 
 /// Members to ask for a link at a time: few, so that many nodes that start together don't keep each other busy.
 const MEMBERS_TO_ASK: usize = 2;
@@ -262,7 +262,7 @@ fn found(other: &Registration) -> Option<NodeEvent> {
     let reason = match other.stage {
         RegisteredStage::Member(_) => "it does not answer",
         RegisteredStage::Creating => "it is still looking for other nodes",
-        RegisteredStage::Protocol6 => roundtable_client::net::protocol_6::REASON,
+        RegisteredStage::Protocol6 => roundtable_net::protocol_6::REASON,
         RegisteredStage::Looking => return None,
     };
     let address = other.addresses.first().cloned().unwrap_or_default();

@@ -6,7 +6,7 @@
 //!
 //! **A container is usually for one node.** Of a limit that it shares with no other process, a node uses up to twice as much.
 
-use roundtable_client::jobs::{DEFAULT_JOB_MEMORY, MIN_JOB_MEMORY};
+use roundtable_client::{DEFAULT_JOB_MEMORY, MIN_JOB_MEMORY};
 use roundtable_core::os::{self, Machine, MemoryLimit};
 use roundtable_core::ring::MAX_WEIGHT;
 
@@ -84,7 +84,6 @@ pub(super) fn client_queues(memory_limit: u64) -> usize {
 }
 
 /// The id that the system gave this machine, if any.
-#[doc(hidden)]
 pub fn id() -> Option<String> {
     os::machine_id().filter(|id| !id.is_empty() && id.len() <= MAX_ID_BYTES)
 }

@@ -19,12 +19,12 @@ use crate::runtime::NodeSignals;
 use roundtable_client::connection::new_client;
 use roundtable_client::health::rivals::diagnose;
 use roundtable_client::invite::{SwarmNearby, swarm_at};
-use roundtable_client::net::is_loopback;
 use roundtable_client::report::rivals::cause;
 use roundtable_client::report::unreached;
 use roundtable_client::report::view::{link_moved_text, plain_address};
 use roundtable_core::future::boxed;
 use roundtable_core::wire::{Rival, RivalKind, Rpc as _};
+use roundtable_net::is_loopback;
 
 /// How long a failure must last. A node that has just started has created its swarm by then.
 const GRACE: Duration = Duration::from_secs(3);

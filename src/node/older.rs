@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use roundtable_core::compute::ProgramError;
+use roundtable_core::batch::compute::ProgramError;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{MapInput, Request, Response, Site, WorkError, WorkRequest, WorkResponse};

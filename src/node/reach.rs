@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use roundtable_client::net::{Interfaces, canonical};
+use roundtable_net::{Interfaces, canonical};
 
 /// Which processes can reach a node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -18,7 +18,6 @@ pub enum Reach {
 }
 
 /// Where a node listens that joins these addresses: on this machine if they are of this machine.
-#[doc(hidden)]
 pub fn reach_of(join: &[String]) -> Reach {
     if join.iter().all(|address| is_near(address)) { Reach::ThisMachine } else { Reach::Lan }
 }

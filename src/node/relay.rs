@@ -6,11 +6,11 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::inbox::{Respond, take_share};
-use roundtable_client::net::Net;
 use roundtable_core::access::Rights;
 use roundtable_core::codec::decode;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{BlockRequest, Refusal, Request, Response, RpcError};
+use roundtable_net::Net;
 
 /// What a request counts at least in the budget of relays.
 const MIN_BYTES: usize = 8 << 10;

@@ -8,7 +8,9 @@ use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
 
-use super::{KeptNode, Node, StartError};
+use super::Node;
+use crate::data::KeptNode;
+use roundtable_client::StartError;
 use roundtable_core::codec::{decode, encode};
 use roundtable_core::id::SwarmId;
 use roundtable_core::storage::{DataDir, DataError};

@@ -8,14 +8,14 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::inbox::{Input, InputBudget, MAX_QUEUED_LOCAL_BYTES, Respond};
 use super::services::{Asked, Services};
-use roundtable_client::client::Erasable;
-use roundtable_client::net::Net;
+use roundtable_client::Erasable;
 use roundtable_core::access::AccessList;
 use roundtable_core::codec::encoded_bytes;
 use roundtable_core::congestion::allowance;
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Clock;
 use roundtable_core::wire::{NodeEnd, Request, Response, Rpc, RpcError};
+use roundtable_net::Net;
 
 /// How a client inside a node reaches the swarm.
 #[derive(Debug, Clone)]

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::Node;
-use roundtable_client::client::Client;
+use roundtable_client::Client;
 use roundtable_client::health::lag::Marks;
 use roundtable_client::health::layout::Layout;
 use roundtable_client::health::ready::own_readiness;

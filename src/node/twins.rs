@@ -15,10 +15,12 @@ use futures::future::join_all;
 use futures::stream::BoxStream;
 use tokio::time::{sleep, timeout};
 
+use super::NodeRpc;
 use super::inbox::Input;
-use super::{Connection, NodeRpc, new_client};
-use roundtable_client::net::{Ticket, claims_of, ip_in};
+use roundtable_client::Connection;
+use roundtable_client::connection::new_client;
 use roundtable_core::wire::{Rival, RivalKind, Rpc};
+use roundtable_net::{Ticket, claims_of, ip_in};
 
 /// Pause between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);

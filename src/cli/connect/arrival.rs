@@ -8,7 +8,7 @@
 use super::known::{Known, Swarm};
 use crate::output::advice::quoted;
 use crate::output::render::note;
-use roundtable_node::DEFAULT_SWARM;
+use roundtable_client::connection::DEFAULT_SWARM;
 
 /// How a node was started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! What to do about each cause that keeps this machine from a swarm.
 
-use roundtable_client::net::Cause;
+use roundtable_net::Cause;
 
 pub(crate) const OPEN_PORT: &str =
     "see that the node runs, and that the firewall there allows its TCP port from here";

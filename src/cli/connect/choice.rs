@@ -11,11 +11,11 @@
 use super::known::{Known, Swarm, is_id};
 use super::saved::Saved;
 use crate::output::exit::{Code, Failure};
-use roundtable_client::connection::split;
-use roundtable_client::net::{Secret, Ticket, canonical};
+use roundtable_client::connection::{DEFAULT_SWARM, split};
+use roundtable_core::access::Secret;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
-use roundtable_node::DEFAULT_SWARM;
+use roundtable_net::{Ticket, canonical};
 
 /// Where a setting comes from, weakest first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

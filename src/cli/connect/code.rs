@@ -10,9 +10,9 @@ use super::search::{Guest, Search};
 use crate::output::exit::{Code as Exit, Failure};
 use crate::output::render::note;
 use roundtable_client::invite::{Admission, Code, CodeError, RedeemError, redeem_noting};
-use roundtable_client::net::{Ticket, canonical};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::sync::lock;
+use roundtable_net::{Ticket, canonical};
 
 /// How long to look for the machine that shows the code.
 const LIMIT: Duration = Duration::from_secs(30);

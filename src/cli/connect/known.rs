@@ -12,10 +12,12 @@ use crate::machine::settings::SavedSettings;
 use crate::os::session;
 use crate::output::advice::quoted;
 use crate::output::exit::Failure;
-use roundtable_client::connection::rendezvous::{RegisteredStage, Registration, Rendezvous};
-use roundtable_client::net::{Secret, Ticket, is_loopback};
+use roundtable_client::connection::DEFAULT_SWARM;
+use roundtable_core::access::Secret;
 use roundtable_core::id::{NodeId, SwarmId};
-use roundtable_node::{DEFAULT_SWARM, KeptNode};
+use roundtable_net::rendezvous::{RegisteredStage, Registration, Rendezvous};
+use roundtable_net::{Ticket, is_loopback};
+use roundtable_node::internal::KeptNode;
 
 /// Digits of an id that name a swarm. Fewer could be the name of a new one.
 const SHORT_ID: usize = 8;

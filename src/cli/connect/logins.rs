@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 use super::Client;
 use crate::machine::state::{self, write_private};
 use crate::output::exit::Failure;
-use roundtable_client::net::Ticket;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
 use roundtable_core::private;
 use roundtable_core::wire::SwarmView;
+use roundtable_net::Ticket;
 
 const CURRENT: &str = "login";
 const OTHERS: &str = "logins";

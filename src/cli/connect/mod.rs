@@ -34,15 +34,17 @@ use crate::output::exit::{Code, Failure};
 use crate::output::render::{Format, note};
 use choice::{Choice, Source};
 use known::{Known, Swarm};
-pub(super) use roundtable_client::client::Client;
-use roundtable_client::client::{Error, LockError, ScanError, ScanFailure};
-use roundtable_client::connection::GIVE_A_TICKET;
-use roundtable_client::net::{Secret, SecretError, Ticket};
+pub(super) use roundtable_client::Client;
+use roundtable_client::connection::{DEFAULT_SWARM, GIVE_A_TICKET};
+use roundtable_client::internal::ScanFailure;
 use roundtable_client::report::units::first_few;
-use roundtable_core::access::Rights;
+use roundtable_client::{
+    ConnectError, Connection, ConnectionBuilder, Error, LockError, ScanError, StartError,
+};
+use roundtable_core::access::{Rights, Secret, SecretError};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
-use roundtable_node::{ConnectError, Connection, ConnectionBuilder, DEFAULT_SWARM, StartError};
+use roundtable_net::Ticket;
 pub(super) use target::Target;
 
 /// The environment variable that holds a secret itself.

@@ -16,10 +16,10 @@ use super::void_secret::{self, START_AGAIN};
 use super::{Client, Session, Target};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::note;
-use roundtable_client::client::{Error, KeyChange, Map, Watcher};
-use roundtable_client::net::Net;
+use roundtable_client::internal::{Map, Watcher};
 use roundtable_client::report::units;
-use roundtable_client::{MemberEvent, MemberEvents};
+use roundtable_client::{Error, KeyChange, MemberEvent, MemberEvents};
+use roundtable_net::Net;
 
 /// What a watch says when it reaches only nodes that refuse it.
 const STRANGER: &str = "a node that doesn't accept this watch's secret answers in place of its swarm: reconnecting. If the \

@@ -9,11 +9,11 @@ use serde::{Deserialize, Serialize};
 
 use super::logins::id;
 use crate::machine::state;
-use roundtable_client::net::Ticket;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
 use roundtable_core::private;
-use roundtable_node::machine_id;
+use roundtable_net::Ticket;
+use roundtable_node::internal::machine_id;
 
 const FILE: &str = "current.json";
 /// The most choices in the file. The oldest one goes first.

@@ -2,7 +2,7 @@
 
 use super::{Client, Session};
 use crate::output::exit::{Code, Failure};
-use roundtable_client::client::Error;
+use roundtable_client::Error;
 use roundtable_client::report::names;
 use roundtable_client::report::view::name;
 use roundtable_core::id::NodeId;

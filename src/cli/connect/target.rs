@@ -18,12 +18,11 @@ use crate::options::given::given;
 use crate::options::variables::bare;
 use crate::output::advice::Aim;
 use crate::output::exit::{Code, Failure};
-use roundtable_client::connection::{addresses_in, split};
-use roundtable_client::net::{Ticket, canonical};
+use roundtable_client::connection::{DEFAULT_SWARM, addresses_in, split};
 use roundtable_client::report::units::parse_positive_duration;
 use roundtable_core::access::Rights;
 use roundtable_core::hidden::Hidden;
-use roundtable_node::DEFAULT_SWARM;
+use roundtable_net::{Ticket, canonical};
 
 /// The swarm of the command that started this one, as a [`Parent`]. `ROUNDTABLE_SERVER` could not tell it from a swarm that
 /// a script names.

@@ -16,12 +16,14 @@ use super::state;
 use crate::os;
 use crate::output::advice::quoted;
 use crate::output::exit::Failure;
+use roundtable_client::StartError;
 use roundtable_client::report::units::first_few;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::private;
-use roundtable_core::storage::OpenError;
-use roundtable_node::{DataError, KeptNode, NodeBuilder, REPLICAS, Reach, StartError, machine_id};
+use roundtable_core::storage::{DataError, OpenError};
+use roundtable_node::internal::{KeptNode, machine_id};
+use roundtable_node::{NodeBuilder, REPLICAS, Reach};
 
 /// Suffix of a directory that `up` no longer takes.
 const SET_ASIDE: &str = ".kept";
@@ -496,7 +498,7 @@ mod tests {
     #[test]
     fn data_with_a_secret_is_not_shown_to_everyone() {
         let mut private = directory(1, 7);
-        private.node.as_mut().expect("readable").secret = Some(roundtable_client::net::Secret::random());
+        private.node.as_mut().expect("readable").secret = Some(roundtable_core::access::Secret::random());
         assert_eq!(tried(&DirectoryRequest { open: true, ..plain() }, &[private.clone()], 1), ["/2"]);
         assert_eq!(tried(&plain(), &[private], 1), ["/1"]);
     }

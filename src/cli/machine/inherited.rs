@@ -10,11 +10,11 @@ use std::sync::Mutex;
 use std::{fs, io};
 
 use super::state;
-use roundtable_client::net::Ticket;
 use roundtable_core::access::Rights;
 use roundtable_core::id::SwarmId;
 use roundtable_core::private;
 use roundtable_core::sync::lock;
+use roundtable_net::Ticket;
 
 /// A random number for each command that is started.
 const RUN_VARIABLE: &str = "ROUNDTABLE_PARENT_RUN";

@@ -14,10 +14,10 @@ use std::path::{Path, PathBuf};
 use super::directories;
 use super::service::Record;
 use super::settings::SavedSettings;
-use roundtable_client::connection::rendezvous::Registration;
-use roundtable_client::net::port_in;
 use roundtable_core::id::SwarmId;
-use roundtable_node::KeptNode;
+use roundtable_net::port_in;
+use roundtable_net::rendezvous::Registration;
+use roundtable_node::internal::KeptNode;
 
 /// Ports that a node tries, from the usual one on.
 const PORTS_TO_TRY: usize = 100;

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::state;
 use crate::output::advice::quoted;
 use roundtable_core::hidden::Hidden;
-use roundtable_node::KeptNode;
+use roundtable_node::internal::KeptNode;
 
 const FILE: &str = "place.json";
 

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use roundtable_client::client::Client;
+use roundtable_client::Client;
 use roundtable_client::report::units::parse_bytes;
 use roundtable_core::wire::Rpc;
 

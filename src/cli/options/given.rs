@@ -8,9 +8,9 @@ use std::sync::OnceLock;
 use super::variables::bare;
 use crate::output::exit::{Code, Failure};
 use roundtable_client::invite;
-use roundtable_client::net::Ticket;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::text;
+use roundtable_net::Ticket;
 
 /// Longest file with addresses and tickets, in bytes.
 const MAX_FILE_BYTES: usize = 64 * 1024;
@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn a_typed_ticket_is_not_logged() {
         use crate::commands::parsed;
-        use roundtable_client::net::testing::{assert_hidden, ticket};
+        use roundtable_net::testing::{assert_hidden, ticket};
 
         assert_hidden(
             &parsed::<crate::commands::run::up::Up>(&format!("--join {}", ticket())).expect("valid"),

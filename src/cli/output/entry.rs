@@ -2,9 +2,9 @@
 
 use super::exit::{Code, Failure};
 use super::render::{Output, note, printable, visible};
-use roundtable_client::client::{KeyError, KeyErrorKind};
 use roundtable_client::report::json::version_json;
 pub(crate) use roundtable_client::report::json::{entry_json, readable};
+use roundtable_client::{KeyError, KeyErrorKind};
 use roundtable_core::id::Version;
 use roundtable_core::state_machine::collection::AnyEntry;
 

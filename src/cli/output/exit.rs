@@ -11,7 +11,7 @@ use super::advice::aimed;
 use super::journal::{Priority, marked};
 use super::outlet::Stream;
 use super::render::{Format, visible, write_error_line};
-use roundtable_client::net::Ticket;
+use roundtable_net::Ticket;
 
 /// A shorter word is no ticket, even if it begins like one.
 const MIN_TICKET_CHARS: usize = 40;

@@ -10,7 +10,7 @@ use crate::machine::inherited;
 use crate::os::{self, Deadlines, Running, Signal, Start};
 use crate::output::outlet;
 use crate::output::render::{Output, note};
-use roundtable_client::client::LockGuard;
+use roundtable_client::LockGuard;
 use roundtable_core::time::{Clock, Timestamp};
 
 /// The default grace time is the lease divided by this: half of the lease that is left when the lock is lost.

@@ -9,7 +9,6 @@ use tokio::sync::watch;
 
 use crate::backup::RestoreSummary;
 use crate::handle::{Client, Error};
-use crate::net::Ticket;
 use crate::routing::call::unexpected;
 use roundtable_core::access::{AccessList, Grant, Need, Rights, SavedTickets, TicketId};
 use roundtable_core::id::NodeId;
@@ -17,6 +16,7 @@ use roundtable_core::sync::lock;
 use roundtable_core::wire::{
     AccessChange, AccessRequest, AccessResponse, Refusal, Request, Response, Rpc, RpcError,
 };
+use roundtable_net::Ticket;
 
 /// Pause before another node is asked.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -232,8 +232,8 @@ impl Client {
 
 /// A Redis or HTTP client that has given a ticket as its password.
 #[derive(Debug, Clone)]
-#[doc(hidden)]
 pub struct Bearer {
+    /// The id of its ticket.
     pub id: TicketId,
     rights: Rights,
     list: watch::Receiver<Arc<AccessList>>,
@@ -255,7 +255,9 @@ impl Bearer {
     }
 
     /// Checks the bearer's rights, for requests that a port answers without asking the swarm.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// [`Error::Denied`] if its rights don't cover the need.
     pub fn check(&self, need: Need<'_>) -> Result<(), Error> {
         if self.rights.cover(need) { Ok(()) } else { Err(Error::Denied(self.rights.clone())) }
     }
@@ -265,6 +267,7 @@ impl Bearer {
         self.list.borrow().describe(self.id)
     }
 
+    /// Whether its ticket is no longer valid.
     pub fn is_revoked(&self) -> bool {
         self.list.borrow().grant(self.id).is_none()
     }

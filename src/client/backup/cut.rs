@@ -23,7 +23,6 @@ use roundtable_core::state_machine::{
 use roundtable_core::vec_map::VecMap;
 
 /// An index in the log of each partition.
-#[doc(hidden)]
 pub type LogEnds = VecMap<PartitionId, u64>;
 
 /// A step of a transaction in one partition.
@@ -38,7 +37,6 @@ enum Phase {
 
 /// Finds a cut. For each round: [`note`](Self::note) all pages, then [`end_round`](Self::end_round).
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct Cutter {
     /// The index of each step; of its last copy, because an earlier one may have had no effect. A step that is missing
     /// was before the first round.
@@ -107,7 +105,6 @@ impl Cutter {
 
 /// Completes the transactions that are committed at a cut. The others stay without effect.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct Completion(VecMap<PartitionId, Vec<Decision>>);
 
 impl Completion {

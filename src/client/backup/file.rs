@@ -25,15 +25,14 @@ use sha2::{Digest, Sha256};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use roundtable_core::access::SavedTickets;
+use roundtable_core::batch::dataset::Format;
 use roundtable_core::codec::{self, at_most};
-use roundtable_core::dataset::Format;
 use roundtable_core::id::{PartitionId, SwarmId};
 use roundtable_core::ring::MAX_PARTITIONS;
 use roundtable_core::time::Clock;
 use roundtable_core::wire::SwarmView;
 
 /// First bytes of every backup.
-#[doc(hidden)]
 pub const MAGIC: &[u8; 18] = b"roundtable backup\n";
 /// The latest format.
 pub(super) const FORMAT_WITH_TICKETS: u16 = 5;
@@ -74,7 +73,6 @@ pub(crate) enum Section {
 
 /// How the partitions of a backup fit together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub enum BackupMethod {
     /// Each is a snapshot from its leader.
     Snapshots,
@@ -94,7 +92,6 @@ impl BackupMethod {
 
 /// Which partitions a backup has, and from when.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct BackupContents {
     /// In Unix time. `None`: the file has an older format.
     pub taken_ms: Option<u64>,
@@ -116,7 +113,6 @@ impl BackupContents {
 
 /// The swarm, when its backup began.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Header {
     pub swarm: SwarmId,
     pub name: String,

@@ -31,7 +31,6 @@ const TOO_MANY_SECTIONS: FileError = FileError::Damaged("it has too many section
 
 /// Where the parts of a file are, counted from its first byte.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct Index {
     partitions: VecMap<PartitionId, PartitionIndex>,
     depth: u8,
@@ -66,7 +65,6 @@ struct SecondPass {
 }
 
 /// Reads a backup: [`verify`](Self::verify) it, then read it partition by partition, as often as needed.
-#[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "only the other crates of the workspace use it")]
 pub struct BackupReader<'a, R> {
     inner: &'a mut R,

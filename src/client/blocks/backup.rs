@@ -7,14 +7,12 @@ use tokio::io::{AsyncRead, AsyncSeek, AsyncWrite};
 
 use super::temporary::folder_of;
 use super::{Dataset, DatasetError};
-use crate::client::backup::{
-    BackupReader, Section, Writer, end_restore, fetch_copies, fetch_keys, restore_keys,
+use crate::backup::{
+    BackupError, BackupProgress, BackupReader, BackupSummary, FileError, RestoreError, RestoreProgress,
+    RestoreSummary, Section, Writer, end_restore, fetch_copies, fetch_keys, restore_keys,
 };
-use crate::client::{
-    BackupError, BackupProgress, BackupSummary, Client, Error, FileError, RestoreError, RestoreProgress,
-    RestoreSummary,
-};
-use roundtable_core::dataset::SCRIPT_PREFIX;
+use crate::handle::{Client, Error};
+use roundtable_core::batch::dataset::SCRIPT_PREFIX;
 use roundtable_core::wire::Rpc;
 
 const CHANGED: FileError = FileError::Damaged("a dataset is not what was written");

@@ -6,13 +6,15 @@ use futures::TryStreamExt;
 
 use super::DatasetError;
 use super::transfer::BlockTransfer;
-use crate::client::Client;
-use roundtable_core::dataset::BlockId;
+use crate::handle::Client;
+use roundtable_core::batch::dataset::BlockId;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::MAX_ASKED_BLOCKS;
 
 /// The name of a dataset with a block that none of these nodes has, if there is one. Scratch datasets don't count.
-#[doc(hidden)]
+///
+/// # Errors
+/// If the datasets can't be listed, or a node can't be asked.
 pub async fn incomplete_on(client: &Client, nodes: &[NodeId]) -> Result<Option<Vec<u8>>, DatasetError> {
     let transfer = BlockTransfer::new(client.clone()).await?;
     let mut datasets = pin!(client.datasets());

@@ -7,10 +7,11 @@ use std::time::Duration;
 use futures::Stream;
 
 use super::{DatasetReader, DatasetWriter};
-use crate::client::{AnyRpc, Client, Error, Outcome, failure, unexpected};
-use crate::handle::Via;
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
-use roundtable_core::dataset::{CutError, Format, Manifest};
+use crate::handle::{Client, Error, Outcome, Via, failure};
+use crate::routing::any_rpc::AnyRpc;
+use crate::routing::call::unexpected;
+use roundtable_core::batch::dataset::{CutError, Format, Manifest};
 use roundtable_core::id::DatasetId;
 use roundtable_core::state_machine::{
     Answer, KeyBytes, MAX_LISTED_DATASETS, Operation, Query, Reply, SealedDataset,
@@ -154,7 +155,7 @@ pub enum DatasetError {
     #[error("the record is not valid in the format {0}")]
     Record(Format),
     /// The data is longer than a dataset can be. No dataset was created.
-    #[error("the data has more than {} blocks", roundtable_core::dataset::MAX_BLOCKS)]
+    #[error("the data has more than {} blocks", roundtable_core::batch::dataset::MAX_BLOCKS)]
     TooLong,
     /// The partition of the name has reached its limit of datasets. No dataset was created.
     #[error(

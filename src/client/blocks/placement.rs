@@ -7,7 +7,7 @@
 use std::fmt;
 
 use crate::health::layout::Layout;
-use roundtable_core::dataset::BlockId;
+use roundtable_core::batch::dataset::BlockId;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::level::Level;
@@ -37,7 +37,6 @@ impl Placement {
     }
 
     /// The placement for this view and these hosts.
-    #[doc(hidden)]
     pub fn on(view: &SwarmView, layout: &Layout) -> Option<Self> {
         let partitions = PartitionCount::new(view.partitions).ok()?;
         let members = view.members.iter().filter(|member| member.on_ring);
@@ -86,13 +85,12 @@ impl Placement {
         &self.workers
     }
 
-    #[doc(hidden)]
+    /// The ring that places the blocks.
     pub fn ring(&self) -> &Ring {
         &self.ring
     }
 
     /// Whether blocks are elsewhere than clients of level 1 expect.
-    #[doc(hidden)]
     pub fn has_own_ring(&self) -> bool {
         self.earlier.is_some()
     }
@@ -106,7 +104,6 @@ impl Placement {
     }
 
     /// The members that are moving their data to others.
-    #[doc(hidden)]
     pub fn draining(&self) -> &[NodeId] {
         &self.draining
     }

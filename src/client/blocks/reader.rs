@@ -8,9 +8,9 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 
 use super::{BlockTransfer, DatasetError};
-use crate::client::{AnyRpc, Client};
-use crate::handle::Via;
-use roundtable_core::dataset::{BlockId, DatasetSummary, Manifest};
+use crate::handle::{Client, Via};
+use crate::routing::any_rpc::AnyRpc;
+use roundtable_core::batch::dataset::{BlockId, DatasetSummary, Manifest};
 use roundtable_core::wire::Rpc;
 
 /// Blocks that one reader fetches in parallel.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::dataset::page_of_datasets;
-use crate::client::{Client, Error};
+use crate::handle::{Client, Error};
 use roundtable_core::id::NodeId;
 use roundtable_core::state_machine::{MAX_LISTED_DATASETS, Query};
 
@@ -24,10 +24,11 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(240);
 const LOOKS: u32 = 3;
 
 /// The names of a command's temporary datasets.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Temporary {
+    /// The name of the dataset with the command's input.
     pub input: Vec<u8>,
+    /// The name of the dataset with its output.
     pub output: Vec<u8>,
 }
 
@@ -69,7 +70,6 @@ pub(super) fn folder_of(name: &[u8]) -> Option<&str> {
 }
 
 /// Removes the temporary datasets without an owner, in the partitions that this member leads.
-#[doc(hidden)]
 pub async fn remove_abandoned(client: &Client, me: NodeId) -> Infallible {
     let mut looks = BTreeMap::new();
     loop {

@@ -9,10 +9,10 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
 use super::{DatasetError, Placement};
-use crate::client::{Client, Error};
+use crate::handle::{Client, Error};
 use crate::health::layout::Layout;
 use roundtable_core::access::Rights;
-use roundtable_core::dataset::{BlockId, BlockInfo};
+use roundtable_core::batch::dataset::{BlockId, BlockInfo};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
@@ -27,7 +27,6 @@ const PUT_LIMIT: Duration = Duration::from_secs(30);
 /// The same for a block of a scratch dataset. No other node stands in for its only replica, so its writer begins anew.
 const SCRATCH_PUT_LIMIT: Duration = Duration::from_secs(5);
 /// The longest that a block may be on its way through a slow link.
-#[doc(hidden)]
 pub const BLOCK_LIMIT: Duration = Duration::from_secs(120);
 /// Pause before a node is asked again.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -39,7 +38,6 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 const LAGGARD_GRACE: Duration = Duration::from_millis(200);
 
 /// The state that all blocks of one writer or reader share.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct BlockTransfer {
     pub(super) client: Client,
@@ -47,7 +45,10 @@ pub struct BlockTransfer {
 }
 
 impl BlockTransfer {
-    #[doc(hidden)]
+    /// Fetches the placement of blocks.
+    ///
+    /// # Errors
+    /// If no node sends a view of the swarm.
     pub async fn new(client: Client) -> Result<Arc<Self>, DatasetError> {
         let placement = fetch(&client).await?;
         let now = client.now();
@@ -56,7 +57,9 @@ impl BlockTransfer {
 
     /// Where blocks belong. With `fresh`, or if it is too old, requests a new view; keeps the old placement if that
     /// fails.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// [`DatasetError::Dissolved`] if the client is in another swarm by now.
     pub async fn placement(&self, fresh: bool) -> Result<Arc<Placement>, DatasetError> {
         let (known, at) = lock(&self.placement).clone();
         if !fresh && self.client.now().since(at) < PLACEMENT_TTL {
@@ -159,7 +162,9 @@ impl BlockTransfer {
     }
 
     /// Fetches a block from any node that has it.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// [`DatasetError::BlockMissing`] if no node sends it before the deadline.
     pub async fn get(&self, block: BlockId, info: BlockInfo) -> Result<Bytes, DatasetError> {
         let deadline = self.client.now() + self.client.deadline();
         let (mut fresh, mut search) = (false, Search::Nearby);
@@ -180,7 +185,6 @@ impl BlockTransfer {
     }
 
     /// Asks each node once, until one has the block. Returns its checksum and bytes.
-    #[doc(hidden)]
     pub async fn look_for(
         &self,
         placement: &Placement,
@@ -252,7 +256,6 @@ impl BlockTransfer {
 
 /// Where a reader looks for a block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Search {
     /// At its replicas, and at the linked nodes.
     Nearby,

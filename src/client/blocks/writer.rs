@@ -8,9 +8,9 @@ use bytes::Bytes;
 use tokio::task::JoinSet;
 
 use super::{BlockTransfer, DatasetError, give_up};
-use crate::client::{AnyRpc, Client, Error, failure};
-use crate::handle::Via;
-use roundtable_core::dataset::{
+use crate::handle::{Client, Error, Via, failure};
+use crate::routing::any_rpc::AnyRpc;
+use roundtable_core::batch::dataset::{
     Block, BlockId, BlockInfo, Cutter, DatasetSummary, Format, MAX_BLOCKS, MAX_RECORD_BYTES, Manifest,
 };
 use roundtable_core::id::DatasetId;
@@ -175,7 +175,9 @@ impl<R: Rpc> DatasetWriter<R> {
 
 impl BlockTransfer {
     /// Stores a new block of the dataset that will have this name.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If too few nodes take the block.
     pub async fn write(&self, id: BlockId, name: &[u8], block: Block) -> Result<BlockInfo, DatasetError> {
         let Block { bytes, records } = block;
         let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 
 use super::Topics;
-use crate::client::{Client, Error, unexpected};
+use crate::handle::{Client, Error};
+use crate::routing::call::unexpected;
 use roundtable_core::wire::{ChannelRequest, ChannelResponse, MAX_TOPICS, Topic, TopicKind};
 
 impl Topics {

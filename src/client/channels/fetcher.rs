@@ -15,9 +15,11 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Topics;
 use super::rules::{FAREWELL, LOOK_INTERVAL, MAILBOX_TTL, MAX_MAILBOXES, MAX_TOPIC_BYTES};
 use super::topics::Changes;
-use crate::client::{Client, Error, MAX_DEADLINE, unexpected};
+use crate::handle::{Client, Error};
+use crate::routing::call::unexpected;
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
+use roundtable_core::state_machine::MAX_DEADLINE;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{
     ChannelMessage, ChannelRequest, ChannelResponse, MailboxFetch, Refusal, Request, Response, Rpc, RpcError,

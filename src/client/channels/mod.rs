@@ -38,8 +38,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use rand::seq::IteratorRandom as _;
 
-use crate::client::{Client, Error, KeyError, unexpected};
+use crate::handle::{Client, Error, KeyError};
 use crate::routing::burst::unconstrained_after_yield;
+use crate::routing::call::unexpected;
 use roundtable_core::id::NodeId;
 use roundtable_core::state_machine::LimitError;
 use roundtable_core::sync::lock;

@@ -6,7 +6,8 @@ use tokio::time::timeout;
 
 use super::fetcher::{Delivery, Fetcher, WAIT, millis, too_many};
 use super::rules::MAX_UNFILTERED;
-use crate::client::{Error, unexpected};
+use crate::handle::Error;
+use crate::routing::call::unexpected;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{ChannelRequest, ChannelResponse};
 

@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use super::rules::{candidates, channel_of, check, length};
 use super::{Delivery, Topics, glob};
-use crate::client::{Client, Error, KeyErrorKind};
+use crate::handle::{Client, Error, KeyErrorKind};
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{ChannelMessage, Rpc, Topic};
 

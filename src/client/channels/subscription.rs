@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 
 use super::rules::check;
 use super::subscribers::Subscriber;
-use crate::client::{Client, Error, KeyError};
+use crate::handle::{Client, Error, KeyError};
 use roundtable_core::wire::{ChannelMessage, ChannelRequest, Request, Rpc, Topic, TopicKind};
 
 /// # Channels and shards

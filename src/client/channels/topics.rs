@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::Delivery;
 use super::rules::MAILBOX_TTL;
-use crate::client::Error;
+use crate::handle::Error;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;

@@ -13,11 +13,12 @@ use tokio::time::{sleep, timeout};
 use super::NODES_TO_DIAL;
 use crate::handle::ClientState;
 use crate::invite::swarm_at;
-use crate::net::rendezvous::{LocalSecret, Registration, Rendezvous};
-use crate::net::{Net, NetEvent, Secret, Ticket, nearby};
+use roundtable_core::access::Secret;
 use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::wire::Rpc;
+use roundtable_net::rendezvous::{LocalSecret, Registration, Rendezvous};
+use roundtable_net::{Net, NetEvent, Ticket, nearby};
 
 /// How long the known addresses have before the client asks by multicast.
 const KNOWN_FIRST: Duration = Duration::from_millis(300);

@@ -11,11 +11,11 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 
 use super::{ClientInbound, new_client};
-use crate::client::Client;
-use crate::net::{Identity, Net, NetConfig, Role};
+use crate::handle::Client;
 use roundtable_core::future::{ALL_AT_ONCE, boxed, join_all};
 use roundtable_core::state_machine::Operation;
 use roundtable_core::wire::{MemberView, Rpc, SwarmView};
+use roundtable_net::{Identity, Net, NetConfig, Role};
 
 /// The longest that all releases of one client delay the end of its runtime.
 const LIMIT: Duration = Duration::from_secs(1);

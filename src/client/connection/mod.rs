@@ -16,20 +16,21 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::client::{Client, Erasable};
-pub use crate::net::rendezvous;
-use crate::net::{
-    Cause, Identity, Inbound, LinkInfo, Net, NetConfig, NetError, NetEvent, Responder, Role, STRANGER,
-    Secret, Ticket, Unhandled, canonical,
-};
+use crate::handle::Client;
 use crate::report::view::plain_address;
+use crate::routing::any_rpc::Erasable;
 use follow::{follow, follow_local_nodes, follow_waiting_nodes, is_at};
 use rendezvous::{LocalSecret, RegisteredStage, Registration, Rendezvous, meant};
+use roundtable_core::access::Secret;
 use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Clock;
 use roundtable_core::wire::Rpc;
+use roundtable_net::{
+    Cause, Identity, Inbound, LinkInfo, Net, NetConfig, NetError, NetEvent, Responder, Role, STRANGER,
+    Ticket, Unhandled, canonical, rendezvous,
+};
 pub use start::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES, StartError, addresses_in, split};
 
 /// The default time to try to reach the swarm.

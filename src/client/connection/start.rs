@@ -6,7 +6,7 @@ use roundtable_core::ring::{MAX_WEIGHT, PartitionCountError, ZoneError};
 use roundtable_core::storage::DataError;
 
 use crate::jobs::ProgramsError;
-use crate::net::{Interfaces, NetError, Ticket, TicketError};
+use roundtable_net::{Interfaces, NetError, Ticket, TicketError};
 
 /// The default name of a swarm.
 pub const DEFAULT_SWARM: &str = "default";

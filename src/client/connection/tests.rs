@@ -7,9 +7,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::TaskTracker;
 
 use super::*;
-use crate::client::testing;
-use crate::net::{Heartbeat, PortPolicy};
+use crate::handle::testing;
 use roundtable_core::wire;
+use roundtable_net::{Heartbeat, PortPolicy};
 
 /// Time limit for everything that must happen. Only a failing test waits that long.
 const SOON: Duration = Duration::from_secs(120);

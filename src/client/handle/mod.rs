@@ -14,7 +14,6 @@ pub(crate) mod into_bytes;
 pub(super) mod key_error;
 pub(crate) mod outage;
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
 pub mod testing;
 #[cfg(test)]
 mod tests;
@@ -516,7 +515,6 @@ pub(crate) fn version(reply: Reply) -> Result<Version, Error> {
 }
 
 /// Converts a reply that reports a failure.
-#[doc(hidden)]
 pub fn failure(reply: &Reply) -> Error {
     match reply {
         Reply::Conflict { version } => Error::Conflict { version: *version },

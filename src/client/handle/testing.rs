@@ -37,8 +37,10 @@ pub(crate) const PARTITIONS: u32 = 8;
 const PIECE_BYTES: usize = 1000;
 /// A participant asks for a decision after this many log entries.
 const DECISION_TIMEOUT_ENTRIES: u64 = 100;
+/// One millisecond.
 pub const MS: Duration = Duration::from_millis(1);
 
+/// The id of the node with this number.
 pub fn node(number: u8) -> NodeId {
     NodeId::from_public_key([number; 32])
 }
@@ -64,10 +66,13 @@ pub(crate) enum Fault {
 /// How a node answers requests for data.
 #[derive(Debug, Clone)]
 pub enum NodeBehaviour {
+    /// It serves them.
     Sound,
     /// Forwards what it cannot answer.
     Forwarding,
+    /// It never responds.
     Silent,
+    /// It refuses them.
     Refusing(Refusal),
     /// Answers stale reads, and refuses all else.
     OnlyStale(Refusal),
@@ -140,10 +145,12 @@ pub(crate) struct World {
 pub struct Net(Arc<Mutex<World>>);
 
 impl Net {
+    /// A swarm with the usual id and number of partitions.
     pub fn new() -> Self {
         Self::of(SwarmId(7), PARTITIONS)
     }
 
+    /// A swarm with this id and so many partitions.
     pub fn of(swarm: SwarmId, partitions: u32) -> Self {
         Self(Arc::new(Mutex::new(World {
             swarm,
@@ -230,6 +237,9 @@ impl Net {
     }
 
     /// Splits all partitions. The views don't show that yet.
+    ///
+    /// # Panics
+    /// If there would be too many partitions.
     pub fn split(&self) {
         let mut world = self.world();
         world.held.clear();
@@ -295,14 +305,17 @@ impl Net {
         self.world().faults.extend(faults);
     }
 
+    /// Sets how the node with this number responds.
     pub fn behaviour(&self, number: u8, behaviour: NodeBehaviour) {
         self.world().behaviours.insert(node(number), behaviour);
     }
 
+    /// A new client of this swarm.
     pub fn client(&self) -> Client {
         self.client_drawing(1)
     }
 
+    /// A new client whose random numbers come from this seed.
     pub fn client_drawing(&self, seed: u64) -> Client {
         self.client_with(seed, Arc::default())
     }
@@ -354,6 +367,7 @@ impl Net {
         }
     }
 
+    /// The number of requests that the nodes have noted.
     pub fn asked(&self) -> usize {
         self.world().asked.len()
     }
@@ -536,7 +550,7 @@ impl World {
                     Consistency::Stale => Response::Answer { answer: state.query(query), stale: true },
                     Consistency::Linearizable => match state.read(query, state.time()) {
                         Some(answer) => {
-                            self.read_bytes += roundtable_core::wire::encode(&answer).len();
+                            self.read_bytes += roundtable_core::codec::encode(&answer).len();
                             Response::Answer { answer, stale: false }
                         }
                         None => Response::Refused(Refusal::Locked),
@@ -567,7 +581,7 @@ impl World {
                     state.read(&query, state.time())
                 };
                 let answers: Vec<_> = keys.iter().map(read).collect();
-                self.read_bytes += roundtable_core::wire::encode(&answers).len();
+                self.read_bytes += roundtable_core::codec::encode(&answers).len();
                 Response::Glances(answers)
             }
             Request::Access(_) => {

@@ -16,7 +16,7 @@ use super::purpose::{Asked, Fact, Purpose};
 use super::replicas::Replicas;
 use super::rivals::diagnose;
 use super::votes::SwarmVotes;
-use crate::client::Client;
+use crate::handle::Client;
 use crate::report::rivals;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};

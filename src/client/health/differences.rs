@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::client::{Client, Error};
+use crate::handle::{Client, Error};
 use crate::report::plural::counted;
 use crate::report::view::name;
 use roundtable_core::future::join_all;

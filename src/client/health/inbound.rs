@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use rand::seq::IteratorRandom as _;
 
-use crate::client::Client;
-use crate::net::ip_in;
+use crate::handle::Client;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{DialBack, Listed as _, MemberView, NodeStatus, Rpc as _, SwarmView};
+use roundtable_net::ip_in;
 
 /// How many members are asked.
 const WITNESSES: usize = 2;

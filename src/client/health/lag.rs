@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::replicas::Replicas;
-use crate::client::Client;
+use crate::handle::Client;
 use roundtable_core::backoff::Backoff;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::{NodeId, PartitionId};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::client::{Client, Error};
+use crate::handle::{Client, Error};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::ring::{Hosts, PartitionCount, ReplicaCount, Ring};

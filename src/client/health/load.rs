@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::client::Client;
+use crate::handle::Client;
 use crate::report::plural::counted;
 use crate::report::units;
 use roundtable_core::id::NodeId;

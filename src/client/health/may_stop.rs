@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::checkup::refuses_writes;
 use super::votes::{PartitionVotes, SwarmVotes};
-use crate::client::Client;
+use crate::handle::Client;
 use crate::report::units;
 use crate::report::view::{alive, missing_text, name};
 use roundtable_core::id::NodeId;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::layout::Layout;
 use super::replicas::Replicas;
 use super::rivals::objection;
-use crate::client::Client;
+use crate::handle::Client;
 use crate::report::units::first_few;
 use crate::report::view::name;
 use roundtable_core::gossip::MemberState;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::client::Client;
+use crate::handle::Client;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::vec_map::VecMap;

@@ -21,7 +21,7 @@ use super::may_stop::statuses;
 use super::purpose::is_small;
 use super::rivals::{diagnose, objection};
 use super::votes::SwarmVotes;
-use crate::client::{Client, Error};
+use crate::handle::{Client, Error};
 use crate::report::plural::some_of;
 use crate::report::view::missing_text;
 use crate::report::{names, units};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::client::Client;
+use crate::handle::Client;
 use crate::report::rivals::cause;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{Diagnose, Diagnosis};

@@ -1,7 +1,7 @@
 //! Whether one node may stop, and what the swarm loses if it does.
 
 use super::{Checkup, Purpose};
-use crate::client::{Client, Error};
+use crate::handle::{Client, Error};
 use crate::report::units::partitions;
 use crate::report::view::name;
 use roundtable_core::id::NodeId;

@@ -6,7 +6,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::may_stop::{MayStop, Obstacle};
 use super::{Checkup, Purpose};
-use crate::client::Client;
+use crate::handle::Client;
 use crate::report::names::named_view;
 use roundtable_core::backoff::Backoff;
 use roundtable_core::gossip::MemberState;

@@ -8,21 +8,19 @@ use rand::{Rng, RngExt};
 use super::words::{WORDS, number};
 
 /// Highest number of an invitation.
-#[doc(hidden)]
 pub const MAX_NUMBER: u8 = 99;
 
 /// What a person reads on one machine and types on another. The number finds the invitation and is no secret; the two
 /// words are one of 65,536 passwords. `Debug` doesn't show them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Code {
-    #[doc(hidden)]
+    /// The number that names the invitation.
     pub number: u8,
     words: [u8; 2],
 }
 
 impl Code {
     /// A new code for the invitation with this number.
-    #[doc(hidden)]
     pub fn random(number: u8, rng: &mut impl Rng) -> Self {
         Self { number, words: rng.random() }
     }
@@ -37,7 +35,6 @@ impl Code {
     }
 
     /// Whether a text may be a mistyped code. It may be the name of a host too.
-    #[doc(hidden)]
     pub fn resembles(text: &str) -> bool {
         let begins_like = text.trim().starts_with(|first: char| first.is_ascii_digit());
         let is_word = |part: &&str| WORDS.contains(part);

@@ -28,6 +28,7 @@ use roundtable_core::id::{NodeId, SwarmId};
 
 /// What a guest says to a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the comment of each variant covers its fields")]
 pub enum FromGuest {
     /// Are you in a swarm of this name? Answered by [`FromMember::Swarm`].
     Find { name: String },
@@ -39,6 +40,7 @@ pub enum FromGuest {
 
 /// What a member answers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the comment of each variant covers its fields")]
 pub enum FromMember {
     /// Its swarm, if it has that name.
     Swarm(Option<SwarmId>),
@@ -64,7 +66,9 @@ pub enum Denial {
 /// The two ends of a connection.
 #[derive(Debug, Clone, Copy)]
 pub struct Ends {
+    /// The process that has the code.
     pub guest: NodeId,
+    /// The node that has the invitation.
     pub member: NodeId,
 }
 
@@ -110,6 +114,7 @@ impl Key {
         self.mac(b"guest", b"").finalize().into_bytes().into()
     }
 
+    /// Whether this is the guest's proof that it has the code.
     pub fn is_guest(&self, proof: &[u8; 32]) -> bool {
         self.mac(b"guest", b"").verify_slice(proof).is_ok()
     }

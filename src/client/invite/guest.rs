@@ -15,13 +15,13 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::code::Code;
 use super::exchange::{Denial, Ends, Exchange, FromGuest, FromMember};
 use super::sightings::{Fault, Outcome, Sightings, Unreached};
-use crate::net::{GuestStream, Identity, discovered, visit};
 use crate::report::view::plain_address;
 use roundtable_core::codec::{decode, encode};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
+use roundtable_net::{GuestStream, Identity, discovered, visit};
 
 /// Pause before a node that doesn't know the invitation, or doesn't answer, is asked again.
 const RETRY: Duration = Duration::from_secs(1);

@@ -5,7 +5,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::MAX_INVITATIONS;
-use crate::client::{AnyRpc, Client, Error, unexpected};
+use crate::handle::{Client, Error};
+use crate::routing::any_rpc::AnyRpc;
+use crate::routing::call::unexpected;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{InvitationState, InviteRequest, Refusal, Request, Response, Rpc};

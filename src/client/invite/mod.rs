@@ -14,24 +14,19 @@
 //! The member's side is in `node/services/invite`.
 
 mod code;
-#[doc(hidden)]
 pub mod exchange;
 mod guest;
 mod inviter;
 mod nearby;
-#[doc(hidden)]
 pub mod sightings;
 mod words;
 
 pub use code::{Code, CodeError, MAX_NUMBER};
-#[doc(hidden)]
 pub use guest::redeem_noting;
 pub use guest::{Admission, RedeemError, redeem};
 pub use inviter::Invitation;
-#[doc(hidden)]
 pub use nearby::{LOOK_WINDOW, Neighbours, look_around};
 pub use nearby::{SwarmNearby, look_for, swarm_at};
 
 /// The most open invitations, per node.
-#[doc(hidden)]
 pub const MAX_INVITATIONS: usize = 16;

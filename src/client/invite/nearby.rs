@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep, timeout};
 use super::exchange::{FromGuest, FromMember};
 use super::guest::{ANSWER_LIMIT, ask, by_multicast};
 use super::sightings::{Outcome, Sightings, Unreached};
-use crate::net::{GuestStream, Identity, visit};
 use roundtable_core::id::SwarmId;
+use roundtable_net::{GuestStream, Identity, visit};
 
 /// How long a command looks. Most machines answer within 0.1 s, but some sleep between two packets of a wireless network.
 pub const LOOK_WINDOW: Duration = Duration::from_millis(1500);

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::net::{AddressError, Interfaces, UnknownHost, has_usual_port};
 use roundtable_core::id::NodeId;
+use roundtable_net::{AddressError, Interfaces, UnknownHost, has_usual_port};
 
 /// The most addresses to ask.
 const MAX_ADDRESSES: usize = 256;
@@ -36,9 +36,11 @@ struct Sighting {
 pub enum Outcome {
     /// The first one has lasted since this time.
     Pending(Instant),
+    /// A node has responded.
     Reached,
     /// A node has said that it has no invitation with the code's number.
     NoInvitation,
+    /// No node has responded.
     Failed(Fault),
 }
 
@@ -47,6 +49,7 @@ pub enum Outcome {
 pub enum Fault {
     /// A lack of a route counts too: for a machine that is off, the system reports either in turn.
     Silent,
+    /// The machine refuses the connection.
     Refused,
     /// Something has accepted the connection, but no node has answered.
     Garbled,

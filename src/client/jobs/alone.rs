@@ -14,12 +14,12 @@ use tokio::sync::mpsc;
 use super::merge::Failed;
 use super::stream::{MadeRuns, SortStream};
 use super::{SortError, SortSummary};
-use roundtable_core::dataset::{DatasetSummary, Format};
+use roundtable_core::batch::dataset::{DatasetSummary, Format};
+use roundtable_core::batch::sort::{Fingerprint, InputBlock, Order, sort_into_run};
+use roundtable_core::batch::table::Tally;
 use roundtable_core::future::spawn_blocking;
 use roundtable_core::id::DatasetId;
 use roundtable_core::private;
-use roundtable_core::sort::{Fingerprint, InputBlock, Order, sort_into_run};
-use roundtable_core::table::Tally;
 use roundtable_core::wire::{MAX_RUNS, WorkError};
 
 /// Memory to sort one run. The records of the next are read meanwhile.
@@ -144,7 +144,7 @@ mod tests {
     use futures::TryStreamExt as _;
 
     use super::*;
-    use roundtable_core::sort::Key;
+    use roundtable_core::batch::sort::Key;
 
     /// Each text takes the memory of a whole run.
     async fn runs(order: Order, texts: &[&str]) -> Runs {

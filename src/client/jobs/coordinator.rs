@@ -14,8 +14,8 @@ use tokio::task::JoinSet;
 use super::limits::{CALLS_PER_TASK, MAX_SLOTS};
 use super::plan::{Attempt, GivenUp, Made, Parts, Plan, Progress};
 use crate::blocks::{BlockTransfer, DatasetError, Placement};
-use crate::client::{Client, Error};
-use roundtable_core::dataset::{BlockId, Manifest};
+use crate::handle::{Client, Error};
+use roundtable_core::batch::dataset::{BlockId, Manifest};
 use roundtable_core::future::boxed;
 use roundtable_core::id::{JobId, NodeId};
 use roundtable_core::time::Timestamp;
@@ -89,7 +89,7 @@ impl From<DatasetError> for JobFailure {
 
 /// The blocks of a dataset as the input of a job.
 pub(super) fn input_of(manifest: &Manifest) -> Vec<InputRef> {
-    let block = |(position, info): (u32, &roundtable_core::dataset::BlockInfo)| InputRef {
+    let block = |(position, info): (u32, &roundtable_core::batch::dataset::BlockInfo)| InputRef {
         position,
         block: BlockId { dataset: manifest.id, number: info.number },
         info: *info,

@@ -24,14 +24,14 @@ use super::map_reduce::{JobSource, MapReduce, Reduced, Slicing, job_progress, su
 use super::plan::{GivenUp, Plan};
 use super::slices::records_per_task;
 use crate::blocks::{BlockTransfer, DatasetError, give_up, seal};
-use crate::client::{AnyRpc, Client, Error, Outcome};
-use crate::handle::Via;
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
-use roundtable_core::compute::{
+use crate::handle::{Client, Error, Outcome, Via};
+use crate::routing::any_rpc::AnyRpc;
+use roundtable_core::batch::compute::{
     Limits, MAX_ARGUMENT_BYTES, MAX_ARGUMENTS, MAX_MEMORY_BYTES, MAX_TIME_MS, ProgramError, ProgramName,
     ProgramNameError, Shape, ready,
 };
-use roundtable_core::dataset::{DatasetSummary, Format, MAX_BLOCK_BYTES, MAX_BLOCKS, Manifest};
+use roundtable_core::batch::dataset::{DatasetSummary, Format, MAX_BLOCK_BYTES, MAX_BLOCKS, Manifest};
 use roundtable_core::future::{ALL_AT_ONCE, Boxed, boxed, join_all};
 use roundtable_core::id::{DatasetId, JobId, NodeId};
 use roundtable_core::state_machine::MAX_KEY_BYTES;

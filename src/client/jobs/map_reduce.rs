@@ -13,12 +13,12 @@ use super::coordinator::{PlanOf, Work, input_of};
 use super::plan::{Attempt, Made, Next, Part, Parts, Progress, Sizes, cut_blocks};
 use super::{FailedRecord, JobError, JobProgress, JobStage, JobSummary, slices};
 use crate::blocks::Placement;
-use crate::client::Client;
-use roundtable_core::compute::{ProgramError, Shape};
-use roundtable_core::dataset::{BlockInfo, Format, Manifest};
+use crate::handle::Client;
+use roundtable_core::batch::compute::{ProgramError, Shape};
+use roundtable_core::batch::dataset::{BlockInfo, Format, Manifest};
+use roundtable_core::batch::sort::{Fingerprint, RunPart};
 use roundtable_core::id::{DatasetId, JobId, NodeId, PartitionId};
 use roundtable_core::ring::Division;
-use roundtable_core::sort::{Fingerprint, RunPart};
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{
     Cut, Destination, InputRef, MAX_RANGES, MAX_RUNS, MapInput, ProgramCall, RANGE_BLOCKS, WorkRequest,

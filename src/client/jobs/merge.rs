@@ -3,22 +3,26 @@
 use bytes::Bytes;
 
 use super::shuffle::{CutShort, Filler, NotTaken};
-use roundtable_core::dataset::Format;
-use roundtable_core::sort::{Fingerprint, Merge, MergeError, Order};
-use roundtable_core::table::Restorer;
+use roundtable_core::batch::dataset::Format;
+use roundtable_core::batch::sort::{Fingerprint, Merge, MergeError, Order};
+use roundtable_core::batch::table::Restorer;
 use roundtable_core::wire::{MAX_TOLD_KEY_BYTES, RunRef, WorkError};
 
 /// Checksums of a merged range.
 #[derive(Debug)]
 pub struct Summed {
+    /// The checksum of the records that were written.
     pub output: Fingerprint,
+    /// The checksum of the records that were dropped.
     pub dropped: Fingerprint,
+    /// The first and the last key, shortened. `None`: the range is empty.
     pub ends: Option<(Bytes, Bytes)>,
 }
 
 /// `E`: the error of a source.
 #[derive(Debug)]
 pub enum Failed<E> {
+    /// The merge itself has failed, or one of its sources.
     Merge(MergeError<E>),
     /// A record is no row with a key.
     NoRow,
@@ -50,6 +54,9 @@ impl<E> From<NotTaken> for Failed<E> {
 }
 
 /// Merges sources into blocks. Blocks the thread.
+///
+/// # Errors
+/// If a source fails, or a block is not taken.
 pub fn merge<E>(
     order: Order,
     format: Format,

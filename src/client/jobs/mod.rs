@@ -8,7 +8,7 @@
 //! reduces one range of all runs. With `stream`, the caller of a sort merges the runs itself; with `alone`, it also
 //! makes them. Workers and callers share `shuffle`, which fetches runs, and `merge`.
 //!
-//! The algorithms are in [`sort`](roundtable_core::sort) and [`compute`](roundtable_core::compute), which use no network.
+//! The algorithms are in [`sort`](roundtable_core::batch::sort) and [`compute`](roundtable_core::batch::compute), which use no network.
 
 mod alone;
 mod commands;
@@ -16,12 +16,10 @@ mod coordinator;
 mod job;
 mod limits;
 mod map_reduce;
-#[doc(hidden)]
 pub mod merge;
 mod plan;
 mod programs;
 mod scratch;
-#[doc(hidden)]
 pub mod shuffle;
 mod slices;
 mod sort;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::coordinator::{LOOK_INTERVAL, link_all, linked_workers};
 use crate::blocks::{BlockTransfer, Placement};
-use crate::client::Client;
+use crate::handle::Client;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{Describe, Rpc};
 

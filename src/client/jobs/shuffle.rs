@@ -13,8 +13,9 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
 use crate::blocks::BLOCK_LIMIT;
-use crate::client::{AnyRpc, Client};
-use roundtable_core::dataset::{Block, Format, MAX_BLOCK_BYTES};
+use crate::handle::Client;
+use crate::routing::any_rpc::AnyRpc;
+use roundtable_core::batch::dataset::{Block, Format, MAX_BLOCK_BYTES};
 use roundtable_core::future::boxed;
 use roundtable_core::id::{JobId, NodeId, SwarmId};
 use roundtable_core::wire::{
@@ -199,6 +200,9 @@ impl Filler {
     }
 
     /// Adds a record, which must be valid in the format and not longer than a block.
+    ///
+    /// # Errors
+    /// If a full block is not taken.
     pub fn push(&mut self, record: &[u8]) -> Result<(), NotTaken> {
         self.make_room(self.format.encoded_len(record))?;
         self.format.append(&mut self.block, record);
@@ -223,6 +227,9 @@ impl Filler {
     }
 
     /// Sends the last block.
+    ///
+    /// # Errors
+    /// If the block is not taken.
     pub fn finish(mut self) -> Result<(), NotTaken> {
         let bytes = std::mem::take(&mut self.block);
         if bytes.is_empty() { Ok(()) } else { self.send(bytes) }

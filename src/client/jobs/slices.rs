@@ -57,7 +57,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use roundtable_core::dataset::{BlockId, BlockInfo};
+    use roundtable_core::batch::dataset::{BlockId, BlockInfo};
     use roundtable_core::id::DatasetId;
 
     #[test]

@@ -25,14 +25,14 @@ use super::plan::{Attempt, GivenUp, Made, Next, Parts, Plan, Sizes, cut_blocks};
 use super::scratch::lost_member;
 use super::stream::MadeRuns;
 use crate::blocks::{BlockTransfer, DatasetError, Placement, give_up, seal};
-use crate::client::{AnyRpc, Client, Error, Outcome};
-use crate::handle::Via;
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
-use roundtable_core::dataset::{Block, BlockId, BlockInfo, DatasetSummary, Manifest};
+use crate::handle::{Client, Error, Outcome, Via};
+use crate::routing::any_rpc::AnyRpc;
+use roundtable_core::batch::dataset::{Block, BlockId, BlockInfo, DatasetSummary, Manifest};
+use roundtable_core::batch::sort::{Fingerprint, Order, RunPart, Sample, Splitter, splitters};
+use roundtable_core::batch::table::{Keying, Tally};
 use roundtable_core::future::{Boxed, boxed, try_join_all};
 use roundtable_core::id::{DatasetId, JobId, NodeId};
-use roundtable_core::sort::{Fingerprint, Order, RunPart, Sample, Splitter, splitters};
-use roundtable_core::table::{Keying, Tally};
 use roundtable_core::wire::{
     InputRef, MAX_BLOCK_SAMPLES, MAX_RANGES, Rpc, WorkError, WorkRequest, WorkResponse,
 };
@@ -200,10 +200,10 @@ struct SortSpec {
 
 /// An input whose keys the nodes make.
 #[derive(Debug, Clone)]
-#[doc(hidden)]
 pub struct Rows {
     /// The id of the dataset whose first rows were examined for the other fields. The input must still have this id.
     pub dataset: DatasetId,
+    /// How a node makes the key of a row.
     pub keying: Box<Keying>,
     /// What stands above the sorted rows.
     pub top: Vec<u8>,

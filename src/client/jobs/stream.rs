@@ -14,15 +14,14 @@ use super::coordinator::keep_alive;
 use super::merge::{Failed, Summed, merge};
 use super::shuffle::{Fetching, Filler};
 use super::{SortError, SortSummary};
-use crate::client::Client;
-use roundtable_core::dataset::Block;
+use crate::handle::Client;
+use roundtable_core::batch::dataset::Block;
+use roundtable_core::batch::sort::{Fingerprint, Order};
 use roundtable_core::future::{Boxed, boxed, spawn_blocking};
 use roundtable_core::id::{JobId, SwarmId};
-use roundtable_core::sort::{Fingerprint, Order};
 use roundtable_core::wire::{RunRef, WorkError};
 
 /// The output of a sort, while it is being merged; created by [`Sort::stream`](crate::jobs::Sort::stream).
-#[doc(hidden)]
 pub struct SortStream {
     /// Complete when [`blocks`](Self::blocks) has ended without an error.
     pub summary: SortSummary,

@@ -7,10 +7,9 @@ use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
 use crate::blocks::DatasetError;
-use crate::client::Client;
-use crate::client::Outcome;
-use roundtable_core::compute::{MAX_COMPONENT_BYTES, ProgramError};
-use roundtable_core::dataset::Format;
+use crate::handle::{Client, Outcome};
+use roundtable_core::batch::compute::{MAX_COMPONENT_BYTES, ProgramError};
+use roundtable_core::batch::dataset::Format;
 use roundtable_core::wire::{ProgramRef, Rpc};
 
 /// Prefix of the names of datasets that are programs; the hash follows.

@@ -11,11 +11,14 @@ use roundtable_core::state_machine::Entry;
 use roundtable_core::state_machine::collection::AnyEntry;
 
 /// A [`KeyChange`] of a key of any kind.
-#[doc(hidden)]
 #[derive(Debug)]
+#[expect(missing_docs, reason = "the comment of each variant covers its fields")]
 pub enum AnyChange {
+    /// The key has this entry now.
     Put { key: Vec<u8>, entry: AnyEntry },
+    /// The key was deleted with this version.
     Deleted { key: Vec<u8>, version: Version },
+    /// The same as [`KeyChange::Listed`].
     Listed,
 }
 

@@ -32,7 +32,6 @@ const PARALLEL_KEYS: usize = 4;
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// The feeds of all partitions. One runs while a watch needs it.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct ChangeFeeds {
     client: Client,

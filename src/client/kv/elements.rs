@@ -3,11 +3,11 @@
 use rand::RngExt as _;
 
 use crate::handle::{Client, Error, failure};
-use crate::routing::call::unexpected;
-use crate::routing::call::{Action, Call, CallOutcome, Wait};
+use crate::routing::call::{Action, Call, CallOutcome, Wait, unexpected};
 use roundtable_core::id::Version;
-use roundtable_core::state_machine::Entry;
-use roundtable_core::state_machine::{Answer, Edited, Edits, Key, Operation, Query, Reply, Want, Watch};
+use roundtable_core::state_machine::{
+    Answer, Edited, Edits, Entry, Key, Operation, Query, Reply, Want, Watch,
+};
 use roundtable_core::sync::lock;
 
 impl Client {

@@ -82,8 +82,8 @@ impl ScanError {
 
 /// A [`ScanError`], with a key that has changed if the check has found one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct ScanFailure {
+    /// Why the scan has failed.
     pub error: ScanError,
     changed: Option<Vec<u8>>,
 }
@@ -181,7 +181,9 @@ impl Client {
 }
 
 /// Keeps a listing in memory, up to [`MAX_ATOMIC_SCAN_BYTES`].
-#[doc(hidden)]
+///
+/// # Errors
+/// If the listing fails, or is too large.
 pub async fn collect_listing<V>(
     entries: impl Stream<Item = Result<(Vec<u8>, V), Error>>,
     value_bytes: fn(&V) -> usize,
@@ -199,7 +201,6 @@ pub async fn collect_listing<V>(
 
 /// The marks of one attempt.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Marks {
     client: Client,
     prefix: Vec<u8>,

@@ -28,8 +28,7 @@ use crate::routing::call::{CallOutcome, Wait, unexpected};
 use crate::routing::map::PartitionRef;
 use roundtable_core::id::Version;
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::Entry;
-use roundtable_core::state_machine::{Answer, Key, KeyEvent, PageSize, Position, Query, Watch};
+use roundtable_core::state_machine::{Answer, Entry, Key, KeyEvent, PageSize, Position, Query, Watch};
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Consistency, Rpc};
 
@@ -118,7 +117,6 @@ impl Client {
 pub(crate) type Known = BTreeMap<Vec<u8>, Version>;
 
 /// The watch of all partitions.
-#[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "only the other crates of the workspace use it")]
 pub struct Watcher {
     client: Client,
@@ -167,6 +165,7 @@ enum PartitionNews {
 }
 
 impl Watcher {
+    /// Watches all keys with this prefix, or only this key if `is_key`.
     pub fn new(client: Client, prefix: Vec<u8>, is_key: bool) -> Self {
         let client = linearizable(client).with_full_quorum_wait();
         Self {
@@ -202,6 +201,7 @@ impl Watcher {
         Self { shared: Some(SharedWatch::new(feeds)), ..self }
     }
 
+    /// The changes as a stream, with keys of all kinds.
     pub fn into_any_changes(self) -> BoxStream<'static, Result<AnyChange, Error>> {
         self.into_changes().map_ok(AnyChange::from).boxed()
     }
@@ -226,7 +226,9 @@ impl Watcher {
     }
 
     /// Waits for the next answer of any partition, and returns its changes, if there are any.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If the prefix is invalid, or a partition can't be reached in time.
     pub async fn step(&mut self) -> Result<Vec<KeyChange>, Error> {
         self.room = None;
         if self.parts.is_empty() {

@@ -26,7 +26,6 @@ const RENEW_SHARE: u32 = 3;
 
 /// The claim of an owner that calls itself `owner`. The lock's name is part of it: partitions take a claim for one lock
 /// only.
-#[doc(hidden)]
 pub fn claim_of(name: &[u8], owner: &[u8]) -> Claim {
     let digest = Sha256::new().chain_update(Sha256::digest(name)).chain_update(owner).finalize();
     let (session, _) = digest.split_first_chunk().unwrap_or((&[0; 16], &[]));
@@ -35,14 +34,18 @@ pub fn claim_of(name: &[u8], owner: &[u8]) -> Claim {
 
 /// A lock that is requested for someone else.
 #[derive(Debug, Clone)]
-#[doc(hidden)]
 pub struct ClaimTerms {
+    /// The name of the lock.
     pub name: Vec<u8>,
+    /// The claim that is to hold it.
     pub claim: Claim,
+    /// How the claim shares the lock with others.
     pub mode: LockMode,
+    /// How long the claim lasts without a renewal.
     pub lease: Duration,
     /// How long to wait for the lock.
     pub wait: Duration,
+    /// What others see beside the holder.
     pub note: Vec<u8>,
     /// No other client can name the claim: a request that is given up releases it. Otherwise a repeated request takes it
     /// over.

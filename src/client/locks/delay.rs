@@ -11,7 +11,6 @@ use roundtable_core::state_machine::{Answer, MIN_LOCK_DELAY_MS, Operation, Query
 use roundtable_core::wire::Rpc;
 
 /// Why a lock without a holder is not granted.
-#[doc(hidden)]
 pub const LOCK_DELAY: &str = "after a recovery or restore, locks wait until earlier leases have ended";
 /// How long to wait for an answer that only explains something.
 const ASK_LIMIT: Duration = Duration::from_secs(2);

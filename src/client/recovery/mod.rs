@@ -18,7 +18,8 @@ use tokio::time::{Instant, sleep};
 
 pub use survey::{Findings, Outage, Remains, Survey};
 
-use crate::client::{Client, Error, Map};
+use crate::handle::{Client, Error};
+use crate::routing::map::Map;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::ring::Span;
 use roundtable_core::vec_map::VecMap;

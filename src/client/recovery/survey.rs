@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 
 use super::RecoveryError;
-use crate::client::Client;
+use crate::handle::Client;
 use crate::health::layout::Layout;
 use crate::health::replicas::Replicas;
 use roundtable_core::gossip::MemberState;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::view::standing;
-use crate::client::Client;
+use crate::handle::Client;
 use crate::members::MemberEvent;
 use roundtable_core::id::NodeId;
 use roundtable_core::vec_map::VecMap;

@@ -1,8 +1,8 @@
 //! Words for two swarms of one name on one machine, which have different secrets and so never meet.
 
 use super::view::plain_address;
-use crate::net::rendezvous::{Namesakes, Registration};
 use roundtable_core::id::SwarmId;
+use roundtable_net::rendezvous::{Namesakes, Registration};
 
 pub fn text(Namesakes { made_up, other }: Namesakes<'_>) -> String {
     let located = |(swarm, node): (SwarmId, &Registration)| {

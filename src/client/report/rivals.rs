@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::view::name;
-use crate::net::ip_in;
 use roundtable_core::wire::{Diagnosis, Rival, RivalKind, SwarmView};
+use roundtable_net::ip_in;
 
 /// The first advice for a node without a quorum.
 const MAY_BE_LATE: &str = "The other nodes of this swarm may only be late: start them, or wait. ";

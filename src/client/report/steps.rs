@@ -4,8 +4,9 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::json::{NamedBytes, entry_json};
-use crate::client::{Change, Client, Committed, Condition, TransactionError};
-use crate::transactions::LockGrant;
+use crate::handle::Client;
+use crate::transactions::{Committed, LockGrant, TransactionError};
+use roundtable_core::state_machine::{Change, Condition};
 
 /// One step of a transaction, with its key.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::client::Client;
-use crate::client::testing::client_over;
+use crate::handle::Client;
+use crate::handle::testing::client_over;
 use crate::health::layout::Layout;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};

@@ -1,7 +1,7 @@
 //! Words for a node that multicast DNS has found, and that accepts no connection.
 
 use super::view::plain_address;
-use crate::net::canonical;
+use roundtable_net::canonical;
 
 /// What is known of the node at this address.
 pub fn text(address: &str, reason: &str) -> String {

@@ -16,9 +16,10 @@ use roundtable_core::wire::SwarmView;
 
 /// A partition of a given swarm, at one depth.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub struct PartitionRef {
+    /// The swarm that has the partition.
     pub swarm: SwarmId,
+    /// The partition's arc of the ring.
     pub span: Span,
 }
 
@@ -29,7 +30,9 @@ impl PartitionRef {
     }
 
     /// What has become of it, after [`Error::Split`].
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If the partition is too deep to be split, so that no node can have said so.
     pub fn halves(self) -> Result<[Self; 2], Error> {
         Ok(self.span.halves().ok_or_else(unexpected)?.map(|span| Self { span, ..self }))
     }
@@ -41,9 +44,9 @@ impl PartitionRef {
 
 /// A view by which requests can be routed.
 #[derive(Debug, Clone)]
-#[doc(hidden)]
 pub struct Map {
     pub(crate) view: SwarmView,
+    /// How far the swarm has got in doubling its partitions.
     pub growth: Growth,
     division: Division,
     /// The partitions of that depth, or a later one, that are known to be split.
@@ -81,10 +84,12 @@ impl Map {
         self.division.spans().map(move |span| PartitionRef { swarm, span })
     }
 
+    /// The partition with this number at this depth, if there is one.
     pub fn numbered(&self, depth: u8, number: PartitionId) -> Option<PartitionRef> {
         Some(PartitionRef { swarm: self.swarm, span: self.division.at(depth)?.numbered(number)? })
     }
 
+    /// Whether partitions are being split.
     pub fn is_growing(&self) -> bool {
         self.growth.is_under_way() || !self.split.is_empty()
     }
@@ -114,7 +119,9 @@ pub(crate) type ReadPage<T> = fn(Answer) -> Option<(Vec<(KeyBytes, T)>, bool)>;
 
 impl PartitionRef {
     /// Runs `work` for the partition or, if that finds it split, for each of its parts.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// The first error of `work`, other than [`Error::Split`].
     pub async fn in_parts<T, F>(self, mut work: impl FnMut(Self) -> F) -> Result<Vec<T>, Error>
     where
         F: Future<Output = Result<T, Error>>,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::router::Router;
-use crate::handle::error::Error;
+use crate::handle::Error;
 use roundtable_core::backoff::Backoff;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;

@@ -68,7 +68,6 @@ impl AnswerTimes {
 }
 
 /// The writes of one sender, by the node that they go to.
-#[doc(hidden)]
 pub struct SendWindows {
     queues: Mutex<VecMap<NodeId, Queue>>,
     limits: QueueLimits,
@@ -78,7 +77,6 @@ pub struct SendWindows {
 }
 
 /// A write's claim to a window: it waits, or may be sent. Dropping it lets the next write go.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct SendPermit<'a> {
     windows: &'a SendWindows,

@@ -25,8 +25,7 @@ use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, Version};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::ring::PartitionCount;
-use roundtable_core::state_machine::LimitError;
-use roundtable_core::state_machine::{MAX_KEY_BYTES, Watch};
+use roundtable_core::state_machine::{LimitError, MAX_KEY_BYTES, Watch};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{

@@ -30,7 +30,6 @@ mod member;
 mod owner;
 mod plan;
 mod pool;
-#[doc(hidden)]
 pub mod rules;
 mod shard;
 mod status;

@@ -22,12 +22,10 @@ use roundtable_core::vec_map::VecMap;
 const FULL_ROUND_BYTES: usize = 3 * 512 * 1024;
 
 /// The parts of a transaction, by partition.
-#[doc(hidden)]
 pub type Parts = VecMap<Span, Part>;
 
 /// The state of one attempt.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Coordinator {
     id: TransactionId,
     home: Span,
@@ -45,7 +43,6 @@ pub struct Coordinator {
 
 /// What to do after a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Next {
     /// Wait for the other partitions.
     Wait,
@@ -73,7 +70,9 @@ impl Coordinator {
     }
 
     /// As [`Coordinator::new`], but sends each part in about so many pieces.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If a piece is beyond the limits.
     pub fn staged(id: TransactionId, home: Span, parts: Parts, rounds: usize) -> Result<Self, LimitError> {
         let mut staged = Self::new(id, home, Parts::new());
         for (span, part) in parts {
@@ -125,7 +124,9 @@ impl Coordinator {
     }
 
     /// The request that decides.
-    #[doc(hidden)]
+    ///
+    /// # Panics
+    /// If a part is not prepared yet.
     pub fn commit(&self) -> Operation {
         assert!(self.awaited == 0 && self.unsent.values().all(Vec::is_empty), "all parts are prepared");
         let others = self.prepared.iter().filter(|(partition, _)| **partition != self.home);
@@ -143,7 +144,6 @@ impl Coordinator {
     }
 
     /// Whether the parts go in pieces.
-    #[doc(hidden)]
     pub fn is_staged(&self) -> bool {
         self.at_home.is_none()
     }

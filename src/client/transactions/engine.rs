@@ -47,13 +47,15 @@ const MARKED: Duration = Duration::from_millis(500);
 
 /// What one attempt wants to commit.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct Draft {
+    /// What must hold for the commit.
     pub conditions: Vec<(Key, Condition)>,
     /// The number of conditions, from the first on, that are the user's: if one fails, so does the transaction. The
     /// others check what was read, and only cause a retry.
     pub required: usize,
+    /// What the commit does to each key.
     pub changes: Vec<(Key, logged::Change)>,
+    /// Where the conditions come from.
     pub basis: Basis,
     /// Time that it gets beyond the deadline, for its size.
     pub extra_time: Duration,
@@ -63,11 +65,11 @@ pub struct Draft {
 
 /// Where the conditions of a draft come from.
 #[derive(Debug, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Basis {
     /// Some are not from a read, so only the log can check them.
     #[default]
     Unread,
+    /// All are from reads.
     Reads,
     /// From a single read in this attempt, so they held at one moment.
     OneRead,
@@ -83,7 +85,6 @@ impl Draft {
 }
 
 /// The attempts at one transaction.
-#[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "only the other crates of the workspace use it")]
 pub struct Engine {
     client: Client,

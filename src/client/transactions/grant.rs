@@ -9,9 +9,10 @@ use roundtable_core::id::FencingToken;
 
 /// One grant of a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct LockGrant {
+    /// The name of the lock.
     pub name: Vec<u8>,
+    /// The fencing token of this grant.
     pub token: FencingToken,
 }
 

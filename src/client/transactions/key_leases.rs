@@ -7,8 +7,7 @@ use std::time::Duration;
 use rand::RngExt as _;
 
 use crate::handle::{Client, Error};
-use crate::routing::call::unexpected;
-use crate::routing::call::{CallOutcome, Wait};
+use crate::routing::call::{CallOutcome, Wait, unexpected};
 use crate::routing::map::PartitionRef;
 use roundtable_core::future::{Boxed, boxed, finish_anyway, join_all, try_join_all};
 use roundtable_core::mutation::{Mutation, planted};

@@ -29,7 +29,7 @@ use wasmtime::component::{Component, ComponentExportIndex, InstancePre, Linker};
 use wasmtime::{Config, Engine};
 
 use limits::HostState;
-use roundtable_core::compute::{
+use roundtable_core::batch::compute::{
     Executable, Instance, Limits, MAX_COMPONENT_BYTES, MAX_ERROR_BYTES, MAX_OUTPUT_BATCH_BYTES, ProgramError,
     Shape,
 };

@@ -9,7 +9,7 @@ use wasmtime::component::{
 use super::limits::HostState;
 use super::ticker::Ticker;
 use super::{CompiledProgram, Exports, HOST_CALL_BYTES, LoadError, MAX_HANDLES, Runtime, short};
-use roundtable_core::compute::{
+use roundtable_core::batch::compute::{
     BadBatch, Groups, Instance, Limits, MAX_OUTPUT_BATCH_BYTES, Pairs, ProgramError, Records, Shape,
 };
 

@@ -67,7 +67,6 @@ pub struct Grant {
 
 /// What a backup keeps of the list. It has no secret, so it lets nobody in.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct SavedTickets {
     /// Equal for two lists if their secrets begin alike.
     origin: TicketId,
@@ -76,6 +75,7 @@ pub struct SavedTickets {
 }
 
 impl SavedTickets {
+    /// Whether there is neither a ticket nor a revocation.
     pub fn is_empty(&self) -> bool {
         self.tickets.is_empty() && self.revoked.is_empty()
     }
@@ -93,8 +93,8 @@ impl SavedTickets {
 
 /// What the other end of a connection has proved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Credentials {
+    /// The id of the peer.
     pub node: NodeId,
     /// The peer has the secret of this ticket.
     pub ticket: TicketId,
@@ -106,31 +106,38 @@ pub struct Credentials {
 
 /// Why a peer may not connect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Rejection {
+    /// The list doesn't know its ticket.
     Unknown,
+    /// Its ticket was revoked.
     Revoked,
     /// It has an earlier secret.
     Outdated,
+    /// It is a node that was expelled.
     Expelled,
 }
 
 /// Why the list was not changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[doc(hidden)]
 pub enum ListError {
+    /// The ticket is that of the members, now or before a rotation.
     #[error(
         "all members have the same ticket: `roundtable ticket` prints it, `roundtable secret rotate` replaces it"
     )]
     OfMembers,
+    /// The ticket's prefix or note is too long.
     #[error("a prefix has at most {MAX_PREFIX_BYTES} bytes, a note at most {MAX_NOTE_BYTES}")]
     TooLong,
+    /// The list has the most valid tickets that it takes.
     #[error("the swarm has {MAX_TICKETS} tickets: revoke some")]
     TooManyTickets,
+    /// The list has the most entries of all kinds that it takes.
     #[error("the swarm has had {MAX_ENTRIES} tickets and expelled nodes, and can remember no more")]
     Full,
+    /// The list has no such ticket.
     #[error("the swarm has no such ticket")]
     NoTicket,
+    /// The other list can't be merged.
     #[error("the access list is of another swarm, or invalid")]
     Invalid,
 }
@@ -149,7 +156,6 @@ impl AccessList {
 
     /// The list of a member that starts with this secret. If it is a later one of the same swarm, what only this member
     /// knows about tickets remains.
-    #[doc(hidden)]
     #[must_use]
     pub fn resume(self, secret: &Secret) -> Self {
         if self.secret() == secret {
@@ -161,36 +167,32 @@ impl AccessList {
         }
     }
 
-    #[doc(hidden)]
+    /// The swarm's current secret.
     pub fn secret(&self) -> &Secret {
         &self.current.secret
     }
 
     /// The id of the current secret.
-    #[doc(hidden)]
     pub fn id(&self) -> TicketId {
         self.current.id
     }
 
     /// Whether it has nothing to tell a process with the same secret.
-    #[doc(hidden)]
     pub fn is_blank(&self) -> bool {
         self.current.number == 0 && self.entries() == 0
     }
 
     /// Whether this is the secret of the members, or was.
-    #[doc(hidden)]
     pub fn has_had(&self, secret: &Secret) -> bool {
         secret == self.secret() || self.retired.contains_key(&secret.id())
     }
 
-    #[doc(hidden)]
+    /// What a client's ticket allows. `None`: it is unknown or revoked.
     pub fn grant(&self, ticket: TicketId) -> Option<&Grant> {
         self.tickets.get(&ticket).map(|(grant, _)| grant)
     }
 
     /// A ticket that was admitted, for the log.
-    #[doc(hidden)]
     pub fn describe(&self, ticket: TicketId) -> String {
         match self.grant(ticket) {
             Some(grant) => format!("the ticket {ticket} {:?}", grant.note),
@@ -199,23 +201,22 @@ impl AccessList {
         }
     }
 
-    #[doc(hidden)]
+    /// All valid tickets of clients.
     pub fn grants(&self) -> BTreeMap<TicketId, Grant> {
         self.tickets.iter().map(|(id, (grant, _))| (*id, grant.clone())).collect()
     }
 
-    #[doc(hidden)]
+    /// Whether this node was expelled.
     pub fn is_expelled(&self, node: NodeId) -> bool {
         self.expelled.contains(&node)
     }
 
-    #[doc(hidden)]
+    /// The nodes that were expelled.
     pub fn expelled(&self) -> &BTreeSet<NodeId> {
         &self.expelled
     }
 
     /// The key that convinces the bearer of a ticket; our own if we don't know that ticket.
-    #[doc(hidden)]
     pub fn check_key(&self, ticket: TicketId) -> CheckKey {
         let of_client = self.tickets.get(&ticket).map(|(_, key)| *key);
         let retired = self.retired.get(&ticket).map(|(_, key)| *key);
@@ -223,7 +224,9 @@ impl AccessList {
     }
 
     /// What a peer may do.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If it may not connect at all.
     pub fn judge(&self, peer: &Credentials) -> Result<Rights, Rejection> {
         let Epoch { id, since_ms, members, .. } = &self.current;
         let away = Duration::from_millis(peer.at_ms.saturating_sub(*since_ms));
@@ -249,7 +252,9 @@ impl AccessList {
     }
 
     /// Adds the ticket of a client, unless the list knows it.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If the grant is invalid, the id is that of the members, or the list is full.
     pub fn issue(&mut self, id: TicketId, key: CheckKey, grant: Grant) -> Result<(), ListError> {
         grant.check()?;
         if id == self.id() || self.retired.contains_key(&id) {
@@ -268,7 +273,10 @@ impl AccessList {
         Ok(())
     }
 
-    #[doc(hidden)]
+    /// Revokes the ticket of a client. To revoke it again changes nothing.
+    ///
+    /// # Errors
+    /// If the ticket is that of the members, or unknown.
     pub fn revoke(&mut self, id: TicketId) -> Result<(), ListError> {
         if id == self.id() {
             return Err(ListError::OfMembers);
@@ -281,14 +289,15 @@ impl AccessList {
     }
 
     /// What a backup keeps of it.
-    #[doc(hidden)]
     pub fn saved(&self) -> SavedTickets {
         let origin = self.secret().sibling([0; 16]).id();
         SavedTickets { origin, tickets: self.tickets.clone(), revoked: self.revoked.clone() }
     }
 
     /// Adds the tickets and revocations of a backup. After an error, the list has some of them.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If the list is full, or a ticket can't be [issued](Self::issue).
     pub fn restore(&mut self, mut saved: SavedTickets) -> Result<(), ListError> {
         self.revoked.append(&mut saved.revoked);
         self.tickets.retain(|id, _| !self.revoked.contains(id));
@@ -299,7 +308,9 @@ impl AccessList {
     }
 
     /// Draws a new secret for these members. An expelled node knows the old one, so it goes with an expulsion, too.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If the list has no room for the expelled node.
     pub fn rotate(
         &mut self,
         members: BTreeSet<NodeId>,
@@ -317,7 +328,9 @@ impl AccessList {
     }
 
     /// Adds what another member knows. If that takes a new secret, these `members` get it, too.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If the other list is invalid or of another swarm, or both together are too long.
     pub fn merge(
         &mut self,
         mut other: Self,
@@ -356,7 +369,6 @@ impl AccessList {
     }
 
     /// All that a member needs to merge if it has merged `known`.
-    #[doc(hidden)]
     #[must_use]
     pub fn beyond(&self, known: &Self) -> Self {
         let tickets = self.tickets.iter().filter(|(id, _)| !known.tickets.contains_key(id));

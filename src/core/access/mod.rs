@@ -22,5 +22,4 @@ pub use rights::Rights;
 pub use secret::{CheckKey, Secret, SecretError, TicketId};
 
 /// The target of the log messages that say who has asked for an administrative act.
-#[doc(hidden)]
 pub const AUDIT: &str = "roundtable::audit";

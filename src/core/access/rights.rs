@@ -20,9 +20,10 @@ pub enum Rights {
 
 /// What a request needs.
 #[derive(Debug, Clone, Copy)]
-#[doc(hidden)]
 pub enum Need<'a> {
+    /// To be a member.
     Member,
+    /// To administer the swarm.
     Admin,
     /// To change what begins with these bytes.
     Write(&'a [u8]),
@@ -33,7 +34,9 @@ pub enum Need<'a> {
 }
 
 impl Need<'_> {
+    /// To change anything.
     pub const WRITE_ALL: Self = Self::Write(&[]);
+    /// To read everything.
     pub const READ_ALL: Self = Self::Read(&[]);
 }
 

@@ -6,5 +6,4 @@ pub mod compute;
 pub mod dataset;
 #[cfg_attr(doc, doc(hidden))]
 pub mod sort;
-#[doc(hidden)]
 pub mod table;

@@ -64,7 +64,6 @@ pub const MAX_MEMBERS: usize = 8192;
 pub const MAX_DEPARTED: usize = 1024;
 
 /// Up to this many present members, each is linked with all others.
-#[doc(hidden)]
 pub const SMALL_SWARM: usize = 16;
 
 /// The state of a member, as the swarm sees it.

@@ -6,6 +6,8 @@
 //! **Guarantees.** A sync makes its data durable or fails. The clock counts the time that the machine sleeps. A program
 //! that has a file open for a moment, such as a virus scanner, only delays an operation.
 
+#![expect(clippy::missing_errors_doc, reason = "each function returns the errors of the system")]
+
 mod patience;
 #[cfg(test)]
 mod tests;
@@ -30,6 +32,7 @@ pub const NAME: &str = std::env::consts::OS;
 /// A limit on the memory of a group of processes that this one is in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemoryLimit {
+    /// The limit, in bytes.
     pub bytes: u64,
     /// Whether it is for other processes as well.
     pub is_shared: bool,
@@ -45,6 +48,7 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     PATIENCE.retry(from, || fs::rename(from, to))
 }
 
+/// Removes a file.
 pub fn remove_file(path: &Path) -> io::Result<()> {
     PATIENCE.retry(path, || fs::remove_file(path))
 }

@@ -19,6 +19,7 @@ const QUIET_RETRIES: u32 = 100;
 pub struct Patience {
     /// Error numbers of the system.
     pub held: &'static [i32],
+    /// The time between two attempts.
     pub pause: Duration,
     /// Most repetitions of one operation.
     pub retries: u32,

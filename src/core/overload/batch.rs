@@ -51,6 +51,7 @@ impl Default for BatchWindow {
 }
 
 impl BatchWindow {
+    /// Begins with the smallest batch that the limits allow.
     pub fn new(limits: BatchLimits) -> Self {
         Self { bytes: limits.floor, limits, delivered: 0, rates: 0, shortest: Duration::MAX }
     }
@@ -65,6 +66,7 @@ impl BatchWindow {
         self.bytes
     }
 
+    /// Notes the start of a batch, so that its end yields a rate.
     pub fn begin(&self, now: Timestamp) -> BatchStart {
         BatchStart { at: now, delivered: self.delivered, rates: self.rates }
     }

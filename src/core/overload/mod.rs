@@ -68,6 +68,7 @@ pub struct Demand {
 }
 
 impl Demand {
+    /// The demand of this client's write to a partition.
     pub fn new(client: u128, partition: PartitionId, operation: &Operation) -> Self {
         Self {
             client,
@@ -156,6 +157,7 @@ pub enum WriteEnd {
 }
 
 impl WriteEnd {
+    /// What a response says about the end of its write.
     pub fn of(response: &Response) -> Self {
         match response {
             Response::Reply(_) => Self::Applied,
@@ -203,6 +205,7 @@ pub struct WriteQueue<T> {
 }
 
 impl<T> WriteQueue<T> {
+    /// An empty queue.
     pub fn new(limits: QueueLimits) -> Self {
         Self {
             limits,
@@ -347,6 +350,9 @@ impl<T> WriteQueue<T> {
     }
 
     /// Reads the sums, but not each write.
+    ///
+    /// # Errors
+    /// The first invariant that doesn't hold.
     pub fn check_invariants(&self) -> Checked {
         ensure!(self.under_way() == self.by_partition.iter().sum::<usize>());
         ensure!((self.passes == 0) == (self.under_way() == 0));

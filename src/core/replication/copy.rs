@@ -7,12 +7,14 @@ use crate::ring::Span;
 
 /// What a replica holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct ReplicaCopy {
+    /// The replica's partition.
     pub partition: PartitionId,
+    /// How often the partition has been split.
     pub depth: u8,
     /// Whether it still has the upper half of its last split.
     pub has_half: bool,
+    /// The generation of the partition's Raft group.
     pub generation: u64,
     /// The term and the index of its last entry.
     pub last: (u64, u64),
@@ -33,9 +35,9 @@ impl ReplicaCopy {
 
 /// A replica's state in brief. Replicas that have applied the same entries have the same digest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct StateDigest {
     /// The checksum of its snapshot.
     pub checksum: [u8; 20],
+    /// The number of keys.
     pub keys: u64,
 }

@@ -90,8 +90,10 @@ impl Write {
     }
 
     /// Replaces a reference to a saved snapshot by the snapshot, for simulated disks.
+    ///
+    /// # Panics
+    /// If that snapshot is not in `saved`.
     #[cfg(any(test, feature = "testing"))]
-    #[doc(hidden)]
     #[must_use]
     pub fn resolve(self, saved: &mut BTreeMap<u64, StoredSnapshot>) -> Self {
         match self {
@@ -152,7 +154,6 @@ pub struct LargeSnapshot {
 impl LargeSnapshot {
     /// The snapshot as it is read after a restart, for simulated disks.
     #[cfg(any(test, feature = "testing"))]
-    #[doc(hidden)]
     pub fn stored(mut self) -> StoredSnapshot {
         let data = self.state.next_piece(usize::MAX);
         StoredSnapshot { index: self.index, term: self.term, header: self.header, data }
@@ -272,7 +273,6 @@ impl Stored {
     /// # Panics
     /// If the write makes a replica read as damaged.
     #[cfg(any(test, feature = "testing"))]
-    #[doc(hidden)]
     pub fn apply_soundly(&mut self, write: Write) {
         let partition = write.partition();
         self.apply(write).expect("a driver leaves no gaps");

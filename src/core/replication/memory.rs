@@ -38,7 +38,6 @@ const SMALL_GROWTH: usize = 64 * 1024;
 
 /// How much of a memory limit new replicas may fill. A node that `is_light`, that is, has a lower weight than another
 /// one, keeps more for writes: once it is full, the room of the larger nodes is of no use.
-#[doc(hidden)]
 pub const fn room_for_replicas(limit: usize, is_light: bool) -> usize {
     if is_light { limit / 4 * 3 } else { limit / 16 * RESUME_SIXTEENTHS }
 }

@@ -45,7 +45,6 @@ impl GroupMessage {
     }
 
     /// Whether it is a piece of a snapshot, and not the last.
-    #[doc(hidden)]
     pub fn is_followed_by_piece(&self) -> bool {
         matches!(&self.body, Body::SnapshotChunk(chunk) if !chunk.is_last)
     }
@@ -56,7 +55,6 @@ impl GroupMessage {
     }
 
     /// Approximate size of the entries or the piece of a snapshot that it carries.
-    #[doc(hidden)]
     pub fn payload_bytes(&self) -> usize {
         const PER_ENTRY: usize = 24;
         match &self.body {

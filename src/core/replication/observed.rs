@@ -5,7 +5,6 @@ use crate::state_machine::{Answer, Operation, Query, StateMachine, Target};
 
 /// What the groups of a node applied, for the checks of a simulator.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct Observed {
     /// Whether to collect anything.
     pub(super) on: bool,
@@ -73,7 +72,6 @@ impl Observed {
 
 /// A configuration of a group, from the point at which it is in force on a replica.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct AppliedConfig {
     /// Its partition.
     pub partition: PartitionId,

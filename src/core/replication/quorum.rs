@@ -11,7 +11,6 @@ use crate::mutation::{Mutation, planted};
 
 /// The voters and learners of a partition, as one of its replicas knows them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Quorum {
     /// The voters after the change.
     new: Vec<NodeId>,

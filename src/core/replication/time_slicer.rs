@@ -27,7 +27,6 @@ const MAX_QUERIES: usize = 64;
 
 /// How a node does its long work.
 #[derive(Debug, Clone, Copy)]
-#[doc(hidden)]
 pub struct SliceConfig {
     /// The length of a slice.
     pub slice_us: usize,

@@ -25,13 +25,11 @@ pub struct Growth(u8);
 
 impl Growth {
     /// All partitions have this depth.
-    #[doc(hidden)]
     pub fn at(depth: u8) -> Self {
         Self(depth.saturating_mul(2))
     }
 
     /// Partitions are being split to this depth. All have the one before it.
-    #[doc(hidden)]
     pub fn towards(depth: u8) -> Self {
         Self(depth.saturating_mul(2).saturating_sub(1))
     }
@@ -54,7 +52,6 @@ impl Growth {
 
 /// The partitions of a swarm at one depth.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub struct Division {
     base: u32,
     depth: u8,
@@ -79,14 +76,17 @@ impl Division {
             .then_some(Self { depth, ..self })
     }
 
+    /// How often the partitions have been doubled.
     pub fn depth(self) -> u8 {
         self.depth
     }
 
+    /// The number of partitions with which the swarm was created.
     pub fn base(self) -> u32 {
         self.base
     }
 
+    /// The number of partitions at this depth.
     pub fn count(self) -> PartitionCount {
         PartitionCount(self.base << self.depth)
     }
@@ -101,6 +101,7 @@ impl Division {
         self.span(self.count().partition_of(position).0)
     }
 
+    /// The partition with this number, if there is one.
     pub fn numbered(self, number: PartitionId) -> Option<Span> {
         (number.0 < self.count().get()).then(|| self.span(number.0))
     }
@@ -129,7 +130,6 @@ impl Division {
 
 /// A partition at one depth. Ordered by where its arc begins, which no split changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub struct Span {
     /// The number that it would have at [`MAX_DEPTH`].
     start: u32,
@@ -137,18 +137,22 @@ pub struct Span {
 }
 
 impl Span {
+    /// The division of the ring that this is a part of.
     pub fn division(self) -> Division {
         self.division
     }
 
+    /// How often the ring's partitions were doubled to give this one.
     pub fn depth(self) -> u8 {
         self.division.depth
     }
 
+    /// Its place on the ring among the partitions of its depth.
     pub fn number(self) -> PartitionId {
         PartitionId(self.start >> (MAX_DEPTH - u32::from(self.depth())))
     }
 
+    /// Its id. After a split, the lower half keeps it.
     pub fn id(self) -> PartitionId {
         PartitionId((self.start >> MAX_DEPTH) + self.division.base * self.division.mirrored(self.number().0))
     }
@@ -166,6 +170,7 @@ impl Span {
         Division { depth, ..self.division }.span(self.number().0 >> (self.depth() - depth))
     }
 
+    /// Whether its arc has this position.
     pub fn holds(self, position: RingPosition) -> bool {
         self.division.holding(position) == self
     }

@@ -12,7 +12,6 @@ use crate::id::{NodeId, SwarmId};
 pub const MAX_ZONE_BYTES: usize = 64;
 
 /// The hosts of members.
-#[doc(hidden)]
 pub type Hosts = BTreeMap<NodeId, Host>;
 
 /// Where a member runs.
@@ -32,9 +31,10 @@ pub struct Host {
 
 /// A kind of group of members that may fail together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Domain {
+    /// The members that were given the same zone.
     Zone,
+    /// The members that run on one machine.
     Machine,
 }
 
@@ -51,6 +51,7 @@ impl Domain {
         }
     }
 
+    /// Its name in messages.
     pub fn word(self) -> &'static str {
         match self {
             Self::Zone => "zone",
@@ -66,7 +67,6 @@ pub struct DomainName(String);
 
 impl DomainName {
     /// The machine whose kernel has this boot id. The name tells nothing outside the swarm.
-    #[doc(hidden)]
     pub fn of_machine(swarm: SwarmId, boot: &str) -> Self {
         let hash = Sha1::new().chain_update(swarm.0.to_be_bytes()).chain_update(boot).finalize();
         let number = hash.iter().take(8).fold(0, |number: u64, byte| number << 8 | u64::from(*byte));

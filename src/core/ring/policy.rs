@@ -71,13 +71,11 @@ impl PlacementPolicy {
     }
 
     /// Whether nothing was ever decided. Such a policy is neither sent nor stored.
-    #[doc(hidden)]
     pub fn is_blank(&self) -> bool {
         *self == Self::default()
     }
 
     /// The policy after one more decision.
-    #[doc(hidden)]
     #[must_use]
     pub fn with(&self, change: PolicyChange) -> Self {
         let mut news = Self::default();
@@ -95,7 +93,6 @@ impl PlacementPolicy {
     }
 
     /// The decisions of both.
-    #[doc(hidden)]
     #[must_use]
     pub fn merged(&self, other: &Self) -> Self {
         let removed: BTreeSet<_> = self.removed.iter().chain(&other.removed).copied().collect();

@@ -26,7 +26,6 @@ static RECENT: Mutex<VecDeque<(Inputs, Ring)>> = Mutex::new(VecDeque::new());
 
 impl Ring {
     /// As [`spread`](Self::spread), without building the same ring again.
-    #[doc(hidden)]
     pub fn shared(
         level: Level,
         members: Vec<(NodeId, u32)>,

@@ -58,7 +58,6 @@ impl Ring {
 
     /// A ring with the replicas of each partition in different zones or on different machines, as far as that is
     /// possible: see `spread`. A member's share is then its part of its domain's.
-    #[doc(hidden)]
     pub fn spread(
         level: Level,
         members: impl IntoIterator<Item = (NodeId, u32)>,

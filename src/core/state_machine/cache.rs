@@ -8,21 +8,22 @@ use crate::id::{NodeId, PartitionId};
 use crate::mutation::{Mutation, planted};
 
 /// Maximum length of each list in a [`CacheRenewal`] and in its answer.
-#[doc(hidden)]
 pub const MAX_CACHE_LIST: usize = 4096;
 
 /// Stands for a key. Two keys with the same fingerprint only displace each other from a cache.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct KeyFingerprint(u64);
 
 impl KeyFingerprint {
+    /// The highest fingerprint.
     pub const MAX: Self = Self(u64::MAX);
 
+    /// The fingerprint of a name in a database.
     pub fn new(database: Database, name: &[u8]) -> Self {
         Self((database.index() as u64) << 32 | u64::from(crc32c::crc32c(name)))
     }
 
+    /// The fingerprint of a key.
     pub fn of(key: &Key) -> Self {
         Self::new(key.database, &key.name)
     }
@@ -49,7 +50,6 @@ impl KeyFilter {
 
 impl Operation {
     /// Turns the put of a cache into a plain one, and returns whether it was one.
-    #[doc(hidden)]
     pub fn make_plain_put(&mut self) -> bool {
         let Self::PutCached { key, value, .. } = self else { return false };
         *self = Self::Put { key: std::mem::take(key), value: std::mem::take(value), ttl_ms: None };
@@ -79,14 +79,13 @@ impl Operation {
 /// An entry that a cache may keep, and answer with while this cache lease runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheGrant {
-    #[doc(hidden)]
+    /// The key's entry. `None`: the key is absent.
     pub entry: Option<Entry>,
     /// The leader, which renews the cache lease.
-    #[doc(hidden)]
     pub node: NodeId,
-    #[doc(hidden)]
+    /// The key's partition.
     pub partition: PartitionId,
-    #[doc(hidden)]
+    /// The number of the cache lease.
     pub lease: u64,
 }
 
@@ -94,27 +93,21 @@ pub struct CacheGrant {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheRenewal {
     /// The cache's random number.
-    #[doc(hidden)]
     pub holder: u64,
     /// The number of the last invalidation that the cache has carried out.
-    #[doc(hidden)]
     pub confirmed: Option<u64>,
     /// The partitions whose cache leases are to be renewed.
     #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
-    #[doc(hidden)]
     pub partitions: Vec<PartitionId>,
     /// Keys that the cache has evicted, each with the number of the read that brought it.
     #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
-    #[doc(hidden)]
     pub evicted: Vec<(PartitionId, KeyFingerprint, u64)>,
     /// Whether the request stays at the node until there is an invalidation, or the next renewal is due.
-    #[doc(hidden)]
     pub waits: bool,
 }
 
 impl CacheRenewal {
     /// How long a request stays at the node at most.
-    #[doc(hidden)]
     pub const INTERVAL: std::time::Duration = std::time::Duration::from_millis(25);
 
     pub(crate) fn held_bytes(&self) -> usize {
@@ -127,20 +120,19 @@ impl CacheRenewal {
 pub struct CacheRenewed {
     /// The invalidations that the cache has not confirmed, oldest first.
     #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
-    #[doc(hidden)]
     pub recalls: Vec<CacheRecall>,
     /// Each cache lease that was asked for and exists, with the microseconds from the request's arrival to its end.
     #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
-    #[doc(hidden)]
     pub leases: Vec<(u64, u32)>,
 }
 
 /// An invalidation: tells a cache to drop a key, or all keys of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct CacheRecall {
+    /// The partition whose keys are meant.
     pub partition: PartitionId,
     /// `None`: the cache lease, and so all keys of the partition.
     pub key: Option<KeyFingerprint>,
+    /// The number by which the cache confirms this invalidation.
     pub number: u64,
 }

@@ -43,7 +43,6 @@ impl StateMachine {
     }
 
     /// Whether a transaction with this lock or an older one will set a time to live.
-    #[doc(hidden)]
     pub fn has_prepared_ttl(&self, up_to: Version) -> bool {
         let held = self.key_locks.iter().filter(|(_, held)| held.lock <= up_to);
         held.flat_map(|(_, held)| held.changes()).any(|(_, change)| change.ttl_ms().is_some())

@@ -13,17 +13,17 @@ use crate::level::Level;
 
 /// What an operation does.
 #[derive(Debug, Clone, Copy)]
-#[doc(hidden)]
 pub struct Effect<'a> {
     /// The level that introduced it.
     level: Level,
+    /// Who may send the operation.
     pub sender: Sender,
+    /// What it reads or changes.
     pub target: Target<'a>,
 }
 
 /// Who may propose an operation, and how a retry is recognised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Sender {
     /// A client with the rights to the target. Its session recognises a retry.
     Client,
@@ -40,7 +40,7 @@ pub enum Sender {
 
 /// What an operation reads or changes.
 #[derive(Debug, Clone, Copy)]
-#[doc(hidden)]
+#[expect(missing_docs, reason = "the comment of each variant covers its fields")]
 pub enum Target<'a> {
     /// One key of the first database.
     Key { key: &'a [u8], write: KeyWrite<'a>, token: Option<FencingToken> },
@@ -65,17 +65,20 @@ pub enum Target<'a> {
 
 /// What happens to a key.
 #[derive(Debug, Clone, Copy)]
-#[doc(hidden)]
+#[expect(missing_docs, reason = "the comment of each variant covers its fields")]
 pub enum KeyWrite<'a> {
+    /// It gets this value, and this time to live.
     Set { value: &'a [u8], ttl_ms: Option<u64> },
+    /// Its number is increased.
     Increment,
+    /// It gets this time to live.
     Expire { ttl_ms: Option<u64> },
+    /// It is deleted.
     Delete,
 }
 
 /// What happens to the part of a transaction.
 #[derive(Debug, Clone, Copy)]
-#[doc(hidden)]
 pub enum Step<'a> {
     /// It is the whole transaction, and is checked and applied.
     Whole,
@@ -88,7 +91,6 @@ pub enum Step<'a> {
 impl Operation {
     /// Describes the operation.
     #[inline]
-    #[doc(hidden)]
     pub fn effect(&self) -> Effect<'_> {
         use Sender::{Admin, Client, Coordinator, Leader, Member};
         let first = |sender, target| Effect { level: Level::ONE, sender, target };
@@ -159,7 +161,6 @@ impl Operation {
     }
 
     /// The level of the operation with all that it carries: a partition of a lower one refuses it.
-    #[doc(hidden)]
     pub fn level(&self) -> Level {
         let Effect { level, target, .. } = self.effect();
         let level = if let Target::Collection(_, edits) = target { level.max(edits.level()) } else { level };
@@ -231,7 +232,6 @@ impl Operation {
 
     /// Whether a holder or other clients suffer while the operation waits: it renews or ends a claim, or goes on with a
     /// transaction that has locked keys.
-    #[doc(hidden)]
     pub fn is_high_priority(&self) -> bool {
         matches!(
             self,

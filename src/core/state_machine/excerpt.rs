@@ -17,7 +17,6 @@ const STAND_IN: &[u8] = b"";
 
 /// The keys that a log depends on.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct Excerpt {
     names: BTreeSet<Vec<u8>>,
     /// Whether the log has fencing tokens. The tokens of keys that expire may then decide whether a write is refused.
@@ -27,7 +26,9 @@ pub struct Excerpt {
 
 impl Excerpt {
     /// Takes a page of the log, before the first pass.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If a command can't be decoded.
     pub fn note(&mut self, commands: &[u8]) -> Result<(), DecodeError> {
         each_command(commands, |_, command| {
             self.names.extend(command.operation.keys().map(<[u8]>::to_vec));

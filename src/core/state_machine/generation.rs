@@ -13,7 +13,6 @@ use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 
 /// The shortest lock delay, in milliseconds: the default lease, which a holder that nobody knows of is likely to have.
-#[doc(hidden)]
 pub const MIN_LOCK_DELAY_MS: u64 = 10_000;
 
 impl StateMachine {
@@ -45,7 +44,6 @@ impl StateMachine {
     }
 
     /// The longest time for which a holder may trust its lock, as far as this state knows, in milliseconds.
-    #[doc(hidden)]
     pub fn longest_lease_ms(&self) -> u64 {
         let leases = self.locks.iter().map(|(_, claim)| claim.lease_ms);
         let of_half = self.half().map_or(0, |half| half.state.longest_lease_ms());
@@ -53,7 +51,6 @@ impl StateMachine {
     }
 
     /// Whether the lock delay lasts.
-    #[doc(hidden)]
     pub fn delays_locks(&self) -> bool {
         self.locks.delayed_until().is_some()
     }

@@ -143,7 +143,6 @@ impl Imported {
     }
 
     /// The item's key with its database, if it has one.
-    #[doc(hidden)]
     pub fn whole_key(&self) -> Option<Key> {
         match self {
             Self::Key { key, .. } => Some(key.clone().into()),

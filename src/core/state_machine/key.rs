@@ -31,7 +31,6 @@ impl Database {
     pub const FIRST: Self = Self(0);
 
     /// All databases, in order.
-    #[doc(hidden)]
     pub fn all() -> impl Iterator<Item = Self> {
         (0..Self::COUNT).map(Self)
     }
@@ -41,7 +40,7 @@ impl Database {
         Key { database: self, name: name.into() }
     }
 
-    #[doc(hidden)]
+    /// The number of the database.
     pub fn index(self) -> usize {
         self.0.into()
     }
@@ -77,13 +76,14 @@ pub struct Key {
 
 impl Key {
     /// Checks that its name is within the limits.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If it is not.
     pub fn check(&self) -> Result<(), super::LimitError> {
         super::command::check_key(&self.name)
     }
 
     /// Whether it is in the first database.
-    #[doc(hidden)]
     pub fn is_plain(&self) -> bool {
         self.database == Database::FIRST
     }

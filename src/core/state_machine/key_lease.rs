@@ -9,7 +9,6 @@ use super::{Key, KeyBytes, LimitError, Operation, Sender, StateMachine, Target};
 use crate::mutation::{Mutation, planted};
 
 /// Maximum number of keys of one request for a key lease. Further requests of its holder add their keys.
-#[doc(hidden)]
 pub const MAX_LEASED_KEYS: usize = 10_000;
 
 /// Which other key leases a key may have at the same time.
@@ -37,21 +36,17 @@ pub enum LeaseScope {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseRequest {
     /// The client's random number, which its writes carry in `turn`. A holder has one key lease in a partition.
-    #[doc(hidden)]
     pub holder: u32,
     /// The lowest goes first. `None`: the leader assigns one, which the client then names in its other requests.
-    #[doc(hidden)]
     pub rank: Option<u64>,
     /// How long the key lease lasts unless the client ends it. The leader may shorten that.
-    #[doc(hidden)]
     pub duration_ms: u32,
-    #[doc(hidden)]
+    /// The keys that the lease is for.
     pub scope: LeaseScope,
 }
 
 impl LeaseRequest {
     /// The key lease of a backup, which covers the whole partition.
-    #[doc(hidden)]
     pub fn of_partition(holder: u32, duration_ms: u32) -> Self {
         Self { holder, rank: None, duration_ms, scope: LeaseScope::Partition }
     }
@@ -76,7 +71,6 @@ pub struct PartitionMark {
     pub(crate) depth: u8,
     pub(crate) term: u64,
     /// The index of the last applied entry.
-    #[doc(hidden)]
     pub applied: u64,
     /// The index of the last entry that changed the contents while this leader led; 0: none did.
     pub(crate) changed: u64,
@@ -84,7 +78,6 @@ pub struct PartitionMark {
 
 impl PartitionMark {
     /// Whether the partition's contents stayed the same from this mark to a later one, except that keys expired.
-    #[doc(hidden)]
     pub fn is_unchanged_at(self, later: Self) -> bool {
         Self { applied: later.applied, ..self } == later || planted(Mutation::EachAtItsOwnMoment)
     }
@@ -92,7 +85,6 @@ impl PartitionMark {
 
 impl Operation {
     /// Whether it may change keys, datasets or transactions other than by the passing of time.
-    #[doc(hidden)]
     pub fn changes_contents(&self) -> bool {
         let effect = self.effect();
         effect.sender != Sender::Leader && !matches!(effect.target, Target::Lock(_))
@@ -100,7 +92,7 @@ impl Operation {
 }
 
 impl StateMachine {
-    #[doc(hidden)]
+    /// The partition's mark at this point of its log.
     pub fn mark(&self, term: u64, applied: u64, changed: u64) -> PartitionMark {
         PartitionMark { generation: self.generation, depth: self.depth, term, applied, changed }
     }

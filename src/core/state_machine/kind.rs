@@ -38,13 +38,11 @@ impl Kind {
     }
 
     /// The name that Redis has for it.
-    #[doc(hidden)]
     pub fn name(self) -> &'static str {
         ["string", "hash", "list", "set", "zset", "stream"][self as usize]
     }
 
     /// The kind with this name, in any case.
-    #[doc(hidden)]
     pub fn named(name: &[u8]) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name().as_bytes().eq_ignore_ascii_case(name))
     }
@@ -135,7 +133,6 @@ pub(super) fn strings_at(value: &[u8], rank: usize) -> usize {
 }
 
 /// The value that has these strings.
-#[doc(hidden)]
 pub fn joined(strings: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<u8> {
     let mut value = Vec::new();
     for string in strings {

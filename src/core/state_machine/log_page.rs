@@ -13,35 +13,28 @@ const MAX_PAGE_BYTES: usize = 1024 * 1024;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPage {
     /// Changes when the partition is recovered without its majority: an index may then have another command.
-    #[doc(hidden)]
     pub generation: u64,
     /// The index at which the page ends.
-    #[doc(hidden)]
     pub last: u64,
     /// Whether the partition has applied more.
-    #[doc(hidden)]
     pub more: bool,
     /// Of each command: its index (u64), its length (u32), both little endian, and its bytes as the log has them.
     #[serde(with = "crate::codec::bytes")]
-    #[doc(hidden)]
     pub commands: Vec<u8>,
 }
 
 impl StateMachine {
     /// The index of the command applied last.
-    #[doc(hidden)]
     pub fn applied(&self) -> u64 {
         self.applied
     }
 
     /// See [`LogPage::generation`].
-    #[doc(hidden)]
     pub fn generation(&self) -> u64 {
         self.generation
     }
 
     /// The first page of these encoded commands, each with its index. The partition has applied all up to `applied`.
-    #[doc(hidden)]
     pub fn page_of<'a>(&self, log: impl Iterator<Item = (u64, &'a [u8])>, applied: u64) -> LogPage {
         let mut page =
             LogPage { generation: self.generation, last: applied, more: false, commands: Vec::new() };
@@ -58,7 +51,9 @@ impl StateMachine {
     }
 
     /// Applies those of a page's commands that an export of the partition lacks, up to the index `until`.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If a command can't be decoded.
     pub fn follow(&mut self, commands: &[u8], until: u64) -> Result<(), DecodeError> {
         // An export has no level, and only partitions of this one give out pages.
         self.level = self.level.max(Level::TWO);
@@ -71,7 +66,9 @@ impl StateMachine {
 }
 
 /// Decodes [`LogPage::commands`].
-#[doc(hidden)]
+///
+/// # Errors
+/// If a command can't be decoded, or the page ends within one.
 pub fn each_command(mut rest: &[u8], mut take: impl FnMut(u64, Command)) -> Result<(), DecodeError> {
     while let Some((index, after)) = rest.split_first_chunk()
         && let Some((length, after)) = after.split_first_chunk()

@@ -24,7 +24,6 @@ const ANSWER_BYTES: usize = size_of::<u64>() + size_of::<Reply>();
 
 /// What the memory of a node is used for, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct MemoryParts {
     /// Keys and values, also those of transactions, and the manifests of datasets.
     pub keys: u64,

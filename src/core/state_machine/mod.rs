@@ -19,7 +19,6 @@
 
 mod cache;
 mod calendar;
-#[doc(hidden)]
 pub mod collection;
 mod command;
 mod datasets;
@@ -813,7 +812,6 @@ impl StateMachine {
     }
 
     /// The level that a binary needs to read an export.
-    #[doc(hidden)]
     pub fn level_of_contents(&self) -> Level {
         // Without the delay, the log that follows an export would grant other tokens.
         if self.delays_locks() {
@@ -850,7 +848,6 @@ impl StateMachine {
 
 /// Reads a decimal integer that is written as counters are: no `+`, no spaces, no zeros in front. So `007` is a text,
 /// which an increment must not change to `8`.
-#[doc(hidden)]
 pub fn integer(text: &[u8]) -> Option<i64> {
     match text {
         b"0" => Some(0),

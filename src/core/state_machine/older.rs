@@ -23,7 +23,6 @@ const MAX_FENCED: usize = 65_536;
 
 /// Follows the log of one replica.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Translator {
     state: StateMachine,
     fences: OldFences,
@@ -35,7 +34,9 @@ struct OldFences(BTreeMap<Vec<u8>, FencingToken>);
 
 impl Translator {
     /// Begins at a snapshot.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If the snapshot can't be decoded.
     pub fn new(snapshot: &[u8]) -> Result<Self, DecodeError> {
         Ok(Self { state: StateMachine::restore(snapshot)?, fences: OldFences(snapshot::fences(snapshot)?) })
     }

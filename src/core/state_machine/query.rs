@@ -28,7 +28,6 @@ pub const MAX_NAMES: usize = 10_000;
 /// Maximum number of events in one answer, and in the memory of a leader.
 pub const MAX_EVENTS: usize = 4096;
 /// An answer to [`Query::GetMany`] has at most this many bytes of values for each key that was asked for.
-#[doc(hidden)]
 pub const BYTES_PER_KEY: usize = 2048;
 /// Maximum number of steps in one [`Query::Try`].
 pub const MAX_TRIED: usize = 1024;
@@ -214,14 +213,15 @@ pub enum Query {
 
 /// The most that a page may have. [`MAX_SCAN_ENTRIES`] and [`MAX_SCAN_BYTES`] apply too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct PageSize {
+    /// The most entries.
     pub entries: u32,
     /// By [`PageSize::of_entry`].
     pub bytes: u32,
 }
 
 impl PageSize {
+    /// A page of at most so many entries and bytes.
     pub fn new(entries: usize, bytes: usize) -> Self {
         let [entries, bytes] = [entries, bytes].map(|count| u32::try_from(count).unwrap_or(u32::MAX));
         Self { entries, bytes }

@@ -111,7 +111,6 @@ impl Registrations {
 
 impl StateMachine {
     /// Number of keys that live only as long as their clients.
-    #[doc(hidden)]
     pub fn registered(&self) -> usize {
         self.registrations.len()
     }

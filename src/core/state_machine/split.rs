@@ -32,7 +32,6 @@ pub struct Cut {
 
 impl Cut {
     /// The cut that makes this child.
-    #[doc(hidden)]
     pub fn before(child: Span, rule: KeyRule) -> Self {
         Self { depth: child.depth(), middle: child.first_position(), rule }
     }
@@ -45,10 +44,10 @@ impl Cut {
 
 /// The upper half of a partition that was split: the first state of its child.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Half {
     /// The term in which the child's log begins.
     pub(crate) term: u64,
+    /// The child's keys, locks and sessions.
     pub state: StateMachine,
 }
 
@@ -86,7 +85,6 @@ impl StateMachine {
     }
 
     /// The upper half of the last split, until it is forgotten.
-    #[doc(hidden)]
     pub fn half(&self) -> Option<&Half> {
         self.half.as_deref()
     }

@@ -20,10 +20,8 @@ const FORMAT_FILE: &str = "format";
 const TEMP_FORMAT_FILE: &str = "format.tmp";
 const LOCK_FILE: &str = "lock";
 /// The small file with the node's identity: 32 secret bytes, or empty if the next start must create a new one.
-#[doc(hidden)]
 pub const IDENTITY_FILE: &str = "node";
 /// The small file that says which swarm the node is in.
-#[doc(hidden)]
 pub const SWARM_FILE: &str = "swarm";
 /// What the root of a new ext4 file system contains.
 const LOST_AND_FOUND: &str = "lost+found";
@@ -121,13 +119,17 @@ impl DataDir {
     }
 
     /// The level of the data: binaries below it refuse the directory.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If the directory's format can't be read, or is unknown to this binary.
     pub fn level(&self) -> Result<Level, OpenError> {
         check_format(&*self.inner.disk, &self.inner.path)
     }
 
     /// Sets the level, durably and atomically.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If the file with the format can't be written.
     pub fn set_level(&self, level: Level) -> Result<(), FileError> {
         self.write_format(level)
             .map_err(|source| FileError::Io { path: self.inner.path.join(FORMAT_FILE), source })

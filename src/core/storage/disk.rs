@@ -14,7 +14,6 @@ use crate::os::{self, Patience};
 pub(super) const BLOCK_BYTES: usize = 4096;
 /// Bytes of a large file that are written between two syncs. If the disk had much more to write at once, the log would
 /// wait for it.
-#[doc(hidden)]
 pub const SYNC_BYTES: u64 = 2 * 1024 * 1024;
 
 /// A file system.
@@ -97,7 +96,6 @@ impl dyn File + '_ {
 }
 
 /// Whether an error says that the disk is full. Such an error loses no other data.
-#[doc(hidden)]
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

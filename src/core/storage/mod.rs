@@ -78,7 +78,6 @@ pub struct StoreConfig {
 
 impl StoreConfig {
     /// For a node that has about this many bytes to read its log with, beside the snapshots.
-    #[doc(hidden)]
     pub fn for_reading_with(bytes: u64) -> Self {
         let usual = Self::default();
         // The log ends with a whole segment, and another one is the buffer.

@@ -317,7 +317,6 @@ impl Store {
     }
 
     /// The longest sync of the log since the last call, without the time that its bytes may take.
-    #[doc(hidden)]
     pub fn take_longest_sync(&self) -> Option<Duration> {
         self.shared.state().longest_sync.take()
     }

@@ -18,12 +18,16 @@ pub struct Encoder {
 }
 
 impl Encoder {
+    /// An encoder that also compresses with gzip if `is_packed`.
     pub fn new(encoding: Encoding, is_packed: bool) -> Self {
         let packer = is_packed.then(|| GzEncoder::new(Vec::new(), Compression::default()));
         Self { encoding, mark: encoding.mark(), packer }
     }
 
     /// The bytes for the next piece, which has whole characters.
+    ///
+    /// # Errors
+    /// If the text must be converted and is not UTF-8, or the code page lacks one of its characters.
     pub fn encode<'a>(&mut self, text: &'a [u8]) -> io::Result<Cow<'a, [u8]>> {
         let utf8 = || str::from_utf8(text).map_err(io::Error::other);
         let wide = |unit: fn(u16) -> [u8; 2]| {
@@ -52,6 +56,9 @@ impl Encoder {
     }
 
     /// The last bytes.
+    ///
+    /// # Errors
+    /// If gzip fails.
     pub fn finish(self) -> io::Result<Vec<u8>> {
         self.packer.map_or(Ok(Vec::new()), GzEncoder::finish)
     }

@@ -25,7 +25,9 @@ pub enum Encoding {
     Marked,
     /// UTF-16, as Windows writes it.
     Utf16Le,
+    /// UTF-16, big endian.
     Utf16Be,
+    /// A code page, such as Windows-1252.
     CodePage(CodePage),
 }
 

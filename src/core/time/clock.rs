@@ -7,7 +7,6 @@ const AT_BOOT: u64 = 365 * 24 * 3600 * 1_000_000;
 
 /// This machine's clock: never goes back, and counts the time that the machine was suspended.
 #[derive(Debug, Clone, Copy, Default)]
-#[doc(hidden)]
 pub struct Clock;
 
 impl Clock {
@@ -26,6 +25,7 @@ impl Clock {
         u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
     }
 
+    /// The present time.
     pub fn now(self) -> Timestamp {
         Timestamp::from_micros(AT_BOOT + crate::os::micros_since_boot())
     }

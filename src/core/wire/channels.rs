@@ -74,7 +74,6 @@ pub enum ChannelRequest {
 /// A [`ChannelRequest::Fetch`]. It may safely be cancelled or repeated under a new number: the node keeps the messages of
 /// an answer until the next request says that they have arrived.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct MailboxFetch {
     /// The random number of the mailbox. It also stands for the `server` of other requests.
     pub mailbox: u128,

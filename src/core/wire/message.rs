@@ -263,7 +263,6 @@ impl Request {
     }
 
     /// Estimated memory for a received request, where it may be far more than its encoded length.
-    #[doc(hidden)]
     pub fn held_bytes(&self) -> usize {
         match self {
             Self::Write { operation, .. } => operation.held_bytes(),
@@ -294,7 +293,6 @@ impl Request {
     }
 
     /// Whether it may travel in a [`Request::Relay`]. Any node serves or forwards the other requests.
-    #[doc(hidden)]
     pub fn may_be_relayed(&self) -> bool {
         matches!(self, Self::Node(_) | Self::Blocks { .. } | Self::Channels(_) | Self::Shards { .. })
     }
@@ -417,7 +415,6 @@ pub enum Response {
 
 impl Response {
     /// The response for a caller of this level: a refusal in place of values that it would misread.
-    #[doc(hidden)]
     #[must_use]
     pub fn at(mut self, level: Level) -> Self {
         if let Self::Node(NodeResponse::View(view) | NodeResponse::Routes((view, _))) = &mut self
@@ -443,7 +440,6 @@ impl Response {
     }
 
     /// Today's form of a response that came over a link of this level.
-    #[doc(hidden)]
     #[must_use]
     pub fn received_at(self, level: Level) -> Self {
         match &self {
@@ -697,9 +693,9 @@ pub enum Message {
 /// Checksums of the leaders and hosts that a member knows. Two members compare them to find out whether they differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checksums {
-    #[doc(hidden)]
+    /// The checksum of the leaders.
     pub leaders: u32,
-    #[doc(hidden)]
+    /// The checksum of the hosts.
     pub hosts: u32,
 }
 
@@ -775,13 +771,11 @@ impl Message {
     }
 
     /// Whether it appends to a log.
-    #[doc(hidden)]
     pub fn has_appends(&self) -> bool {
         self.of_groups().iter().any(GroupMessage::is_append)
     }
 
     /// No less than its encoded size, if it is for groups.
-    #[doc(hidden)]
     pub fn weight(&self) -> usize {
         const HEADER_BYTES: usize = 96;
         self.of_groups().iter().map(|message| HEADER_BYTES + message.weight()).sum()
@@ -789,7 +783,6 @@ impl Message {
 
     /// Splits a message for groups: first one message with everything but the appends, then one for each append, with
     /// its partition.
-    #[doc(hidden)]
     pub fn into_flows(self) -> impl Iterator<Item = (Option<PartitionId>, Self)> {
         let Self::Groups { swarm, messages } = self else { return vec![(None, self)].into_iter() };
         let (appends, others): (Vec<_>, Vec<_>) = messages.into_iter().partition(GroupMessage::is_append);
@@ -824,7 +817,6 @@ impl Message {
     }
 
     /// Estimated memory for a received message, where it may be far more than its encoded length.
-    #[doc(hidden)]
     pub fn held_bytes(&self) -> usize {
         match self {
             Self::Groups { messages, .. } => messages.iter().map(GroupMessage::held_bytes).sum(),

@@ -158,10 +158,10 @@ pub trait Rpc: Clone + Send + Sync + 'static {
 
 /// What the dials of a node have found since [`Rpc::redial`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum RedialState {
     /// The new dial waits for its turn.
     Queued,
+    /// The new dial has begun, and the node has not responded.
     Unanswered,
     /// A process has accepted the connection, and may be the node.
     InHandshake,
@@ -183,6 +183,5 @@ pub enum RpcError {
 impl RpcError {
     /// The reason in [`Lost`](Self::Lost) if the node itself has dropped the call or closed the link. Unlike silence, that
     /// shows that no response is stuck on its way.
-    #[doc(hidden)]
     pub const HUNG_UP: &str = "the node gave no response";
 }

@@ -4,7 +4,6 @@ use tokio::sync::watch;
 
 /// The orderly end of a node, as its own clients see it. Clones share it.
 #[derive(Debug, Clone, Default)]
-#[doc(hidden)]
 pub struct NodeEnd {
     has_begun: watch::Sender<bool>,
     is_over: watch::Sender<bool>,

@@ -15,16 +15,20 @@ static REFUSALS: Mutex<[(u64, Option<Timestamp>); 3]> = Mutex::new([(0, None); 3
 
 /// Where clients connect.
 #[derive(Debug, Clone, Copy)]
-#[doc(hidden)]
 pub enum ClientPort {
+    /// The port of nodes and of our own clients.
     Swarm,
+    /// The port of Redis clients.
     Redis,
+    /// The port of HTTP clients.
     Http,
 }
 
 impl ClientPort {
+    /// All three ports.
     pub const ALL: [Self; 3] = [Self::Swarm, Self::Redis, Self::Http];
 
+    /// Its name in logs and metrics.
     pub fn name(self) -> &'static str {
         match self {
             Self::Swarm => "swarm",
@@ -33,10 +37,12 @@ impl ClientPort {
         }
     }
 
+    /// How many connections it has refused in this process.
     pub fn refusals(self) -> u64 {
         lock(&REFUSALS)[self as usize].0
     }
 
+    /// Counts a refused connection, and warns of refusals now and then.
     pub fn note_refusal(self) {
         let (refused, warned) = &mut lock(&REFUSALS)[self as usize];
         *refused += 1;

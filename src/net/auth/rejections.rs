@@ -26,7 +26,6 @@ pub(crate) enum Objection {
 
 /// The refusals that have lasted for some time, while this process has had no link.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Rejections {
     /// The nodes that have called the secret outdated all that time.
     pub outdated: usize,

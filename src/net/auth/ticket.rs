@@ -88,7 +88,6 @@ impl Ticket {
 }
 
 /// Whether only its own machine reaches a multiaddress.
-#[doc(hidden)]
 pub fn is_loopback(address: &str) -> bool {
     address.starts_with("/ip4/127.") || address.starts_with("/ip6/::1/")
 }

@@ -15,7 +15,9 @@ use crate::{Interfaces, address, os};
 use roundtable_core::id::NodeId;
 
 /// The addresses that are claimed for a node of this process, its own too. That node's discovery asks for them.
-#[doc(hidden)]
+///
+/// # Errors
+/// If the port of multicast DNS can't be opened.
 pub fn claims_of(node: NodeId) -> io::Result<BoxStream<'static, String>> {
     let peer = PeerId::from_bytes(&node.to_peer_id_bytes()).map_err(io::Error::other)?;
     let interfaces = Interfaces::read();

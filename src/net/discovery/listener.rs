@@ -73,7 +73,9 @@ pub(super) async fn long_datagram(also_by_ipv6: bool) -> io::Result<()> {
 }
 
 /// Sends a question from this address as libp2p's discovery does, and waits until it comes back.
-#[doc(hidden)]
+///
+/// # Errors
+/// If a socket can't be opened, or can't send or receive.
 pub async fn hear_own(question: &[u8], address: Ipv4Addr) -> io::Result<()> {
     let receiver = by_ipv4([])?;
     receiver.join_multicast_v4(IPV4_MDNS_MULTICAST_ADDRESS, address)?;

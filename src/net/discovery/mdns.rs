@@ -128,7 +128,9 @@ pub fn nearby() -> io::Result<BoxStream<'static, String>> {
 }
 
 /// As [`nearby`], with the id that each claims.
-#[doc(hidden)]
+///
+/// # Errors
+/// If the system reports no network interfaces.
 pub fn discovered(ask_interval: Duration) -> io::Result<BoxStream<'static, (Option<NodeId>, String)>> {
     // It doesn't listen, so it announces nothing.
     let start = || {
@@ -164,7 +166,6 @@ pub fn discovered(ask_interval: Duration) -> io::Result<BoxStream<'static, (Opti
 
 /// This machine's IPv4 addresses that have a peer, as in `10.8.0.2 peer 10.8.0.1`. libp2p's discovery takes the peer's
 /// address for its own, and so can't use them.
-#[doc(hidden)]
 pub async fn addresses_with_peer() -> BTreeSet<IpAddr> {
     let (Ok(own), Ok(mut watcher)) = (assignments(), IfWatcher::new()) else { return BTreeSet::new() };
     let own: BTreeSet<IpAddr> = own.iter().map(|it| it.ip).filter(IpAddr::is_ipv4).collect();

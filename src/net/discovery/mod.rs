@@ -9,5 +9,4 @@ pub(crate) mod instance;
 pub(crate) mod listener;
 pub(crate) mod mdns;
 mod redial;
-#[doc(hidden)]
 pub mod rendezvous;

@@ -16,8 +16,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::SecretSource;
 use crate::os::{LiveFile, RuntimeDirs, check_private, is_device};
-use crate::{Secret, SecretSource};
+use roundtable_core::access::Secret;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::os::PATIENCE;
@@ -126,6 +127,7 @@ pub struct Registration {
 /// A session, as `getsid` names it. A later one may have the same id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnixSession {
+    /// The id of the session.
     pub id: u32,
     /// A time at which the session had this id, in clock ticks since the boot.
     pub seen_at: u64,
@@ -157,12 +159,12 @@ impl RegisteredStage {
 }
 
 impl Registration {
+    /// Whether the node has joined or created its swarm.
     pub fn is_member(&self) -> bool {
         matches!(self.stage, RegisteredStage::Member(_))
     }
 
     /// The swarm that it is a member of.
-    #[doc(hidden)]
     pub fn member_of(&self) -> Option<SwarmId> {
         if let RegisteredStage::Member(swarm) = self.stage { Some(swarm) } else { None }
     }
@@ -183,6 +185,7 @@ impl Registration {
             && (self.stage == other.stage || !self.is_member() || !other.is_member())
     }
 
+    /// The secret of the node's swarm. `None`: the swarm is open.
     pub fn secret(&self) -> Option<Secret> {
         self.secret.as_ref()?.0.parse().ok()
     }
@@ -196,7 +199,9 @@ impl Registration {
 /// The secret of a swarm, as its nodes on this machine have it now.
 #[derive(Debug)]
 pub struct LocalSecret {
+    /// The runtime directory in which the nodes register.
     pub rendezvous: Rendezvous,
+    /// The name of the swarm.
     pub swarm: String,
     /// What it was when the client connected.
     pub first: Secret,
@@ -225,7 +230,6 @@ pub fn later_secret_giver<'a>(us: &Registration, others: &'a [Registration]) -> 
 }
 
 /// The swarms in memory whose secret a waiting node doesn't take.
-#[doc(hidden)]
 pub fn passed_over(us: &Registration, others: &[Registration]) -> BTreeSet<SwarmId> {
     let is_passed = |member: &&Registration| member.secret().is_some() && !member.is_of_swarm_on_disk();
     later_members(us, others).filter(is_passed).filter_map(Registration::member_of).collect()
@@ -243,7 +247,9 @@ fn later_members<'a>(
 /// Two swarms of one name on this machine that can't meet, because one has made up a secret. Each has a member here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Namesakes<'a> {
+    /// The swarm whose secret was generated, and one of its members.
     pub made_up: (SwarmId, &'a Registration),
+    /// The other swarm, and one of its members.
     pub other: (SwarmId, &'a Registration),
 }
 
@@ -282,6 +288,7 @@ pub struct Registered {
 }
 
 impl Registered {
+    /// What the node has registered.
     pub fn registration(&self) -> &Registration {
         &self.registration
     }
@@ -344,6 +351,9 @@ impl Rendezvous {
     }
 
     /// Waits, at most `timeout`, until no other process has the lock of this swarm; `None`: it timed out.
+    ///
+    /// # Errors
+    /// If the lock file can't be opened or locked.
     pub async fn lock(&self, swarm: &str, timeout: Duration) -> io::Result<Option<CreationLock>> {
         // A session and cron register in different directories, but have the last one in common.
         let first = self.directory()?;
@@ -381,13 +391,11 @@ impl Rendezvous {
     }
 
     /// The live nodes of all swarms, in the order of [`nodes`](Self::nodes).
-    #[doc(hidden)]
     pub fn all_nodes(&self) -> Vec<Registration> {
         self.live(|_| true, MAX_OF_ALL_SWARMS)
     }
 
     /// The directory, if the user has chosen one that keeps its nodes apart from all others.
-    #[doc(hidden)]
     pub fn apart(&self) -> Option<&Path> {
         self.dirs.own.first().filter(|_| self.dirs.others.is_empty()).map(PathBuf::as_path)
     }

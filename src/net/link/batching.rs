@@ -14,7 +14,6 @@ use std::task::Poll;
 pub(crate) const ROW: u32 = 17;
 
 /// What a task knows about its latest batches.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Batching {
     /// Items that were alone in their batch, in a row.
@@ -35,7 +34,6 @@ impl Batching {
 
 /// Lets all ready tasks run first. Otherwise, a task woken by the current one would run next, before all others.
 /// `tokio::task::yield_now` would also poll for I/O, which costs a system call and isn't needed here.
-#[doc(hidden)]
 pub async fn stand_back() {
     let mut stood_back = false;
     poll_fn(|context| {

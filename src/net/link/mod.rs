@@ -46,6 +46,7 @@ use heartbeat::{Pulse, Rhythm, StallTimer, UNWATCHED};
 use outbox::{Outbox, PushError, QueueBudget, Sink};
 use patch::{KeptMessages, is_repetition};
 use roundtable_core::access::{Rights, TicketId};
+use roundtable_core::codec::decode;
 use roundtable_core::congestion::{SMALL_BYTES, allowance};
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
@@ -53,8 +54,10 @@ use roundtable_core::level::Level;
 use roundtable_core::request_map::RequestMap;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Clock;
-use roundtable_core::wire::RpcError;
+use roundtable_core::wire::{Response, RpcError};
 
+/// Why [`Net::block`](crate::Net::block) ends a link.
+pub(crate) const BLOCKED: &str = "a test has cut it off";
 /// Why a link ends.
 const UNREAD: &str = "the other side does not read what it asked for";
 /// Maximum number of a peer's unanswered requests, per link. Further ones are refused as overloaded.
@@ -486,13 +489,11 @@ impl Responder {
     }
 
     /// The caller's address, and the ticket that it has proved.
-    #[doc(hidden)]
     pub fn origin(&self) -> (&str, TicketId) {
         (&self.link.address, self.link.peer.credentials.ticket)
     }
 
     /// The level of the caller's link.
-    #[doc(hidden)]
     pub fn level(&self) -> Level {
         self.link.peer.level
     }
@@ -504,7 +505,6 @@ impl Responder {
     }
 
     /// The request only waits for a change, so it leaves the link's room for work to others. `false`: too many wait.
-    #[doc(hidden)]
     pub fn begin_wait(&mut self) -> bool {
         if !std::mem::replace(&mut self.is_waiting, true) {
             self.link.unanswered.fetch_sub(1, Ordering::Relaxed);
@@ -827,6 +827,21 @@ fn broken(error: &io::Error) -> End {
 /// Makes a peer's text safe for a terminal.
 fn clean(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(MAX_REASON_CHARS).collect()
+}
+
+/// Sends an encoded request over a link, and decodes the response.
+pub(crate) async fn exchange(
+    link: &Link,
+    body: &[u8],
+    (soft_timeout, limit): (Duration, Duration),
+    forwards: Option<&Responder>,
+) -> Result<Response, RpcError> {
+    let response = link.call(body, soft_timeout, limit, forwards).await.map_err(|error| match error {
+        CallError::NotSent(why) => RpcError::NotSent(why),
+        CallError::Lost(why) => RpcError::Lost(why),
+    })?;
+    let response: Response = decode(&response).map_err(|_| RpcError::Lost("the response is malformed"))?;
+    Ok(response.received_at(link.peer.level))
 }
 
 #[cfg(test)]

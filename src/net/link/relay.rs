@@ -9,12 +9,13 @@ use std::time::Duration;
 use rand::seq::IteratorRandom;
 use tokio::time::Instant;
 
-use super::Link;
-use crate::{Net, exchange};
+use super::{Link, exchange};
+use crate::Net;
+use roundtable_core::codec::encode;
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Names, Refusal, Request, Response, RpcError, encode};
+use roundtable_core::wire::{Names, Refusal, Request, Response, RpcError};
 
 /// How long the test of a relay may take.
 const TEST_LIMIT: Duration = Duration::from_secs(1);

@@ -7,12 +7,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Link;
-use crate::{Net, dialable};
+use crate::Net;
+use crate::address::dialable;
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 
 /// A link with a spare member stays for this long after its last use.
-#[doc(hidden)]
 pub const UNUSED_AFTER: Duration = Duration::from_secs(10);
 
 impl Net {

@@ -7,10 +7,11 @@ use libp2p::core::transport::TransportError;
 use libp2p::core::upgrade::NegotiationError;
 use libp2p::{Multiaddr, noise};
 
+use super::DIAL_LIMIT;
+use crate::UnknownHost;
 use crate::discovery::book::DialFailure;
-use crate::{DIAL_LIMIT, UnknownHost};
 
-#[doc(hidden)]
+/// The words for a process that is not of this swarm.
 pub const STRANGER: &str = "it has another secret or swarm name, or is not Roundtable";
 pub(crate) const HUNG_UP: &str = "it closed the connection in the handshake";
 pub(crate) const SLOW: &str = "it accepted the connection, but is too busy or hangs";
@@ -18,12 +19,14 @@ use crate::identity::NO_PEER;
 
 /// The cause of a failed connection. Of several, the first in this order helps a user most.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub enum Cause {
+    /// The name of the host can't be resolved.
     UnknownHost,
     /// The other end uses Noise, but with another name or secret.
     Stranger,
+    /// The other end speaks another protocol.
     NotRoundtable,
+    /// No route leads to the address.
     NoRoute,
     /// The machine answers, but no process listens on the port.
     PortClosed,
@@ -34,6 +37,7 @@ pub enum Cause {
     Cut,
     /// The other end accepted the connection, but didn't finish the handshake in time.
     Slow,
+    /// Any other failure, in the system's words.
     Unreachable(String),
 }
 

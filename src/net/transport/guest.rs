@@ -24,9 +24,9 @@ use libp2p::noise;
 use libp2p::tcp::tokio::{TcpStream, Transport as Tcp};
 
 use super::arrivals::source;
-use super::names;
+use super::{DIAL_LIMIT, names};
 use crate::identity::node;
-use crate::{DIAL_LIMIT, Identity, address};
+use crate::{Identity, address};
 use roundtable_core::id::NodeId;
 
 /// First bytes of a guest's connection. Those of other connections begin with the length of multistream's name, 19.

@@ -6,6 +6,10 @@ pub(crate) mod cause;
 pub(crate) mod guest;
 pub(crate) mod names;
 pub(crate) mod noise;
-#[doc(hidden)]
 pub mod older;
 pub(crate) mod wildcard;
+
+use std::time::Duration;
+
+/// Time limit for the connection of a dial, before its handshake.
+pub(crate) const DIAL_LIMIT: Duration = Duration::from_secs(2);

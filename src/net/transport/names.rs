@@ -13,7 +13,7 @@ use libp2p::multiaddr::Protocol;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::DIAL_LIMIT;
+use super::DIAL_LIMIT;
 use crate::address::{ip_of, port_of};
 
 /// Maximum number of lookups of this process at the same time.
@@ -24,7 +24,6 @@ const MAX_PER_NAME: usize = 64;
 /// A name without an address.
 #[derive(Debug, thiserror::Error)]
 #[error("no host of this name is known here. Check the spelling, or give an IP address")]
-#[doc(hidden)]
 pub struct UnknownHost;
 
 /// The sockets that an address stands for, IPv4 first; at least one.

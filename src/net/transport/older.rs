@@ -13,7 +13,6 @@ use libp2p::identity::Keypair;
 use libp2p::{noise, tcp, yamux};
 
 /// What to report of such a node.
-#[doc(hidden)]
 pub const REASON: &str = "the versions of the two programs differ, and it speaks protocol version 6. Stop all \
     nodes, and start the new version everywhere";
 /// Time limit of the second handshake.

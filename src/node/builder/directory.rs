@@ -7,11 +7,12 @@ use super::joining::Departure;
 use super::start::Start;
 use crate::data::{Data, LastStart, OpenedData, PreviousSwarm};
 use crate::restoring::missing_backup;
-use crate::{DEFAULT_SWARM, StartError};
-use roundtable_client::net::Identity;
+use roundtable_client::StartError;
+use roundtable_client::connection::DEFAULT_SWARM;
 use roundtable_core::future::spawn_blocking;
 use roundtable_core::os;
 use roundtable_core::storage::StoreConfig;
+use roundtable_net::Identity;
 
 /// The opened data directory, and who the node is by it.
 pub(super) struct Directory {

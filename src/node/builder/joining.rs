@@ -4,14 +4,14 @@
 use std::path::{Path, PathBuf};
 
 use super::start::Start;
-use crate::DEFAULT_SWARM;
 use crate::data::{Data, FormerSwarm};
 use crate::obstacles::Search;
 use crate::protocol::Creation;
 use crate::reach::{Reach, reach_of};
-use roundtable_client::net::{Secret, canonical};
+use roundtable_client::connection::DEFAULT_SWARM;
 use roundtable_client::report::view::plain_address;
-use roundtable_core::access::AccessList;
+use roundtable_core::access::{AccessList, Secret};
+use roundtable_net::canonical;
 
 /// The way out for a node with `join`. Its own directory may not tell: the last member to leave keeps no note.
 const IF_ALL_HAVE_LEFT: &str = "If all members have left that swarm, none creates it again. To begin a new swarm, end \
@@ -161,7 +161,7 @@ pub(super) fn latest(given: &Secret, access: Option<&AccessList>) -> Secret {
 mod tests {
     use super::*;
     use crate::{Node, NodeBuilder};
-    use roundtable_client::net::Ticket;
+    use roundtable_net::Ticket;
 
     const FAR: &str = "192.168.1.7:7400";
     const NEAR: &str = "127.0.0.1:7400";

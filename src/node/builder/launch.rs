@@ -10,6 +10,7 @@ use super::directory::Directory;
 use super::plan::Plan;
 use super::start::{Resources, Start};
 use crate::data::{BLOCKS, Data, LastStart};
+use crate::handle::Parts;
 use crate::inbox::{Inlet, inlet};
 use crate::local_nodes::LocalNodes;
 use crate::protocol::{Core, CoreConfig};
@@ -17,18 +18,19 @@ use crate::reach::{Reach, listen};
 use crate::restoring::Restoring;
 use crate::runtime::{NodeSignals, Runtime};
 use crate::services::{Services, WorkerSetup};
-use crate::{Node, Parts, StartError, machine};
-use roundtable_client::connection::rendezvous::RegisteredStage;
-use roundtable_client::net::{
-    DEFAULT_PORT, Guests, Identity, LinkBudget, Net, NetConfig, NetError, NetEvent, PortPolicy, Ticket,
-    port_in,
-};
+use crate::{Node, machine};
+use roundtable_client::StartError;
 use roundtable_core::level::Level;
 use roundtable_core::os::{self, Machine};
 use roundtable_core::replication::DriverConfig;
 use roundtable_core::ring::PartitionCount;
 use roundtable_core::storage::{BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET};
 use roundtable_core::time::Clock;
+use roundtable_net::rendezvous::RegisteredStage;
+use roundtable_net::{
+    DEFAULT_PORT, Guests, Identity, LinkBudget, Net, NetConfig, NetError, NetEvent, PortPolicy, Ticket,
+    port_in,
+};
 
 /// Events queued for a slow listener; it misses older ones.
 const EVENT_QUEUE: usize = 1024;

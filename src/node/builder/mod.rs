@@ -15,19 +15,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::start::Start;
+use crate::Node;
 use crate::machine::MIN_MEMORY_LIMIT;
 use crate::reach::Reach;
 use crate::services::Offers;
-use crate::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES, Node, StartError};
-use roundtable_client::connection::rendezvous::UnixSession;
-use roundtable_client::jobs::MIN_JOB_MEMORY;
-use roundtable_client::net::Secret;
-use roundtable_core::compute::Program;
+use roundtable_client::connection::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES};
+use roundtable_client::{MIN_JOB_MEMORY, StartError};
+use roundtable_core::access::Secret;
+use roundtable_core::batch::compute::Program;
 use roundtable_core::gossip::MAX_ADDRESSES;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::ring::{DomainName, MAX_WEIGHT, PartitionCount, ReplicaCount, ZoneError};
 use roundtable_core::storage::Progress;
 use roundtable_core::wire::{LabelError, Labels, NodeName};
+use roundtable_net::rendezvous::UnixSession;
 
 /// The default number of partitions: few enough for simultaneous requests to share batches and disk writes, and
 /// enough to balance ten members.
@@ -392,7 +393,7 @@ impl NodeBuilder {
     }
 
     /// The most bytes of dataset blocks that the node stores, in its data directory or, without one, in the system's
-    /// directory for temporary files. Default [`DEFAULT_BLOCK_BUDGET`], but at most a twentieth of the memory if
+    /// directory for temporary files. Default [`DEFAULT_BLOCK_BUDGET`](roundtable_core::storage::DEFAULT_BLOCK_BUDGET), but at most a twentieth of the memory if
     /// temporary files are in memory.
     pub fn block_budget(mut self, bytes: u64) -> Self {
         self.block_budget = Some(bytes);
@@ -429,7 +430,8 @@ impl NodeBuilder {
     /// # Errors
     /// If the options contradict each other or the node cannot listen. The node is not running then.
     pub async fn start(self) -> Result<Node, StartError> {
-        Start::new(self)?.run().await
+        // Boxed, so that the futures of callers stay small.
+        Box::pin(Start::new(self)?.run()).await
     }
 
     /// Checks each option, and that none contradicts another.

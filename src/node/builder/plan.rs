@@ -11,17 +11,16 @@ use super::RuntimeDirectory;
 use super::directory::{Directory, warn_unless_private};
 use super::secret::ChosenSecret;
 use super::start::Start;
-use crate::StartError;
 use crate::protocol::{Creation, Seeds, TakesData};
 use crate::reach::Reach;
 use crate::services::Programs;
-use roundtable_client::connection::rendezvous::{
-    Registered, RegisteredStage, Registration, Rendezvous, may_create,
-};
-use roundtable_client::net::{Secret, canonical};
+use roundtable_client::StartError;
+use roundtable_core::access::Secret;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
 use roundtable_core::time::Clock;
+use roundtable_net::canonical;
+use roundtable_net::rendezvous::{Registered, RegisteredStage, Registration, Rendezvous, may_create};
 
 /// How long to wait for the lock of the runtime directory. Other nodes hold it only for a moment.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(15);

@@ -2,8 +2,8 @@
 
 use super::joining::latest;
 use super::start::Start;
-use roundtable_client::connection::rendezvous::{Registration, secret_giver};
-use roundtable_client::net::Secret;
+use roundtable_core::access::Secret;
+use roundtable_net::rendezvous::{Registration, secret_giver};
 
 /// The secret with which a node begins.
 pub(super) struct ChosenSecret {
@@ -51,11 +51,12 @@ impl Start {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::NodeBuilder;
     use crate::builder::joining::Departure;
-    use crate::{DEFAULT_SWARM, NodeBuilder};
-    use roundtable_client::connection::rendezvous::RegisteredStage;
+    use roundtable_client::connection::DEFAULT_SWARM;
     use roundtable_core::hidden::Hidden;
     use roundtable_core::id::SwarmId;
+    use roundtable_net::rendezvous::RegisteredStage;
 
     fn start(builder: NodeBuilder) -> Start {
         Start::new(builder).unwrap()

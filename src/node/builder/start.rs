@@ -5,13 +5,14 @@
 
 use super::NodeBuilder;
 use super::directory::History;
+use crate::Node;
 use crate::machine::Shares;
-use crate::{DEFAULT_SWARM, Node, StartError};
-use roundtable_client::connection::{addresses_in, split};
-use roundtable_client::net::Ticket;
+use roundtable_client::StartError;
+use roundtable_client::connection::{DEFAULT_SWARM, addresses_in, split};
 use roundtable_core::access::Rights;
 use roundtable_core::os::Machine;
 use roundtable_core::storage::StoreConfig;
+use roundtable_net::Ticket;
 
 /// One start of a node.
 #[derive(Debug)]

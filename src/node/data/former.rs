@@ -8,12 +8,12 @@ use std::path::PathBuf;
 use super::{Data, HeldData, SwarmFile};
 use crate::protocol::RememberedMember;
 use crate::reach::is_near;
-use roundtable_client::net::{Interfaces, Secret, canonical};
-use roundtable_core::access::AccessList;
+use roundtable_core::access::{AccessList, Secret};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
 use roundtable_core::ring::Host;
 use roundtable_core::storage::{DataError, FileError};
+use roundtable_net::{Interfaces, canonical};
 
 /// The file of the [`FormerSwarm`].
 const LEFT_FILE: &str = "left";

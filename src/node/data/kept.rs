@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Data, DataError, SWARM_FILE, SwarmFile, or_full};
 use crate::Reach;
-use roundtable_client::net::Secret;
+use roundtable_core::access::Secret;
 use roundtable_core::codec::{decode, encode};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
@@ -36,10 +36,10 @@ pub(crate) struct LastStart {
 
 /// The node of a data directory, running or not.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct KeptNode {
     /// Its swarm; `None`: the directory has no data.
     pub swarm: Option<SwarmId>,
+    /// The secret of its swarm.
     pub secret: Option<Secret>,
     /// The name with which the node was last started; a ticket may have named another swarm.
     pub name: String,
@@ -59,13 +59,11 @@ pub struct KeptNode {
 
 impl KeptNode {
     /// Where the node of a data directory last listened.
-    #[doc(hidden)]
     pub fn last_reach(path: &Path) -> Option<Reach> {
         Some(decode::<LastStart>(&DataDir::peek(path, START_FILE).ok()??).ok()?.reach)
     }
 
     /// The port on which the node of a data directory last listened, unless it was told its addresses.
-    #[doc(hidden)]
     pub fn last_port(path: &Path) -> Option<u16> {
         decode::<LastStart>(&DataDir::peek(path, START_FILE).ok()??).ok()?.port
     }

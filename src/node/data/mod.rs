@@ -39,8 +39,7 @@ pub(super) use kept::LastStart;
 use crate::protocol::{HeldData, MemberNotes, RememberedMember, Resume};
 use closing::CLOSE_TIMEOUT;
 use roundtable_client::backup::{Header, LocalCopy};
-use roundtable_client::net::{Identity, Secret};
-use roundtable_core::access::AccessList;
+use roundtable_core::access::{AccessList, Secret};
 use roundtable_core::codec::{DecodeError, decode, encode};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
@@ -54,6 +53,7 @@ use roundtable_core::storage::{
 };
 use roundtable_core::sync::lock;
 use roundtable_core::wire::StorageStatus;
+use roundtable_net::Identity;
 use superseded::SupersededCopies;
 
 /// The directory of dataset blocks.

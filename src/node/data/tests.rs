@@ -234,7 +234,7 @@ async fn only_a_program_notes_a_swarm_that_goes_on_elsewhere() {
 
 #[test]
 fn debug_shows_no_secret() {
-    use roundtable_client::net::testing::{SECRET, assert_hidden};
+    use roundtable_net::testing::{SECRET, assert_hidden};
 
     assert_hidden(&SwarmFile {
         access: None,

@@ -15,7 +15,6 @@ use tokio::time::{sleep, timeout};
 use super::Runtime;
 use crate::NodeEvent;
 use crate::inbox::Respond;
-use roundtable_client::net::Net;
 use roundtable_core::access::{AccessList, ListError, Secret};
 use roundtable_core::future::boxed;
 use roundtable_core::gossip::MemberState;
@@ -27,6 +26,7 @@ use roundtable_core::wire::{
     AccessChange, AccessRequest, AccessResponse, MAX_WAIT_MS, Member, MemberView, Refusal, Request, Response,
     Rpc,
 };
+use roundtable_net::Net;
 
 /// The most requests that wait for the disk or for other members.
 const MAX_UNANSWERED: usize = 256;

@@ -9,13 +9,13 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use crate::inbox::{Refusals, Respond};
-use roundtable_client::client::SendWindows;
-use roundtable_client::net::Net;
+use roundtable_client::internal::SendWindows;
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
 use roundtable_core::overload::{Demand, MAX_WAITING_BYTES};
 use roundtable_core::time::Clock;
 use roundtable_core::wire::{MAX_WAIT_MS, Refusal, Request, Response, RpcError};
+use roundtable_net::Net;
 
 /// The most requests that are being forwarded, per node. Waits count apart, so that they leave this room to work.
 const MAX_FORWARDS: usize = 4096;

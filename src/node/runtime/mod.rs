@@ -40,7 +40,6 @@ use crate::protocol::{Core, NodeEvent, Output, SealPurpose};
 use access::AccessTasks;
 use forwards::Forwarder;
 use roundtable_client::backup::LocalCopy;
-use roundtable_client::net::{Batching, Net, NetEvent, Ticket, ip_in, stand_back};
 use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
@@ -54,6 +53,7 @@ use roundtable_core::wire::{
     Consistency, DialBack, Listed, MAX_RENEWALS, Member as _, NodeRequest, NodeResponse, Refusal, Request,
     Response, Rpc as _, Status,
 };
+use roundtable_net::{Batching, Net, NetEvent, Ticket, ip_in, stand_back};
 
 /// The longest pause between two iterations of the task. If far more time has passed, the machine was suspended.
 const MAX_PAUSE: Duration = Duration::from_secs(5);

@@ -6,7 +6,6 @@ use super::*;
 use crate::inbox::{self, Inlet, MAX_QUEUED_LOCAL_BYTES, MAX_QUEUED_MESSAGE_BYTES, MAX_QUEUED_REQUEST_BYTES};
 use crate::protocol::{CoreConfig, Creation};
 use crate::services::Services;
-use roundtable_client::net::{Identity, Inbound, NetConfig, Role};
 use roundtable_core::access::Rights;
 use roundtable_core::codec::{decode, encode};
 use roundtable_core::id::{FencingToken, PartitionId, SessionId};
@@ -16,6 +15,7 @@ use roundtable_core::time::Clock;
 use roundtable_core::wire::{
     Consistency, Hello, JoinTicket, Message, NodeResponse, Renewal, Renewed, Rpc, SwarmState,
 };
+use roundtable_net::{Identity, Inbound, NetConfig, Role};
 
 fn services() -> Arc<Services> {
     let location = storage::BlockLocation::Temporary(std::env::temp_dir());

@@ -10,7 +10,6 @@ mod invite;
 mod jobs;
 mod shards;
 #[cfg(any(test, feature = "testing"))]
-#[doc(hidden)]
 pub mod testing;
 
 use std::sync::Arc;

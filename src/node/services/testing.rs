@@ -15,8 +15,8 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use super::{Blocks, Mailboxes};
-use roundtable_client::client::Client;
-use roundtable_client::client::testing::{Net, client_over, node};
+use roundtable_client::Client;
+use roundtable_client::internal::testing::{Net, client_over, node};
 use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::level::Level;
@@ -43,6 +43,7 @@ pub fn net_with_mailboxes() -> Net {
 pub struct Members {
     /// The member that sends the requests; `None`: an outside client.
     pub(super) me: Option<NodeId>,
+    /// The partitions.
     pub net: Net,
     pub(super) blocks: Arc<BTreeMap<NodeId, Arc<Blocks>>>,
     /// Unreachable members.
@@ -51,6 +52,10 @@ pub struct Members {
 }
 
 impl Members {
+    /// Three members without any blocks.
+    ///
+    /// # Panics
+    /// If their directories can't be made.
     pub fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let blocks = (1..=3).map(|number| {
@@ -77,6 +82,7 @@ impl Members {
         &self.blocks[&member]
     }
 
+    /// A new client of these members.
     pub fn client(&self) -> Client {
         client_over(self.clone(), 1, Arc::default())
     }

@@ -21,22 +21,21 @@ use super::faults::storm::{Durability, Storm};
 use super::faults::upgrade::FINISHED;
 use super::features::{Feature, Scenario};
 use super::workloads::calls::{Ask, Calls, Done};
-use super::workloads::claimants;
 use super::workloads::clients::{Clients, ELEMENT};
 use super::workloads::contenders::{Contenders, LOCKS};
 use super::workloads::listings::Listings;
 use super::workloads::transactors::Transactors;
 use super::workloads::workers::Workers;
-use super::workloads::{caches, engine, pool, registry};
+use super::workloads::{caches, claimants, engine, pool, registry};
 use super::world::library::Library;
 use super::world::{Alarm, MAX_GAIN_PPM, Setting, StepOutcome, World};
-use roundtable_client::net::UNUSED_AFTER;
 use roundtable_core::id::PartitionId;
 use roundtable_core::mutation::{Mutation, is_searching, planted};
 use roundtable_core::ring::ReplicaCount;
 use roundtable_core::state_machine::{Answer, Operation, Query, Reply};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
+use roundtable_net::UNUSED_AFTER;
 
 /// The most time until the swarm is created and every replica is where it belongs.
 const CREATED: Duration = Duration::from_secs(30);

@@ -6,11 +6,13 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::{Node, NodeBuilder, REPLICAS, Reach, StartError};
-use roundtable_client::net::{NetError, Secret, port_in};
+use super::{Node, NodeBuilder, REPLICAS, Reach};
+use roundtable_client::StartError;
+use roundtable_core::access::Secret;
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
 use roundtable_core::os;
+use roundtable_net::{NetError, port_in};
 use thread::NodeThread;
 
 /// A swarm in this process for a test, which can add, stop, crash, restart, pause and cut off its nodes.

@@ -8,11 +8,11 @@ use super::{Scenario, keys};
 use crate::protocol::{MemberChange, NodeEvent};
 use crate::sim::checks::invariants::{leaders_known, nobody_suspected, rings_agree};
 use crate::sim::world::machine::Spot;
-use roundtable_client::net::UNUSED_AFTER;
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, finds_in_seeds};
 use roundtable_core::seeds::seeds;
 use roundtable_core::wire::{Consistency, Member};
+use roundtable_net::UNUSED_AFTER;
 
 /// The most links of a member.
 const MAX_LINKS: usize = 30;

@@ -32,7 +32,7 @@ use super::sim::world::{Alarm, CallId, Setting, StepOutcome, World};
 use crate::protocol::{Core, NodeEvent};
 use crate::sim::checks::invariants::no_removed_voter;
 use crate::sim::world::library::Library;
-use roundtable_client::client::Client;
+use roundtable_client::Client;
 use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, PartitionId, SessionId, SwarmId};
 use roundtable_core::ring::PartitionCount;

@@ -112,7 +112,7 @@ fn a_distant_backup_of_small_partitions_takes_few_round_trips() {
     });
     assert_eq!((summary.partitions, summary.keys, summary.one_moment), (128, 1, true));
     assert!(scenario.now().since(began) > Duration::from_secs(1), "the client is not distant");
-    let stale = |client: roundtable_client::client::Client| async move {
+    let stale = |client: roundtable_client::Client| async move {
         client.backup_stale(&mut Vec::new(), true, |_| {}).await
     };
     assert_eq!(scenario.run_client(Duration::from_secs(5), stale).unwrap().keys, 1);

@@ -1,11 +1,12 @@
 //! No type of a node shows a secret in a log.
 
-use crate::data::LastStart;
-use crate::{Connection, KeptNode, Node, Reach};
-use roundtable_client::connection::rendezvous::{RegisteredStage, Registration};
-use roundtable_client::net::testing::{SECRET, assert_hidden, ticket};
+use crate::data::{KeptNode, LastStart};
+use crate::{Node, Reach};
+use roundtable_client::Connection;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::wire::{NodeResponse, Response};
+use roundtable_net::rendezvous::{RegisteredStage, Registration};
+use roundtable_net::testing::{SECRET, assert_hidden, ticket};
 
 #[test]
 fn debug_shows_no_secret() {

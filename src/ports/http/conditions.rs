@@ -4,7 +4,7 @@ use hyper::StatusCode;
 use hyper::header::{HeaderMap, HeaderName, IF_MATCH, IF_NONE_MATCH};
 
 use super::response::Problem;
-use roundtable_client::client::{Client, Error};
+use roundtable_client::{Client, Error};
 use roundtable_core::id::Version;
 
 /// The conditions of a request.

@@ -3,7 +3,7 @@
 use hyper::StatusCode;
 
 use super::response::{Answer, TEXT, whole};
-use roundtable_client::client::Client;
+use roundtable_client::Client;
 use roundtable_client::health::ready::should_get_requests;
 use roundtable_core::wire::Rpc;
 

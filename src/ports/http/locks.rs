@@ -17,12 +17,12 @@ use serde_json::Value;
 use super::connections::Connection;
 use super::request::Parameters;
 use super::response::{Answer, BodyJson, Problem, json_answer};
-use roundtable_client::client::{
-    ClaimTerms, Client, DEFAULT_LEASE, Error, LOCK_DELAY, LockGrant, LockMode, claim_of,
-};
+use roundtable_client::internal::{ClaimTerms, LOCK_DELAY, LockGrant, claim_of};
 use roundtable_client::report::json::lock_json;
 use roundtable_client::report::units::duration;
+use roundtable_client::{Client, DEFAULT_LEASE, Error};
 use roundtable_core::id::FencingToken;
+use roundtable_core::state_machine::LockMode;
 
 /// Most locks in a list.
 const MAX_LISTED: usize = 1000;
@@ -167,7 +167,7 @@ pub(super) fn claim_text(parameters: &mut Parameters) -> Result<Option<String>, 
 #[tokio::test(start_paused = true)]
 #[ignore = "slow"]
 async fn a_wait_that_was_cut_short_says_try_again() {
-    let client = roundtable_client::client::testing::Net::new().client();
+    let client = roundtable_client::internal::testing::Net::new().client();
     let connection = super::connections::Connections::new(4).admit([127, 0, 0, 1].into());
     for (query, status) in [("lease=1h", 200), ("", 409), ("wait=1m", 409), ("wait=5m", 503)] {
         let answer =

@@ -4,15 +4,15 @@
 
 use std::fmt::{Display, Write as _};
 
-use roundtable_client::client::{CacheStats, Owner, PoolMember};
 use roundtable_client::health::problems::{Problem, ProblemKind};
 use roundtable_client::health::verdict::Health;
-use roundtable_client::net::ClientPort;
 use roundtable_client::report::members::MemberDetails;
+use roundtable_client::{CacheStats, Owner, PoolMember};
 use roundtable_core::wire::{
     Handicap, LATENCY_BOUNDS_US, Labels, Latency, MemberView, NodeLoad, NodeMetrics, PartitionStatus,
     PeerView, RequestMetrics, RequestOutcome,
 };
+use roundtable_net::ClientPort;
 
 /// The type of the body.
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";

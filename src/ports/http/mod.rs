@@ -65,12 +65,13 @@ use crate::tls::{self, Certificate};
 use connections::{Connection, Connections};
 use live::Feed;
 use response::Body;
-use roundtable_client::client::{ChangeFeeds, Client, ListBudget};
-use roundtable_client::net::{ClientPort, LinkBudget};
+use roundtable_client::Client;
+use roundtable_client::internal::{ChangeFeeds, ListBudget};
 use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::tcp;
 use roundtable_core::wire::Rpc;
+use roundtable_net::{ClientPort, LinkBudget};
 use socket::Socket;
 use upload::UploadBudget;
 

@@ -12,8 +12,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::HttpState;
 use super::response::{Answer, JSON, Problem, whole};
-use roundtable_client::client::{Client, ListOptions, ScanError, ScanFailure};
+use roundtable_client::internal::{ListOptions, ScanFailure};
 use roundtable_client::report::json::entry_json;
+use roundtable_client::{Client, ScanError};
 
 /// The longest answer.
 const MAX_ANSWER_BYTES: usize = 8 * 1024 * 1024;

@@ -10,8 +10,9 @@ use serde_json::json;
 use super::request::Parameters;
 use super::response::{Answer, Body, JSON, Problem, whole};
 use super::{HttpState, moment};
-use roundtable_client::client::{Client, Error, ListOptions};
+use roundtable_client::internal::ListOptions;
 use roundtable_client::report::json::entry_json;
+use roundtable_client::{Client, Error};
 use roundtable_core::state_machine::collection::AnyEntry;
 
 /// Keys in a page, if the request does not say how many.

@@ -7,7 +7,8 @@ use super::locks::{claim_text, named_claim, new_claim};
 use super::request::Parameters;
 use super::response::{Answer, BodyJson, Problem};
 use super::upload::Upload;
-use roundtable_client::client::{Client, DEFAULT_LEASE, Error, claim_of, failure};
+use roundtable_client::internal::{claim_of, failure};
+use roundtable_client::{Client, DEFAULT_LEASE, Error};
 use roundtable_core::state_machine::{Claim, MAX_CLAIMS, MAX_VALUE_BYTES, Operation, RegisterIf, Reply};
 
 /// Sets a key to the body, for one lease.

@@ -14,8 +14,9 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::access::Denied;
-use roundtable_client::client::{BulkError, Error, LimitError, Outcome};
+use roundtable_client::{BulkError, Error, Outcome};
 use roundtable_core::id::Version;
+use roundtable_core::state_machine::LimitError;
 
 /// Text in UTF-8.
 pub(super) const TEXT: &str = "text/plain; charset=utf-8";
@@ -245,7 +246,7 @@ impl From<LimitError> for Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_client::client::testing::Net;
+    use roundtable_client::internal::testing::Net;
 
     #[test]
     fn a_status_says_whether_something_was_written() {

@@ -15,8 +15,9 @@ use super::upload::Upload;
 use super::{
     HttpState, health, keys, live, locks, members, metrics, pages, registrations, shards, transactions, watch,
 };
-use roundtable_client::client::{Bearer, Error};
+use roundtable_client::Error;
 use roundtable_client::health::{Asked, Checkup, Purpose};
+use roundtable_client::internal::Bearer;
 use roundtable_client::report::members::MemberDetails;
 use roundtable_core::access::Need;
 use roundtable_core::wire::{GetLoad, GetVerification, ListPeers, Metrics, Rpc, SwarmState};

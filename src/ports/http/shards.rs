@@ -6,7 +6,8 @@ use super::metrics;
 use super::request::Parameters;
 use super::response::{Answer, Problem, raw, whole};
 use super::upload::Upload;
-use roundtable_client::client::{Client, MAX_SHARD_BODY_BYTES, Outcome, ShardError};
+use roundtable_client::internal::MAX_SHARD_BODY_BYTES;
+use roundtable_client::{Client, Outcome, ShardError};
 
 /// Answers with what the owner has answered.
 pub(super) async fn request(

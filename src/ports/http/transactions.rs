@@ -8,11 +8,11 @@ use super::locks::grant;
 use super::request::Parameters;
 use super::response::{Answer, Problem, json_answer};
 use super::upload::Upload;
-use roundtable_client::client::{Change, Client, Condition, TransactionError};
 use roundtable_client::report::steps::{Step, commit, committed_json, key_of_condition};
 use roundtable_client::report::units::parse_positive_duration;
+use roundtable_client::{Client, TransactionError};
 use roundtable_core::id::{FencingToken, Version};
-use roundtable_core::state_machine::MAX_TRANSACTION_KEYS;
+use roundtable_core::state_machine::{Change, Condition, MAX_TRANSACTION_KEYS};
 
 /// Longest body of a transaction.
 const MAX_BODY_BYTES: usize = 4 * 1024 * 1024;

@@ -12,10 +12,12 @@ use super::HttpState;
 use super::connections::{Connection, Lasting};
 use super::request::Parameters;
 use super::response::{Answer, BodyJson, Problem, event, events};
-use roundtable_client::client::{AnyChange, Bearer, Error, LockView, Watcher};
+use roundtable_client::Error;
+use roundtable_client::internal::{AnyChange, Bearer, Watcher};
 use roundtable_client::report::json::{entry_json, lock_json, version_json, with_bytes};
 use roundtable_core::access::Need;
 use roundtable_core::id::Version;
+use roundtable_core::state_machine::LockView;
 
 /// Without an event for this long, a comment tells the client (and every proxy on the way) that the connection works.
 const HEARTBEAT: Duration = Duration::from_secs(15);

@@ -24,7 +24,8 @@ use super::reply::{Protocol, Reply};
 use super::request::{Next, Parser};
 use super::server::{BatchRoom, ServerState, Subscriber};
 use super::session::Session;
-use roundtable_client::client::{Bearer, Client};
+use roundtable_client::Client;
+use roundtable_client::internal::Bearer;
 use roundtable_core::time::Clock;
 use roundtable_core::wire::Rpc as _;
 

@@ -6,7 +6,7 @@
 
 use super::reply::Reply;
 use super::scripts::Interrupted;
-use roundtable_client::client::{Error, Outcome, TransactionError};
+use roundtable_client::{Error, Outcome, TransactionError};
 use roundtable_core::state_machine::collection::Fault;
 use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::{LimitError, MAX_PART_BYTES, MAX_STAGED_BYTES, MAX_STAGED_KEYS};

@@ -63,12 +63,12 @@ pub(crate) use execution::scripts_over_limit;
 pub use server::Password;
 
 use crate::tls::{self, Certificate};
-use roundtable_client::client::Client;
-use roundtable_client::net::{ClientPort, LinkBudget};
+use roundtable_client::Client;
 use roundtable_core::future::boxed;
 use roundtable_core::tcp;
 use roundtable_core::time::Clock;
 use roundtable_core::wire::Rpc;
+use roundtable_net::{ClientPort, LinkBudget};
 use server::ServerState;
 use session::Session;
 

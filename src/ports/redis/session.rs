@@ -15,7 +15,7 @@ use super::budget::{ARGUMENT_BYTES, Budget, MAX_COMMAND_BYTES, Share, no_memory}
 use super::plan::{HasRun, Plan, Watched};
 use super::reply::{Protocol, Reply};
 use super::server::{ClientInfo, Password, ServerState, Subscriber};
-use roundtable_client::client::Bearer;
+use roundtable_client::internal::Bearer;
 use roundtable_core::access::AccessList;
 use roundtable_core::state_machine::Database;
 use roundtable_core::sync::lock;

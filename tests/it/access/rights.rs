@@ -2,18 +2,17 @@
 
 use bytes::Bytes;
 use futures::TryStreamExt as _;
-use roundtable::access::{AccessList, Rights};
-use roundtable::blocks::DatasetError;
-use roundtable::client::{Client, Condition, Error, MAX_DEADLINE, TransactionError};
-use roundtable::dataset::Format;
-use roundtable::id::{PartitionId, SessionId, Version};
-use roundtable::net::{Net, Role, Ticket};
-use roundtable::node::{Connection, Node, NodeEvent, StartError};
-use roundtable::state_machine::{Database, Operation, Origin, PageSize, Query, Watch};
-use roundtable::wire::{
-    AccessChange, AccessRequest, ChannelRequest, Consistency, Discard, InviteRequest, JoinTicket, Leave,
-    Recover, Refusal, Renewal, Request, Response, Rpc, ShardMessage, Stop, View,
+use roundtable::{
+    Client, Condition, Connection, DatasetError, Error, Format, MAX_DEADLINE, Net, Node, NodeEvent,
+    PartitionId, Rights, Rpc, SessionId, StartError, Ticket, TransactionError, Version,
 };
+use roundtable_core::access::AccessList;
+use roundtable_core::state_machine::{Database, Operation, Origin, PageSize, Query, Watch};
+use roundtable_core::wire::{
+    AccessChange, AccessRequest, ChannelRequest, Consistency, Discard, InviteRequest, JoinTicket, Leave,
+    Recover, Refusal, Renewal, Request, Response, ShardMessage, Stop, View,
+};
+use roundtable_net::Role;
 
 use crate::fixtures::peer::knock;
 use crate::fixtures::program::Machine;

@@ -6,10 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
-use roundtable::client::{BackupError, Error, RestoreError};
-use roundtable::dataset::Format;
-use roundtable::id::FencingToken;
-use roundtable::node::Connection;
+use roundtable::{BackupError, Connection, Error, FencingToken, Format, RestoreError};
 use tokio::task::JoinSet;
 
 use crate::fixtures::swarm::{self, client_of, machine, on, settled, start, within};

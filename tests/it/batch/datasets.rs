@@ -6,10 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures::StreamExt;
-use roundtable::blocks::DatasetError;
-use roundtable::dataset::{Format, MAX_BLOCK_BYTES};
-use roundtable::node::{Connection, Node};
-use roundtable::wire::BlockRefusal;
+use roundtable::{BlockRefusal, Connection, DatasetError, Format, Node};
+use roundtable_core::batch::dataset::MAX_BLOCK_BYTES;
 
 use crate::fixtures::datasets::{get, lines, put};
 use crate::fixtures::program::Machine;

@@ -6,12 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::TryStreamExt;
-use roundtable::blocks::DatasetError;
-use roundtable::compute::{Limits, Program, ProgramError, sum};
-use roundtable::dataset::Format;
-use roundtable::jobs::{Job, JobError, JobStage};
-use roundtable::node::{Connection, NodeBuilder, StartError};
-use roundtable::wire::{Rpc, Site, WorkError};
+use roundtable::{
+    Connection, DatasetError, Format, Job, JobError, JobStage, Limits, NodeBuilder, Program, ProgramError,
+    ProgramSite as Site, Rpc, StartError, WorkError, sum,
+};
 
 use crate::fixtures::datasets::{fits_repeatedly, get, lines, put};
 use crate::fixtures::jobs::{nodes, run, sorted_lines, text};

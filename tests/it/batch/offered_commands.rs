@@ -6,15 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use roundtable::access::Rights;
-use roundtable::compute::Limits;
-use roundtable::id::JobId;
-use roundtable::jobs::{Launcher, Offer, Offers};
-use roundtable::net::Role;
-use roundtable::wire::{
-    Callers, CommandCall, Refusal, Request, Response, Rpc, WorkError, WorkRequest, WorkResponse,
-};
+use roundtable::{Limits, Rights, Rpc, WorkError};
 use roundtable_core::future::{Boxed, boxed};
+use roundtable_core::id::JobId;
+use roundtable_core::wire::{Callers, CommandCall, Refusal, Request, Response, WorkRequest, WorkResponse};
+use roundtable_net::Role;
+use roundtable_node::internal::{Launcher, Offer, Offers};
 use rustix::process::{Pid, Signal, test_kill_process};
 use serde_json::Value;
 

@@ -7,11 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use roundtable::compute::Program;
-use roundtable::dataset::Format;
-use roundtable::node::{MIN_JOB_MEMORY, Node};
-use roundtable::sort::{Key, Order};
-use roundtable::wire::{RANGE_BLOCKS, Rpc};
+use roundtable::{Format, MIN_JOB_MEMORY, Node, Order, Program, Rpc, SortKey as Key};
+use roundtable_core::wire::RANGE_BLOCKS;
 use tempfile::TempDir;
 
 use crate::fixtures::datasets::{get, put};
@@ -118,7 +115,7 @@ async fn five(machine: &Machine, disks: &TempDir) -> Vec<Node> {
 async fn check_shares<R: Rpc>(
     nodes: &[Node],
     disks: &TempDir,
-    client: &roundtable::client::Client<R>,
+    client: &roundtable::Client<R>,
     (output, runs): (&str, Vec<u64>),
 ) -> Vec<u64> {
     let share = (DATA_BYTES / NODES) as u64;

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Condvar, Mutex};
 
-use roundtable::compute::Program;
-use roundtable::jobs::JobError;
+use roundtable::{JobError, Program};
 
 use crate::fixtures::datasets::{get, put};
 use crate::fixtures::jobs::run;
@@ -88,7 +87,7 @@ async fn fuel_does_not_add_up_over_records() {
          (loop $again (br_if $again (local.tee 1 (i32.sub (local.get 1) (i32.const 1))))) {NO_BATCH}"
     );
     let program = client.upload(component(&[("map", &map)])).await.unwrap();
-    let limits = roundtable::compute::Limits { fuel: 100_000, ..Default::default() };
+    let limits = roundtable::Limits { fuel: 100_000, ..Default::default() };
     let job = client.job_of(program).input("list").limits(limits).records_per_task(500.try_into().unwrap());
     let (_, summary) = within("the job", job.keep_going().collect(|_| {})).await.unwrap();
     let failed: Vec<_> = summary.failed.iter().map(ToString::to_string).collect();
@@ -102,13 +101,13 @@ async fn a_program_gets_all_its_memory_if_the_share_of_a_processor_is_too_little
     use crate::fixtures::written::{NO_BATCH, component};
 
     let machine = machine();
-    let node = start(on(&machine).job_memory(roundtable::jobs::MIN_JOB_MEMORY)).await;
+    let node = start(on(&machine).job_memory(roundtable::MIN_JOB_MEMORY)).await;
     let client = client_of(&node);
     put(&client, "list", b"1\n~\n").await;
     // Grows by 2 MiB times the first byte: by 98 MiB for `1`, and by 252 MiB for `~`.
     let map = format!("(drop (memory.grow (i32.mul (i32.load8_u (local.get 0)) (i32.const 32)))) {NO_BATCH}");
     let program = client.upload(component(&[("map", &map)])).await.unwrap();
-    let limits = roundtable::compute::Limits { memory_bytes: 200 << 20, ..Default::default() };
+    let limits = roundtable::Limits { memory_bytes: 200 << 20, ..Default::default() };
     let job = client.job_of(program).input("list").limits(limits).keep_going();
     let (_, summary) = within("the job", job.collect(|_| {})).await.unwrap();
     let failed: Vec<_> = summary.failed.iter().map(ToString::to_string).collect();

@@ -4,13 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::TryStreamExt;
-use roundtable::blocks::DatasetError;
-use roundtable::client::Client;
-use roundtable::dataset::Format;
-use roundtable::jobs::{SortError, SortStage};
-use roundtable::node::{Connection, Node};
-use roundtable::sort::{Key, Order};
-use roundtable::wire::Rpc;
+use roundtable::{
+    Client, Connection, DatasetError, Format, Node, Order, Rpc, SortError, SortKey as Key, SortStage,
+};
 
 use crate::fixtures::datasets::{fits_repeatedly, get, lines, put};
 use crate::fixtures::program::Machine;

@@ -2,7 +2,7 @@
 
 use encoding_rs::{GBK, SHIFT_JIS, WINDOWS_1252};
 use futures::TryStreamExt as _;
-use roundtable::node::Node;
+use roundtable::Node;
 
 use crate::fixtures::program::Machine;
 use crate::fixtures::swarm::{client_of, machine, on, start};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
-use roundtable::dataset::Format;
+use roundtable::Format;
 
 use crate::fixtures::datasets::lines;
 use crate::fixtures::program::finish;

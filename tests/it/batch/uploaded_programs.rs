@@ -2,11 +2,10 @@
 //! misbehave.
 
 use futures::TryStreamExt;
-use roundtable::compute::{Limits, ProgramError};
-use roundtable::dataset::Format;
-use roundtable::jobs::{Job, JobError, UploadError};
-use roundtable::node::{Connection, Node};
-use roundtable::wire::{ProgramRef, Rpc, Site, WorkError};
+use roundtable::{
+    Connection, Format, Job, JobError, Limits, Node, ProgramError, ProgramRef, ProgramSite as Site, Rpc,
+    UploadError, WorkError,
+};
 
 use crate::fixtures::datasets::{get, lines, put};
 use crate::fixtures::jobs::{nodes, run, sorted_lines, text};
@@ -158,7 +157,7 @@ async fn an_invalid_program_runs_on_no_node() {
 /// Writes a component as [`Client::upload`](roundtable::client::Client::upload) does, but unchecked; under the name of
 /// the component `named`, if that is given.
 async fn put_program<R: Rpc>(
-    client: &roundtable::client::Client<R>,
+    client: &roundtable::Client<R>,
     component: &[u8],
     named: Option<&[u8]>,
 ) -> ([u8; 32], String) {

@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use roundtable::access::Rights;
+use roundtable::Rights;
 use roundtable::http::{Access, Address, Listener, Server};
-use roundtable::net::LinkBudget;
+use roundtable_net::LinkBudget;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;

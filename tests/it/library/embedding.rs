@@ -4,8 +4,7 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use roundtable::storage::OpenError;
-use roundtable::{Client, DataError, MAX_DEADLINE, Node, StartError, TestSwarm};
+use roundtable::{Client, DataError, MAX_DEADLINE, Node, OpenError, StartError, TestSwarm};
 use tokio::time::Instant;
 
 use crate::fixtures::program::Machine;

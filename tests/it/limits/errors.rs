@@ -6,12 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
-use roundtable::compute::ProgramError;
 use roundtable::http::{Access, Listener, Server};
-use roundtable::jobs::{Launcher, Offer, Offers};
-use roundtable::wire::{Callers, Site, WorkError};
-use roundtable::{Format, Limits, Node, Program, Rights};
+use roundtable::{Format, Limits, Node, Program, ProgramError, ProgramSite as Site, Rights, WorkError};
 use roundtable_core::future::{Boxed, boxed};
+use roundtable_core::wire::Callers;
+use roundtable_node::internal::{Launcher, Offer, Offers};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
-use roundtable::node::Connection;
-use roundtable::state_machine::MAX_DEADLINE;
+use roundtable::{Connection, MAX_DEADLINE};
 use tokio::task::JoinSet;
 
 use crate::fixtures::swarm::{client_of, machine, on, settled, start, within};

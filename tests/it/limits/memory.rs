@@ -1,7 +1,7 @@
 //! Nodes with a low memory limit.
 
-use roundtable::client::Error;
-use roundtable::node::{MIN_MEMORY_LIMIT, NodeEvent};
+use roundtable::{Error, NodeEvent};
+use roundtable_node::MIN_MEMORY_LIMIT;
 
 use crate::fixtures::swarm::{client_of, eventually, machine, on, settled, start, within};
 

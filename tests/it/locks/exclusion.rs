@@ -4,11 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use roundtable::client::{Client, Error, LockError, LockGuard};
-use roundtable::id::NodeId;
-use roundtable::node::Node;
-use roundtable::ring::{PartitionCount, RingPosition};
-use roundtable::wire::Rpc;
+use roundtable::{Client, Error, LockError, LockGuard, Node, NodeId, Rpc};
+use roundtable_core::ring::{PartitionCount, RingPosition};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -210,7 +207,7 @@ async fn many_locks_are_renewed_together_also_while_partitions_move() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_swarm_with_a_lock_is_not_empty() {
-    use roundtable::net::Secret;
+    use roundtable::Secret;
     let (one, other) = (machine(), machine());
     let secret = Secret::random();
     let first = start(on(&one).secret(secret.clone())).await;

@@ -8,12 +8,11 @@ use std::time::Duration;
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use roundtable::client::Client;
-use roundtable::id::{NodeId, SwarmId};
-use roundtable::ring::Growth;
-use roundtable::state_machine::{Command, Operation, Origin, PartitionTime, Reply, StateMachine};
-use roundtable::time::Timestamp;
-use roundtable::wire::{NodeRequest, NodeResponse, Request, Response, Rpc, RpcError, SwarmView};
+use roundtable::{Client, NodeId, Rpc, SwarmId, SwarmView};
+use roundtable_core::ring::Growth;
+use roundtable_core::state_machine::{Command, Operation, Origin, PartitionTime, Reply, StateMachine};
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{NodeRequest, NodeResponse, Request, Response, RpcError};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 

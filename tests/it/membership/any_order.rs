@@ -1,7 +1,7 @@
 //! The processes of one machine meet, in whichever order a boot starts them.
 
 use futures::future::join_all;
-use roundtable::node::{ConnectError, Connection};
+use roundtable::{ConnectError, Connection};
 
 use crate::fixtures::swarm::{client_of, machine, on, start, within};
 

@@ -1,7 +1,6 @@
 //! Real nodes in this process, linked over loopback: they create, join, refuse, dissolve and leave swarms.
 
-use roundtable::net::Secret;
-use roundtable::node::{Connection, NodeEvent};
+use roundtable::{Connection, NodeEvent, Secret};
 
 use crate::fixtures::swarm::{
     client_of, event, eventually, machine, on, settled, spare_port, start, start_settled, until, within,

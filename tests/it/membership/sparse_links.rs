@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use roundtable::net::Secret;
-use roundtable::node::Node;
-use roundtable::sort::Order;
+use roundtable::{Node, Order, Secret};
 
 use crate::fixtures::datasets::{get, lines, put};
 use crate::fixtures::redis::{Redis, serve};

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::io::Cursor;
 
 use futures::TryStreamExt as _;
-use roundtable::client::{KeyChange, MAX_DEADLINE};
-use roundtable::wire::{Refusal, Request, Response, Rpc};
-use roundtable::{Connection, PartitionId, Rights};
+use roundtable::{Connection, KeyChange, MAX_DEADLINE, PartitionId, Rights, Rpc};
+use roundtable_core::wire::{Refusal, Request, Response};
 
 use crate::fixtures::peer::knock;
 use crate::fixtures::redis::{Redis, check, converse, serve, strings};
@@ -73,7 +72,7 @@ async fn a_backup_has_all_databases_and_an_older_program_is_told_that_it_cannot_
     let mut file = Vec::new();
     assert_eq!(client_of(&connection).backup(&mut file, |_| {}).await.unwrap().keys, 4);
     let export = Request::Export { swarm: old.swarm().unwrap(), partition: PartitionId(0), forwarded: false };
-    let net = knock(&old, &old.ticket().parse().unwrap(), roundtable::net::Role::Client).await.unwrap();
+    let net = knock(&old, &old.ticket().parse().unwrap(), roundtable_net::Role::Client).await.unwrap();
     let response = Rpc::call(&net, old.id(), export, MAX_DEADLINE).await.unwrap();
     assert!(matches!(response, Response::Refused(Refusal::BadRequest(why)) if why.contains("newer version")));
     let new = start(on(&new_machine).partitions(5)).await;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use roundtable::node::Node;
+use roundtable::Node;
 use roundtable::redis::Server;
 
 use crate::fixtures::checker::{Op, Recorder, Ret, Verdict};

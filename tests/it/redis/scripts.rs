@@ -1,8 +1,8 @@
 //! Scripts of Redis clients on real nodes.
 
 use futures::future::join_all;
-use roundtable::node::{Node, NodeBuilder};
 use roundtable::redis::Server;
+use roundtable::{Node, NodeBuilder};
 
 use crate::fixtures::program::Machine;
 use crate::fixtures::redis::{Redis, serve};

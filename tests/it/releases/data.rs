@@ -6,14 +6,11 @@ use std::io::Cursor;
 use std::path::{Path, PathBuf};
 
 use futures::TryStreamExt as _;
-use roundtable::Level;
-use roundtable::client::Error;
-use roundtable::id::{FencingToken, NodeId, PartitionId};
-use roundtable::node::Node;
-use roundtable::ring::ReplicaCount;
-use roundtable::state_machine::{Answer, Query, StateMachine};
-use roundtable::storage::{DataDir, Store, StoreConfig};
-use roundtable::wire::{GetPolicy, decode};
+use roundtable::{Error, FencingToken, Level, Node, NodeId, PartitionId, ReplicaCount};
+use roundtable_core::codec::decode;
+use roundtable_core::state_machine::{Answer, Query, StateMachine};
+use roundtable_core::storage::{DataDir, Store, StoreConfig};
+use roundtable_core::wire::GetPolicy;
 
 use crate::fixtures::redis::{Redis, serve};
 use crate::fixtures::releases::{Release, copy};
@@ -98,8 +95,7 @@ async fn assert_has_the_keys(node: &Node, folder: &str, source: Source) {
     }
     assert!(found.keys().eq(expected.keys()), "{folder}: {found:?}");
     for ((key, found), expected) in found.iter().zip(expected.values()) {
-        let shown =
-            |entry: &roundtable::client::Entry| (entry.value.clone(), entry.kind, entry.ttl_ms.is_some());
+        let shown = |entry: &roundtable::Entry| (entry.value.clone(), entry.kind, entry.ttl_ms.is_some());
         assert_eq!(shown(found), shown(expected), "{folder}: {}", key.escape_ascii());
     }
     let named = |prefix: &str| found.iter().find(|(key, _)| key.starts_with(prefix.as_bytes()));

@@ -8,9 +8,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use roundtable::client::Error;
-use roundtable::id::{FencingToken, Version};
-use roundtable::node::{Node, NodeEvent};
+use roundtable::{Error, FencingToken, Node, NodeEvent, Version};
 
 use crate::fixtures::releases::copy;
 use crate::fixtures::swarm::{client_of, machine, on, start, within};

@@ -1,5 +1,6 @@
 //! Programs written for the releases compile. The files in `tests/released` are their examples, and never change.
-//! With the older ones, `interface.rs` uses every public path of its release, and all that was documented: see `.ci/interface`.
+//! With the older ones, `interface.rs` uses all that its release has documented, and up to 0.1.9 every public path: see
+//! `.ci/interface`.
 //! `features.rs` adds the paths that need a feature, and `traits.rs` the provided methods of traits.
 //! An example with several files says `super::` for `crate::`, because it is a module here.
 //! `embed` of the preview is missing: it disagrees with 0.1.0 on the type of `Node::ready`.
@@ -9,14 +10,17 @@
 use std::time::Duration;
 
 #[allow(unused_imports, reason = "that they resolve is the test")]
-use roundtable::client::{
-    Client, DEFAULT_PATIENCE, Dataset, DatasetError, DatasetReader, DatasetWriter, Error, Job, JobError,
-    JobProgress, JobStage, JobSummary, LockView, PlaceView, Placement, ShipError, Sort, SortError,
-    SortProgress, SortStage, SortSummary,
+use roundtable::{
+    ClaimView as PlaceView, Client, DEFAULT_TIMEOUT as DEFAULT_PATIENCE, Dataset, DatasetError,
+    DatasetReader, DatasetWriter, Error, Job, JobError, JobProgress, JobStage, JobSummary, LockView, Sort,
+    SortError, SortProgress, SortStage, SortSummary, UploadError as ShipError,
 };
-use roundtable::id::{FencingToken, NodeId};
-use roundtable::node::{NodeEvent, Visitor, VisitorBuilder};
-use roundtable::wire::{Request, Response, Rpc, RpcError, View};
+use roundtable::{
+    Connection as Visitor, ConnectionBuilder as VisitorBuilder, FencingToken, NodeEvent, NodeId, Rpc,
+};
+#[allow(unused_imports, reason = "that they resolve is the test")]
+use roundtable_client::blocks::Placement;
+use roundtable_core::wire::{Request, Response, RpcError, View};
 
 #[rustfmt::skip]
 #[path = "../../released/preview/chat.rs"]

@@ -9,8 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use roundtable::client::Client;
-use roundtable::wire::Rpc;
+use roundtable::{Client, Rpc};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::fixtures::swarm::{client_of, machine, on, settled, start, within};

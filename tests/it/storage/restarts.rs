@@ -6,10 +6,7 @@ use std::fs::File;
 use std::process::Stdio;
 use std::time::Duration;
 
-use roundtable::client::Error;
-use roundtable::id::{NodeId, PartitionId, Version};
-use roundtable::net::Secret;
-use roundtable::node::Node;
+use roundtable::{Error, Node, NodeId, PartitionId, Secret, Version};
 use rustix::process::Signal;
 use serde_json::Value;
 

@@ -14,17 +14,18 @@ use crate::machine::signals::{self, Signals};
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
+use roundtable_client::Invitation;
 use roundtable_client::health::layout::Layout;
 use roundtable_client::health::may_stop::statuses;
 use roundtable_client::health::missing::{advice, without_majority};
-use roundtable_client::invite::{Invitation, MAX_INVITATIONS};
-use roundtable_client::net::{Ticket, is_loopback};
+use roundtable_client::invite::MAX_INVITATIONS;
 use roundtable_client::report::units;
 use roundtable_client::report::view::{missing_text, plain_address};
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{InvitationState, JoinTicket, NodeStatus, SwarmView};
+use roundtable_net::{Ticket, is_loopback};
 
 /// Addresses that are shown beside a code.
 const MAX_SHOWN: usize = 3;

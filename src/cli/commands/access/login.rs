@@ -4,8 +4,7 @@
 use clap::Args;
 use serde_json::json;
 
-use crate::commands::Command;
-use crate::commands::access;
+use crate::commands::{Command, access};
 use crate::connect::Target;
 use crate::connect::arrival::stays_at_login;
 use crate::connect::cause::fix_for;
@@ -21,11 +20,11 @@ use crate::output::advice::followed_by;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, Table, note};
-use roundtable_client::net::{Ticket, canonical};
 use roundtable_client::report::view::plain_address;
+use roundtable_client::{Connection, StartError};
 use roundtable_core::access::{MAX_NOTE_BYTES, Rights};
 use roundtable_core::hidden::Hidden;
-use roundtable_node::{Connection, StartError};
+use roundtable_net::{Ticket, canonical};
 
 /// Use a swarm elsewhere; list the known swarms, or switch
 #[derive(Debug, Args)]

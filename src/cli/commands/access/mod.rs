@@ -22,12 +22,13 @@ use crate::connect::logins::with_members;
 use crate::machine::user_file::{Readers, UserFile, is_stdout};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
-use roundtable_client::client::{AccessChanged, Error, Rights};
-use roundtable_client::net;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::view::name;
+use roundtable_client::{AccessChanged, Error};
+use roundtable_core::access::Rights;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
+use roundtable_net as net;
 
 // Which ticket to make. No doc comment: clap would show it as the command's description.
 #[derive(Debug, Args)]

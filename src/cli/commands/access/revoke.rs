@@ -9,10 +9,10 @@ use crate::connect::{Target, connect};
 use crate::options::given::given;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
-use roundtable_client::client::Rights;
-use roundtable_client::net::Ticket;
+use roundtable_client::StartError;
+use roundtable_core::access::Rights;
 use roundtable_core::hidden::Hidden;
-use roundtable_node::StartError;
+use roundtable_net::Ticket;
 
 /// Make a client's ticket invalid
 #[derive(Debug, Args)]

@@ -17,11 +17,11 @@ use crate::machine::signals::{self, interruptible};
 use crate::output::exit::Failure;
 use crate::output::progress::copying;
 use crate::output::render::quote;
-use roundtable_client::blocks::DatasetError;
+use roundtable_client::DatasetError;
 use roundtable_client::jobs::Rows;
-use roundtable_core::dataset::Format;
+use roundtable_core::batch::dataset::Format;
+use roundtable_core::batch::table::{Converter, Restorer};
 use roundtable_core::future::{boxed, spawn_blocking};
-use roundtable_core::table::{Converter, Restorer};
 use roundtable_core::text::Encoding;
 use roundtable_core::wire::Describe;
 

@@ -17,11 +17,10 @@ use crate::machine::user_file::{Readers, UserFile};
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::copying;
 use crate::output::render::visible;
-use roundtable_client::blocks::{DatasetError, DatasetWriter};
-use roundtable_client::client::{Error, Outcome};
 pub(crate) use roundtable_client::report::json::summary_json;
-use roundtable_core::dataset::{CutError, DatasetSummary, Format, RecordError};
-use roundtable_core::table::Restorer;
+use roundtable_client::{DatasetError, DatasetWriter, Error, Outcome};
+use roundtable_core::batch::dataset::{CutError, DatasetSummary, Format, RecordError};
+use roundtable_core::batch::table::Restorer;
 use roundtable_core::text::Encoder;
 use roundtable_core::wire::BlockRefusal;
 

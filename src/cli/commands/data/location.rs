@@ -17,11 +17,12 @@ use crate::os::is_at;
 use crate::os::places::STDOUT;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{note, printable};
-use roundtable_client::blocks::{DatasetError, Temporary};
+use roundtable_client::DatasetError;
+use roundtable_client::blocks::Temporary;
 use roundtable_client::report::plural::counted;
-use roundtable_core::dataset::{DatasetSummary, Format};
+use roundtable_core::batch::dataset::{DatasetSummary, Format};
+use roundtable_core::batch::table::{Converter, InputKind, Restorer};
 use roundtable_core::state_machine::MAX_KEY_BYTES;
-use roundtable_core::table::{Converter, InputKind, Restorer};
 use roundtable_core::text::{Encoder, Encoding};
 
 /// Before a name that means a dataset, whatever files there are.

@@ -21,12 +21,13 @@ use crate::output::exit::{Code, Failure};
 use crate::output::progress::bar;
 use crate::output::render::{Output, note, quote};
 use roundtable_client::blocks::Temporary;
-use roundtable_client::jobs::{self, SortError, SortProgress, SortStage, SortStream, SortSummary};
+use roundtable_client::jobs::SortStream;
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
-use roundtable_core::dataset::{DatasetSummary, Format};
-use roundtable_core::sort::{Key, Order};
-use roundtable_core::table::{By, Compare, Converter, DateOrder, Purpose, Reading, Restorer};
+use roundtable_client::{SortError, SortProgress, SortStage, SortSummary, jobs};
+use roundtable_core::batch::dataset::{DatasetSummary, Format};
+use roundtable_core::batch::sort::{Key, Order};
+use roundtable_core::batch::table::{By, Compare, Converter, DateOrder, Purpose, Reading, Restorer};
 use roundtable_core::text::Encoding;
 use roundtable_core::wire::WorkError;
 

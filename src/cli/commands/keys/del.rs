@@ -12,8 +12,8 @@ use crate::output::entry::{not_found, note_if_pattern};
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::counting;
 use crate::output::render::Output;
-use roundtable_client::client::{BulkError, Error};
 use roundtable_client::report::plural::counted;
+use roundtable_client::{BulkError, Error};
 use roundtable_core::id::{FencingToken, Version};
 
 /// Remove a key

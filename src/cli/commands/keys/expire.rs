@@ -10,7 +10,7 @@ use crate::options::input::Key;
 use crate::output::entry::{not_found, written};
 use crate::output::exit::Failure;
 use crate::output::render::Output;
-use roundtable_client::client::Error;
+use roundtable_client::Error;
 use roundtable_client::report::units::parse_positive_duration;
 
 /// Set or clear a key's time to live

@@ -5,7 +5,8 @@ use clap::Args;
 
 use crate::connect::Client;
 use crate::options::input::Key;
-use roundtable_client::client::{Held, LockGrant};
+use roundtable_client::Held;
+use roundtable_client::internal::LockGrant;
 use roundtable_core::id::FencingToken;
 
 // No doc comment: clap would show it as the command's description. The command has the option `token`.

@@ -10,7 +10,7 @@ use crate::options::input::Key;
 use crate::output::advice::quoted;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, visible};
-use roundtable_client::client::Error;
+use roundtable_client::Error;
 
 /// Add to a counter and print it
 #[derive(Debug, Args)]

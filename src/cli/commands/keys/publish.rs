@@ -8,7 +8,7 @@ use crate::connect::{Target, connect};
 use crate::options::input::{Key, Source};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::Output;
-use roundtable_client::client::Outcome;
+use roundtable_client::Outcome;
 
 /// Send a message to the subscribers of a channel
 #[derive(Debug, Args)]

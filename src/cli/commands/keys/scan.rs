@@ -14,7 +14,8 @@ use crate::connect::{Client, Target, connect};
 use crate::output::entry::{entry_json, entry_line, note_if_pattern};
 use crate::output::exit::Failure;
 use crate::output::render::{Output, printable};
-use roundtable_client::client::{Error, ListOptions, ScanFailure, collect_listing};
+use roundtable_client::Error;
+use roundtable_client::internal::{ListOptions, ScanFailure, collect_listing};
 use roundtable_client::report::json::NamedBytes;
 use roundtable_core::state_machine::collection::AnyEntry;
 
@@ -142,7 +143,7 @@ fn level_end(key: &[u8], start: usize, separator: &[u8]) -> usize {
 mod tests {
     use super::*;
     use crate::commands::parsed;
-    use roundtable_client::client::testing::Net;
+    use roundtable_client::internal::testing::Net;
 
     #[tokio::test(start_paused = true)]
     async fn a_level_has_each_name_once_and_the_limit_counts_those() {

@@ -11,9 +11,8 @@ use crate::connect::{Target, connect};
 use crate::options::input::Key;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, note, printable};
-use roundtable_client::channels::Message;
-use roundtable_client::client::{KeyError, KeyErrorKind};
 use roundtable_client::report::json::with_bytes;
+use roundtable_client::{KeyError, KeyErrorKind, Message};
 
 /// Print the messages that are published on channels
 #[derive(Debug, Args)]

@@ -11,10 +11,11 @@ use crate::connect::Client;
 use crate::output::advice::quoted;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
-use roundtable_client::client::{ClaimView, Error};
+use roundtable_client::Error;
 use roundtable_client::report::json::with_bytes;
 use roundtable_client::report::units;
 use roundtable_core::id::FencingToken;
+use roundtable_core::state_machine::ClaimView;
 
 pub(super) async fn free(
     client: &Client,

@@ -12,8 +12,9 @@ use crate::machine::signals::Signals;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
 use crate::supervisor::{Launch, passed_on};
-use roundtable_client::client::{LockError, LockGuard, LockMode};
 use roundtable_client::report::units::{parse_duration, parse_positive_duration};
+use roundtable_client::{LockError, LockGuard};
+use roundtable_core::state_machine::LockMode;
 
 /// Time to send the last message when the wait is interrupted.
 const SEND_TIME: Duration = Duration::from_millis(100);

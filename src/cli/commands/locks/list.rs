@@ -12,10 +12,10 @@ use crate::connect::{Client, Target, connect};
 use crate::options::input::Key;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
-use roundtable_client::client::{ClaimView, LockView};
 use roundtable_client::report::json::{lock_json, mode};
 use roundtable_client::report::units;
 use roundtable_core::id::FencingToken;
+use roundtable_core::state_machine::{ClaimView, LockView};
 
 /// Show holders and waiters of locks
 #[derive(Debug, Args)]
@@ -102,8 +102,8 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use roundtable_client::client::{Claim, LockMode};
     use roundtable_core::id::{SessionId, Version};
+    use roundtable_core::state_machine::{Claim, LockMode};
 
     #[test]
     fn holders_and_waiters_are_a_line_each() {

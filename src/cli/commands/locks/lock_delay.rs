@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::connect::Client;
-use roundtable_client::client::LOCK_DELAY;
+use roundtable_client::internal::LOCK_DELAY;
 use roundtable_client::report::units;
 
 /// How to end the delay.

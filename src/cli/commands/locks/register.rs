@@ -17,7 +17,7 @@ use crate::output::exit::{Code, Failure};
 use crate::output::outlet;
 use crate::output::render::{Output, note, printable};
 use crate::supervisor::{Attended, Launch, passed_on};
-use roundtable_client::client::Registration;
+use roundtable_client::Registration;
 use roundtable_client::report::units::{parse_duration, parse_positive_duration};
 
 /// Keep a key for as long as this process or a command runs

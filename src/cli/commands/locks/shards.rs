@@ -19,9 +19,9 @@ use crate::os::{self, words::ON_COMMANDS};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, Table, note, printable, visible};
 use crate::supervisor::{Attended, Launch, cannot_start};
-use roundtable_client::client::{self, Owner, PoolMember, Serve, Shard, ShardError, ShardResult};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units::{parse_duration, parse_positive_duration};
+use roundtable_client::{Owner, PoolMember, Serve, Shard, ShardError, ShardResult, client};
 use roundtable_core::ring::MAX_PARTITIONS;
 
 /// Divide work among machines: run a command per shard

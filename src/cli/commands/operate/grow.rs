@@ -9,7 +9,7 @@ use crate::connect::{Client, Target, connect};
 use crate::machine::signals::interruptible;
 use crate::output::exit::{Code, Failure, unlisted};
 use crate::output::render::{Output, note};
-use roundtable_client::client::GrowError;
+use roundtable_client::GrowError;
 use roundtable_client::report::units;
 use roundtable_client::report::view::name;
 use roundtable_core::id::NodeId;

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use crate::connect::Client;
 use crate::output::render::note;
-use roundtable_client::client::{Error, LockError, LockGuard};
+use roundtable_client::{Error, LockError, LockGuard};
 
 const LOCK: &str = "roundtable/maintenance";
 const RETRY_PAUSE: Duration = Duration::from_millis(200);

@@ -14,7 +14,7 @@ use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
-use roundtable_client::client::Error;
+use roundtable_client::Error;
 use roundtable_client::recovery::{Action, Findings, Outage, Progress, Recovery, RecoveryError, WATCHED};
 use roundtable_client::report::plural::some_of;
 use roundtable_client::report::units;

@@ -20,9 +20,9 @@ use crate::output::exit::{Code, Failure};
 use crate::output::progress::bar;
 use crate::output::render::{Output, note};
 use roundtable_client::backup::BackupReader;
-use roundtable_client::client::{Error, RestoreError, RestoreProgress, RestoreSummary};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
+use roundtable_client::{Error, RestoreError, RestoreProgress, RestoreSummary};
 use roundtable_core::access::{Grant, TicketId};
 
 /// Put a backup into an empty swarm
@@ -243,7 +243,7 @@ impl From<RestoreError> for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_client::client::Error;
+    use roundtable_client::Error;
 
     #[test]
     fn failures_say_what_the_swarm_holds_now() {

@@ -8,9 +8,9 @@ use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::output::exit::{Code, Failure, unlisted};
 use crate::output::render::{Output, Table};
-use roundtable_client::client::{NodeProgram, UpgradeError, UpgradeStatus};
 use roundtable_client::report::units;
 use roundtable_client::report::view::name;
+use roundtable_client::{NodeProgram, UpgradeError, UpgradeStatus};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 

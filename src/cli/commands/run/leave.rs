@@ -13,7 +13,7 @@ use crate::machine::service::End;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
-use roundtable_client::client::Error;
+use roundtable_client::Error;
 use roundtable_client::health::{Checkup, Purpose, missing};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;

@@ -14,11 +14,11 @@ use crate::machine::settings::how_to_start;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
-use roundtable_client::client::{Client, Error, LockError};
 use roundtable_client::health::stopping::{StopSafety, loss_warning, stop_safety};
 use roundtable_client::health::{Checkup, Purpose};
 use roundtable_client::report::units::parse_duration;
 use roundtable_client::report::view::name;
+use roundtable_client::{Client, Error, LockError};
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::SwarmState;
 

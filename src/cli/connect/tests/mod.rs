@@ -10,11 +10,12 @@ use super::known::Known;
 use super::logins::{self, Logins};
 use super::saved::Saved;
 use crate::machine::service::{End, Record};
-use roundtable_client::connection::rendezvous::{RegisteredStage, Registration};
-use roundtable_client::net::{Secret, Ticket};
+use roundtable_core::access::Secret;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
-use roundtable_node::KeptNode;
+use roundtable_net::Ticket;
+use roundtable_net::rendezvous::{RegisteredStage, Registration};
+use roundtable_node::internal::KeptNode;
 
 fn id(number: u8) -> SwarmId {
     SwarmId(u128::from(number) << 124)

@@ -22,11 +22,12 @@ use crate::os::places::{OF_PACKAGE, RUN, SYSTEM_UNITS};
 use crate::output::advice::followed_by;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::visible;
-use roundtable_client::connection::rendezvous::{RegisteredStage, Rendezvous};
-use roundtable_client::net::Secret;
+use roundtable_core::access::Secret;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
-use roundtable_node::{KeptNode, Reach, machine_id};
+use roundtable_net::rendezvous::{RegisteredStage, Rendezvous};
+use roundtable_node::Reach;
+use roundtable_node::internal::{KeptNode, machine_id};
 
 /// The variable by which a unit tells its node where the record is.
 pub(crate) const VARIABLE: &str = "ROUNDTABLE_SERVICE_DIR";

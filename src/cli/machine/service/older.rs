@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use super::{Record, unit};
-use roundtable_node::{DEFAULT_SWARM, KeptNode, Reach};
+use roundtable_client::connection::DEFAULT_SWARM;
+use roundtable_node::Reach;
+use roundtable_node::internal::KeptNode;
 
 impl Record {
     /// What a unit of `service install` and its data directory say; `None` if there is no such unit.

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use super::{Record, VARIABLE};
-use roundtable_node::DEFAULT_SWARM;
+use roundtable_client::connection::DEFAULT_SWARM;
 
 /// The first line of our units. No other file is replaced or removed.
 pub(crate) const MARK: &str =

@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex};
 
 use rustix::process::Pid;
 
-use roundtable_client::connection::rendezvous::UnixSession;
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
+use roundtable_net::rendezvous::UnixSession;
 
 /// The last list of all processes, and when it was begun.
 static LISTED: Mutex<Option<(Timestamp, Arc<[Process]>)>> = Mutex::new(None);

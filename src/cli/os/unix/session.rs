@@ -3,7 +3,7 @@
 //! Sessions matter only beside a service, so on Linux. Elsewhere there is no `/proc`, and no session is known.
 
 use super::procfs::{ids, session_of};
-use roundtable_client::connection::rendezvous::UnixSession;
+use roundtable_net::rendezvous::UnixSession;
 
 /// The session of this process.
 pub(crate) fn own() -> Option<UnixSession> {

@@ -83,7 +83,7 @@ pub(crate) fn notify(_name: &OsStr, _message: &str) -> io::Result<()> {
 
 /// Sessions matter only beside a service, so none is known here.
 pub(crate) mod session {
-    use roundtable_client::connection::rendezvous::UnixSession;
+    use roundtable_net::rendezvous::UnixSession;
 
     pub(crate) fn own() -> Option<UnixSession> {
         None

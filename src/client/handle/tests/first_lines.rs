@@ -1,7 +1,8 @@
 //! What a new user types first compiles, and works.
 
 use crate::handle::testing::Net;
-use crate::{Error, KeyErrorKind, TransactionError};
+use crate::handle::{Error, KeyErrorKind};
+use crate::transactions::TransactionError;
 
 #[tokio::test(start_paused = true)]
 async fn keys_and_values_may_be_borrowed_or_owned() {

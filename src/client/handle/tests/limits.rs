@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::blocks::seal;
-use roundtable_core::dataset::{BlockInfo, Format, MAX_BLOCKS, Manifest};
+use roundtable_core::batch::dataset::{BlockInfo, Format, MAX_BLOCKS, Manifest};
 use roundtable_core::id::DatasetId;
 use roundtable_core::state_machine::{
     Command, MAX_CLAIMS, MAX_DATASETS, MAX_HOLDERS, MAX_KEY_BYTES, MAX_LEASE_MS, MAX_NOTE_BYTES,

@@ -20,10 +20,12 @@ use rand::SeedableRng;
 use tokio::time::{Instant, sleep};
 
 use super::testing::{Fault, MS, Net, NodeBehaviour, PARTITIONS, client_over, node};
-use crate::client::{
-    Attempt, Change, Claim, Condition, Contents, KeyChange, Kind, LimitError, LockMode, Mirror, Registration,
-    TransactionError, Update,
-};
+use crate::kv::mirror::Mirror;
+use crate::kv::values::{Contents, Update};
+use crate::kv::watch::KeyChange;
+use crate::locks::Registration;
+use crate::transactions::{Attempt, TransactionError};
+use roundtable_core::state_machine::{Change, Claim, Condition, Kind, LimitError, LockMode};
 
 use super::*;
 use roundtable_core::seeds::seeds;

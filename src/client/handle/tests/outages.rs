@@ -6,9 +6,13 @@ use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 
 use super::*;
-use crate::client::{GrowError, LockError, RestoreError, Shard, UpgradeError};
+use crate::admin::grow::GrowError;
+use crate::admin::upgrade::UpgradeError;
+use crate::backup::RestoreError;
 use crate::jobs::{JobError, SortError, UploadError};
-use roundtable_core::sort::Order;
+use crate::locks::LockError;
+use crate::shards::Shard;
+use roundtable_core::batch::sort::Order;
 
 const OUTAGE: Duration = Duration::from_secs(20);
 

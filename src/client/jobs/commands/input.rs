@@ -13,17 +13,18 @@ use tokio::sync::mpsc;
 
 use crate::blocks::BlockTransfer;
 use crate::jobs::JobError;
-use roundtable_core::dataset::{BlockId, Format, Manifest};
+use roundtable_core::batch::dataset::{BlockId, Format, Manifest};
+use roundtable_core::batch::table::Cells;
 use roundtable_core::future::spawn_blocking;
 use roundtable_core::os::FileAt;
-use roundtable_core::table::Cells;
 use roundtable_core::{codec, private};
 
 /// The input of a command.
-#[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "only the other crates of the workspace use it")]
 pub struct CommandInput {
+    /// The number of records.
     pub records: u64,
+    /// How a record is divided into cells.
     pub cells: Cells,
     pub(super) bytes: u64,
     pub(super) format: Format,
@@ -31,9 +32,11 @@ pub struct CommandInput {
     pub(super) blocks: BoxStream<'static, Result<Vec<Bytes>, JobError>>,
 }
 
-#[doc(hidden)]
 impl CommandInput {
     /// Copies pieces of whole records to a temporary file.
+    ///
+    /// # Errors
+    /// If the file can't be created or written.
     pub async fn copy(format: Format, mut pieces: mpsc::Receiver<Vec<u8>>) -> io::Result<Self> {
         let file = Arc::new(private::unnamed_file()?);
         let (mut records, mut bytes, mut checksum, mut extents) = (0, 0, Sha256::new(), Vec::new());

@@ -102,7 +102,6 @@ impl Index {
 
 /// An open journal, locked against other processes. One task appends to it, and another may read it meanwhile.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Journal {
     file: Arc<File>,
     pub(super) job: JobId,
@@ -110,9 +109,11 @@ pub struct Journal {
     index: watch::Sender<Index>,
 }
 
-#[doc(hidden)]
 impl Journal {
     /// Begins a journal in a new file. `subject` identifies the command and the input.
+    ///
+    /// # Errors
+    /// If the file exists, or can't be locked or written.
     pub fn create(path: &Path, subject: &str) -> io::Result<Self> {
         let file = locked(private::file().read(true).create_new(true).open(path)?)?;
         let job = JobId(rand::random());
@@ -123,6 +124,9 @@ impl Journal {
     }
 
     /// Continues a journal of this subject. Reads all of it, and blocks the thread meanwhile.
+    ///
+    /// # Errors
+    /// If the file can't be locked or read, or is not a journal of this subject.
     pub fn resume(path: &Path, subject: &str) -> io::Result<Self> {
         let file = locked(File::options().read(true).write(true).open(path)?)?;
         let mut reader = BufReader::new(&file);
@@ -161,6 +165,9 @@ impl Journal {
 
     /// Waits for the output of a record, which is empty if the job goes on without it. `None`: the job has ended
     /// before it.
+    ///
+    /// # Errors
+    /// If the journal can't be read.
     pub async fn output(&self, record: usize) -> io::Result<Option<Vec<u8>>> {
         let is_known =
             |index: &Index| index.is_closed || !matches!(index.state(record), RecordState::Missing);
@@ -177,6 +184,9 @@ impl Journal {
     }
 
     /// Puts the entries so far on disk.
+    ///
+    /// # Errors
+    /// If the sync fails.
     pub async fn sync(&self) -> io::Result<()> {
         let file = Arc::clone(&self.file);
         spawn_blocking(move || file.sync_data()).await?

@@ -28,10 +28,10 @@ pub use journal::Journal;
 
 use super::{JobError, JobProgress, JobSummary, coordinator};
 use crate::blocks::{BlockTransfer, DatasetError, Placement};
-use crate::client::Client;
+use crate::handle::Client;
 use dispatch::Dispatch;
+use roundtable_core::batch::compute::Limits;
 use roundtable_core::codec;
-use roundtable_core::compute::Limits;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::vec_map::VecMap;
@@ -44,7 +44,7 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the user should learn while a job runs.
 #[derive(Debug)]
-#[doc(hidden)]
+#[expect(missing_docs, reason = "the comment of each variant covers its fields")]
 pub enum CommandNotice {
     /// A command has written to its standard error.
     Said { node: NodeId, record: Bytes, text: Bytes },
@@ -55,7 +55,6 @@ pub enum CommandNotice {
 }
 
 /// A job that runs a command; created by [`Job::command`](super::Job::command).
-#[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "only the other crates of the workspace use it")]
 pub struct CommandJob {
     pub(super) client: Client,
@@ -67,9 +66,11 @@ pub struct CommandJob {
     pub(super) capacities: VecMap<NodeId, Capacity>,
 }
 
-#[doc(hidden)]
 impl CommandJob {
     /// A dataset as the input.
+    ///
+    /// # Errors
+    /// If there is no such dataset, or its manifest can't be read.
     pub async fn dataset(&self, name: &[u8]) -> Result<CommandInput, JobError> {
         let manifest = self.client.dataset(name).manifest().await?.ok_or(DatasetError::NotFound)?;
         Ok(CommandInput::of_dataset(Arc::clone(&self.transfer), manifest))
@@ -82,11 +83,17 @@ impl CommandJob {
     }
 
     /// Whether the command has changed since it made the results in a journal.
+    ///
+    /// # Errors
+    /// If the client is in another swarm by now.
     pub async fn has_changed(&self, journal: &Journal) -> Result<bool, JobError> {
         Ok(journal.differs_from(&self.versions(&*self.transfer.placement(false).await?).await))
     }
 
     /// Runs the records that have no result in the journal. Call [`end`](Self::end) afterwards.
+    ///
+    /// # Errors
+    /// If the job fails, or the journal can't be written.
     pub async fn run(
         &self,
         input: CommandInput,
@@ -141,7 +148,9 @@ impl CommandJob {
 }
 
 /// The commands of each member; `None`: it gives no answer, or is too old to tell.
-#[doc(hidden)]
+///
+/// # Errors
+/// If the client may not run jobs, or gets no view of the swarm.
 pub async fn offered_commands(
     client: &Client,
 ) -> Result<Vec<(NodeId, Option<Vec<OfferedCommand>>)>, JobError> {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::queue::{PROBE_INTERVAL, Queue, Step};
-use crate::client::testing::node;
+use crate::handle::testing::node;
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Callers, Capacity};

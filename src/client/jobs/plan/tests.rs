@@ -1,6 +1,6 @@
 use super::*;
-use roundtable_core::compute::ProgramError;
-use roundtable_core::dataset::{BlockId, BlockInfo};
+use roundtable_core::batch::compute::ProgramError;
+use roundtable_core::batch::dataset::{BlockId, BlockInfo};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{DatasetId, SwarmId};
 use roundtable_core::wire::{MemberView, Site, SwarmView};

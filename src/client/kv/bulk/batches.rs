@@ -49,10 +49,11 @@ pub(super) const SLICE_LIMITS: BatchLimits = BatchLimits {
 };
 
 /// One change of a key, among many.
-#[doc(hidden)]
 pub trait BulkWrite: Sync {
+    /// The key that it writes.
     fn key(&self) -> &Key;
 
+    /// What it does to the key.
     fn change(&self) -> &Change;
 
     /// What must be true of the key.
@@ -73,8 +74,8 @@ pub trait BulkWrite: Sync {
 
 /// What has become of a write.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum WriteOutcome {
+    /// The partition has applied it.
     Applied,
     /// It was to delete a key that is absent.
     WasAbsent,
@@ -87,8 +88,8 @@ pub enum WriteOutcome {
 }
 
 /// Learns the outcomes of the writes, and decides whether they go on.
-#[doc(hidden)]
 pub trait BulkJob: Sync {
+    /// The type of the job's writes.
     type Write: BulkWrite;
 
     /// If so, no further write begins. Those under way still get their outcomes.
@@ -99,6 +100,7 @@ pub trait BulkJob: Sync {
         false
     }
 
+    /// Takes note of what has become of a write.
     fn record(&self, write: &Self::Write, outcome: WriteOutcome);
 
     /// A request has failed that is about no single key. The job must have failed afterwards.
@@ -107,7 +109,6 @@ pub trait BulkJob: Sync {
 
 /// Sends the batches of one job.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Batches {
     client: Client,
     window: Mutex<BatchWindow>,

@@ -50,13 +50,11 @@ impl BulkError {
 }
 
 /// A key as a message shows it.
-#[doc(hidden)]
 pub fn shortened(key: &[u8]) -> Vec<u8> {
     if key.len() > MAX_SHOWN_BYTES { [&key[..MAX_SHOWN_BYTES], b"..."].concat() } else { key.to_vec() }
 }
 
 /// Keeps a job's first failure, unless a later write may have been applied: the caller must learn of that one.
-#[doc(hidden)]
 pub fn keep_failure<F>(kept: &mut Option<F>, failure: F, may_be_applied: bool) {
     if kept.is_none() || may_be_applied {
         *kept = Some(failure);

@@ -13,11 +13,13 @@ use rand::rngs::StdRng;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::*;
-use crate::client::{LimitError, ListOptions, Outcome, Rights};
+use crate::handle::Outcome;
 use crate::handle::testing::{Fault, MS, Net, NodeBehaviour, client_over};
+use crate::kv::listing::ListOptions;
+use roundtable_core::access::Rights;
 use roundtable_core::codec::encoded_bytes;
 use roundtable_core::id::{FencingToken, NodeId, SwarmId, Version};
-use roundtable_core::state_machine::{Key, MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use roundtable_core::state_machine::{Key, LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{Refusal, Request, Response, RpcError};
 

@@ -20,7 +20,6 @@ const OWN_BYTES: usize = 16 * 1024;
 
 /// Memory that listings share. Clones share it too.
 #[derive(Debug, Clone)]
-#[doc(hidden)]
 pub struct ListBudget {
     free: Arc<Semaphore>,
 }

@@ -26,7 +26,6 @@ const CONCURRENT_PAGES: usize = 64;
 
 /// What a caller wants of the keys with a prefix.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct ListOptions {
     /// Only the keys after this one.
     pub after: Vec<u8>,
@@ -34,6 +33,7 @@ pub struct ListOptions {
     pub limit: Option<usize>,
     /// It needs no values, and ignores those that come.
     pub names_only: bool,
+    /// The memory that the listing may use.
     pub budget: ListBudget,
 }
 

@@ -2,12 +2,13 @@
 
 use tokio::time::sleep;
 
-use crate::client::{Condition, Error, TransactionError};
+use crate::handle::Error;
 use crate::handle::testing::{MS, Net};
+use crate::transactions::TransactionError;
 use roundtable_core::id::SwarmId;
 use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, finds_in_time};
-use roundtable_core::state_machine::StateMachine;
+use roundtable_core::state_machine::{Condition, StateMachine};
 
 /// Keys with the lock's tag, and in other partitions.
 const PAIRS: [[&str; 2]; 3] = [["{l}a", "{l}b"], ["{l}c", "d"], ["e", "f"]];

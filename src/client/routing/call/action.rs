@@ -1,7 +1,7 @@
 //! What a call does in a partition, and what it returns.
 
 use super::wait::WaitState;
-use crate::handle::error::Error;
+use crate::handle::Error;
 use crate::routing::map::PartitionRef;
 use roundtable_core::id::NodeId;
 use roundtable_core::state_machine::{Answer, Entry, Operation, Query, Reply};
@@ -147,7 +147,6 @@ impl CallOutcome {
 }
 
 /// The error for a response that doesn't match its request: the node does not speak our protocol.
-#[doc(hidden)]
 pub fn unexpected() -> Error {
     Error::Refused("the node sent an unexpected answer".to_owned())
 }

@@ -4,7 +4,7 @@ use std::mem::replace;
 
 use super::action::{Action, Bulk, CallOutcome, Target, unexpected};
 use super::{Call, NextStep};
-use crate::handle::error::Error;
+use crate::handle::Error;
 use crate::routing::map::PartitionRef;
 use crate::routing::router::Tried;
 use roundtable_core::id::{NodeId, PartitionId};

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use super::action::{Action, CallOutcome, Target};
 use super::{Call, NextStep};
-use crate::handle::Client;
-use crate::handle::error::Error;
+use crate::handle::{Client, Error};
 use crate::routing::map::PartitionRef;
 use crate::routing::router::Tried;
 use roundtable_core::mutation::{Mutation, planted};

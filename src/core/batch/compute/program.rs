@@ -121,7 +121,6 @@ pub trait Instance: Send {
     }
 
     /// Gives the next calls the whole limits of time and fuel again.
-    #[doc(hidden)]
     fn renew_limits(&mut self) {}
 }
 

@@ -46,14 +46,12 @@ pub fn programs() -> Vec<Program> {
 }
 
 /// Whether a program of this name is built in.
-#[doc(hidden)]
 pub fn has(name: &str) -> bool {
     programs().iter().any(|program| program.name().name == name)
 }
 
 /// The program that does the work of a call. A node that is too old for an argument would ignore it, but gets no task
 /// of a program that it lacks.
-#[doc(hidden)]
 pub fn specialised(name: &str, arguments: &[impl AsRef<[u8]>]) -> Option<&'static str> {
     matches!(arguments, [only] if name == "word-count" && only.as_ref() == b"unicode")
         .then_some(UNICODE_WORDS)

@@ -25,7 +25,6 @@ pub const MAX_RECORD_BYTES: usize = MAX_BLOCK_BYTES;
 /// Most blocks of a dataset: up to 32 GiB. Its manifest is then as long as the longest value.
 pub const MAX_BLOCKS: usize = 32 * 1024;
 /// Prefix of the names of datasets that are scripts of Redis clients.
-#[doc(hidden)]
 pub const SCRIPT_PREFIX: &str = ".script/";
 /// Most encoded bytes of a [`BlockInfo`]: four 32-bit numbers.
 const MAX_INFO_BYTES: usize = 20;

@@ -141,7 +141,6 @@ impl<E, S: Iterator<Item = Result<Bytes, E>>> Merge<S> {
     }
 
     /// The key of the last returned record.
-    #[doc(hidden)]
     pub fn last_key(&self) -> Option<&[u8]> {
         self.last.as_ref().map(|(_, key)| &key[..])
     }

@@ -128,7 +128,9 @@ pub fn sort_into_run(
 }
 
 /// [`sort_into_run`], given the records of each block, and the number of records to reserve memory for.
-#[doc(hidden)]
+///
+/// # Errors
+/// If the run can't be made or written.
 pub fn sort_records<'a>(
     order: Order,
     format: Format,

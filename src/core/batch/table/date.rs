@@ -43,8 +43,11 @@ const AFTER_NOON: [&str; 5] = ["pm", "p.m.", "下午", "午後", "오후"];
 /// The order of day, month and year.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DateOrder {
+    /// Day, month, year.
     Dmy,
+    /// Month, day, year.
     Mdy,
+    /// Year, month, day.
     Ymd,
 }
 

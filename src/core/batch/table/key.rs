@@ -27,10 +27,12 @@ const LONG_DISTANCE: u8 = 255;
 /// What cells are compared as.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Compare {
+    /// Their bytes.
     #[default]
     Bytes,
     /// Text in which small letters count as capitals.
     Folded,
+    /// Decimal numbers.
     Numbers,
     /// Numbers, after everything that is none.
     General,
@@ -53,11 +55,14 @@ pub struct By {
     pub text: String,
     /// `None`: the text is a name.
     pub key: Option<Key>,
+    /// What the cells are compared as.
     pub compare: Compare,
+    /// Whether this part of the key is sorted in descending order.
     pub reverse: bool,
 }
 
 impl By {
+    /// Sorts by this key, without any letters.
     pub fn of(key: Key) -> Self {
         Self { key: Some(key), ..Self::default() }
     }

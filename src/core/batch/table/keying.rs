@@ -32,18 +32,21 @@ pub struct Keying {
     pub(super) reverse: bool,
     /// The line end and the format of the output.
     pub(super) end: LineEnd,
+    /// The format of the rows.
     pub format: Format,
 }
 
 /// What a node has seen in some blocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Tally {
+    /// The bytes that it has seen.
     pub bytes: u64,
     /// For each part of the key, the cells that are no numbers.
     pub(super) strays: [u64; MAX_PARTS],
 }
 
 impl Tally {
+    /// The sum of both tallies.
     #[must_use]
     pub fn and(mut self, other: Self) -> Self {
         for (own, other) in self.strays.iter_mut().zip(other.strays) {

@@ -45,6 +45,7 @@ pub enum InputKind {
     /// Lines, because nothing says otherwise.
     #[default]
     Unknown,
+    /// Lines of text.
     Lines,
     /// Records that begin with their length.
     Records,
@@ -65,6 +66,7 @@ impl InputKind {
         }
     }
 
+    /// Whether its rows have columns.
     pub fn is_table(self) -> bool {
         matches!(self, Self::Csv | Self::Tsv)
     }
@@ -96,9 +98,11 @@ impl FromStr for InputKind {
 /// What is known about an input before it is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Reading {
+    /// What the input consists of.
     pub kind: InputKind,
     /// By default that of a table is found, and lines have spaces and tabs.
     pub separator: Option<u8>,
+    /// Whether the first row names the columns.
     pub has_header: bool,
     /// The decimal mark of a table; by default it is found for each column.
     pub decimal: Option<u8>,
@@ -117,6 +121,7 @@ impl Reading {
 
 /// What the nodes get for each row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the comment of each variant covers its fields")]
 pub enum Purpose {
     /// The row, for a program.
     Rows,

@@ -39,7 +39,6 @@ impl Refusals {
 impl Membership {
     /// The machine of `node` has refused a connection from `witness`, which may be this node. Returns whether that counts
     /// as evidence.
-    #[doc(hidden)]
     pub fn refused(&mut self, witness: NodeId, node: NodeId, now: Timestamp) -> bool {
         let may_accuse = self.is_present(node) && !self.is_listening() && !self.has_left();
         let Some(refusals) = self.refusals.get_mut(&node).filter(|_| may_accuse) else { return false };

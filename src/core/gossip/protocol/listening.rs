@@ -24,7 +24,6 @@ pub(super) struct Listening {
 
 impl Membership {
     /// Begins to listen, with the weight 0. Call it before the first link.
-    #[doc(hidden)]
     pub fn listen(&mut self, now: Timestamp) {
         debug_assert!(self.links.is_empty(), "no member has heard of this node");
         (self.listening, self.accuses_from) = (Some(Listening::default()), Timestamp::NEVER);
@@ -32,7 +31,6 @@ impl Membership {
     }
 
     /// Stops listening, and becomes a member of this weight.
-    #[doc(hidden)]
     pub fn announce(&mut self, weight: u32, now: Timestamp) {
         (self.listening, self.accuses_from) = (None, now);
         self.lost.clear();
@@ -42,13 +40,12 @@ impl Membership {
         }
     }
 
-    #[doc(hidden)]
+    /// Whether the node is still listening.
     pub fn is_listening(&self) -> bool {
         self.listening.is_some()
     }
 
     /// Whether this node listens, and knows as many members as one of them does.
-    #[doc(hidden)]
     pub fn has_heard_all(&self) -> bool {
         let others = self.listening.as_ref().and_then(|listening| listening.others);
         others.is_some_and(|others| self.records.len() >= others + 2)

@@ -18,8 +18,10 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::identity::{self, Fingerprint, Gossip, Identity, Packet, PacketCodec};
-use super::{Change, Me, Member, MemberState, MembershipConfig, MembershipError, Output};
-use super::{MAX_DEPARTED, MAX_GOSSIP_BYTES, MAX_MEMBERS};
+use super::{
+    Change, MAX_DEPARTED, MAX_GOSSIP_BYTES, MAX_MEMBERS, Me, Member, MemberState, MembershipConfig,
+    MembershipError, Output,
+};
 use crate::codec;
 use crate::id::NodeId;
 use crate::level::Level;
@@ -554,7 +556,6 @@ impl Membership {
     }
 
     /// Takes a higher incarnation, if what others say of this one is wrong and would win over this node's word.
-    #[doc(hidden)]
     pub fn outbid_earlier_run(&mut self, incarnation: u64, now: Timestamp) {
         if incarnation >= self.foca.identity().incarnation && !self.has_left() {
             self.outbid(incarnation);

@@ -78,7 +78,6 @@ impl Sparse {
 }
 
 /// The members that are next to `node` in a cycle.
-#[doc(hidden)]
 pub fn neighbours(node: NodeId, members: impl Iterator<Item = NodeId>) -> BTreeSet<NodeId> {
     let positions = |node: NodeId| -> [u64; CYCLES] {
         let key = node.public_key();
@@ -102,7 +101,6 @@ pub fn neighbours(node: NodeId, members: impl Iterator<Item = NodeId>) -> BTreeS
 
 impl Membership {
     /// Sets the level of the swarm. Gossip may be sparse from level 2.
-    #[doc(hidden)]
     pub fn set_level(&mut self, level: Level, now: Timestamp) {
         self.level = level;
         self.choose_neighbours(now);
@@ -110,7 +108,6 @@ impl Membership {
     }
 
     /// The members whose links this node watches. `None`: the swarm is small, so it watches all members.
-    #[doc(hidden)]
     pub fn neighbours(&self) -> Option<impl Iterator<Item = NodeId>> {
         let sparse = self.sparse.as_ref()?;
         let stand_ins = sparse.witnesses.stand_ins().filter(|node| !sparse.neighbours.contains_key(node));
@@ -118,7 +115,6 @@ impl Membership {
     }
 
     /// The linked nodes that get this node's news: its neighbours, and others in place of those without a link.
-    #[doc(hidden)]
     pub fn listeners(&self) -> Vec<NodeId> {
         let Some(sparse) = &self.sparse else { return Vec::new() };
         let (near, others): (Vec<_>, Vec<_>) = self.links.iter().partition(|node| sparse.watches(**node));

@@ -47,7 +47,6 @@ impl Witnesses {
 
 impl Membership {
     /// Whether this node has neighbours that it cannot reach, and so needs links with others.
-    #[doc(hidden)]
     pub fn needs_witnesses(&self) -> bool {
         self.sparse.as_ref().is_some_and(|sparse| sparse.witnesses.asked.is_some())
     }

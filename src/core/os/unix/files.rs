@@ -70,10 +70,12 @@ pub fn durable_writes() -> Option<OpenOptions> {
     }
 }
 
+/// Reads at this offset.
 pub fn read_at(file: &File, buffer: &mut [u8], at: u64) -> io::Result<usize> {
     file.read_at(buffer, at)
 }
 
+/// Writes at this offset.
 pub fn write_at(file: &File, bytes: &[u8], at: u64) -> io::Result<usize> {
     file.write_at(bytes, at)
 }

@@ -75,6 +75,7 @@ impl Mount {
 }
 
 impl Machine {
+    /// The machine that this process runs on.
     pub fn this() -> Self {
         Self::at(Path::new("/"))
     }

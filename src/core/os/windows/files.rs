@@ -129,10 +129,12 @@ pub fn durable_writes() -> Option<OpenOptions> {
     None
 }
 
+/// Reads at this offset.
 pub fn read_at(file: &File, buffer: &mut [u8], at: u64) -> io::Result<usize> {
     file.seek_read(buffer, at)
 }
 
+/// Writes at this offset.
 pub fn write_at(file: &File, bytes: &[u8], at: u64) -> io::Result<usize> {
     file.seek_write(bytes, at)
 }

@@ -46,6 +46,7 @@ pub struct Machine {
 }
 
 impl Machine {
+    /// The machine that this process runs on.
     pub fn this() -> Self {
         Self { total: winsafe::GlobalMemoryStatusEx().ok().map(|status| status.ullTotalPhys) }
     }

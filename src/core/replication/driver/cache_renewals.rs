@@ -7,7 +7,6 @@ use crate::time::Timestamp;
 
 impl Driver {
     /// Answered by [`Answer::CacheRenewed`] within [`CacheRenewal::INTERVAL`].
-    #[doc(hidden)]
     pub fn renew_cache(&mut self, request: u64, renewal: CacheRenewal, now: Timestamp) {
         self.advance_to(now);
         let Some(tasks) = self.cx.caches.renew(request, renewal, self.cx.now) else {

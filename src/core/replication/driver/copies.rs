@@ -13,7 +13,6 @@ const GENERATION_GAP: u64 = 1 << 20;
 
 impl Driver {
     /// Asks for the digest of a replica's state at `index`. `false`: it has no state, or is past that index.
-    #[doc(hidden)]
     pub fn want_digest(&mut self, partition: PartitionId, index: u64) -> bool {
         let Some(group) = self.groups.get(partition) else { return false };
         let status = group.status(&self.cx);
@@ -25,19 +24,16 @@ impl Driver {
     }
 
     /// The term of an entry, if this node's replica has it in its log.
-    #[doc(hidden)]
     pub fn term_at(&self, partition: PartitionId, index: u64) -> Option<u64> {
         self.groups.get(partition)?.term_at(index)
     }
 
     /// Whether [`Driver::work_on_digests`] has something to do.
-    #[doc(hidden)]
     pub fn has_digest_work(&self) -> bool {
         self.cx.digests.has_work()
     }
 
     /// Works for about a millisecond. Returns a digest that this has completed, with its partition and index.
-    #[doc(hidden)]
     pub fn work_on_digests(&mut self) -> Option<(PartitionId, u64, StateDigest)> {
         self.cx.digests.work()
     }
@@ -59,7 +55,6 @@ impl Driver {
     }
 
     /// All replicas that have a state, also damaged ones.
-    #[doc(hidden)]
     pub fn copies(&self) -> Vec<ReplicaCopy> {
         self.groups
             .keys()
@@ -80,7 +75,6 @@ impl Driver {
 
     /// The state of `span` from the replica `from`, with its whole log applied: a follower may not have applied an
     /// acknowledged write yet.
-    #[doc(hidden)]
     pub fn freshest_state(&self, from: PartitionId, span: Span) -> Option<StateMachine> {
         self.copy(from).filter(|copy| copy.covers(span))?;
         let state = match self.state(from) {

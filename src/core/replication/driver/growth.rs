@@ -31,13 +31,11 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 impl Driver {
     /// Sets the rule by which the swarm places keys.
-    #[doc(hidden)]
     pub fn set_key_rule(&mut self, rule: KeyRule) {
         self.cx.rule = rule;
     }
 
     /// Splits all groups until they have the depth that the swarm grows to.
-    #[doc(hidden)]
     pub fn grow(&mut self, growth: Growth) {
         self.note_reached(growth.depth());
         if growth.target() > self.depth() {
@@ -48,19 +46,16 @@ impl Driver {
     }
 
     /// A member says that all partitions have this depth.
-    #[doc(hidden)]
     pub fn note_reached(&mut self, depth: u8) {
         self.reached = self.reached.max(depth);
     }
 
     /// A partition has had a leader, so it exists.
-    #[doc(hidden)]
     pub fn note_led(&mut self, partition: PartitionId) {
         self.had_leader.insert(partition);
     }
 
     /// A partition at the depth that it is known to have reached.
-    #[doc(hidden)]
     pub fn span_of(&self, partition: PartitionId) -> Option<Span> {
         let mut span = self.cx.division?.newborn(partition)?;
         while let Some([lower, child]) = span.halves()
@@ -220,7 +215,6 @@ impl Driver {
     }
 
     /// Whether a child is known to exist, although this node has neither a replica of it nor an ancestor with its keys.
-    #[doc(hidden)]
     pub fn lacks(&self, child: PartitionId) -> bool {
         self.cx.division.and_then(|division| division.newborn(child)).is_some_and(|born| self.exists(born))
             && self.replica_of(child).is_none()
@@ -230,7 +224,6 @@ impl Driver {
 
     /// The partitions that this node can recover only from the replica of an ancestor: each with that ancestor, and a
     /// status that describes the copy.
-    #[doc(hidden)]
     pub fn kept_by_others(&self) -> impl Iterator<Item = (PartitionId, PartitionId, GroupStatus)> {
         let division = self.cx.division.filter(|division| division.depth() > 0);
         division.into_iter().flat_map(Division::spans).filter_map(|span| {

@@ -187,7 +187,6 @@ impl Driver {
 
     /// Persists the commit indexes that have risen, in one batch, so that stale reads don't go back at a restart. The driver
     /// does so every few seconds; call it before the node stops.
-    #[doc(hidden)]
     pub fn save_commits(&mut self) {
         self.save_commits_at = self.cx.now + SAVE_COMMITS;
         for (_, group) in self.groups.iter_mut() {
@@ -213,18 +212,16 @@ impl Driver {
     }
 
     /// Sets how many bytes of replicas the node's container can hold.
-    #[doc(hidden)]
     pub fn set_container_limit(&mut self, bytes: usize) {
         self.cx.memory.container_limit = bytes;
     }
 
-    #[doc(hidden)]
+    /// Sets how long work is cut into slices.
     pub fn set_slice_config(&mut self, slice_config: SliceConfig) {
         self.cx.slicer.config = slice_config;
     }
 
     /// Sets whether another member has a higher weight than this node.
-    #[doc(hidden)]
     pub fn set_light(&mut self, is_light: bool) {
         self.cx.memory.is_light = is_light;
     }
@@ -235,7 +232,6 @@ impl Driver {
     }
 
     /// What that memory is used for.
-    #[doc(hidden)]
     pub fn memory_parts(&self) -> MemoryParts {
         MemoryParts::of(self.groups.values().filter_map(Group::machine), self.memory().used)
     }
@@ -473,7 +469,6 @@ impl Driver {
     }
 
     /// Whether this holder has a key lease in a partition.
-    #[doc(hidden)]
     pub fn has_key_lease(&self, partition: PartitionId, holder: u32) -> bool {
         self.groups.get(partition).is_some_and(|group| group.has_key_lease(holder))
     }
@@ -497,7 +492,6 @@ impl Driver {
     }
 
     /// [`Driver::read`] of keys, if it can be answered at once.
-    #[doc(hidden)]
     pub fn read_at_once(&mut self, partition: PartitionId, query: &Query, now: Timestamp) -> Option<Answer> {
         self.advance_to(now);
         let group = self.groups.get_mut(partition)?;
@@ -542,7 +536,6 @@ impl Driver {
     }
 
     /// [`Driver::cancel`] for a wait whose time is over. Returns its answer, if there is more to say than that.
-    #[doc(hidden)]
     pub fn end_wait(&mut self, request: u64) -> Option<Answer> {
         self.groups.get_mut(self.cx.waits.remove(&request)?)?.cancel(request)
     }
@@ -833,7 +826,6 @@ impl Driver {
     }
 
     /// If [`Driver::handle_deadline`] has just sent the heartbeats: when they were due.
-    #[doc(hidden)]
     pub fn take_beat(&mut self) -> Option<Timestamp> {
         self.beat_due.take()
     }
@@ -885,7 +877,9 @@ impl Driver {
     }
 
     /// Checks the groups that had a pass since the last call, and the sums over all groups.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// The first invariant that doesn't hold.
     pub fn check_invariants(&mut self) -> Checked {
         if self.unchecked.is_empty() {
             return Ok(());
@@ -920,7 +914,6 @@ impl Driver {
     }
 
     /// The voters and learners of a partition, as this node's sound replica knows them.
-    #[doc(hidden)]
     pub fn quorum(&self, partition: PartitionId) -> Option<Quorum> {
         self.groups.get(partition).map(|group| group.replicas().quorum())
     }
@@ -941,7 +934,6 @@ impl Driver {
     }
 
     /// The state that [`Driver::read_stale`] reads.
-    #[doc(hidden)]
     pub fn stale_state(&self, partition: PartitionId) -> Option<&StateMachine> {
         self.state(partition).or_else(|| self.damaged.get(&partition)?.machine())
     }
@@ -953,14 +945,12 @@ impl Driver {
 
     /// Collects what is applied from now on, for [`Driver::take_observed`]. The caller then checks the invariants itself.
     #[cfg(any(test, feature = "testing"))]
-    #[doc(hidden)]
     pub fn observe(&mut self) {
         self.cx.observed.on = true;
     }
 
     /// What was applied since the last call.
     #[cfg(any(test, feature = "testing"))]
-    #[doc(hidden)]
     pub fn take_observed(&mut self) -> super::Observed {
         let on = self.cx.observed.on;
         std::mem::replace(&mut self.cx.observed, super::Observed { on, ..super::Observed::default() })
@@ -968,7 +958,6 @@ impl Driver {
 
     /// The groups that this node believes it leads, each with its term.
     #[cfg(any(test, feature = "testing"))]
-    #[doc(hidden)]
     pub fn leading(&self) -> impl Iterator<Item = (PartitionId, u64)> {
         self.groups.iter().filter(|(_, group)| group.is_leader()).map(|(id, group)| (id, group.term()))
     }

@@ -24,7 +24,6 @@ type QueuePosition = (u64, u32);
 
 /// The blocked clients of one partition.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct BlockedClients {
     queues: BTreeMap<Key, BlockedQueue>,
     // Invariant: exactly the requests that wait in the queues, each with its key and position.
@@ -143,6 +142,7 @@ impl BlockedClients {
         self.queues.iter().filter(|(_, queue)| queue.is_overdue(now)).map(|(key, _)| key.clone()).collect()
     }
 
+    /// Takes a request out of its queue, if it is in one.
     pub fn cancel(&mut self, request: u64) {
         let Some((key, position)) = self.by_request.remove(&request) else { return };
         let Some(queue) = self.queues.get_mut(&key) else { return };

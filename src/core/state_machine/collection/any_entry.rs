@@ -16,14 +16,16 @@ const KINDS: [Kind; 5] = [Kind::Hash, Kind::List, Kind::Set, Kind::SortedSet, Ki
 
 /// A key of any kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct AnyEntry {
+    /// The kind of its value.
     pub kind: Kind,
     /// A string, or the flat form of a collection, or its beginning.
     pub value: Vec<u8>,
     /// The length of a collection of which `value` has only a part.
     pub length: Option<u64>,
+    /// The version of its last change.
     pub version: Version,
+    /// The milliseconds until it expires. `None`: it doesn't.
     pub ttl_ms: Option<u64>,
 }
 
@@ -45,6 +47,7 @@ impl From<Entry> for AnyEntry {
     }
 }
 
+#[doc(hidden)]
 impl From<AnyEntry> for Entry {
     fn from(AnyEntry { kind, value, length, version, ttl_ms }: AnyEntry) -> Self {
         let Some(number) = (0..).zip(KINDS).find_map(|(number, it)| (it == kind).then_some(number)) else {
@@ -74,7 +77,6 @@ impl Entry {
 
 impl Answer {
     /// Why a caller that knows no envelopes cannot have this answer.
-    #[doc(hidden)]
     pub fn unreadable(&self) -> Option<String> {
         let (kind, ..) = match self {
             Self::Entry(entry) => open(entry.as_ref()?),

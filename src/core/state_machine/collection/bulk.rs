@@ -201,7 +201,6 @@ fn sorted<'a>(names: impl Iterator<Item = &'a [u8]>) -> Vec<Named<'a>> {
 }
 
 /// Puts elements in the order of their flat form, and drops those whose name came before. Returns how many it dropped.
-#[doc(hidden)]
 pub fn arrange(kind: Kind, elements: &mut Vec<Vec<u8>>) -> usize {
     let name: fn(&[u8]) -> &[u8] = match kind {
         Kind::Set => |member| member,

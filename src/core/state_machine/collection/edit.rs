@@ -18,11 +18,9 @@ use crate::state_machine::kind::{KeyEvent, Kind, Verb, strings};
 use crate::state_machine::{LimitError, MAX_PART_BYTES};
 
 /// Most bytes of the elements that one action returns from a partition. A single element may be longer.
-#[doc(hidden)]
 pub const MAX_RESULT_BYTES: usize = 2 * 1024 * 1024;
 
 /// Most elements that one operation or query names. Each costs microseconds, in which a node does nothing else.
-#[doc(hidden)]
 pub const MAX_NAMED: usize = 65_536;
 
 /// Actions in their order, each with the kind of collection that it is for. They stay encoded, so they take no more
@@ -31,26 +29,24 @@ pub const MAX_NAMED: usize = 65_536;
 pub struct Edits(#[serde(with = "crate::codec::bytes")] Vec<u8>);
 
 impl Edits {
-    #[doc(hidden)]
+    /// One action on a collection of this kind.
     pub fn of(kind: Kind, action: Action<'_>) -> Self {
         let mut bytes = Vec::with_capacity(action.added().map_or(0, <[u8]>::len) + 32);
         encode_into(&(kind, action), &mut bytes);
         Self(bytes)
     }
 
-    #[doc(hidden)]
+    /// Adds more actions behind these.
     pub fn append(&mut self, more: &Self) {
         self.0.extend(&more.0);
     }
 
     /// The encoded length.
-    #[doc(hidden)]
     pub fn bytes(&self) -> usize {
         self.0.len()
     }
 
     /// The actions, as far as they can be decoded.
-    #[doc(hidden)]
     pub fn iter(&self) -> impl Iterator<Item = (Kind, Action<'_>)> {
         let mut rest = &self.0[..];
         std::iter::from_fn(move || next(&mut rest))
@@ -83,7 +79,6 @@ impl Edits {
     }
 
     /// Whether the actions may need more memory.
-    #[doc(hidden)]
     pub fn may_grow(&self) -> bool {
         self.iter().any(|(_, action)| action.added().is_some())
     }
@@ -119,7 +114,7 @@ fn next<'a>(rest: &mut &'a [u8]) -> Option<(Kind, Action<'a>)> {
 
 /// One step on a collection. `names` and `elements` are encoded [`strings`](super::strings).
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-#[doc(hidden)]
+#[expect(missing_docs, reason = "the comment of each variant covers its fields")]
 pub enum Action<'a> {
     /// The number of elements.
     Count(#[serde(borrow)] Span<'a>),
@@ -227,6 +222,7 @@ impl<'a> Action<'a> {
     /// The number of all elements.
     pub const COUNT: Self = Self::Count(Span::ALL);
 
+    /// The action that returns all elements of a span, in order.
     pub const fn range(span: Span<'a>) -> Self {
         Self::Range { span, reverse: false, skip: 0, limit: u64::MAX }
     }
@@ -287,7 +283,7 @@ impl<'a> Action<'a> {
 
 /// Neighbouring elements.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-#[doc(hidden)]
+#[expect(missing_docs, reason = "the comment of each variant covers its fields")]
 pub enum Span<'a> {
     /// From one rank to another, which is included. Negative ones count from the end.
     Ranks(i64, i64),
@@ -302,13 +298,14 @@ pub enum Span<'a> {
 }
 
 impl Span<'_> {
+    /// All elements.
     pub const ALL: Self = Self::Ranks(0, -1);
+    /// No element.
     pub const NONE: Self = Self::Ranks(1, 0);
 }
 
 /// When an element is written.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct When {
     /// Only if its name exists, or only if not.
     pub exists: Option<bool>,
@@ -318,18 +315,17 @@ pub struct When {
 
 /// The id of a new element of a stream: milliseconds in the upper half, a counter in the lower.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-#[doc(hidden)]
 pub enum NewId {
     /// The next free id from this millisecond on.
     From(u64),
     /// The next free id within this millisecond.
     Within(u64),
+    /// This id.
     Exactly(u128),
 }
 
 /// What a stream remembers beside its elements.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Head {
     /// No later element has an id up to this one.
     pub last: u128,
@@ -340,10 +336,12 @@ pub struct Head {
 }
 
 impl Head {
+    /// The three numbers, big endian.
     pub fn encode(self) -> Vec<u8> {
         [&self.last.to_be_bytes()[..], &self.added.to_be_bytes(), &self.deleted.to_be_bytes()].concat()
     }
 
+    /// Reads what [`Head::encode`] has written.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (last, rest) = bytes.split_first_chunk()?;
         let (added, deleted) = rest.split_first_chunk()?;
@@ -354,19 +352,21 @@ impl Head {
 
 /// A floating-point number whose bytes have its order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[doc(hidden)]
 pub struct Score(pub u64);
 
 impl Score {
+    /// The length of an encoded score.
     pub const BYTES: usize = size_of::<u64>();
     const SIGN: u64 = 1 << 63;
 
+    /// The score for a number.
     pub fn of(number: f64) -> Self {
         // Adding 0.0 turns -0.0 into 0.0.
         let bits = (number + 0.0).to_bits();
         Self(if bits & Self::SIGN == 0 { bits | Self::SIGN } else { !bits })
     }
 
+    /// The number that this score stands for.
     pub fn number(self) -> f64 {
         f64::from_bits(if self.0 & Self::SIGN == 0 { !self.0 } else { self.0 & !Self::SIGN })
     }
@@ -384,7 +384,6 @@ impl Score {
 }
 
 /// The id and the rest of an element of a stream.
-#[doc(hidden)]
 pub fn split_id(element: &[u8]) -> (u128, &[u8]) {
     let (id, fields) = element.split_first_chunk().unwrap_or((&[0; 16], &[]));
     (u128::from_be_bytes(*id), fields)
@@ -393,17 +392,16 @@ pub fn split_id(element: &[u8]) -> (u128, &[u8]) {
 /// The result of an action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edited {
-    #[doc(hidden)]
+    /// What the action returns, or why it has failed.
     pub result: Result<Returned, Fault>,
-    #[doc(hidden)]
+    /// Whether the action has changed the collection.
     pub has_changed: bool,
     /// Whether the key exists afterwards.
-    #[doc(hidden)]
     pub exists: bool,
 }
 
 impl Edited {
-    #[doc(hidden)]
+    /// The bytes of the returned strings.
     pub fn bytes(&self) -> usize {
         self.result.as_ref().map_or(0, |returned| returned.strings.len())
     }
@@ -411,23 +409,28 @@ impl Edited {
 
 /// What an action returns. Each [`Action`] says which field it fills.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Returned {
+    /// A count, a length, a rank or a sum.
     pub number: Option<i64>,
+    /// Elements, as encoded [`strings`].
     #[serde(with = "crate::codec::bytes")]
     pub strings: Vec<u8>,
 }
 
 /// Why an action has changed nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub enum Fault {
     /// The key has another kind of value.
     WrongKind,
+    /// The key doesn't exist.
     NoSuchKey,
+    /// The list has no element at this rank.
     NoSuchRank,
+    /// The field's value is no integer.
     NotAnInteger,
+    /// The sum doesn't fit into an integer.
     Overflow,
+    /// The sum of the scores is not a number.
     NotANumber,
     /// The stream has this id, or a higher one.
     IdTooLow,

@@ -12,7 +12,6 @@ pub(super) const MAX_FLAT_BYTES: usize = 4096;
 
 /// What blocked clients need to know of a key.
 #[derive(Debug, Clone, Copy)]
-#[doc(hidden)]
 pub struct Outline {
     pub(crate) kind: Kind,
     pub(crate) length: usize,
@@ -63,7 +62,6 @@ impl Collection {
 
 impl StateMachine {
     /// `None`: the key is absent.
-    #[doc(hidden)]
     pub fn outline(&self, key: &Key) -> Option<Outline> {
         let it = self.collection(key);
         (!it.is_absent()).then(|| Outline { kind: it.kind(), length: it.len(), last_id: it.last_id() })

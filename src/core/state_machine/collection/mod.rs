@@ -50,12 +50,10 @@ const FEW: usize = 128;
 /// If more than this fraction (1/64) of all elements go at once, one pass over all is faster than a search for each.
 const REBUILT: usize = 64;
 /// A piece of the flat form ends before the element that would take it over this many bytes, unless that is its first.
-#[doc(hidden)]
 pub const PIECE_BYTES: usize = 64 * 1024;
 
 /// A collection of any size. An empty one stands for an absent key, unless it is a stream that had elements.
 #[derive(Clone)]
-#[doc(hidden)]
 pub struct Collection {
     kind: Kind,
     /// The elements in their order. A set is sorted by [`order`]. In a hash, each begins with a number that only grows.
@@ -84,6 +82,7 @@ impl Collection {
         Self { kind, records: Sequence::default(), index: None, head: Head::default() }
     }
 
+    /// The collection that has this flat form.
     pub fn from_flat(kind: Kind, flat: &[u8]) -> Self {
         let mut collection = Self::new(kind);
         collection.extend(flat);
@@ -132,6 +131,7 @@ impl Collection {
         }
     }
 
+    /// The whole collection in its flat form.
     pub fn flat(&self) -> Vec<u8> {
         self.piece(0, usize::MAX).0
     }

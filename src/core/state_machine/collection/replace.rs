@@ -8,7 +8,6 @@ const PIECE_ELEMENTS: usize = 512;
 
 impl Edits {
     /// Adds elements in their order, with one `Edits` for each few of them.
-    #[doc(hidden)]
     pub fn adding<E: AsRef<[u8]>>(kind: Kind, mut rest: &[E]) -> impl Iterator<Item = (&[E], Self)> {
         std::iter::from_fn(move || {
             let mut bytes = 0;
@@ -41,7 +40,6 @@ impl Edits {
     }
 
     /// Gives a stream this head.
-    #[doc(hidden)]
     pub fn setting_head(Head { last, added, deleted }: Head) -> Self {
         Self::of(
             Kind::Stream,

@@ -35,13 +35,11 @@ impl fmt::Display for Score {
 }
 
 /// The id of a stream's element.
-#[doc(hidden)]
 pub fn id_text(id: u128) -> String {
     format!("{}-{}", id >> 64, id & u128::from(u64::MAX))
 }
 
 /// Reads [`id_text`]. One that has only milliseconds gets this `counter`.
-#[doc(hidden)]
 pub fn parse_id(text: &[u8], counter: u64) -> Option<u128> {
     let text = str::from_utf8(text).ok()?;
     let (ms, counter) = match text.split_once('-') {

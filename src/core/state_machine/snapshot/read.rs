@@ -316,12 +316,10 @@ impl Restoring {
 
 /// Reads a snapshot as [`Restoring`] does, but keeps no keys: a partition of any size needs little memory.
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct Verifying(Restoring);
 
 /// What a valid snapshot contains.
 #[derive(Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Verified {
     /// Number of keys, except registered ones, which no restore brings back.
     pub keys: u64,
@@ -331,7 +329,9 @@ pub struct Verified {
 
 impl Verifying {
     /// See [`Restoring::push`].
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If the piece can't be decoded.
     pub fn push(&mut self, piece: &[u8]) -> Result<(), DecodeError> {
         self.0.push(piece)?;
         self.0.take_keys();
@@ -345,7 +345,9 @@ impl Verifying {
     }
 
     /// See [`Restoring::finish`].
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If the snapshot is incomplete or damaged.
     pub fn finish(self) -> Result<Verified, DecodeError> {
         let keys = self.0.keys_dropped.saturating_sub(self.0.state.registered()) as u64;
         Ok(Verified { keys, highest: self.0.finish()?.highest() })

@@ -172,7 +172,6 @@ pub enum Change {
 
 impl Change {
     /// Whether it has a result.
-    #[doc(hidden)]
     pub fn has_result(&self) -> bool {
         matches!(self, Self::Delete { .. } | Self::Increment { .. } | Self::Edit { .. })
     }
@@ -237,7 +236,6 @@ impl Change {
     }
 
     /// Bytes that it adds to the value of the key.
-    #[doc(hidden)]
     pub fn bytes(&self) -> usize {
         match self {
             Self::Put { value, .. } | Self::PutKind { value, .. } | Self::Replace { value } => value.len(),
@@ -291,7 +289,6 @@ impl Part {
     }
 
     /// Lets its changes raise the fences of their keys to this token. Call it after all other conditions are added.
-    #[doc(hidden)]
     pub fn add_fence(&mut self, token: FencingToken) {
         self.conditions.extend(self.changes.last().map(|(key, _)| (key.clone(), Condition::Fence(token))));
     }
@@ -338,7 +335,9 @@ impl Part {
     }
 
     /// Checks that the part is within the limits.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// The first limit that it exceeds.
     pub fn check(&self) -> Result<(), LimitError> {
         if self.key().is_none() || self.len() > MAX_TRANSACTION_KEYS {
             return Err(LimitError::TransactionKeys);

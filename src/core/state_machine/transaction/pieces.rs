@@ -16,10 +16,8 @@ use crate::mutation::{Mutation, planted};
 use crate::state_machine::{Key, Operation, Reply, StateMachine, Target};
 
 /// Maximum number of keys of a staged transaction.
-#[doc(hidden)]
 pub const MAX_STAGED_KEYS: usize = 100_000;
 /// Maximum bytes of its keys and values.
-#[doc(hidden)]
 pub const MAX_STAGED_BYTES: usize = 64 * 1024 * 1024;
 /// Most bytes of a piece, and most keys and named elements, unless a single value or action has more.
 const PIECE: (usize, usize) = (1024 * 1024, 2048);
@@ -30,7 +28,6 @@ impl Part {
     }
 
     /// Cuts it into about `count` pieces, or into more if those would be too large.
-    #[doc(hidden)]
     pub fn into_pieces(self, count: usize) -> Vec<Self> {
         let named = self.changes.iter().map(|(_, change)| change.named()).sum::<usize>();
         let most =
@@ -176,13 +173,11 @@ impl StateMachine {
     }
 
     /// What the leader must propose to go on with a decided part, if there is one.
-    #[doc(hidden)]
     pub fn next_piece(&self) -> Option<Operation> {
         self.key_locks.first_decided().map(|id| Operation::FinishPiece { id })
     }
 
     /// Finishes all decided parts, in a state that no leader will go on with.
-    #[doc(hidden)]
     pub fn finish_decided(&mut self) {
         while let Some(id) = self.key_locks.first_decided().filter(|_| !planted(Mutation::PiecesLeftOver)) {
             self.finish_piece(&id);
@@ -205,7 +200,6 @@ impl StateMachine {
 
     /// How many of these decisions, from the first on, one log entry should take: together they release no more than
     /// one full piece. At least one.
-    #[doc(hidden)]
     pub fn decisions_per_entry(&self, decisions: &[Decision]) -> usize {
         let mut sum = (0, 0);
         let fits = |decision: &&Decision| {

@@ -14,16 +14,14 @@ use crate::wire::Refusal;
 /// Which replicas the node has, and how fresh they are.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListCopies {
-    #[doc(hidden)]
+    /// The swarm whose replicas are meant.
     pub swarm: SwarmId,
 }
 
 /// The answer to [`ListCopies`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaCopies(
-    #[serde(deserialize_with = "at_most::<_, _, { MAX_PARTITIONS as usize }>")]
-    #[doc(hidden)]
-    pub Vec<ReplicaCopy>,
+    #[serde(deserialize_with = "at_most::<_, _, { MAX_PARTITIONS as usize }>")] pub Vec<ReplicaCopy>,
 );
 
 impl Ask for ListCopies {
@@ -38,14 +36,13 @@ impl Ask for ListCopies {
 /// Export a partition as one of the node's replicas has it. The answer is the export's number.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExportCopy {
-    #[doc(hidden)]
+    /// The swarm that has the partition.
     pub swarm: SwarmId,
-    #[doc(hidden)]
+    /// The partition to export.
     pub partition: PartitionId,
-    #[doc(hidden)]
+    /// The partition's depth.
     pub depth: u8,
     /// The replica to export from: that of the partition itself, or of an ancestor from before a split.
-    #[doc(hidden)]
     pub from: PartitionId,
 }
 

@@ -63,6 +63,5 @@ pub enum RivalKind {
 impl RivalKind {
     /// A swarm that was restored from a backup of the node's own. No swarm has this id. It is no variant, because
     /// released clients must decode it: they show it as a second swarm.
-    #[doc(hidden)]
     pub const COPY: Self = Self::Swarm(SwarmId(0));
 }

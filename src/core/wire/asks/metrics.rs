@@ -135,7 +135,6 @@ pub struct Latency {
 
 impl Latency {
     /// Counts one time.
-    #[doc(hidden)]
     pub fn add(&mut self, time: Duration) {
         let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         self.buckets[LATENCY_BOUNDS_US.partition_point(|bound| *bound < micros)] += 1;

@@ -74,7 +74,6 @@ pub struct PeerView {
 
 impl PeerView {
     /// A member of which the node has no measurement.
-    #[doc(hidden)]
     pub fn unlinked(node: NodeId) -> Self {
         Self { node, round_trip_us: None, is_unsteady: None, can_be_dialled: None, passed_over: None }
     }

@@ -10,11 +10,11 @@ use std::net::IpAddr;
 use super::MAX_SWARMS;
 use super::copies::Relation;
 use crate::protocol::{Core, NodeEvent, Output};
-use roundtable_client::net::ip_in;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Hello, Member as _, Message, Rival, RivalKind};
+use roundtable_net::ip_in;
 
 /// What is known of the size of another swarm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

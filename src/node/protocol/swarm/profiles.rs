@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use super::JoinedSwarm;
 use crate::protocol::Output;
-use roundtable_client::net::is_loopback;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::ring::Hosts;
@@ -17,6 +16,7 @@ use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{
     Labels, MAX_PROFILES, MAX_SHOWN_MEMBERS, MemberInfo, MemberList, Message, Presence, Profile,
 };
+use roundtable_net::is_loopback;
 
 /// Time for a node to hear of all members after its start, and of the host of a new member.
 const LEARNING: Duration = Duration::from_secs(5);

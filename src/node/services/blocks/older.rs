@@ -7,9 +7,9 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::Blocks;
+use roundtable_client::Client;
 use roundtable_client::blocks::{BlockTransfer, Search};
-use roundtable_client::client::Client;
-use roundtable_core::dataset::BlockId;
+use roundtable_core::batch::dataset::BlockId;
 use roundtable_core::future::boxed;
 use roundtable_core::wire::{BlockRefusal, BlockResponse, Response};
 

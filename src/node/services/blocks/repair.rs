@@ -15,10 +15,10 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::Blocks;
+use roundtable_client::Client;
 use roundtable_client::blocks::{BLOCK_LIMIT, Placement, remove_abandoned};
-use roundtable_client::client::Client;
 use roundtable_client::health::layout::Layout;
-use roundtable_core::dataset::BlockId;
+use roundtable_core::batch::dataset::BlockId;
 use roundtable_core::future::spawn_blocking;
 use roundtable_core::gossip::SMALL_SWARM;
 use roundtable_core::id::{DatasetId, NodeId, SwarmId};

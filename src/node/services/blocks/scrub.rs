@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::Blocks;
-use roundtable_core::dataset::BlockId;
+use roundtable_core::batch::dataset::BlockId;
 use roundtable_core::future::spawn_blocking;
 use roundtable_core::time::{Clock, Timestamp};
 

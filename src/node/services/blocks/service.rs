@@ -12,7 +12,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::task::TaskTracker;
 
 use super::older::Wanted;
-use roundtable_core::dataset::BlockId;
+use roundtable_core::batch::dataset::BlockId;
 use roundtable_core::future::{boxed, spawn_blocking};
 use roundtable_core::id::{DatasetId, NodeId, SwarmId};
 use roundtable_core::level::Level;

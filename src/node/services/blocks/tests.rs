@@ -11,10 +11,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Blocks, Repair};
 use crate::services::testing::{Members, SWARM};
+use roundtable_client::Client;
 use roundtable_client::blocks::{Temporary, incomplete_on};
-use roundtable_client::client::Client;
-use roundtable_client::client::testing::{Net, client_over, node};
-use roundtable_core::dataset::{BlockId, Format};
+use roundtable_client::internal::testing::{Net, client_over, node};
+use roundtable_core::batch::dataset::{BlockId, Format};
 use roundtable_core::id::{DatasetId, NodeId};
 use roundtable_core::mutation::{Mutation, finds_in_time};
 use roundtable_core::storage::{BlockLocation, BlockStore};

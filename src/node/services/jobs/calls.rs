@@ -7,7 +7,9 @@ use bytes::Bytes;
 
 use super::programs::Execution;
 use roundtable_client::jobs::CALLS_PER_TASK;
-use roundtable_core::compute::{Groups, Instance, MAX_ERROR_BYTES, Pairs, ProgramError, Records, TaskError};
+use roundtable_core::batch::compute::{
+    Groups, Instance, MAX_ERROR_BYTES, Pairs, ProgramError, Records, TaskError,
+};
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{MAX_TASK_FAILURES, WorkError};
 
@@ -15,7 +17,7 @@ use roundtable_core::wire::{MAX_TASK_FAILURES, WorkError};
 const MAX_TASK_FAILED_BYTES: usize = 3 * 1024 * 1024;
 
 const _: () =
-    assert!(MAX_TASK_FAILED_BYTES > roundtable_core::dataset::MAX_RECORD_BYTES + 2 * MAX_ERROR_BYTES);
+    assert!(MAX_TASK_FAILED_BYTES > roundtable_core::batch::dataset::MAX_RECORD_BYTES + 2 * MAX_ERROR_BYTES);
 
 /// The records that have failed in a task.
 #[derive(Debug, Default)]

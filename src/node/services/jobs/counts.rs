@@ -70,7 +70,7 @@ impl TaskCounts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_core::compute::Limits;
+    use roundtable_core::batch::compute::Limits;
     use roundtable_core::wire::{Destination, ProgramCall, ProgramRef};
 
     fn task(job: u128) -> WorkRequest {
@@ -81,7 +81,7 @@ mod tests {
             range: 0,
             call: ProgramCall { program, arguments: Vec::new(), limits },
             runs: Vec::new(),
-            format: roundtable_core::dataset::Format::Lines,
+            format: roundtable_core::batch::dataset::Format::Lines,
             destination: Destination::Answer,
         }
     }

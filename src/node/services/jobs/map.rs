@@ -14,12 +14,12 @@ use super::calls::{Failures, SmallCalls};
 use super::programs::{Execution, failed};
 use super::runs::{Reserved, RunFile, Runs, WRITE_BYTES};
 use super::{Service, memory};
-use roundtable_client::client::Error;
+use roundtable_client::Error;
 use roundtable_client::report::json::{MAX_READABLE_TIMES, readable};
-use roundtable_core::compute::{
+use roundtable_core::batch::compute::{
     Instance, MapTask, Mapped, Partitioning, ProgramError, Ranges, Spills, TABLE_BYTES, TaskError,
 };
-use roundtable_core::dataset::{Format, MAX_BLOCK_BYTES};
+use roundtable_core::batch::dataset::{Format, MAX_BLOCK_BYTES};
 use roundtable_core::id::{JobId, PartitionId, SwarmId};
 use roundtable_core::state_machine::{Entry, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, MAX_VALUE_BYTES};
 use roundtable_core::sync::lock;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use roundtable_client::jobs::shuffle::Fetching;
-use roundtable_core::compute::{MAX_GROUP_BYTES, TABLE_BYTES};
-use roundtable_core::dataset::MAX_BLOCK_BYTES;
+use roundtable_core::batch::compute::{MAX_GROUP_BYTES, TABLE_BYTES};
+use roundtable_core::batch::dataset::MAX_BLOCK_BYTES;
 use roundtable_core::wire::{InputRef, RunRef};
 
 /// The unit of the semaphore.
@@ -108,7 +108,7 @@ pub(super) fn of_reducing(runs: &[RunRef], own_bytes: u64) -> u64 {
 mod tests {
     use super::*;
     use futures::FutureExt;
-    use roundtable_client::jobs::{DEFAULT_JOB_MEMORY, MIN_JOB_MEMORY};
+    use roundtable_client::{DEFAULT_JOB_MEMORY, MIN_JOB_MEMORY};
 
     #[tokio::test]
     async fn no_more_is_taken_than_there_is() {
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn the_least_is_enough_for_every_ordinary_task() {
-        use roundtable_core::dataset::{BlockId, BlockInfo};
+        use roundtable_core::batch::dataset::{BlockId, BlockInfo};
         use roundtable_core::id::{DatasetId, NodeId};
         // As many blocks and records as one sort task has: 16 MiB, and 64 MiB beside them at 40 bytes per record.
         let block = |number| InputRef {

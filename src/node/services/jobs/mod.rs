@@ -40,9 +40,9 @@ use memory::{Memory, MemoryShare};
 use merge::MergeRange;
 use queue::Assignment;
 use reduce::ReduceRange;
-use roundtable_client::blocks::{BlockTransfer, DatasetError};
-use roundtable_client::client::Client;
+use roundtable_client::blocks::BlockTransfer;
 use roundtable_client::jobs::MAX_SLOTS;
+use roundtable_client::{Client, DatasetError};
 use roundtable_core::future::{boxed, spawn_blocking};
 use roundtable_core::id::{JobId, NodeId, SwarmId};
 use roundtable_core::wire::{

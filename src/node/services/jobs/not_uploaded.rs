@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Service;
-use roundtable_core::compute::Executable;
+use roundtable_core::batch::compute::Executable;
 use roundtable_core::wire::WorkError;
 
 #[derive(Debug)]

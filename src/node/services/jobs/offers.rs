@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Service;
 use roundtable_client::jobs::MAX_COMMAND_TIME_MS;
-use roundtable_core::compute::ProgramError;
+use roundtable_core::batch::compute::ProgramError;
 use roundtable_core::future::{Boxed, boxed, spawn_blocking};
 use roundtable_core::wire::{
     Callers, CommandCall, CommandEnd, MAX_LISTED_OFFERS, OfferedCommand, Site, WorkError, WorkResponse,
@@ -29,7 +29,6 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(30);
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the processes of a command.
-#[doc(hidden)]
 pub trait Launcher: Debug + Send + Sync {
     /// Runs the command for a record, and returns its output of at most `output_bytes`. Dropping the future ends the
     /// command and its children. [`WorkError::Program`] blames the record, and any other error this machine.
@@ -48,6 +47,9 @@ pub trait Launcher: Debug + Send + Sync {
     }
 
     /// A number that changes with the command, or why it cannot run now. May block the thread.
+    ///
+    /// # Errors
+    /// Why the command can't run now, in words for users.
     fn version(&self) -> Result<u32, String> {
         Ok(0)
     }
@@ -55,17 +57,19 @@ pub trait Launcher: Debug + Send + Sync {
 
 /// A command under a name.
 #[derive(Debug, Clone)]
-#[doc(hidden)]
 pub struct Offer {
+    /// The name by which jobs ask for the command.
     pub name: String,
+    /// Who may run it.
     pub callers: Callers,
+    /// What starts it.
     pub launcher: Arc<dyn Launcher>,
 }
 
 /// The commands of a member.
 #[derive(Debug, Clone, Default)]
-#[doc(hidden)]
 pub struct Offers {
+    /// The commands.
     pub all: Vec<Offer>,
     /// How many run at once; by default one for each processor.
     pub slots: Option<NonZeroU32>,

@@ -6,8 +6,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::Service;
-use roundtable_client::blocks::{BlockTransfer, DatasetError};
-use roundtable_core::dataset::{Block, BlockId, BlockInfo};
+use roundtable_client::DatasetError;
+use roundtable_client::blocks::BlockTransfer;
+use roundtable_core::batch::dataset::{Block, BlockId, BlockInfo};
 use roundtable_core::future::boxed;
 use roundtable_core::id::DatasetId;
 use roundtable_core::wire::{RANGE_BLOCKS, WorkError};

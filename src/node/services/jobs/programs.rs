@@ -8,9 +8,9 @@ use tokio_util::sync::CancellationToken;
 use super::Service;
 use super::offers::Offers;
 use super::uploaded::UploadedPrograms;
-use roundtable_client::client::Clock;
-use roundtable_client::jobs::ProgramsError;
-use roundtable_core::compute::{
+use roundtable_client::ProgramsError;
+use roundtable_client::internal::Clock;
+use roundtable_core::batch::compute::{
     Executable, Instance, Limits, MAX_ARGUMENT_BYTES, MAX_ARGUMENTS, Program, ProgramError, ProgramName,
     Shape, TaskError, ready,
 };

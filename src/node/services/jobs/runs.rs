@@ -15,9 +15,9 @@ use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
 use super::{Launcher, Offer};
+use roundtable_core::batch::sort::{Run, RunPart};
 use roundtable_core::future::spawn_blocking;
 use roundtable_core::id::JobId;
-use roundtable_core::sort::{Run, RunPart};
 use roundtable_core::storage::{BlockStore, is_full};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;

@@ -13,12 +13,11 @@ use tokio_util::sync::CancellationToken;
 use super::{Programs, WorkQueue, Worker};
 use crate::services::blocks::tests::{read, write};
 use crate::services::testing::Members;
-use roundtable_client::client::Client;
-use roundtable_client::client::testing::{client_over, node};
-use roundtable_client::jobs::{MIN_JOB_MEMORY, SortError, SortSummary};
-use roundtable_core::dataset::Format;
+use roundtable_client::internal::testing::{client_over, node};
+use roundtable_client::{Client, MIN_JOB_MEMORY, SortError, SortSummary};
+use roundtable_core::batch::dataset::Format;
+use roundtable_core::batch::sort::Order;
 use roundtable_core::id::NodeId;
-use roundtable_core::sort::Order;
 use roundtable_core::wire::{Request, Response, Rpc, RpcError, WorkError, WorkResponse};
 
 /// [`Members`] with workers.

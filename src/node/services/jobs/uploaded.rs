@@ -6,10 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use tokio::sync::{OnceCell, Semaphore};
 
 use super::Service;
-use roundtable_client::blocks::DatasetError;
-use roundtable_client::jobs::UploadError;
 use roundtable_client::wasm::{CompiledProgram, Runtime};
-use roundtable_core::compute::{Executable, ProgramError};
+use roundtable_client::{DatasetError, UploadError};
+use roundtable_core::batch::compute::{Executable, ProgramError};
 use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Site, WorkError};

@@ -13,8 +13,11 @@ use tokio::sync::{Notify, OnceCell, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::TaskTracker;
 
-use roundtable_client::client::{DEFAULT_DEADLINE, MAX_SHARD_BODY_BYTES};
-use roundtable_client::shard_rules::{BATCH_BYTES, CALL_BYTES, MAX_OPEN_CALLS, member_of, millis, take_room};
+use roundtable_client::DEFAULT_DEADLINE;
+use roundtable_client::internal::MAX_SHARD_BODY_BYTES;
+use roundtable_client::internal::shard_rules::{
+    BATCH_BYTES, CALL_BYTES, MAX_OPEN_CALLS, member_of, millis, take_room,
+};
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::{MAX_DEADLINE, MAX_KEY_BYTES};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::sim::checks::invariants::Violation;
 use crate::sim::run::{Failure, Simulation};
-use roundtable_client::client::Client;
+use roundtable_client::Client;
 use roundtable_client::health::ready::{Unready, readiness, status_after_elections};
 use roundtable_client::recovery::{Action, Findings, Progress, Recovery, RecoveryError};
 use roundtable_core::future::boxed;

@@ -18,8 +18,7 @@ use crate::sim::features::Feature;
 use crate::sim::run::{CONVERGED, Failure, Simulation};
 use crate::sim::world::machine::Spot;
 use crate::sim::world::network::LinkConditions;
-use roundtable_client::client::Client;
-use roundtable_client::net::UNUSED_AFTER;
+use roundtable_client::Client;
 use roundtable_client::recovery::{Findings, Outage};
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
@@ -28,6 +27,7 @@ use roundtable_core::replication::Role;
 use roundtable_core::ring::{PolicyChange, ReplicaCount};
 use roundtable_core::sync::lock;
 use roundtable_core::wire::Member as _;
+use roundtable_net::UNUSED_AFTER;
 
 const PARTITIONS: u32 = 4;
 /// The number of counters that a client increments.

@@ -19,8 +19,9 @@ use crate::sim::checks::invariants::Violation;
 use crate::sim::run::{CONVERGED, Failure, Simulation};
 use crate::sim::world::library::Seen;
 use crate::sim::world::rpc::SimulatedRpc;
-use roundtable_client::client::{Client, MAX_DEADLINE};
+use roundtable_client::Client;
 use roundtable_core::id::NodeId;
+use roundtable_core::state_machine::MAX_DEADLINE;
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{Request, Response, Rpc, RpcError};
 

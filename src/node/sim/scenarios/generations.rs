@@ -11,9 +11,11 @@ use rand::RngExt as _;
 use crate::sim::checks::invariants::Violation;
 use crate::sim::run::{CONVERGED, Failure, Simulation};
 use crate::sim::{Feature, Options, Scenario};
-use roundtable_client::client::{ClaimTerms, Client, DEFAULT_LEASE, Error, LockMode, claim_of};
+use roundtable_client::internal::{ClaimTerms, claim_of};
+use roundtable_client::{Client, DEFAULT_LEASE, Error};
 use roundtable_core::future::{ALL_AT_ONCE, boxed, try_join_all};
 use roundtable_core::id::FencingToken;
+use roundtable_core::state_machine::LockMode;
 use roundtable_core::time::Timestamp;
 
 const PARTITIONS: u32 = 4;

@@ -9,7 +9,8 @@ use crate::sim::run::{Options, Simulation};
 use crate::sim::workloads::listings::Listings;
 use crate::sim::world::network::LinkConditions;
 use crate::sim::{Feature, Scenario};
-use roundtable_client::client::{Client, Error, ScanError, ScanFailure};
+use roundtable_client::internal::ScanFailure;
+use roundtable_client::{Client, Error, ScanError};
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::mutation::{Mutation, finds_in_seeds};
 use roundtable_core::seeds::seeds;
@@ -114,7 +115,7 @@ fn a_long_listing_of_a_busy_prefix_gets_two_attempts() {
 #[tokio::test(start_paused = true)]
 async fn only_a_named_key_counts_as_a_change_and_an_older_swarm_refuses() {
     // Its leaders keep no record.
-    let net = roundtable_client::client::testing::Net::new();
+    let net = roundtable_client::internal::testing::Net::new();
     assert_eq!(net.client().scan_atomic("db/").await, Err(ScanError::Unconfirmed));
     net.refuse_level_six();
     let refused = net.client().scan_atomic("db/").await;
@@ -123,8 +124,8 @@ async fn only_a_named_key_counts_as_a_change_and_an_older_swarm_refuses() {
 
 #[tokio::test(start_paused = true)]
 async fn a_prefix_beyond_the_limit_gives_nothing() {
-    let client = roundtable_client::client::testing::Net::new().recording().client();
-    let megabytes = roundtable_client::client::MAX_ATOMIC_SCAN_BYTES >> 20;
+    let client = roundtable_client::internal::testing::Net::new().recording().client();
+    let megabytes = roundtable_client::internal::MAX_ATOMIC_SCAN_BYTES >> 20;
     for number in 0..megabytes {
         client.put(format!("db/{}{number}", u8::from(number == 0)), vec![0; 1 << 20]).await.unwrap();
     }

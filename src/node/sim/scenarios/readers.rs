@@ -16,13 +16,12 @@ use crate::sim::world::library::{Seen, TICK};
 use crate::sim::world::network::LinkConditions;
 use crate::sim::world::rpc::SimulatedRpc;
 use crate::sim::{Feature, Scenario};
-use roundtable_client::client::{
-    AnyChange, ChangeFeeds, Client, ListBudget, MAX_DEADLINE, PartitionRef, Parts, Watcher,
-};
+use roundtable_client::Client;
+use roundtable_client::internal::{AnyChange, ChangeFeeds, ListBudget, PartitionRef, Parts, Watcher};
 use roundtable_core::future::{ALL_AT_ONCE, boxed, join_all};
 use roundtable_core::mutation::{Mutation, finds_in_seeds};
 use roundtable_core::state_machine::logged::Change;
-use roundtable_core::state_machine::{Answer, Database, Key, PageSize, Query, Stamp, Watch};
+use roundtable_core::state_machine::{Answer, Database, Key, MAX_DEADLINE, PageSize, Query, Stamp, Watch};
 use roundtable_core::sync::lock;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -14,7 +14,7 @@ use super::transactors::{KEYS, key};
 use crate::sim::checks::checker::transactions::{Name, Restored};
 use crate::sim::checks::checker::{Op, Ret};
 use crate::sim::run::{Failure, Simulation};
-use roundtable_client::client::backup::{Completion, Cutter, LogEnds};
+use roundtable_client::backup::{Completion, Cutter, LogEnds};
 use roundtable_core::id::PartitionId;
 use roundtable_core::replication::Role;
 use roundtable_core::ring::{RingPosition, Span};

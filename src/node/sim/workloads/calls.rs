@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use crate::sim::world::World;
 use crate::sim::world::library::Library;
-use roundtable_client::client::{Client, Error, Outcome, PartitionRef};
+use roundtable_client::internal::PartitionRef;
+use roundtable_client::{Client, Error, Outcome};
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
 use roundtable_core::ring::Span;

@@ -15,9 +15,11 @@ use crate::sim::checks::checker::locks::{LockRequest, Section, violations};
 use crate::sim::checks::invariants::Violation;
 use crate::sim::world::library::Seen;
 use crate::sim::world::rpc::SimulatedRpc;
-use roundtable_client::client::{ClaimTerms, Client, Error, LockMode, claim_of};
+use roundtable_client::internal::{ClaimTerms, claim_of};
+use roundtable_client::{Client, Error};
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::{NodeId, Version};
+use roundtable_core::state_machine::LockMode;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Request, Response, Rpc, RpcError};
 

@@ -19,7 +19,7 @@ use crate::sim::checks::checker::{Op, Recorder, Ret};
 use crate::sim::world::MAX_GAIN_PPM;
 use crate::sim::world::library::Seen;
 use crate::sim::world::rpc::{Position, SimulatedRpc};
-use roundtable_client::client::{Client, Error};
+use roundtable_client::{Client, Error};
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::{NodeId, Version};
 use roundtable_core::sync::lock;

@@ -19,7 +19,7 @@ use crate::sim::run::{Failure, Simulation};
 use crate::sim::world::library::Seen;
 use crate::sim::world::network::LinkConditions;
 use crate::sim::world::rpc::SimulatedRpc;
-use roundtable_client::client::{Attempt, Client, Error, TransactionError};
+use roundtable_client::{Attempt, Client, Error, TransactionError};
 use roundtable_core::future::{ALL_AT_ONCE, Boxed, boxed, try_join_all};
 
 const ACCOUNTS: [&str; 3] = ["bank/a", "bank/b", "bank/c"];

@@ -22,9 +22,10 @@ use crate::sim::checks::checker::transactions::{self, Name, Seen as Observed};
 use crate::sim::checks::invariants::Violation;
 use crate::sim::world::library::Seen;
 use crate::sim::world::rpc::SimulatedRpc;
-use roundtable_client::client::{Client, Condition, Error, Outcome, Parts};
+use roundtable_client::internal::Parts;
+use roundtable_client::{Client, Error, Outcome};
 use roundtable_core::id::NodeId;
-use roundtable_core::state_machine::logged;
+use roundtable_core::state_machine::{Condition, logged};
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{Request, Response, Rpc, RpcError};
 

@@ -1,6 +1,7 @@
 //! Commits a small transaction as a large one is committed: in pieces.
 
-use roundtable_client::client::{Client, Coordinator, Next, PartitionRef, Parts};
+use roundtable_client::Client;
+use roundtable_client::internal::{Coordinator, Next, PartitionRef, Parts};
 use roundtable_core::id::SwarmId;
 use roundtable_core::state_machine::{Answer, PartitionTime, Query, Reply, Transacted, TransactionId};
 

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::sim::checks::invariants::Violation;
 use crate::sim::world::library::Seen;
 use crate::sim::world::rpc::SimulatedRpc;
-use roundtable_client::client::{Client, Error, Mirror};
+use roundtable_client::{Client, Error, Mirror};
 use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
 use roundtable_core::id::Version;
 

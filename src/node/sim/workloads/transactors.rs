@@ -17,7 +17,7 @@ use super::calls::{Ask, Calls, Done, holder_of};
 use crate::sim::checks::checker::transactions::{Name, Seen};
 use crate::sim::features::Feature;
 use crate::sim::world::{Alarm, World};
-use roundtable_client::client::{Coordinator, Next, Parts};
+use roundtable_client::internal::{Coordinator, Next, Parts};
 use roundtable_core::id::{NodeId, Version};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::ring::Span;

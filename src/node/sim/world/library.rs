@@ -15,7 +15,7 @@ use super::rpc::{Outgoing, SimulatedRpc};
 use super::{Alarm, CallId, World};
 use crate::sim::checks::invariants::{Violation, memory_refusals};
 use crate::sim::run::{CONVERGED, Failure, Simulation};
-use roundtable_client::client::Client;
+use roundtable_client::Client;
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Refusal, Response};

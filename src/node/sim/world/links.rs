@@ -7,9 +7,9 @@ use rand::RngExt as _;
 use super::machine::{Forwarded, Machine};
 use super::network::{Lane, SILENCE_MS};
 use super::{Event, World};
-use roundtable_client::net::UNUSED_AFTER;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
+use roundtable_net::UNUSED_AFTER;
 
 impl World {
     fn link_up(&mut self, at: NodeId, peer: NodeId, epoch: u64) {

@@ -7,7 +7,7 @@ use crate::redis::budget::no_memory;
 use crate::redis::reply::{Protocol, Reply};
 use crate::redis::server::ClientInfo;
 use crate::redis::session::Session;
-use roundtable_client::client::Bearer;
+use roundtable_client::internal::Bearer;
 use roundtable_core::state_machine::integer;
 use roundtable_core::sync::lock;
 

@@ -15,9 +15,10 @@ use super::{Arguments, Command, NO_KEY, ONE_KEY, Planned, alone, not_an_integer,
 use crate::redis::plan::{Plan, ServerCommand, Update};
 use crate::redis::reply::Reply;
 use crate::redis::session::Session;
-use roundtable_client::client::{ClaimTerms, DEFAULT_LEASE, LockGrant, LockMode, claim_of};
+use roundtable_client::DEFAULT_LEASE;
+use roundtable_client::internal::{ClaimTerms, LockGrant, claim_of};
 use roundtable_core::id::FencingToken;
-use roundtable_core::state_machine::{Claim, integer};
+use roundtable_core::state_machine::{Claim, LockMode, integer};
 
 pub(super) const COMMANDS: &[Command] = &[
     alone(server("rt.lock", -3, take)),

@@ -14,7 +14,8 @@ use super::view::{AttemptState, CommandEffects, KeysView, Missing, Question, Thr
 use crate::redis::failure::{ExecFailure, too_much};
 use crate::redis::plan::{CommandOutput, MAX_RANGE_BYTES, RedisTransaction, Remote, Slot};
 use crate::redis::server::PublishPermit;
-use roundtable_client::client::{Basis, Draft, Engine, Error, TransactionError};
+use roundtable_client::internal::{Basis, Draft, Engine};
+use roundtable_client::{Error, TransactionError};
 use roundtable_core::state_machine::logged::Change;
 use roundtable_core::state_machine::{Edited, Key, MAX_KEY_BYTES, MAX_STAGED_KEYS};
 use roundtable_core::time::{Clock, Timestamp};
@@ -261,7 +262,7 @@ impl ExecAttempt<'_> {
 #[ignore = "slow"]
 async fn a_large_transaction_has_its_whole_time_for_the_second_attempt() {
     use crate::redis::tests::{merged, session};
-    use roundtable_client::client::testing::{MS, Net, NodeBehaviour};
+    use roundtable_client::internal::testing::{MS, Net, NodeBehaviour};
     use roundtable_core::id::SwarmId;
     use roundtable_core::wire::Refusal;
 
@@ -307,8 +308,8 @@ async fn a_large_transaction_has_its_whole_time_for_the_second_attempt() {
 mod tests {
     use super::*;
     use crate::redis::tests::{merged, session};
-    use roundtable_client::client::MAX_DEADLINE;
-    use roundtable_client::client::testing::Net;
+    use roundtable_client::internal::testing::Net;
+    use roundtable_core::state_machine::MAX_DEADLINE;
 
     #[tokio::test]
     async fn only_merged_scripts_give_up_at_half_time() {

@@ -20,11 +20,11 @@ use super::store::PipelineStore;
 use crate::redis::failure::refusal;
 use crate::redis::plan::{Awaited, BlockedOn, Plan, Slot, Update};
 use crate::redis::reply::Reply;
-use roundtable_client::client::{Client, Error, MAX_DEADLINE};
+use roundtable_client::{Client, Error};
 use roundtable_core::future::{ALL_AT_ONCE, boxed, join_all};
 use roundtable_core::state_machine::collection::{Action, Head};
 use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{Edits, Key, Want, strings};
+use roundtable_core::state_machine::{Edits, Key, MAX_DEADLINE, Want, strings};
 
 /// About the memory of waiting at one key.
 const WAIT_BYTES: usize = 2048;

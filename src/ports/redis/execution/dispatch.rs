@@ -12,7 +12,8 @@ use super::store::{PARALLEL_KEYS, PipelineStore, operation};
 use crate::redis::failure::{ExecFailure, all_deleted, answer_to, refusal};
 use crate::redis::plan::{CommandOutput, Plan, RedisTransaction, Single, Slot, Update, Watched};
 use crate::redis::reply::Reply;
-use roundtable_client::client::{ClaimTerms, Client, Error};
+use roundtable_client::internal::ClaimTerms;
+use roundtable_client::{Client, Error};
 use roundtable_core::state_machine::collection::{Action, AnyEntry, Fault};
 use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::{

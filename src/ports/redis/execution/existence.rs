@@ -6,7 +6,7 @@
 use super::store::PipelineStore;
 use crate::redis::plan::{CommandOutput, RedisTransaction, Update};
 use crate::redis::reply::Reply;
-use roundtable_client::client::Error;
+use roundtable_client::Error;
 use roundtable_core::state_machine::{Edits, Key, Stamp};
 
 /// How often the stamps of several keys may differ from those before, until the keys are read in a transaction.

@@ -23,7 +23,8 @@ use super::store::PipelineStore;
 use crate::redis::failure::ExecFailure;
 use crate::redis::plan::{Plan, RedisTransaction};
 use crate::redis::server::{Deadline, Dequeued, QueueHead, QueuedCommit};
-use roundtable_client::client::{Engine, Error, TransactionError};
+use roundtable_client::internal::Engine;
+use roundtable_client::{Error, TransactionError};
 use roundtable_core::state_machine::{LeaseMode, MAX_KEY_BYTES};
 
 /// The name of the queue of pipelines. Large commits of two servers nearly always share some key, and one key lease on
@@ -281,11 +282,11 @@ mod tests {
 
     use super::*;
     use crate::redis::tests::{merged, session};
-    #[cfg(feature = "lua")]
-    use roundtable_client::client::MAX_DEADLINE;
-    use roundtable_client::client::testing::{MS, Net, NodeBehaviour};
     use roundtable_client::health::layout::Layout;
+    use roundtable_client::internal::testing::{MS, Net, NodeBehaviour};
     use roundtable_client::location::KeyLocation;
+    #[cfg(feature = "lua")]
+    use roundtable_core::state_machine::MAX_DEADLINE;
     use roundtable_core::wire::Refusal;
 
     /// Commits a pipeline on keys of its own, and returns when that was done.

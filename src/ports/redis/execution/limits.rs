@@ -7,7 +7,7 @@ use crate::redis::failure::{ANSWER_TOO_LONG, ExecFailure};
 use crate::redis::plan::{Plan, RedisTransaction};
 use crate::redis::reply::Reply;
 use crate::redis::scripts::Interrupted;
-use roundtable_client::client::{Error, TransactionError};
+use roundtable_client::{Error, TransactionError};
 
 static OVER_LIMIT: AtomicU64 = AtomicU64::new(0);
 

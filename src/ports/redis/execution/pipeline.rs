@@ -18,7 +18,7 @@ use crate::redis::failure::ExecFailure;
 use crate::redis::plan::{Plan, RedisTransaction};
 use crate::redis::reply::Reply;
 use crate::redis::scripts::Interrupted;
-use roundtable_client::client::Outcome;
+use roundtable_client::Outcome;
 
 /// Fewer commands than this are faster one by one, except a [short group](super::short_group). A group that has failed is cut into this many.
 const MIN_GROUP: usize = 4;
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
     use crate::redis::commands::plan;
     use crate::redis::tests::{answers, session};
-    use roundtable_client::client::testing::{Net, NodeBehaviour};
+    use roundtable_client::internal::testing::{Net, NodeBehaviour};
     use roundtable_core::wire::Refusal;
 
     fn counting(keys: &[String]) -> Vec<u8> {

@@ -6,7 +6,8 @@ use super::store::PipelineStore;
 use crate::redis::failure::ExecFailure;
 use crate::redis::plan::{CommandOutput, Plan, RedisTransaction, ServerCommand};
 use crate::redis::server::PublishPermit;
-use roundtable_client::client::{Basis, Draft, TransactionError};
+use roundtable_client::TransactionError;
+use roundtable_client::internal::{Basis, Draft};
 
 impl PipelineStore<'_> {
     /// Waits until earlier transactions at the keys of a draft have published, if it has messages itself.

@@ -13,7 +13,7 @@ use super::store::PipelineStore;
 use crate::redis::plan::{About, Sentinel};
 use crate::redis::reply::Reply;
 use crate::redis::server::{ip_of, reachable};
-use roundtable_client::client::Error;
+use roundtable_client::Error;
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 

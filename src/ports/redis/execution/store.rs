@@ -11,7 +11,8 @@ use crate::redis::budget::{Reads, Share};
 use crate::redis::failure::ExecFailure;
 use crate::redis::plan::Slot;
 use crate::redis::server::ServerState;
-use roundtable_client::client::{Client, Error, failure, unexpected};
+use roundtable_client::internal::{failure, unexpected};
+use roundtable_client::{Client, Error};
 use roundtable_core::future::Yielder;
 use roundtable_core::id::Version;
 use roundtable_core::state_machine::collection::AnyEntry;
@@ -227,7 +228,7 @@ async fn a_read_of_many_keys_lets_other_tasks_run() {
     use crate::redis::tests::{merged, session};
 
     let (client, server) =
-        (roundtable_client::client::testing::Net::new().upgraded().client(), session(None).shared.clone());
+        (roundtable_client::internal::testing::Net::new().upgraded().client(), session(None).shared.clone());
     let sets = merged((0..6000).map(|key| format!("set {key} v")));
     PipelineStore::new(&client, &server).commit(&sets).await.unwrap();
     let store = PipelineStore::new(&client, &server);

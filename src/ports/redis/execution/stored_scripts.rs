@@ -18,9 +18,8 @@ use crate::redis::failure::ExecFailure;
 use crate::redis::plan::RedisTransaction;
 use crate::redis::reply::Reply;
 use crate::redis::scripts::{MAX_SCRIPT_BYTES, Script, ScriptCommand, ScriptHash};
-use roundtable_client::blocks::DatasetError;
-use roundtable_client::client::{Client, Error};
-use roundtable_core::dataset::{Format, SCRIPT_PREFIX};
+use roundtable_client::{Client, DatasetError, Error};
+use roundtable_core::batch::dataset::{Format, SCRIPT_PREFIX};
 use roundtable_core::future::try_join_all;
 use roundtable_core::time::Timestamp;
 

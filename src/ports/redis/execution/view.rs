@@ -23,7 +23,7 @@ use crate::redis::reply::Reply;
 use crate::redis::scripts::{Interpreter, Invocation, no_script};
 use crate::redis::server::ServerState;
 use roundtable_client::channels::glob;
-use roundtable_client::client::{Basis, Draft, LockGrant};
+use roundtable_client::internal::{Basis, Draft, LockGrant};
 use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::{Condition, Database, Key, MAX_STAGED_BYTES, MAX_STAGED_KEYS};
 use roundtable_core::wire::ChannelMessage;

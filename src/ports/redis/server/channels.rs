@@ -17,7 +17,7 @@ use super::notifications::{self, Selection};
 use crate::redis::budget::{Budget, FREE_BYTES, Share, no_memory};
 use crate::redis::reply::Reply;
 use roundtable_client::channels::{self, Topics, glob};
-use roundtable_client::client::{Client, Error};
+use roundtable_client::{Client, Error};
 use roundtable_core::state_machine::{Key, KeyEvent};
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{ChannelMessage, TopicKind};

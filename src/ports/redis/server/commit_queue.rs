@@ -9,7 +9,8 @@ use tokio::sync::oneshot;
 
 use crate::redis::failure::ExecFailure;
 use crate::redis::plan::{CommandOutput, RedisTransaction};
-use roundtable_client::client::{Error, Rights};
+use roundtable_client::Error;
+use roundtable_core::access::Rights;
 use roundtable_core::sync::lock;
 
 /// A joint commit takes in no more queued transactions once it has this many commands.

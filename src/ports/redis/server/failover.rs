@@ -16,7 +16,8 @@ use tokio::sync::Notify;
 
 use super::channels::{Channels, SWITCH_MASTER};
 use super::masters::{self, Masters, Starts};
-use roundtable_client::client::{Client, Error, PartitionRef};
+use roundtable_client::internal::PartitionRef;
+use roundtable_client::{Client, Error};
 use roundtable_core::future::{boxed, finish_anyway, join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::state_machine::Query;
@@ -257,7 +258,7 @@ fn distance(one: IpAddr, other: IpAddr) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_client::client::testing::{Net, node};
+    use roundtable_client::internal::testing::{Net, node};
 
     #[tokio::test(start_paused = true)]
     async fn a_client_is_told_addresses_that_it_can_reach() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 
-use roundtable_client::client::Client;
+use roundtable_client::Client;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;
@@ -75,7 +75,7 @@ pub(super) fn oldest<A>(starts: &Starts, members: impl Iterator<Item = (NodeId, 
 #[cfg(test)]
 #[test]
 fn the_oldest_healthy_member_is_the_master_and_errors_of_measurement_change_nothing() {
-    use roundtable_client::client::testing::node;
+    use roundtable_client::internal::testing::node;
 
     let master = |starts_ms: [Option<i128>; 3]| {
         let starts = (1..).zip(starts_ms).filter_map(|(number, at)| Some((node(number), at? * 1000)));

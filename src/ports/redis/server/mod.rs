@@ -26,7 +26,7 @@ pub(super) use commit_queue::{CommitQueues, Deadline, Dequeued, QueueHead, Queue
 pub(super) use failover::{Failover, ip_of, reachable};
 pub(super) use notifications::Selection;
 pub(super) use publish_order::{PublishOrder, PublishPermit};
-use roundtable_client::client::Client;
+use roundtable_client::Client;
 use roundtable_core::time::{Clock, Timestamp};
 
 /// Up to this many pipelines of a server commit separately at the same time, unless they conflict.

@@ -19,7 +19,8 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use roundtable_client::client::{Client, Error, PartitionRef};
+use roundtable_client::internal::PartitionRef;
+use roundtable_client::{Client, Error};
 use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::{Key, KeyEvent, Verb, Watch};
 use roundtable_core::time::Timestamp;

@@ -12,9 +12,9 @@ use super::locks::answer;
 use crate::redis::connection;
 use crate::redis::server::ServerState;
 use crate::redis::session::Session;
-use roundtable_client::client::Client;
+use roundtable_client::Client;
 use roundtable_core::time::Timestamp;
-use roundtable_node::testing::net_with_mailboxes;
+use roundtable_node::internal::testing::net_with_mailboxes;
 
 /// A server and the tasks of its connections.
 pub(super) struct Server {

@@ -8,11 +8,12 @@ use tokio::time::sleep;
 
 use super::transactions::said;
 use super::{answers, converse};
-use roundtable_client::client::testing::{MS, Net, NodeBehaviour};
-use roundtable_client::client::{Condition, Draft, Engine, MAX_DEADLINE, TransactionError};
+use roundtable_client::TransactionError;
+use roundtable_client::internal::testing::{MS, Net, NodeBehaviour};
+use roundtable_client::internal::{Draft, Engine};
 use roundtable_core::id::SwarmId;
 use roundtable_core::state_machine::logged::Change;
-use roundtable_core::state_machine::{Key, MAX_LEASED_KEYS};
+use roundtable_core::state_machine::{Condition, Key, MAX_DEADLINE, MAX_LEASED_KEYS};
 use roundtable_core::wire::Refusal;
 
 #[tokio::test]
@@ -116,7 +117,7 @@ mod scripts {
     use super::*;
     use crate::redis::tests::channels::Server;
     use crate::redis::tests::locks::answer;
-    use roundtable_node::testing::Members;
+    use roundtable_node::internal::testing::Members;
 
     #[tokio::test]
     async fn each_script_and_each_command_of_a_pipeline_is_told_another_time() {

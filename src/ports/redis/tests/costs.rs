@@ -4,8 +4,8 @@ use tokio::time::sleep;
 
 use super::{answers, answers_in, converse, session};
 use crate::redis::session::Session;
-use roundtable_client::client::Client;
-use roundtable_client::client::testing::{MS, Net, NodeBehaviour};
+use roundtable_client::Client;
+use roundtable_client::internal::testing::{MS, Net, NodeBehaviour};
 use roundtable_core::time::Clock;
 use roundtable_core::wire::Refusal;
 

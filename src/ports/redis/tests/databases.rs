@@ -1,7 +1,7 @@
 //! `SELECT`, and what each database has. `|` stands for a line end.
 
 use super::transactions::said;
-use roundtable_client::client::testing::Net;
+use roundtable_client::internal::testing::Net;
 use roundtable_core::level::UNFINISHED;
 
 /// Sends each group of commands over a new connection, and checks the answers.

@@ -6,8 +6,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{converse, session};
 use crate::redis::connection;
-use roundtable_client::client::Client;
-use roundtable_client::client::testing::{MS, Net};
+use roundtable_client::Client;
+use roundtable_client::internal::testing::{MS, Net};
 
 /// A connection that stays open, with the task that serves it.
 fn connect(client: &Client) -> (DuplexStream, impl Future<Output = std::io::Result<()>>) {

@@ -10,8 +10,8 @@ use super::transactions::said;
 use super::{answers_in, session};
 use crate::redis::server::ServerState;
 use crate::redis::session::Session;
-use roundtable_client::client::Client;
-use roundtable_client::client::testing::{MS, Net, NodeBehaviour};
+use roundtable_client::Client;
+use roundtable_client::internal::testing::{MS, Net, NodeBehaviour};
 use roundtable_core::wire::Refusal;
 
 /// The values in some answers; 0 for an absent key.

@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use futures::future::join_all;
 
 use super::answers;
-use roundtable_client::client::Client;
-use roundtable_client::client::testing::{MS, Net, NodeBehaviour};
+use roundtable_client::Client;
+use roundtable_client::internal::testing::{MS, Net, NodeBehaviour};
 use roundtable_core::wire::Refusal;
 
 /// Sends lines over one connection, and returns all answers with `|` for each line end.

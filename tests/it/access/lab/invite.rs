@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use roundtable::invite::{Code, RedeemError, redeem};
+use roundtable_client::invite::{Code, RedeemError, redeem};
 use rustix::process::Signal;
 
 use crate::fixtures::entry_point::entry_point;

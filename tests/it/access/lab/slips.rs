@@ -187,7 +187,7 @@ fn a_wrong_secret_is_named_and_the_advised_command_lets_the_machine_in() {
     let Some(office) = Office::new() else { return };
     let addresses = ["/ip4/192.168.77.1/tcp/7400".to_owned()];
     let ticket =
-        roundtable::net::Ticket::of_node("default", None, Some(&roundtable::Secret::random()), &addresses);
+        roundtable::Ticket::of_node("default", None, Some(&roundtable::Secret::random()), &addresses);
     let mut users = office.row(1, &ticket.to_string());
     for user in &mut users {
         user.reads("another secret", "`roundtable invite` there");

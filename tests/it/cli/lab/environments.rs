@@ -299,7 +299,7 @@ fn each_of_several_codes_lets_one_machine_in() {
     let codes: Vec<&str> = shown
         .lines()
         .map(str::trim)
-        .filter(|line| line.parse::<roundtable::invite::Code>().is_ok())
+        .filter(|line| line.parse::<roundtable_client::invite::Code>().is_ok())
         .collect();
     assert_eq!(codes.len(), 5, "{shown}");
     for code in codes {

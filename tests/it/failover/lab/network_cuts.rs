@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use roundtable::id::NodeId;
-use roundtable::ring::{DEFAULT_REPLICAS, PartitionCount, Ring};
+use roundtable::NodeId;
+use roundtable_core::ring::{DEFAULT_REPLICAS, PartitionCount, Ring};
 
 use crate::fixtures::checker::Ret;
 use crate::fixtures::lab::judge::History;
@@ -28,7 +28,7 @@ fn replicas_on(lab: &mut Lab, nodes: &[usize]) -> Vec<usize> {
     let view = lab.members(nodes[0]).expect("it answers");
     let members = view.members.iter().filter(|(_, member)| member.on_ring);
     let members = members.map(|(id, member)| (id.parse::<NodeId>().expect("an id"), member.weight));
-    let partitions = PartitionCount::new(roundtable::node::DEFAULT_PARTITIONS).expect("a number");
+    let partitions = PartitionCount::new(roundtable_node::DEFAULT_PARTITIONS).expect("a number");
     let ring = Ring::new(members, partitions, DEFAULT_REPLICAS);
     let side: BTreeSet<NodeId> = nodes.iter().map(|&node| lab.id(node).parse().expect("an id")).collect();
     let on_side = |key: u32| {

@@ -16,7 +16,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
-use roundtable::node::Connection;
+use roundtable::Connection;
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;

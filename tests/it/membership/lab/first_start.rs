@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::process::Stdio;
 use std::time::Duration;
 
-use roundtable::net::Ticket;
+use roundtable::Ticket;
 
 use crate::fixtures::lab::network::address;
 use crate::fixtures::lab::script::secret_file;

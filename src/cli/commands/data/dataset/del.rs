@@ -8,7 +8,7 @@ use crate::connect::{Target, connect};
 use crate::options::input::Key;
 use crate::output::exit::Failure;
 use crate::output::render::Output;
-use roundtable_client::blocks::DatasetError;
+use roundtable_client::DatasetError;
 
 /// Remove a dataset
 #[derive(Debug, Args)]

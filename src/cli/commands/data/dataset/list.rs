@@ -11,7 +11,7 @@ use crate::output::exit::Failure;
 use crate::output::render::{Output, Table, printable};
 use roundtable_client::report::json::with_bytes;
 use roundtable_client::report::units;
-use roundtable_core::dataset::DatasetSummary;
+use roundtable_core::batch::dataset::DatasetSummary;
 
 /// List all datasets
 #[derive(Debug, Args)]

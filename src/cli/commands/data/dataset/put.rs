@@ -13,7 +13,7 @@ use crate::output::exit::Failure;
 use crate::output::render::{Output, note};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
-use roundtable_core::table::InputKind;
+use roundtable_core::batch::table::InputKind;
 
 /// Write a dataset
 #[derive(Debug, Args)]

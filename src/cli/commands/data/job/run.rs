@@ -27,12 +27,12 @@ use crate::output::exit::{Code, Failure};
 use crate::output::progress::bar;
 use crate::output::render::Output;
 use roundtable_client::blocks::Temporary;
-use roundtable_client::jobs::{FailedRecord, Job, JobError, JobProgress, JobStage, JobSummary, UploadError};
 use roundtable_client::report::json::ids;
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units::{self, parse_bytes, parse_positive_duration};
-use roundtable_core::compute::{Limits, MAX_COMPONENT_BYTES, ProgramName};
-use roundtable_core::dataset::Format;
+use roundtable_client::{FailedRecord, Job, JobError, JobProgress, JobStage, JobSummary, UploadError};
+use roundtable_core::batch::compute::{Limits, MAX_COMPONENT_BYTES, ProgramName};
+use roundtable_core::batch::dataset::Format;
 use roundtable_core::os::HAS_SERVICE_AND_OFFERS;
 use roundtable_core::text::Encoding;
 

@@ -9,7 +9,8 @@ use super::MAX_CANDIDATES;
 use super::line_end::Live;
 use crate::connect::{self, Client, Target};
 use crate::options::variables;
-use roundtable_client::client::{Error, ListOptions};
+use roundtable_client::Error;
+use roundtable_client::internal::ListOptions;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::view::{name, plain_address, standing};
 

@@ -14,11 +14,11 @@ use crate::os::words::ON_STEPS;
 use crate::output::entry::entry_line;
 use crate::output::exit::{Code, Failure, unlisted};
 use crate::output::render::{Output, printable};
-use roundtable_client::client::{Change, Committed, Condition, TransactionError};
 use roundtable_client::report::steps::{Step, commit, committed_json, key_of_condition};
 use roundtable_client::report::units::parse_positive_duration;
+use roundtable_client::{Committed, TransactionError};
 use roundtable_core::id::{FencingToken, Version};
-use roundtable_core::state_machine::{MAX_PART_BYTES, MAX_TRANSACTION_KEYS};
+use roundtable_core::state_machine::{Change, Condition, MAX_PART_BYTES, MAX_TRANSACTION_KEYS};
 use roundtable_core::text::Reader;
 
 /// Longest input, in bytes.

@@ -24,7 +24,8 @@ use crate::output::exit::Failure;
 use crate::output::render::{Output, note, printable};
 use crate::output::spool::{spool, unwritten};
 use crate::supervisor::{HookRun, HookRuns, run_hook};
-use roundtable_client::client::{AnyChange, Client};
+use roundtable_client::Client;
+use roundtable_client::internal::AnyChange;
 use roundtable_core::backoff::Backoff;
 use roundtable_core::state_machine::collection::AnyEntry;
 
@@ -181,7 +182,8 @@ impl Seen {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_client::client::testing::{self, Net};
+    use roundtable_client::internal::testing;
+    use roundtable_client::internal::testing::Net;
 
     fn prefix() -> Watched {
         Watched { key: b"a/".to_vec(), prefix: true, most: 0, reconnects: true, command: Vec::new() }

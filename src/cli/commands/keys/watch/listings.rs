@@ -14,7 +14,8 @@ use crate::connect::Client;
 use crate::output::exit::Failure;
 use crate::output::render::note;
 use crate::output::spool::spool;
-use roundtable_client::client::{Error, Marks, ScanFailure};
+use roundtable_client::Error;
+use roundtable_client::internal::{Marks, ScanFailure};
 
 /// How long a run waits for a listing of one moment.
 const PATIENCE: Duration = Duration::from_secs(1);

@@ -18,7 +18,8 @@ use crate::os::words::ON_COMMANDS;
 use crate::output::entry::{entry_json, entry_line, note_if_pattern, readable};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
-use roundtable_client::client::{AnyChange, KeyChange, Watcher};
+use roundtable_client::KeyChange;
+use roundtable_client::internal::{AnyChange, Watcher};
 use roundtable_client::report::json::{version_json, with_bytes};
 use roundtable_core::future::spawn_blocking;
 

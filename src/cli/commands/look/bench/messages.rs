@@ -14,7 +14,7 @@ use super::key;
 use super::plan::{Mix, Plan};
 use crate::connect::{Client, Session, Target, connect};
 use crate::output::exit::Failure;
-use roundtable_client::client::{Error, Owner, Shard, ShardError, ShardResult};
+use roundtable_client::{Error, Owner, Shard, ShardError, ShardResult};
 
 /// A message begins with a number that names its worker, and grows with each of that worker's messages.
 pub(super) const STAMP_BYTES: usize = size_of::<u64>();

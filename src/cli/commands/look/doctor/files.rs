@@ -1,7 +1,7 @@
 //! How many files and connections a node of this user may have open.
 
 use super::Finding;
-use roundtable_client::net::LinkBudget;
+use roundtable_net::LinkBudget;
 
 /// Enough for a node with a few hundred clients.
 const ENOUGH: u64 = 1024;

@@ -8,8 +8,8 @@ use if_addrs::{IfOperStatus, Interface};
 
 use super::Finding;
 use crate::os::words::ALLOW_MULTICAST;
-use roundtable_client::net::hear_own;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
+use roundtable_net::hear_own;
 
 /// Limit for receiving the question.
 const RECEIVE_LIMIT: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ struct Probe {
 }
 
 pub(super) async fn check() -> Finding {
-    if roundtable_client::net::Interfaces::read().is_ipv6_only() {
+    if roundtable_net::Interfaces::read().is_ipv6_only() {
         return Finding::note("mdns", "only IPv6: `up --lan` finds no machine that has IPv4 too", BY_ADDRESS);
     }
     let interfaces = match if_addrs::get_if_addrs() {
@@ -53,7 +53,7 @@ pub(super) async fn check() -> Finding {
         let IpAddr::V4(address) = interface.ip() else { return None };
         is_up.then_some((interface, address))
     });
-    let with_peer = &roundtable_client::net::addresses_with_peer().await;
+    let with_peer = &roundtable_net::addresses_with_peer().await;
     let probes = there.take(MAX_INTERFACES).map(|(interface, address)| async move {
         let question = question(&format!("roundtable-doctor-{:016x}", rand::random::<u64>()));
         let received = match tokio::time::timeout(RECEIVE_LIMIT, hear_own(&question, address)).await {

@@ -7,10 +7,10 @@ use crate::connect::Target;
 use crate::connect::cause::how_to_join;
 use crate::connect::choice::Choice;
 use crate::connect::known::Swarm;
-use roundtable_client::connection::rendezvous::{Rendezvous, namesakes};
 use roundtable_client::invite::{LOOK_WINDOW, Neighbours, SwarmNearby, look_around};
-use roundtable_client::net::is_loopback;
 use roundtable_client::report::{self, unreached};
+use roundtable_net::is_loopback;
+use roundtable_net::rendezvous::{Rendezvous, namesakes};
 
 /// The most swarms to name, and the most unreached nodes.
 const MAX_NAMED: usize = 3;

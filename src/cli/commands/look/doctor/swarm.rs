@@ -8,18 +8,17 @@ use crate::commands::locks::lock_delay;
 use crate::connect::cause::{OPEN_PORT, fix_for};
 use crate::connect::{Target, advising_login, connection, described, secret};
 use crate::machine::service::{advice_beside_package, advice_under_sudo};
-use roundtable_client::client::{Client, Error};
 use roundtable_client::health::problems::{Problem, ProblemKind, needs_link};
 use roundtable_client::health::rivals::diagnose;
 use roundtable_client::health::{Checkup, Gathered, Purpose};
-use roundtable_client::net::{Interfaces, Ticket, is_loopback};
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::units::first_few;
 use roundtable_client::report::view::{name, plain_address};
+use roundtable_client::{Client, ConnectError, Connection, Error};
 use roundtable_core::future::join_all;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{MemberView, NodeStatus, SwarmView};
-use roundtable_node::{ConnectError, Connection};
+use roundtable_net::{Interfaces, Ticket, is_loopback};
 
 /// Members that are dialled, all at the same time.
 const MAX_DIALLED: usize = 32;
@@ -285,8 +284,8 @@ fn named(troubles: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_client::net::Cause;
     use roundtable_client::report::testing::{node, status, view};
+    use roundtable_net::Cause;
 
     /// Three members, of which the first runs here, with these links.
     fn reading(links: [&[u8]; 3]) -> SwarmReading {

@@ -13,7 +13,7 @@ use crate::os::sync_name;
 use crate::output::advice::followed_by;
 use crate::output::exit::Failure;
 use crate::output::render::{note, visible};
-use roundtable_client::client::backup::{BackupReader, Header};
+use roundtable_client::backup::{BackupReader, Header};
 use roundtable_client::report::units;
 use roundtable_core::id::SwarmId;
 use roundtable_core::os::rename;

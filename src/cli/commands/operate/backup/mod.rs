@@ -19,9 +19,9 @@ use crate::machine::user_file::{Readers, UserFile, is_stdout, or_stdout};
 use crate::output::exit::{Code, Failure, unlisted};
 use crate::output::progress::bar;
 use crate::output::render::{Output, note};
-use roundtable_client::client::{BackupError, BackupProgress, BackupSummary, Error};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
+use roundtable_client::{BackupError, BackupProgress, BackupSummary, Error};
 use roundtable_core::id::PartitionId;
 
 /// Write all keys and datasets of the swarm to a file

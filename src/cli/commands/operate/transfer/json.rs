@@ -19,7 +19,7 @@ use super::other_stores::{OtherStores, string};
 use super::queue::{Sink, SourceItem};
 use super::record::{ImportWrite, Record};
 use super::writer::named;
-use roundtable_client::client::backup::MAGIC;
+use roundtable_client::backup::MAGIC;
 use roundtable_core::state_machine::Key;
 use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::text::Reader;

@@ -274,10 +274,9 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use roundtable_client::client::Entry;
     use roundtable_core::id::Version;
     use roundtable_core::state_machine::logged::Change;
-    use roundtable_core::state_machine::{MAX_KEY_BYTES, push_string};
+    use roundtable_core::state_machine::{Entry, MAX_KEY_BYTES, push_string};
 
     /// What the import of a line writes.
     fn written(line: &str) -> Result<(Key, Kind, Vec<u8>, Option<u64>), String> {
@@ -344,7 +343,7 @@ mod tests {
     fn a_line_of_scan_is_read() {
         let entry = Entry {
             value: vec![0xff],
-            kind: roundtable_client::client::Kind::String,
+            kind: roundtable_core::state_machine::Kind::String,
             version: Version(7),
             ttl_ms: None,
         };

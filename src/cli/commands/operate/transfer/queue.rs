@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::record::ImportWrite;
-use roundtable_client::client::{BulkWrite as _, MAX_ROUND_BYTES, MAX_ROUND_WRITES};
+use roundtable_client::internal::{BulkWrite as _, MAX_ROUND_BYTES, MAX_ROUND_WRITES};
 use roundtable_core::state_machine::Key;
 
 /// What a source finds.

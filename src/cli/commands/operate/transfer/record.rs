@@ -2,7 +2,7 @@
 //!
 //! A node does nothing else while it applies a write. So a large collection takes many short ones.
 
-use roundtable_client::client::BulkWrite;
+use roundtable_client::internal::BulkWrite;
 use roundtable_core::state_machine::collection::{Head, arrange, split_id};
 use roundtable_core::state_machine::logged::{Change, Condition, Kind};
 use roundtable_core::state_machine::{Edits, Key, MAX_KEY_BYTES, MAX_PART_BYTES, MAX_VALUE_BYTES, joined};

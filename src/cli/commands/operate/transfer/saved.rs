@@ -12,10 +12,10 @@ use crate::commands::operate::backup::{BackupDetailsJson, BackupJson, warn_if_st
 use crate::output::exit::Failure;
 use crate::output::progress::copying;
 use crate::output::render::{Output, note, visible};
-use roundtable_client::client::FileError;
-use roundtable_client::client::backup::{BackupContents, BackupMethod, BackupReader};
+use roundtable_client::FileError;
+use roundtable_client::backup::{BackupContents, BackupMethod, BackupReader};
 use roundtable_client::report::plural::counted;
-use roundtable_core::dataset::SCRIPT_PREFIX;
+use roundtable_core::batch::dataset::SCRIPT_PREFIX;
 use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::{Database, Imported};
 

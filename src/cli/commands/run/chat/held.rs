@@ -7,7 +7,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use super::screen::Screen;
 use crate::connect::Client;
 use crate::output::exit::Failure;
-use roundtable_client::client::{LockError, LockGuard};
+use roundtable_client::{LockError, LockGuard};
 use roundtable_core::future::boxed;
 use roundtable_core::vec_map::VecMap;
 

@@ -7,7 +7,7 @@ use crate::commands::look::members::members_text;
 use crate::connect::Client;
 use crate::output::advice::aimed;
 use crate::output::render::{Output, harmless};
-use roundtable_client::client::Error;
+use roundtable_client::Error;
 use roundtable_client::health::{Checkup, Purpose};
 use roundtable_client::report::members::MemberDetails;
 use roundtable_client::report::names::named_view;

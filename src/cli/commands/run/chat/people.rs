@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roundtable_client::client::KeyChange;
+use roundtable_client::KeyChange;
 
 /// The other people of a room, as the user knows them.
 #[derive(Debug)]
@@ -51,8 +51,8 @@ impl People {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_client::client::{Entry, Kind};
     use roundtable_core::id::Version;
+    use roundtable_core::state_machine::{Entry, Kind};
 
     fn present(key: &str, nick: &str) -> KeyChange {
         let entry = Entry { value: nick.into(), kind: Kind::String, version: Version(1), ttl_ms: None };

@@ -16,7 +16,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
 
-use roundtable_client::client::{Changes, Client, Error, TransactionError};
+use roundtable_client::{Changes, Client, Error, TransactionError};
 use roundtable_core::id::Version;
 
 /// The keys of all rooms begin with this.
@@ -281,7 +281,7 @@ fn number_in(value: &[u8]) -> Result<u64, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_client::client::testing::Net;
+    use roundtable_client::internal::testing::Net;
     use roundtable_node::Node;
 
     async fn alone() -> Node {
@@ -398,7 +398,7 @@ mod tests {
     async fn a_message_that_is_not_written_takes_no_number() {
         let node = alone().await;
         let room = Room::new(node.client().erased(), "tea");
-        let text = "x".repeat(roundtable_client::MAX_VALUE_BYTES);
+        let text = "x".repeat(roundtable_core::state_machine::MAX_VALUE_BYTES);
         room.say(&ChatMessage { nick: "ada".to_owned(), text, from: 1, age_ms: None })
             .await
             .expect_err("too long");

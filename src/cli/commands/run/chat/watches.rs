@@ -9,7 +9,7 @@ use crate::connect::outages::{AtOutage, Follower};
 use crate::output::entry::readable;
 use crate::output::exit::Failure;
 use crate::output::render::visible;
-use roundtable_client::client::{AnyChange, Watcher};
+use roundtable_client::internal::{AnyChange, Watcher};
 use roundtable_core::future::boxed;
 use roundtable_core::vec_map::VecMap;
 

@@ -19,15 +19,16 @@ use crate::machine::signals::{self, Signals};
 use crate::output::exit::Failure;
 use crate::output::render::{Output, note, write_line};
 use member::Member;
-use roundtable_client::client::{Lock, LockError, MAX_DEADLINE};
-use roundtable_client::connection::rendezvous::running_here;
 use roundtable_client::health::layout::Layout;
 use roundtable_client::health::{Checkup, Purpose};
 use roundtable_client::report::units::duration;
 use roundtable_client::report::view::leads;
+use roundtable_client::{Lock, LockError};
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
+use roundtable_core::state_machine::MAX_DEADLINE;
 use roundtable_core::wire::SwarmView;
+use roundtable_net::rendezvous::running_here;
 
 /// The swarm's name, also in the commands that are printed.
 const SWARM: &str = "demo";

@@ -23,12 +23,14 @@ use crate::output::advice::followed_by;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
-use roundtable_client::connection::rendezvous::swarms_here;
-use roundtable_client::net::Ticket;
+use roundtable_client::connection::DEFAULT_SWARM;
 use roundtable_client::report::view::plain_address;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::private;
-use roundtable_node::{DEFAULT_SWARM, KeptNode, Reach};
+use roundtable_net::Ticket;
+use roundtable_net::rendezvous::swarms_here;
+use roundtable_node::Reach;
+use roundtable_node::internal::KeptNode;
 
 const COPIED: &str =
     "it runs a copy of this program, which `cargo clean` leaves alone. Install again after a new build.\n";

@@ -25,9 +25,9 @@ use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
 use install::Install;
-use roundtable_client::connection::rendezvous::swarms_here;
+use roundtable_client::connection::DEFAULT_SWARM;
 use roundtable_client::health::may_stop::MayStop;
-use roundtable_node::DEFAULT_SWARM;
+use roundtable_net::rendezvous::swarms_here;
 use systemd::Manager;
 
 /// How long `install` waits for the node to be in a swarm. With `--expect`, that may take until the last machine is set up.

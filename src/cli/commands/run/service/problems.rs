@@ -12,18 +12,17 @@ use crate::connect::known::{Known, Swarm};
 use crate::connect::{Target, secret};
 use crate::machine::service::Record;
 use crate::options::given::given;
-use roundtable_client::client::Client;
 use roundtable_client::connection::{GIVE_A_TICKET, split};
 use roundtable_client::health::may_stop::MayStop;
 use roundtable_client::health::problems::{Problem, ProblemKind};
 use roundtable_client::health::rivals::diagnose;
 use roundtable_client::health::{Checkup, Gathered, Purpose};
-use roundtable_client::net::{Cause, Interfaces, canonical};
 use roundtable_client::report::names;
 use roundtable_client::report::view::plain_address;
+use roundtable_client::{Client, ConnectError, Connection};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
-use roundtable_node::{ConnectError, Connection};
+use roundtable_net::{Cause, Interfaces, canonical};
 
 /// How long a node may take to answer. A dial gives up after 2 s, and only then has its reason.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);

@@ -14,10 +14,11 @@ use crate::connect::Target;
 use crate::machine::service::{End, Record, VARIABLE};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::note;
-use roundtable_client::connection::rendezvous::{Registered, Rendezvous};
-use roundtable_client::net::Ticket;
 use roundtable_core::hidden::Hidden;
-use roundtable_node::{Node, NodeEvent, machine_id};
+use roundtable_net::Ticket;
+use roundtable_net::rendezvous::{Registered, Rendezvous};
+use roundtable_node::internal::machine_id;
+use roundtable_node::{Node, NodeEvent};
 
 /// Pause between two looks at the disk, or at the node's registration.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

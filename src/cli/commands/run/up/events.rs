@@ -11,12 +11,12 @@ use crate::output::exit::unlisted;
 use crate::output::journal::Priority;
 use crate::output::render::Output;
 use roundtable_client::health::inbound::CURE;
-use roundtable_client::net::UnknownHost;
 use roundtable_client::report::json::ids;
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::view::{link_moved_text, name, plain_address};
 use roundtable_client::report::{units, unreached};
 use roundtable_core::id::NodeId;
+use roundtable_net::UnknownHost;
 use roundtable_node::{MemberChange, NodeEvent, Reach};
 
 const JOINS_ITSELF: &str = "is this node's own address, and it has no other to join, so it waits until a member finds \

@@ -15,10 +15,11 @@ use crate::options::given::given;
 use crate::output::advice::Aim;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
-use roundtable_client::connection::rendezvous::{running_here, swarms_here};
+use roundtable_client::StartError;
 use roundtable_core::id::SwarmId;
-use roundtable_core::storage::DataDir;
-use roundtable_node::{DataError, KeptNode, StartError, machine_id};
+use roundtable_core::storage::{DataDir, DataError};
+use roundtable_net::rendezvous::{running_here, swarms_here};
+use roundtable_node::internal::{KeptNode, machine_id};
 
 const CODE_HAS_SECRET: &str = "a code brings the swarm's secret with it. Leave --secret-file and ROUNDTABLE_SECRET out, or join by an \
      address instead.";

@@ -12,7 +12,7 @@ use crate::connect::known::Swarm;
 use crate::machine::directories::LOCK_FILE;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::Output;
-use roundtable_client::connection::rendezvous::running_here;
+use roundtable_net::rendezvous::running_here;
 
 impl Up {
     /// Does what needs the user, for a node that a service will run.

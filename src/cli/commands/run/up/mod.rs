@@ -42,13 +42,14 @@ use crate::options::tls::Tls;
 use crate::os::words::STATE_DIRECTORY;
 use crate::output::exit::Failure;
 use crate::output::render::Output;
-use roundtable_client::net::{AddressError, canonical};
+use roundtable_client::MIN_JOB_MEMORY;
 use roundtable_client::report::units::{parse_bytes, parse_duration};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::os::HAS_SERVICE_AND_OFFERS;
 use roundtable_core::ring::{DomainName, ReplicaCount, ZoneError};
 use roundtable_core::wire::Labels;
-use roundtable_node::{MIN_JOB_MEMORY, MIN_MEMORY_LIMIT};
+use roundtable_net::{AddressError, canonical};
+use roundtable_node::MIN_MEMORY_LIMIT;
 
 const AS_SERVICE: &str = if HAS_SERVICE_AND_OFFERS {
     " `roundtable service install` takes the same options, and starts the node at each boot. Beside that service, `up` \

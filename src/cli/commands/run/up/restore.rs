@@ -12,8 +12,8 @@ use crate::connect::Target;
 use crate::machine::signals::Signals;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
-use roundtable_client::connection::rendezvous::running_here;
 use roundtable_client::report::json::merged;
+use roundtable_net::rendezvous::running_here;
 use roundtable_node::Node;
 
 /// The id of a backup whose file can't be read. A node that has completed a restore needs no file. Any other one with

@@ -9,7 +9,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use crate::output::advice::aimed;
 use crate::output::progress::Live;
 use crate::output::render::Output;
-use roundtable_client::client::Client;
+use roundtable_client::Client;
 use roundtable_client::health::may_stop::{MayStop, Obstacle};
 use roundtable_client::health::watch::MayStopWatch;
 use roundtable_client::health::{Purpose, RepeatedCheckup};

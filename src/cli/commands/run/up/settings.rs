@@ -12,8 +12,10 @@ use crate::machine::ports::{KeptPorts, PortChoice, used_by};
 use crate::machine::settings::{Protocol, SavedSettings};
 use crate::output::exit::Failure;
 use crate::output::render::note;
-use roundtable_client::net::{DEFAULT_PORT, port_in};
-use roundtable_node::{KeptNode, Node, NodeBuilder, Reach, StartError};
+use roundtable_client::StartError;
+use roundtable_net::{DEFAULT_PORT, port_in};
+use roundtable_node::internal::KeptNode;
+use roundtable_node::{Node, NodeBuilder, Reach};
 use roundtable_ports::tls::Certificate;
 use roundtable_ports::{http, redis};
 

@@ -24,12 +24,15 @@ use crate::output::exit::{Code, Failure};
 use crate::output::outlet::{Stream, draw};
 use crate::output::progress::bar;
 use crate::output::render::{Output, note};
-use roundtable_client::connection::rendezvous::{UnixSession, running_here};
-use roundtable_client::net::{Interfaces, Secret};
+use roundtable_client::StartError;
+use roundtable_core::access::Secret;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
 use roundtable_core::wire::Labels;
-use roundtable_node::{KeptNode, Node, NodeBuilder, StartError};
+use roundtable_net::Interfaces;
+use roundtable_net::rendezvous::{UnixSession, running_here};
+use roundtable_node::internal::KeptNode;
+use roundtable_node::{Node, NodeBuilder};
 
 /// How long to wait for another node that is starting or stopping.
 const CHANGING_LIMIT: Duration = Duration::from_secs(15);

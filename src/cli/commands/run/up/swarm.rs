@@ -13,8 +13,8 @@ use crate::connect::known::{Known, Swarm};
 use crate::machine::state;
 use crate::output::exit::Failure;
 use crate::output::render::note;
-use roundtable_client::connection::rendezvous::{RegisteredStage, Rendezvous};
 use roundtable_core::id::SwarmId;
+use roundtable_net::rendezvous::{RegisteredStage, Rendezvous};
 use roundtable_node::Node;
 
 /// How long a node may take to register the swarm that it has entered. It fails if the runtime directory is full.

@@ -103,12 +103,14 @@ struct KeyLease {
 
 /// A client's write on its way to the log.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct ClientWrite {
+    /// The number of its request.
     pub request: u64,
+    /// Its session and its sequence number.
     pub origin: Option<Origin>,
     /// `NO_HOLDER`: a plain write, which the client doesn't recompute if it is refused.
     pub holder: HolderId,
+    /// What it does.
     pub operation: Operation,
 }
 
@@ -130,7 +132,6 @@ struct HeldWrite {
 
 /// The table has as many key leases as it can.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct TableFull;
 
 /// The key leases of a partition.
@@ -138,7 +139,6 @@ pub struct TableFull;
 /// Each write goes through [`hold`](Self::hold) and then [`admit`](Self::admit). After any input, propose the
 /// [`freed_writes`](Self::freed_writes), and then send the [`grants`](Self::grants).
 #[derive(Debug, Default)]
-#[doc(hidden)]
 pub struct LeaseTable {
     // Invariant: ordered by (rank, holder); the keys of those that run don't conflict.
     leases: Vec<KeyLease>,
@@ -151,6 +151,7 @@ pub struct LeaseTable {
 }
 
 impl LeaseTable {
+    /// Whether there is no key lease, and no write waits for one.
     pub fn is_empty(&self) -> bool {
         self.leases.is_empty() && self.held.is_empty()
     }
@@ -184,7 +185,9 @@ impl LeaseTable {
     /// Queues a key lease, in the place and with the keys of its holder's earlier one. A request for keys that a long
     /// key lease has already only renews that. Returns a request that the caller must refuse.
     /// A new rank is at least `unix_us`, so that the ranks of different leaders compare.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If the table is full.
     pub fn ask(
         &mut self,
         request: u64,
@@ -227,7 +230,9 @@ impl LeaseTable {
     }
 
     /// [`LeaseTable::ask`] for the single-key lease of a released client.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// If the table is full.
     pub fn ask_single_key(
         &mut self,
         request: u64,
@@ -292,6 +297,7 @@ impl LeaseTable {
         }
     }
 
+    /// Drops the key lease that this request waits for.
     pub fn cancel(&mut self, request: u64) {
         if let Some(at) = self.leases.iter().position(|lease| lease.request == Some(request)) {
             self.remove(at);

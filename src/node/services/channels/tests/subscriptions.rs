@@ -6,10 +6,10 @@ use futures::{FutureExt as _, StreamExt as _};
 
 use super::*;
 use crate::services::testing::net_with_mailboxes;
+use roundtable_client::KeyErrorKind::Missed;
 use roundtable_client::channels::rules::{MAX_MAILBOXES, MAX_UNFILTERED};
-use roundtable_client::client::KeyErrorKind::{self, Missed};
-use roundtable_client::client::testing::{MS, Net, client_over, node};
-use roundtable_client::{Client, Error, KeyError, Subscription};
+use roundtable_client::internal::testing::{MS, Net, client_over, node};
+use roundtable_client::{Client, Error, KeyError, KeyErrorKind, Subscription};
 use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;

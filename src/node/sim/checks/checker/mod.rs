@@ -31,7 +31,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use roundtable_client::client::{Error, Outcome};
+use roundtable_client::{Error, Outcome};
 use roundtable_core::id::Version;
 use serde::{Deserialize, Serialize};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use roundtable_client::client::Error;
+use roundtable_client::Error;
 use roundtable_core::id::Version;
 use roundtable_core::state_machine::{Answer, Command, Operation, PartitionTime, Query, Reply, StateMachine};
 

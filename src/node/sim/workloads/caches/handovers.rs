@@ -9,7 +9,7 @@ use crate::sim::checks::invariants::Violation;
 use crate::sim::run::{CONVERGED, Failure, Simulation};
 use crate::sim::world::World;
 use crate::sim::world::library::TICK;
-use roundtable_client::client::{Client, Error};
+use roundtable_client::{Client, Error};
 use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::replication::Driver;

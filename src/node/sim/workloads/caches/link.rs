@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use crate::sim::world::MAX_GAIN_PPM;
 use crate::sim::world::rpc::SimulatedRpc;
-use roundtable_client::client::Client;
+use roundtable_client::Client;
 use roundtable_core::access::Rights;
 use roundtable_core::future::{boxed, finish_anyway};
 use roundtable_core::id::NodeId;

@@ -24,7 +24,7 @@ use crate::sim::checks::invariants::Violation;
 use crate::sim::world::library::{Seen, TICK};
 use crate::sim::world::rpc::SimulatedRpc;
 use link::{Delays, ReaderLink};
-use roundtable_client::client::{Client, Error, TransactionError};
+use roundtable_client::{Client, Error, TransactionError};
 use roundtable_core::future::{ALL_AT_ONCE, boxed, join_all};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;

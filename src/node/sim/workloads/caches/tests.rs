@@ -9,7 +9,7 @@ use crate::sim::features::{Feature, Scenario};
 use crate::sim::run::{Options, Simulation};
 use crate::sim::world::library::TICK;
 use crate::sim::world::network::LinkConditions;
-use roundtable_client::client::Client;
+use roundtable_client::Client;
 use roundtable_core::future::boxed;
 use roundtable_core::sync::lock;
 

@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use crate::sim::checks::invariants::Violation;
 use crate::sim::world::library::Seen;
 use crate::sim::world::rpc::SimulatedRpc;
-use roundtable_client::client::{Client, Outcome, Serve, Shard, ShardError, ShardResult};
+use roundtable_client::{Client, Outcome, Serve, Shard, ShardError, ShardResult};
 use roundtable_core::future::{ALL_AT_ONCE, boxed, join_all};
 use roundtable_core::id::FencingToken;
 use roundtable_core::ring::{PartitionCount, RingPosition};

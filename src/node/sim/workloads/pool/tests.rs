@@ -10,7 +10,7 @@ use super::*;
 use crate::sim::run::{Options, Simulation};
 use crate::sim::world::network::LinkConditions;
 use crate::sim::{Feature, Scenario};
-use roundtable_client::client::DEFAULT_LEASE;
+use roundtable_client::DEFAULT_LEASE;
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, finds, finds_in_seeds, planted};
 use roundtable_core::wire::{Request, Response, Rpc, RpcError};

@@ -11,8 +11,8 @@ use crate::redis::connection;
 use crate::redis::server::ServerState;
 use crate::redis::session::Session;
 use crate::redis::tests::{answers, converse, session};
-use roundtable_client::client::testing::{MS, Net};
-use roundtable_client::client::{Client, Error};
+use roundtable_client::internal::testing::{MS, Net};
+use roundtable_client::{Client, Error};
 
 /// A connection that has sent a line, and stays open.
 async fn sent(server: &Arc<ServerState>, client: &Client, line: &str) -> DuplexStream {
@@ -96,7 +96,7 @@ fn with_long(words: &[&str], numbers: std::ops::Range<u32>) -> String {
 #[tokio::test]
 async fn a_collection_may_be_longer_than_a_message() {
     let net = Net::new().upgraded();
-    let client = net.client().with_deadline(roundtable_client::client::MAX_DEADLINE);
+    let client = net.client().with_deadline(roundtable_core::state_machine::MAX_DEADLINE);
     for (from, command) in (0..60).step_by(20).flat_map(|from| [(from, "rpush"), (from, "hset")]) {
         answers(&client, None, with_long(&[command, command], from..from + 20).as_bytes()).await;
     }
@@ -174,7 +174,7 @@ async fn a_swarm_of_level_1_has_hashes_and_says_what_to_do_for_the_rest() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_key_that_is_named_again_and_again_takes_no_more_memory_than_an_answer() {
-    let client = Net::new().upgraded().client().with_deadline(roundtable_client::client::MAX_DEADLINE);
+    let client = Net::new().upgraded().client().with_deadline(roundtable_core::state_machine::MAX_DEADLINE);
     let long = "x".repeat(4000);
     let too_long = "-ERR the answer would be too long: ask for fewer elements";
     let lines = [

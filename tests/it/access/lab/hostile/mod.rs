@@ -73,7 +73,7 @@ fn wrong_addresses_tickets_secrets_and_flags_are_reported() {
     refused(&lab, &lab.cli(0, &["get", "key", "--swarm", "another"]), 6, "another");
 
     let theirs = lab.file("theirs");
-    std::fs::write(&theirs, roundtable::net::Secret::random().to_text()).expect("a file");
+    std::fs::write(&theirs, roundtable::Secret::random().to_text()).expect("a file");
     let theirs = theirs.to_str().expect("a name");
     let ours = format!("127.0.0.1:{port}");
     let said = lab.cli(0, &["get", "key", "--server", &ours, "--secret-file", theirs, "--timeout", "2s"]);

@@ -9,19 +9,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use roundtable::codec;
-use roundtable::dataset::{BlockId, BlockInfo, Format};
-use roundtable::id::{DatasetId, JobId, NodeId, PartitionId, ReplicaId, SwarmId, Version};
-use roundtable::net::{
-    Identity, Inbound, LinkInfo, Net, NetConfig, Responder, Role, Secret, Ticket, Unhandled,
+use roundtable::{
+    BlockInfo, BlockRefusal, DatasetId, Format, Net, NodeId, Order, PartitionId, Rpc, Secret, SwarmId,
+    SwarmState, Ticket, Version, WorkError,
 };
-use roundtable::node::DEFAULT_PARTITIONS;
-use roundtable::replication::{Body, GroupMessage, LogEntry, RaftKind, RaftMessage, SnapshotChunk};
-use roundtable::sort::Order;
-use roundtable::wire::{
-    BlockRefusal, BlockRequest, BlockResponse, Hello, InputRef, Message, Request, Response, Rpc, RunRef,
-    SwarmState, View, WorkError, WorkRequest, WorkResponse,
+use roundtable_core::batch::dataset::BlockId;
+use roundtable_core::codec;
+use roundtable_core::id::{JobId, ReplicaId};
+use roundtable_core::replication::{Body, GroupMessage, LogEntry, RaftKind, RaftMessage, SnapshotChunk};
+use roundtable_core::wire::{
+    BlockRequest, BlockResponse, Hello, InputRef, Message, Request, Response, RunRef, View, WorkRequest,
+    WorkResponse,
 };
+use roundtable_net::{Identity, Inbound, LinkInfo, NetConfig, Responder, Role, Unhandled};
+use roundtable_node::DEFAULT_PARTITIONS;
 use serde::Serialize;
 use tokio::runtime::Runtime;
 
@@ -507,10 +508,16 @@ fn is_refusal(response: &Response) -> bool {
     )
 }
 
-fn renewal() -> roundtable::wire::Renewal {
-    use roundtable::id::SessionId;
-    let origin = roundtable::state_machine::Origin { session: SessionId(1), sequence: 0, settled_below: 0 };
-    roundtable::wire::Renewal { partition: PartitionId(0), origin, name: Vec::new(), numbers: Vec::new() }
+fn renewal() -> roundtable_core::wire::Renewal {
+    use roundtable::SessionId;
+    let origin =
+        roundtable_core::state_machine::Origin { session: SessionId(1), sequence: 0, settled_below: 0 };
+    roundtable_core::wire::Renewal {
+        partition: PartitionId(0),
+        origin,
+        name: Vec::new(),
+        numbers: Vec::new(),
+    }
 }
 
 fn group(partition: u32, from: u64, to: u64, body: Body) -> GroupMessage {

@@ -13,7 +13,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use rand::RngExt as _;
-use roundtable::id::Version;
+use roundtable::Version;
 use rustix::process::Signal;
 
 use crate::fixtures::checker::locks::{LockRequest, Section, violations};

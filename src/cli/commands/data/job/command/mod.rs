@@ -24,14 +24,13 @@ use crate::output::progress::bar;
 use crate::output::render::{Output, visible, write_error_line};
 use journals::Journals;
 use results::{Joiner, LineEnds};
-use roundtable_client::jobs::{
-    CommandInput, CommandJob, CommandNotice, JobError, JobProgress, JobSummary, Journal,
-};
+use roundtable_client::jobs::{CommandInput, CommandJob, CommandNotice, Journal};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::{names, units, view};
-use roundtable_core::dataset::{DatasetSummary, Format};
+use roundtable_client::{JobError, JobProgress, JobSummary};
+use roundtable_core::batch::dataset::{DatasetSummary, Format};
+use roundtable_core::batch::table::{Converter, InputKind, Purpose};
 use roundtable_core::future::spawn_blocking;
-use roundtable_core::table::{Converter, InputKind, Purpose};
 use roundtable_core::text::Encoding;
 
 /// Notices that wait for standard error. Then the job waits.

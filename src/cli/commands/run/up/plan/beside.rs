@@ -6,8 +6,8 @@
 use super::{StartPlan, Up};
 use crate::machine::service::Record;
 use crate::output::exit::Failure;
-use roundtable_client::net::canonical;
 use roundtable_core::id::SwarmId;
+use roundtable_net::canonical;
 use roundtable_node::Reach;
 
 /// The service beside a node.

@@ -18,9 +18,11 @@ use crate::connect::code::mistyped;
 use crate::machine::service::Record;
 use crate::output::exit::{Code, Failure};
 use roundtable_client::connection::split;
-use roundtable_client::net::{Secret, Ticket};
+use roundtable_core::access::Secret;
 use roundtable_core::hidden::Hidden;
-use roundtable_node::{Reach, reach_of};
+use roundtable_net::Ticket;
+use roundtable_node::Reach;
+use roundtable_node::internal::reach_of;
 
 const NEEDS_SECRET: &str = "joining by an address needs the swarm's secret. Also give the code that `roundtable invite` shows there, \
      or --secret-file. If the swarm has no secret, give --open.";

@@ -8,10 +8,10 @@ use std::path::Path;
 use super::Up;
 use crate::connect::known::{Known, Swarm, marked_id};
 use crate::output::exit::{Code, Failure};
-use roundtable_client::connection::rendezvous::Registration;
-use roundtable_client::net::Secret;
+use roundtable_client::connection::DEFAULT_SWARM;
+use roundtable_core::access::Secret;
 use roundtable_core::id::SwarmId;
-use roundtable_node::DEFAULT_SWARM;
+use roundtable_net::rendezvous::Registration;
 
 /// What a swarm is chosen for.
 #[derive(Debug, Clone, Copy)]

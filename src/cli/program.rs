@@ -1,0 +1,103 @@
+//! Runs one command line, from its words to its exit code.
+
+use std::ffi::OsString;
+use std::io;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use crate::args::{self, Invocation};
+use crate::output::exit::{Code, Failure, without_tickets};
+use crate::output::journal::{Priority, marked};
+use crate::output::outlet::Stream;
+use crate::output::render::Output;
+use crate::{legacy, options, os, output, supervisor};
+
+/// How long the tasks of a finished command may take to end: a blocked read of standard input never does.
+const SHUTDOWN: Duration = Duration::from_millis(200);
+
+/// Runs the command line of this process and returns the exit code.
+///
+/// Exit codes: 0 done, 1 other failure, 2 wrong usage, 3 not found, 4 conflict, 5 no quorum, 6 no node or swarm
+/// could be reached, 7 outcome unknown, 8 lock not acquired, 9 lock lost while the command ran, 10 some
+/// records of a job failed, 130 ended by Ctrl-C. `lock` and `elect` otherwise pass on the exit code of their command.
+/// After Ctrl-C on a terminal, the process dies of SIGINT instead, so that its script ends too. A shell shows that as 130.
+pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let args: Vec<OsString> = args.into_iter().collect();
+    supervisor::run_helper(&args).unwrap_or_else(|| os::with_stack(|| run_command(args)))
+}
+
+fn run_command(args: Vec<OsString>) -> ExitCode {
+    let Invocation {
+        mut target,
+        format,
+        log_format,
+        threads,
+        reads_join_variable,
+        is_server,
+        commits_input,
+        advises,
+        command,
+    } = match args::parse(args) {
+        Ok(invocation) => invocation,
+        Err(rejected) => {
+            let text = rejected.to_string().trim_end().to_owned();
+            let mut shown = without_tickets(&text);
+            if rejected.use_stderr() {
+                shown = marked(Stream::Err, Priority::Error, shown);
+            }
+            if shown == text {
+                // With colours. Ignore a closed output.
+                drop(rejected.print());
+            } else {
+                output::render::write_error_line(&shown);
+            }
+            return if rejected.use_stderr() { Code::Usage.into() } else { ExitCode::SUCCESS };
+        }
+    };
+    output::log::start(output::log::usual(is_server), log_format);
+    let runtime = match runtime(threads.unwrap_or_else(default_threads), commits_input) {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            return Failure::other(format!("cannot start threads: {error}")).report(format);
+        }
+    };
+    if is_server {
+        options::variables::warn_of_ignored(&args::definition());
+    }
+    target.aim();
+    let outcome = options::given::read_ahead(&target.server).and_then(|()| {
+        if reads_join_variable {
+            legacy::apply_join_variable(&mut target);
+        }
+        runtime.block_on(command(target, Output::stdout(format, advises)))
+    });
+    runtime.shutdown_timeout(SHUTDOWN);
+    let may_be_interrupted =
+        outcome.as_ref().is_err_and(|it| matches!(it.code, Code::Interrupted | Code::Command(_)));
+    let code = outcome.map_or_else(|failure| failure.report(format), |()| ExitCode::SUCCESS);
+    let is_written = output::outlet::finish(os::insists);
+    if may_be_interrupted || !is_written {
+        os::pass_on_ctrl_c();
+    }
+    code
+}
+
+/// One thread for every two processors. A node does little for a request, and does it in turn, so a second thread
+/// mostly adds the cost of waking it: three nodes and their client on two processors write 1.4 times as fast with one
+/// thread each.
+fn default_threads() -> usize {
+    std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2))
+}
+
+/// With a single thread, tokio's current-thread scheduler saves 5 % of the cost of an operation, and a system call for
+/// each timer that fires in an idle node.
+fn runtime(threads: usize, commits_input: bool) -> io::Result<tokio::runtime::Runtime> {
+    let mut builder = match threads {
+        1 => tokio::runtime::Builder::new_current_thread(),
+        _ => tokio::runtime::Builder::new_multi_thread(),
+    };
+    if commits_input {
+        os::confine_signals()?;
+    }
+    builder.worker_threads(threads).enable_all().build()
+}
