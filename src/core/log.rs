@@ -12,6 +12,7 @@ const CRATES: &[(&str, &str)] = &[
     ("roundtable_client::locks", "roundtable::client::lock"),
     ("roundtable_client::handle::ending", "roundtable::client::lock::keeper"),
     ("roundtable_client::routing::call::responses", "roundtable::routing::call"),
+    ("roundtable_client::routing::silence_check", "roundtable::routing::roll_call"),
     ("roundtable_client::shards", "roundtable::client::shards"),
     ("roundtable_net::handle", "roundtable::net"),
     ("roundtable_net::link::connection", "roundtable::net::connection"),

@@ -26,7 +26,7 @@ use super::address::{ip_of, parse_listen, port_of, tcp as tcp_address, without_p
 use super::date::steady_date;
 use super::discovery::book::{DialFailure, DialTarget};
 use super::discovery::instance::Instance;
-use super::discovery::mdns::{Questions, ask};
+use super::discovery::mdns::{QuerySchedule, send_query};
 use super::link::connection::{AUTH_LIMIT, Connection, host, serve};
 use super::transport::arrivals::{Arrivals, Guarded, OnDialEnd};
 use super::transport::behaviour::{Behaviour, BehaviourEvent, ChannelsEvent, NotOpened};
@@ -109,7 +109,7 @@ pub(crate) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(
         has_secret: config.secret.is_some(),
         has_moved,
         discovery: None,
-        questions: config.mdns.then(Questions::default),
+        queries: config.mdns.then(QuerySchedule::default),
         dials: HashMap::new(),
         lookups: FuturesUnordered::new(),
         connections: HashMap::new(),
@@ -171,7 +171,7 @@ fn transport(
             && let Some(Protocol::P2p(peer)) = address.iter().last()
             && let Some(node) = NodeId::from_peer_id_bytes(&peer.to_bytes())
         {
-            lock(&shared.book).answered(node, without_peer(&address));
+            lock(&shared.book).connection_accepted(node, without_peer(&address));
             shared.emit(NetEvent::Answered { node });
         }
         socket
@@ -209,7 +209,7 @@ struct SwarmTask {
     has_secret: bool,
     /// Both are `None` if multicast DNS is off.
     discovery: Option<Instance>,
-    questions: Option<Questions>,
+    queries: Option<QuerySchedule>,
     dials: HashMap<ConnectionId, Dial>,
     lookups: FuturesUnordered<BoxFuture<'static, Lookup>>,
     /// Connections without substreams yet.
@@ -276,12 +276,12 @@ impl SwarmTask {
         let now = Instant::now();
         let dial = lock(&self.shared.book).next_deadline();
         let dial = dial.map(|at| if at > now { at } else { now + DIALS_CHECK });
-        let question = self.questions.as_ref().and_then(Questions::next_deadline);
+        let query = self.queries.as_ref().and_then(QuerySchedule::next_deadline);
         copies
             .into_iter()
             .chain(strangers)
             .chain(dial)
-            .chain(question)
+            .chain(query)
             .chain(self.network_check.map(|(at, _)| at))
             .min()
     }
@@ -440,17 +440,17 @@ impl SwarmTask {
             } else {
                 // Without a secret, or at an address that every machine has, it may well be in another swarm.
                 let is_ours = self.has_secret && !Interfaces::read().is_own(address);
-                lock(&self.shared.book).met(node, without_peer(address), is_ours, Instant::now());
+                lock(&self.shared.book).found_elsewhere(node, without_peer(address), is_ours, Instant::now());
             }
         }
     }
 
-    /// Repeats the question by multicast, if it is time.
+    /// Repeats the query of multicast DNS, if it is time.
     fn ask_again(&mut self) {
-        let Some(questions) = &mut self.questions else { return };
-        let company = lock(&self.shared.book).company();
-        if questions.is_due(company, Instant::now(), steady_date()) {
-            ask(self.discovers_by_ipv6());
+        let Some(queries) = &mut self.queries else { return };
+        let peers = lock(&self.shared.book).peer_counts();
+        if queries.is_due(peers, Instant::now(), steady_date()) {
+            send_query(self.discovers_by_ipv6());
         }
     }
 
@@ -496,8 +496,8 @@ impl SwarmTask {
         if needs_ipv6 {
             self.listen_on_ipv6();
         }
-        let is_deaf = self.discovery.as_ref().is_some_and(Instance::is_deaf);
-        if (self.has_moved.swap(false, Ordering::Relaxed) || needs_ipv6 || is_deaf)
+        let is_broken = self.discovery.as_ref().is_some_and(Instance::is_broken);
+        if (self.has_moved.swap(false, Ordering::Relaxed) || needs_ipv6 || is_broken)
             && let Err(error) = self.discover(has_ipv6 || needs_ipv6)
         {
             roundtable_core::log::warn!(%error, "cannot look for other nodes at this machine's new addresses yet");

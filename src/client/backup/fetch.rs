@@ -616,7 +616,7 @@ async fn piece(client: &Client, node: NodeId, export: u64, offset: u64) -> Resul
         if remaining.is_zero() {
             return Err(last);
         }
-        if let Some(to) = router.towards(node) {
+        if let Some(to) = router.route_to(node) {
             let request = Request::Piece { node, export, offset, forwarded: false };
             match router.rpc.call(to, request, remaining).await {
                 Ok(Response::Piece(bytes)) => return Ok(Some(bytes)),

@@ -22,7 +22,7 @@ const DETECTION_INTERVAL: Duration = Duration::from_secs(1);
 /// A runtime counts as blocked if it runs no task for this long.
 const BLOCKED_AFTER: Duration = Duration::from_secs(2);
 
-/// The runtimes that have a thread.
+/// The tokio runtimes for which a watchdog thread runs.
 static WATCHED: Mutex<Vec<Weak<Handle>>> = Mutex::new(Vec::new());
 
 /// Watches a runtime until this is dropped. All watchdogs of one runtime share a thread.

@@ -168,7 +168,7 @@ impl ListSource {
             let (node, known) = match self.last.take() {
                 // A doubt ends without a change.
                 Some((node, list)) => (Some(node), (!self.newest.has_doubts()).then_some(list)),
-                None => (router.reach(None, self.attempts).await, None),
+                None => (router.node_for(None, self.attempts).await, None),
             };
             let limit = ANSWER_LIMIT + known.as_ref().map_or(Duration::ZERO, |_| ListMembers::WAIT);
             let request = ListMembers { known: known.as_ref().map(MemberList::checksum) };

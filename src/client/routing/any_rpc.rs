@@ -27,18 +27,18 @@ impl<R: Erasable> From<Client<R>> for Client {
     }
 }
 
-type Answered = Result<Response, RpcError>;
+type RpcResult = Result<Response, RpcError>;
 
 /// [`Rpc`] with boxed futures.
 trait DynRpc: Send + Sync {
-    fn call(&self, to: NodeId, request: Request, timeout: Duration) -> Boxed<'_, Answered>;
+    fn call(&self, to: NodeId, request: Request, timeout: Duration) -> Boxed<'_, RpcResult>;
     fn call_with_soft_timeout(
         &self,
         to: NodeId,
         request: Request,
         soft_timeout: Duration,
         limit: Duration,
-    ) -> Boxed<'_, Answered>;
+    ) -> Boxed<'_, RpcResult>;
     fn linked(&self) -> Vec<NodeId>;
     fn is_linked(&self, node: NodeId) -> bool;
     fn home(&self) -> Option<NodeId>;
@@ -51,7 +51,7 @@ trait DynRpc: Send + Sync {
     fn redial_state(&self, node: NodeId) -> RedialState;
 }
 
-/// Writes the methods that return no future: each calls its namesake on field 0.
+/// Writes the methods that return no future: each calls the method of the same name on field 0.
 macro_rules! delegate {
     () => {
         fn linked(&self) -> Vec<NodeId> {
@@ -96,10 +96,11 @@ macro_rules! delegate {
     };
 }
 
+/// Implements [`DynRpc`] for any [`Rpc`].
 struct Boxing<R>(R);
 
 impl<R: Rpc> DynRpc for Boxing<R> {
-    fn call(&self, to: NodeId, request: Request, timeout: Duration) -> Boxed<'_, Answered> {
+    fn call(&self, to: NodeId, request: Request, timeout: Duration) -> Boxed<'_, RpcResult> {
         boxed(self.0.call(to, request, timeout))
     }
 
@@ -109,7 +110,7 @@ impl<R: Rpc> DynRpc for Boxing<R> {
         request: Request,
         soft_timeout: Duration,
         limit: Duration,
-    ) -> Boxed<'_, Answered> {
+    ) -> Boxed<'_, RpcResult> {
         boxed(self.0.call_with_soft_timeout(to, request, soft_timeout, limit))
     }
 
@@ -123,7 +124,7 @@ impl AnyRpc {
 }
 
 impl Rpc for AnyRpc {
-    fn call(&self, to: NodeId, request: Request, timeout: Duration) -> impl Future<Output = Answered> {
+    fn call(&self, to: NodeId, request: Request, timeout: Duration) -> impl Future<Output = RpcResult> {
         self.0.call(to, request, timeout)
     }
 
@@ -133,7 +134,7 @@ impl Rpc for AnyRpc {
         request: Request,
         soft_timeout: Duration,
         limit: Duration,
-    ) -> impl Future<Output = Answered> {
+    ) -> impl Future<Output = RpcResult> {
         self.0.call_with_soft_timeout(to, request, soft_timeout, limit)
     }
 

@@ -79,7 +79,7 @@ impl<'a> NodeCall<'a> {
         }
         self.options.check_rights(&self.request)?;
         let router = &self.client.router;
-        let Some(node) = router.reach(self.to, attempts).await else { return Ok(None) };
+        let Some(node) = router.node_for(self.to, attempts).await else { return Ok(None) };
         let timeout = self.remaining().min(self.retries.attempt_timeout);
         self.retries.last_error = match router.rpc.call(node, self.request.clone(), timeout).await {
             Ok(Response::Refused(Refusal::Denied(rights))) => return Err(Error::Denied(rights)),

@@ -1,4 +1,4 @@
-//! Lists of what has a name, such as locks and datasets: partition by partition, page by page.
+//! Lists named things, such as locks and datasets: partition by partition, and page by page.
 
 use futures::future::OptionFuture;
 use futures::{FutureExt, Stream, StreamExt, TryStreamExt, stream};
@@ -8,12 +8,12 @@ use crate::handle::{Client, Error};
 use roundtable_core::future::join_all;
 use roundtable_core::state_machine::Query;
 
-/// Partitions whose first pages are read at the same time.
+/// The number of partitions whose first pages are read at the same time.
 const CONCURRENT_PARTITIONS: usize = 16;
 
 impl Client {
     /// Streams the entries of all partitions, in the order of their names within each. This is not a snapshot. The
-    /// stream ends after its first error. `query` asks for the page after a name; `read` takes it from the answer.
+    /// stream ends after its first error. `query` asks for the page after a name; `read` takes it from the response.
     pub(crate) fn list_named<T: Send + 'static>(
         &self,
         query: fn(Vec<u8>) -> Query,
@@ -31,7 +31,7 @@ impl Client {
                     Ok::<_, Error>((entries, next))
                 }
             };
-            // Whole batches: the deadline of a request must not run out while the caller is slow.
+            // Each batch of requests is awaited as a whole, so that no deadline runs out while the caller is slow.
             let first_page = page.clone();
             let batches = stream::iter(partitions).chunks(CONCURRENT_PARTITIONS).then(move |batch| {
                 join_all(batch.len(), batch.into_iter().map(|partition| first_page(partition, Vec::new())))

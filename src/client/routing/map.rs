@@ -1,7 +1,8 @@
 //! Which partition has which keys, as far as a client knows.
 //!
-//! A view has the partitions at the depth that all have reached. While the swarm grows, the client learns of each split
-//! from a refusal. So it may be behind, and a partition refuses what was meant for it before a split.
+//! A swarm grows by splitting each partition in two, and the *depth* counts those splits
+//! (`roundtable_core::ring::Growth`). A view has the partitions at the depth that all have reached. A partition that
+//! has split since then refuses a request for the earlier depth, and so the client learns of each split.
 
 use std::collections::BTreeSet;
 use std::ops::Deref;
@@ -29,7 +30,7 @@ impl PartitionRef {
         (self.swarm.at_depth(self.span.depth()), self.span.id())
     }
 
-    /// What has become of it, after [`Error::Split`].
+    /// The two partitions that this one has become, after [`Error::Split`].
     ///
     /// # Errors
     /// If the partition is too deep to be split, so that no node can have said so.
@@ -49,7 +50,7 @@ pub struct Map {
     /// How far the swarm has got in doubling its partitions.
     pub growth: Growth,
     division: Division,
-    /// The partitions of that depth, or a later one, that are known to be split.
+    /// The partitions that are known to be split although the view doesn't say so yet.
     pub(crate) split: BTreeSet<Span>,
 }
 
@@ -62,7 +63,7 @@ impl Deref for Map {
 }
 
 impl Map {
-    /// `None`: the view is not sound.
+    /// Checks a view that a node has sent. `None`: its numbers of partitions and leaders don't fit together.
     pub(crate) fn new(view: SwarmView, growth: Growth) -> Option<Self> {
         let division = Division::of(view.partitions, growth.depth())?;
         (view.leaders.len() == view.partitions as usize).then_some(Self {
@@ -114,7 +115,7 @@ impl Map {
 /// The entries of a page, in the order of their names, and whether more follow.
 pub(crate) type Page<T> = (Vec<(Vec<u8>, T)>, bool);
 
-/// Takes a page from an answer.
+/// Takes a page from a response.
 pub(crate) type ReadPage<T> = fn(Answer) -> Option<(Vec<(KeyBytes, T)>, bool)>;
 
 impl PartitionRef {

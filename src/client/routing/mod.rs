@@ -1,7 +1,21 @@
-//! Sends each request to the owner of its key, and repeats it until it has an answer.
+//! Sends each request to the owner of its key, and retries it until it has a response.
 //!
-//! The `map` says which node leads each partition, the `router` keeps it current, a `call` follows redirects, and the
-//! `session` numbers writes, so that a partition applies each once. `send_windows` holds writes back from a busy node.
+//! A *view* is a node's description of the swarm: its members, and the leader of each partition. Begin with these:
+//!
+//! - `map` finds the partition of a key in a view.
+//! - `router` caches the view, and chooses the node for each attempt.
+//! - `call` runs one operation: it sends the request, follows redirects, and retries with backoff (`retries`).
+//! - `session` gives writes their sequence numbers, so that a partition applies each once.
+//!
+//! The others serve those:
+//!
+//! | modules | job |
+//! |---|---|
+//! | `ask_node`, `list` | a request to one node; a listing of all partitions |
+//! | `send_windows`, `renewal_outbox` | backpressure for writes; one message for many renewals of locks |
+//! | `upkeep` | keeps the view of an idle client current |
+//! | `own_swarm`, `silence_check` | decide whether a client follows another swarm of the same name |
+//! | `any_rpc`, `burst`, `driven` | hide the type of the network; make calls cheap and independent in tokio |
 
 pub(super) mod any_rpc;
 pub(super) mod ask_node;
@@ -13,8 +27,8 @@ pub(super) mod map;
 pub(super) mod own_swarm;
 pub(super) mod renewal_outbox;
 mod retries;
-mod roll_call;
 pub(super) mod router;
 pub(super) mod send_windows;
 pub(super) mod session;
+mod silence_check;
 mod upkeep;

@@ -1,8 +1,8 @@
-//! Which swarm a process belongs to, when another one answers in its place.
+//! Decides whether a client follows another swarm of the same name that responds in the place of its own.
 //!
-//! **Problem.** After the loss of a durable swarm, an empty one starts at the same addresses, to take a backup. A client
-//! that used it would find its keys absent, get lower fencing tokens, and make `restore` refuse the swarm. A drill, a test
-//! or a stranger may answer there too, while the client's own swarm only restarts.
+//! **Problem.** After the loss of a durable swarm, an empty one starts at the same addresses, to take a backup. A
+//! client that used it would find its keys absent, get lower fencing tokens, and make `restore` refuse the swarm. The
+//! swarm of a drill, of a test or of another user may respond there too, while the client's own swarm only restarts.
 //!
 //! **Rules.** A client's *own* swarm is that of its latest view. A running process changes its swarm or its secret only on
 //! these facts. Each move of a client is logged as a warning.
@@ -12,7 +12,7 @@
 //! | any client | follows another swarm | a member with data has moved there, which it does only when its empty swarm dissolves | this one |
 //! | any client | follows another swarm | both swarms are in memory, so the loss of all keys is an ordinary restart | this one |
 //! | a client within a node | follows its node | the node holds data in the other swarm, or that is a restored copy | this one |
-//! | a client without a node | follows a restored copy | the copy answers at an address that the client knew, its restore has ended, and no member with data has answered a new dial for 5 s | this one, `roll_call.rs` |
+//! | a client without a node | follows a restored copy | the copy responds at an address that the client knew, its restore has ended, and no member with data has responded to a new dial for 5 s | this one, `silence_check.rs` |
 //! | a client that found its node on this machine | dials that node's new port | the runtime directory shows a member of its own swarm there | `connection/follow.rs` |
 //! | a client with a login | dials an address from multicast | the node there names the id of the login's swarm | `connection/follow.rs` |
 //! | a client with the secret of this machine | takes the rotated secret | a node of this machine has it | `net/discovery/rendezvous.rs` |
@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use super::any_rpc::AnyRpc;
 use super::map::Map;
-use super::roll_call::RollCall;
+use super::silence_check::SilenceCheck;
 use crate::handle::{Clock, Error};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::SwarmId;
@@ -39,7 +39,7 @@ use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Consistency, MemberView, Request, Response, Rpc};
 
-/// Timeout of the question whether a swarm is restored.
+/// Timeout of the query whether a swarm was restored from a backup.
 const CONTENTS_TIMEOUT: Duration = Duration::from_secs(1);
 /// For how long a client remembers that its swarm has refused something of level 6.
 const OLDER_FOR: Duration = Duration::from_secs(1);
@@ -48,13 +48,14 @@ const OLDER_FOR: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct OwnSwarm(Mutex<LastSeen>);
 
+/// What a client last knew of its swarm.
 #[derive(Debug, Default)]
 struct LastSeen {
     view: Option<Arc<Map>>,
-    /// Since when only a swarm answers that the client doesn't follow, or not yet.
+    /// Since when the only swarm that responds is one that the client doesn't follow, or not yet.
     replaced_at: Option<Timestamp>,
-    /// The search for this swarm's members, while a copy answers.
-    roll_call: Option<RollCall>,
+    /// The check whether this swarm's members are silent. It runs while a restored copy responds.
+    silence_check: Option<SilenceCheck>,
     /// See [`OwnSwarm::lost_at`].
     lost_at: Option<Timestamp>,
     /// See [`OwnSwarm::is_older`].
@@ -62,7 +63,7 @@ struct LastSeen {
 }
 
 impl OwnSwarm {
-    /// Its last view; `None`: any swarm will do.
+    /// The last view of the client's swarm. `None`: the client has had none, so any swarm will do.
     pub(super) fn view(&self) -> Option<Arc<Map>> {
         lock(&self.0).view.clone()
     }
@@ -71,6 +72,7 @@ impl OwnSwarm {
         lock(&self.0).view.as_ref().map(|view| view.swarm)
     }
 
+    /// Makes the swarm of this view the client's own.
     pub(super) fn set(&self, view: Arc<Map>) {
         let mut seen = lock(&self.0);
         if let Some(old) = seen.view.as_ref().filter(|old| old.swarm.depth_in(view.swarm).is_none()) {
@@ -78,18 +80,18 @@ impl OwnSwarm {
         }
         seen.view = Some(view);
         seen.replaced_at = None;
-        seen.roll_call = None;
+        seen.silence_check = None;
     }
 
-    /// The error of a request while only a swarm answers that the client doesn't follow.
+    /// The error for a failed request, if the only swarm that responds is one that the client doesn't follow.
     pub(crate) fn replacement_error(&self) -> Option<Error> {
         let seen = lock(&self.0);
-        // Beside a restored copy, the user has nothing to do: the client looks for its own swarm.
+        // If that is a restored copy, the user needn't act: the client is still looking for its own swarm.
         seen.replaced_at
-            .map(|_| if seen.roll_call.is_some() { Error::Unreachable } else { Error::OtherSwarm })
+            .map(|_| if seen.silence_check.is_some() { Error::Unreachable } else { Error::OtherSwarm })
     }
 
-    /// Whether the swarm has just been found below level 6.
+    /// Whether the swarm has refused a request of level 6 within the last [`OLDER_FOR`].
     pub(crate) fn is_older(&self, now: Timestamp) -> bool {
         now < lock(&self.0).older_until
     }
@@ -98,12 +100,13 @@ impl OwnSwarm {
         lock(&self.0).older_until = now + OLDER_FOR;
     }
 
-    /// If this swarm was restored without a lock delay from the client's earlier one: when it first answered in its place.
+    /// When the client lost its earlier swarm: the time of the first response from the restored copy that it follows
+    /// now. `None`: it follows no copy, or the copy has a lock delay of its own.
     pub(crate) fn lost_at(&self) -> Option<Timestamp> {
         lock(&self.0).lost_at
     }
 
-    /// Decides whether to follow the swarm that answers in the place of this one.
+    /// Decides whether to follow the swarm that responds in the place of this one.
     pub(super) async fn may_follow(&self, other: &Map, rpc: &AnyRpc, clock: &Clock) -> bool {
         let now = clock();
         let Some(own) = self.view() else { return true };
@@ -113,16 +116,16 @@ impl OwnSwarm {
         {
             return true;
         }
-        let contents = ask_first(other, Query::Contents, rpc).await;
+        let contents = query_first_partition(other, Query::Contents, rpc).await;
         let succeeds = matches!(contents, Some(Answer::Contents { import: Some(import), .. }) if import.continues(own.swarm));
-        let has_delay = succeeds && ask_first(other, Query::LockDelay, rpc).await.is_some();
+        let has_delay = succeeds && query_first_partition(other, Query::LockDelay, rpc).await.is_some();
         let mut seen = lock(&self.0);
         if seen.view.as_ref().is_some_and(|latest| !Arc::ptr_eq(latest, &own)) {
             // Another call has got a view meanwhile.
             return false;
         }
         if !succeeds {
-            seen.roll_call = None;
+            seen.silence_check = None;
             if seen.replaced_at.is_none() {
                 seen.replaced_at = Some(now);
                 warn!(own = %own.swarm, other = %other.swarm, "another swarm answers: this client waits until its backup is restored there");
@@ -132,7 +135,11 @@ impl OwnSwarm {
         let replaced_at = *seen.replaced_at.get_or_insert(now);
         let follows = rpc.home().is_some()
             || planted(Mutation::ClientFollowsCopyAtOnce)
-            || seen.roll_call.get_or_insert_default().is_silent(left_behind(&own, other), rpc, clock);
+            || seen.silence_check.get_or_insert_default().is_silent(
+                possible_survivors(&own, other),
+                rpc,
+                clock,
+            );
         if follows {
             seen.lost_at = Some(replaced_at).filter(|_| !has_delay);
         }
@@ -141,7 +148,7 @@ impl OwnSwarm {
 }
 
 /// The members with data that may still serve the client's `own` swarm, also those that its view calls dead.
-fn left_behind(own: &Map, copy: &Map) -> Vec<MemberView> {
+fn possible_survivors(own: &Map, copy: &Map) -> Vec<MemberView> {
     let may_serve = |member: &&MemberView| {
         member.holds_data()
             && member.state != MemberState::Left
@@ -151,7 +158,7 @@ fn left_behind(own: &Map, copy: &Map) -> Vec<MemberView> {
 }
 
 /// Queries the first partition of a swarm.
-async fn ask_first(other: &Map, query: Query, rpc: &AnyRpc) -> Option<Answer> {
+async fn query_first_partition(other: &Map, query: Query, rpc: &AnyRpc) -> Option<Answer> {
     let ((swarm, partition), consistency) = (other.partitions().next()?.named(), Consistency::Linearizable);
     let request = Request::Read { swarm, partition, consistency, query, forwarded: false };
     match rpc.call(other.node, request, CONTENTS_TIMEOUT).await {

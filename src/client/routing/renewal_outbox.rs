@@ -1,8 +1,8 @@
 //! Sends the lock renewals for one node in one message.
 //!
 //! Each renewal is a call of its own, with its own sequence number, retries and redirects; only the first attempt is
-//! shared. Its answers arrive together, once the last is known. So a partition that has moved costs the others nothing,
-//! and one that is stuck costs them that attempt.
+//! shared. The responses to that attempt arrive together, once the last is known. So a partition that has moved doesn't
+//! delay the other renewals, and one that is stuck costs them only that attempt.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -22,13 +22,13 @@ pub(crate) struct RenewalOutbox {
     filled: Notify,
 }
 
-/// One request, and the channel for its answer.
+/// One request, and the channel for its response.
 #[derive(Debug)]
 struct WaitingRequest {
     to: NodeId,
     request: Request,
     timeout: Duration,
-    answer: oneshot::Sender<Result<Response, RpcError>>,
+    response: oneshot::Sender<Result<Response, RpcError>>,
 }
 
 /// Requests for one node.
@@ -46,11 +46,11 @@ impl RenewalOutbox {
         request: Request,
         timeout: Duration,
     ) -> Result<Response, RpcError> {
-        let (answer, answered) = oneshot::channel();
-        lock(&self.waiting).push(WaitingRequest { to, request, timeout, answer });
+        let (response, receiver) = oneshot::channel();
+        lock(&self.waiting).push(WaitingRequest { to, request, timeout, response });
         self.filled.notify_one();
-        match tokio::time::timeout(timeout, answered).await {
-            Ok(Ok(answer)) => answer,
+        match tokio::time::timeout(timeout, receiver).await {
+            Ok(Ok(response)) => response,
             Ok(Err(_)) => Err(RpcError::Lost("the client is gone")),
             Err(_) => Err(RpcError::Lost("timed out")),
         }
@@ -80,7 +80,7 @@ impl RenewalOutbox {
 }
 
 impl Bundle {
-    /// Sends the bundle and distributes the answers.
+    /// Sends the bundle and distributes the responses.
     pub(crate) async fn deliver(self, rpc: AnyRpc) {
         let renewals: Vec<_> =
             self.requests.iter().filter_map(|waiting| Renewal::of(&waiting.request)).collect();
@@ -93,16 +93,16 @@ impl Bundle {
             }
             (_, None) => return,
         };
-        let answer = rpc.call(self.to, request, timeout).await;
-        let answers = match answer {
-            Ok(Response::Renewals(answers)) if answers.len() == self.requests.len() => {
-                answers.into_iter().map(|answer| Ok(answer.into())).collect()
+        let response = rpc.call(self.to, request, timeout).await;
+        let responses = match response {
+            Ok(Response::Renewals(responses)) if responses.len() == self.requests.len() => {
+                responses.into_iter().map(|response| Ok(response.into())).collect()
             }
-            answer => vec![answer; self.requests.len()],
+            response => vec![response; self.requests.len()],
         };
-        for (waiting, answer) in self.requests.into_iter().zip(answers) {
+        for (waiting, response) in self.requests.into_iter().zip(responses) {
             // The caller may have timed out.
-            drop(waiting.answer.send(answer));
+            drop(waiting.response.send(response));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Chooses the node for each request, from a cached view of the swarm and of the partitions' leaders.
 //!
-//! The cache is a hint, corrected by what nodes answer. A stale entry costs a hop or a retry, never a wrong answer:
+//! The cache is a hint, corrected by the nodes' responses. A stale entry costs a hop or a retry, never a wrong result:
 //! each node knows whether it leads.
 
 use std::collections::BTreeSet;
@@ -26,73 +26,78 @@ use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{self, Listed, MemberView, Refusal, Request, Response, Rpc, SwarmView, View};
 
-/// Links that a client has at most for keys and locks, unless it is busy. Nodes forward requests to other nodes.
+/// The most links that a client opens for keys and locks, unless it is busy. The linked nodes forward its requests to
+/// the others.
 const CLIENT_LINKS: usize = 4;
-/// Nodes asked in parallel for their view.
+/// The number of nodes that are asked for their view in parallel.
 const VIEW_FANOUT: usize = 3;
 /// Timeout of a request for a view.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(1);
-/// Members to connect to at once when no linked node is of use.
+/// The number of members to dial at once when no linked node is of use.
 const MEMBERS_TO_DIAL: usize = 3;
 /// The most absent members whose addresses a client remembers.
 const MAX_ABSENT: usize = 64;
 /// Shortest time between two requests for a view, per client.
 const VIEW_INTERVAL: Duration = Duration::from_millis(100);
-/// A client is *busy* if nodes forward this many of its requests within a second.
-const BUSY_DETOURS: u32 = 16;
-/// Links that a busy client has at most for keys and locks.
+/// The number of forwarded requests within a second above which a client is *busy*.
+const BUSY_FORWARDS: u32 = 16;
+/// The most links that a busy client opens for keys and locks.
 const BUSY_LINKS: usize = 16;
-/// While the swarm grows, a view is used for this long: it tells when all partitions are split.
+/// How long a view is used while the swarm grows. Only a new one tells that all partitions are split.
 const GROWING_VIEW: Duration = Duration::from_secs(1);
-/// An answer is *slow* if it takes this much longer than three requests for a view.
-const SLOW_ANSWER: Duration = Duration::from_millis(20);
-/// Slow answers lead to a new view at most this often. A client within a node gets one for less.
+/// A response is *slow* if it takes this much longer than three requests for a view.
+const SLOW_RESPONSE: Duration = Duration::from_millis(20);
+/// The shortest time between two views that slow responses lead to.
 const SLOW_VIEW_INTERVAL: Duration = Duration::from_secs(2);
-const SLOW_VIEW_INTERVAL_AT_HOME: Duration = Duration::from_millis(250);
+/// The same for a client within a node, which gets a view without any network.
+const SLOW_VIEW_INTERVAL_IN_NODE: Duration = Duration::from_millis(250);
 
+/// A client's knowledge of where to send requests.
 pub(crate) struct Router {
     pub(crate) rpc: AnyRpc,
     clock: Clock,
     pub(crate) rng: Mutex<StdRng>,
     pub(crate) own: OwnSwarm,
-    /// Its claims end when the client follows another swarm.
+    /// The task that renews the client's locks. They are lost when the client follows another swarm.
     keeper: Arc<Keeper>,
     routes: Mutex<RouteCache>,
     /// Held while a view is requested: one request at a time.
     refreshing: tokio::sync::Mutex<()>,
 }
 
+/// The cached view, and what responses have taught the client since.
 #[derive(Default)]
 struct RouteCache {
     view: Option<Arc<Map>>,
     /// The members of this view and of earlier ones that serve no data now, and have not left; the latest first.
     absent: Vec<MemberView>,
-    /// By the id of each partition.
+    /// The known leader of each partition, by the partition's id.
     leaders: Vec<Option<NodeId>>,
-    /// A node contradicted the view: request a new one before using it.
-    distrusted: bool,
+    /// Whether a node has contradicted the view. Every call then requests a new one first.
+    is_stale: bool,
     /// When the last view was requested.
-    asked: Option<Timestamp>,
-    /// The shortest time that such a request has taken.
-    view_took: Option<Duration>,
-    /// An answer was slow: the next call requests a new view, while the others go on with this one.
-    is_doubted: bool,
-    /// Requests that nodes have had to forward, and since when they are counted.
-    detours: (u32, Option<Timestamp>),
+    requested_at: Option<Timestamp>,
+    /// The shortest time that a request for a view has taken.
+    view_latency: Option<Duration>,
+    /// Whether a response was slow. The next call then requests a new view, while the others go on with this one.
+    needs_refresh: bool,
+    /// The number of requests that nodes have had to forward, and since when they are counted.
+    forwarded: (u32, Option<Timestamp>),
 }
 
 impl RouteCache {
     /// Counts a request that a node must forward. Returns how many links the client may have.
-    fn note_detour(&mut self, now: Timestamp) -> usize {
-        let (count, since) = &mut self.detours;
+    fn note_forwarded(&mut self, now: Timestamp) -> usize {
+        let (count, since) = &mut self.forwarded;
         if since.is_none_or(|since| now.since(since) >= Duration::from_secs(1)) {
             (*count, *since) = (0, Some(now));
         }
         *count += 1;
-        if *count > BUSY_DETOURS { BUSY_LINKS } else { CLIENT_LINKS }
+        if *count > BUSY_FORWARDS { BUSY_LINKS } else { CLIENT_LINKS }
     }
 
-    /// Notes who is absent from a new view of the same swarm. A node that has restarted may know fewer members.
+    /// Remembers the members that a new view of the same swarm lacks or lists as not serving. Their addresses may be
+    /// needed: a node that has restarted may know fewer members.
     fn note_absent(&mut self, view: &SwarmView) {
         let mut seen: BTreeSet<_> = view.holders().map(|member| member.node).collect();
         let earlier = self.view.iter().filter(|old| old.swarm == view.swarm);
@@ -101,13 +106,13 @@ impl RouteCache {
         self.absent = absent.take(MAX_ABSENT).cloned().collect();
     }
 
-    fn tie_to(&self, node: NodeId) -> Tie {
+    fn relation_of(&self, node: NodeId) -> Relation {
         if self.view.as_ref().is_some_and(|view| is_member(view, node)) {
-            Tie::Member
+            Relation::Member
         } else if self.absent.iter().any(|member| member.node == node) {
-            Tie::EarlierMember
+            Relation::EarlierMember
         } else {
-            Tie::Stranger
+            Relation::Stranger
         }
     }
 
@@ -118,9 +123,9 @@ impl RouteCache {
     }
 }
 
-/// What a node is to the client's swarm; the closest first.
+/// How a linked node is related to the client's swarm. The closest relation comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Tie {
+enum Relation {
     Member,
     /// Only an earlier view lists it. A node that has restarted doesn't remember the members without data.
     EarlierMember,
@@ -130,11 +135,11 @@ enum Tie {
 /// Nodes that one call has asked without success.
 #[derive(Debug, Default)]
 pub(crate) struct Tried {
-    /// In this round; forgotten when the call backs off.
+    /// The nodes that it has asked in this round. They are forgotten when the call backs off.
     pub(crate) in_round: BTreeSet<NodeId>,
-    /// Did not answer at all: asked again only if no other node is left.
+    /// The nodes that did not respond at all. They are asked again only if no other node is left.
     pub(crate) silent: BTreeSet<NodeId>,
-    /// The call has backed off before.
+    /// Whether the call has backed off before.
     pub(crate) has_backed_off: bool,
 }
 
@@ -160,36 +165,38 @@ impl Router {
         }
     }
 
+    /// The cached view, even if it is stale.
     pub(crate) fn cached(&self) -> Option<Arc<Map>> {
         lock(&self.routes).view.clone()
     }
 
-    /// The view, unless a node contradicted it.
-    pub(crate) fn trusted(&self) -> Option<Arc<Map>> {
+    /// The cached view. `None`: the caller should request a new one.
+    pub(crate) fn current(&self) -> Option<Arc<Map>> {
         let mut routes = lock(&self.routes);
-        if std::mem::take(&mut routes.is_doubted) {
+        if std::mem::take(&mut routes.needs_refresh) {
             return None;
         }
-        let is_old = || routes.asked.is_none_or(|asked| (self.clock)().since(asked) >= GROWING_VIEW);
-        routes.view.clone().filter(|view| !routes.distrusted && (view.split.is_empty() || !is_old()))
+        let is_old = || routes.requested_at.is_none_or(|at| (self.clock)().since(at) >= GROWING_VIEW);
+        routes.view.clone().filter(|view| !routes.is_stale && (view.split.is_empty() || !is_old()))
     }
 
-    /// A request took this long. An unsteady or far node that has given the lead away forwards requests without saying so:
-    /// only its slow answers show the detour.
+    /// Notes how long a request took, and asks for a new view if it was slow. A node that has given up the lead because
+    /// it is unsteady or far away forwards requests without saying so. Only its slow responses show that.
     pub(crate) fn note_latency(&self, took: Duration) {
-        if took > SLOW_ANSWER && !planted(Mutation::ClientKeepsDetour) {
-            let interval = self.rpc.home().map_or(SLOW_VIEW_INTERVAL, |_| SLOW_VIEW_INTERVAL_AT_HOME);
+        if took > SLOW_RESPONSE && !planted(Mutation::ClientKeepsDetour) {
+            let interval = self.rpc.home().map_or(SLOW_VIEW_INTERVAL, |_| SLOW_VIEW_INTERVAL_IN_NODE);
             let mut routes = lock(&self.routes);
-            let is_old = routes.asked.is_none_or(|asked| (self.clock)().since(asked) >= interval);
-            routes.is_doubted |= is_old && took > SLOW_ANSWER + 3 * routes.view_took.unwrap_or_default();
+            let is_old = routes.requested_at.is_none_or(|at| (self.clock)().since(at) >= interval);
+            routes.needs_refresh |=
+                is_old && took > SLOW_RESPONSE + 3 * routes.view_latency.unwrap_or_default();
         }
     }
 
-    /// Marks the view of `swarm` as contradicted: every call requests a new one before it goes on. The old view is kept
-    /// until then, to prefer the known one of two linked swarms with the same name.
-    pub(crate) fn distrust(&self, swarm: SwarmId) {
+    /// Marks the view of `swarm` as stale, because a node has contradicted it: every call requests a new one before it
+    /// goes on. The old view is kept until then, to prefer the known one of two linked swarms with the same name.
+    pub(crate) fn mark_stale(&self, swarm: SwarmId) {
         let mut routes = lock(&self.routes);
-        routes.distrusted |= routes.view.as_ref().is_some_and(|view| view.swarm == swarm);
+        routes.is_stale |= routes.view.as_ref().is_some_and(|view| view.swarm == swarm);
     }
 
     /// Requests a view, unless another call just did, and returns the best one known.
@@ -199,18 +206,18 @@ impl Router {
         {
             let mut routes = lock(&self.routes);
             let now = (self.clock)();
-            if routes.asked.is_some_and(|asked| asked >= arrived || now.since(asked) < VIEW_INTERVAL) {
+            if routes.requested_at.is_some_and(|at| at >= arrived || now.since(at) < VIEW_INTERVAL) {
                 return routes.view.clone();
             }
-            routes.asked = Some(now);
+            routes.requested_at = Some(now);
         }
         let Some(view) = self.fetch().await else { return self.cached() };
         let mut routes = lock(&self.routes);
-        routes.view_took = routes.view_took.into_iter().chain([(self.clock)().since(arrived)]).min();
+        routes.view_latency = routes.view_latency.into_iter().chain([(self.clock)().since(arrived)]).min();
         Some(view)
     }
 
-    /// Asks several linked nodes for their view and takes the first answer.
+    /// Asks several linked nodes for their view and takes the first response.
     ///
     /// Two swarms with the same name may both be linked. A client within a node only believes its own node. Any other
     /// client stays with the swarm it knows while a member of it is linked, unless that member has moved to another
@@ -223,23 +230,23 @@ impl Router {
                 None => self.rpc.linked(),
             };
             nodes.shuffle(&mut lock(&self.rng));
-            let tied = |node| (lock(&self.routes).tie_to(node), node);
-            let mut nodes: Vec<_> = nodes.into_iter().map(tied).collect();
-            nodes.sort_by_key(|(tie, _)| *tie);
+            let with_relation = |node| (lock(&self.routes).relation_of(node), node);
+            let mut nodes: Vec<_> = nodes.into_iter().map(with_relation).collect();
+            nodes.sort_by_key(|(relation, _)| *relation);
             nodes.truncate(VIEW_FANOUT);
-            let closest = nodes.first().map_or(Tie::Stranger, |(tie, _)| *tie);
-            if closest != Tie::Member {
+            let closest = nodes.first().map_or(Relation::Stranger, |(relation, _)| *relation);
+            if closest != Relation::Member {
                 self.dial_members();
             }
-            let ask = |(tie, node)| async move { (tie, self.map_of(node).await) };
-            let mut answers: FuturesUnordered<_> = nodes.into_iter().map(ask).collect();
+            let ask = |(relation, node)| async move { (relation, self.map_of(node).await) };
+            let mut responses: FuturesUnordered<_> = nodes.into_iter().map(ask).collect();
             let mut other = None;
-            while let Some((tie, answer)) = answers.next().await {
-                let Some(view) = answer else { continue };
+            while let Some((relation, response)) = responses.next().await {
+                let Some(view) = response else { continue };
                 if known.as_ref().is_none_or(|known| known.swarm == view.swarm) {
                     return Some(self.learn(view));
                 }
-                if tie == closest {
+                if relation == closest {
                     other = Some(view);
                 }
             }
@@ -248,7 +255,7 @@ impl Router {
         })
     }
 
-    /// [`Router::fetch`] with one request, if the node that sent the last view still answers for its swarm.
+    /// [`Router::fetch`] with one request, if the node that sent the last view still responds for its swarm.
     pub(super) async fn fetch_from_last(&self) -> Option<Arc<Map>> {
         if let Some(last) = self.cached().filter(|last| self.rpc.is_linked(last.node))
             && let Some(view) = self.map_of(last.node).await.filter(|view| view.swarm == last.swarm)
@@ -258,6 +265,7 @@ impl Router {
         self.fetch().await
     }
 
+    /// Requests the view of one node.
     async fn map_of(&self, node: NodeId) -> Option<Map> {
         let (view, growth) = match self.rpc.call(node, wire::Routes.into(), VIEW_TIMEOUT).await.ok()? {
             // The node runs a binary of level 1.
@@ -282,11 +290,12 @@ impl Router {
         }
     }
 
-    /// Requests further links, as far as a client may have them: a linked node can't reach a leader, but another one may.
+    /// Requests further links, up to the client's limit. If the linked nodes can't reach a leader, another node may.
     pub(crate) fn dial_more(&self) {
         self.dial(CLIENT_LINKS.saturating_sub(self.rpc.linked().len()));
     }
 
+    /// Requests links with `count` random members that have none.
     fn dial(&self, count: usize) {
         let Some(view) = self.cached() else { return };
         let linked = self.rpc.linked();
@@ -312,6 +321,7 @@ impl Router {
         }
     }
 
+    /// Caches a view. What the client knows of splits and leaders stays, unless the view knows better.
     fn learn(&self, mut view: Map) -> Arc<Map> {
         if self.cached().is_some_and(|old| old.swarm.depth_in(view.swarm).is_none()) {
             self.keeper.lose_all((self.clock)());
@@ -330,12 +340,12 @@ impl Router {
         routes.note_absent(&view);
         let view = Arc::new(view);
         routes.view = Some(Arc::clone(&view));
-        routes.distrusted = false;
+        routes.is_stale = false;
         self.own.set(Arc::clone(&view));
         view
     }
 
-    /// A partition has said that it is split.
+    /// Notes that a partition has responded that it is split.
     pub(crate) fn note_split(&self, partition: PartitionRef) {
         let mut routes = lock(&self.routes);
         let is_news = |view: &&mut Arc<Map>| view.swarm == partition.swarm && !view.is_split(partition.span);
@@ -360,14 +370,15 @@ impl Router {
         }
     }
 
-    /// `node` does not lead the partition, or does not answer.
+    /// Forgets that `node` leads the partition, because it has denied that or does not respond.
     pub(crate) fn forget_leader(&self, partition: PartitionId, node: NodeId) {
         if let Some(known) = lock(&self.routes).leaders.get_mut(partition.0 as usize) {
             known.take_if(|leader| *leader == node);
         }
     }
 
-    /// The leader if it is linked and not yet tried; otherwise any node that may forward the request.
+    /// The node for the next attempt: the leader if it is linked and not yet tried, or else any node that may forward
+    /// the request.
     pub(crate) fn target(&self, view: &SwarmView, partition: PartitionId, tried: &Tried) -> NextNode {
         let leader = self.leader(partition);
         if let Some(leader) = leader.filter(|leader| self.rpc.is_linked(*leader))
@@ -378,9 +389,9 @@ impl Router {
         }
         let linked = self.rpc.linked();
         if let Some(leader) = leader.filter(|leader| !linked.contains(leader)) {
-            // A link saves a round trip, but nodes have only so many for all clients. Others forward the request; if
-            // that fails, a link may still help.
-            let allowed = lock(&self.routes).note_detour((self.clock)());
+            // A link with the leader saves a round trip, but a node has a limited number of links for all clients. So a
+            // client with enough links lets other nodes forward the request, and dials the leader only if that fails.
+            let allowed = lock(&self.routes).note_forwarded((self.clock)());
             let has_enough =
                 self.rpc.home().is_none() && linked.len() >= allowed && tried.in_round.is_empty();
             if !has_enough {
@@ -395,11 +406,12 @@ impl Router {
         }
         let mut pool: Vec<NodeId> =
             linked.into_iter().filter(|node| !tried.in_round.contains(node)).collect();
-        narrow(&mut pool, |node| is_member(view, node));
-        narrow(&mut pool, |node| !tried.silent.contains(&node));
+        prefer(&mut pool, |node| is_member(view, node));
+        prefer(&mut pool, |node| !tried.silent.contains(&node));
         if !tried.has_backed_off {
-            // The swarm keeps the lead away from unsteady and far nodes.
-            narrow(&mut pool, |node| view.leaders.contains(&Some(node)) || self.rpc.home() == Some(node));
+            // A node that leads any partition is a good choice: the swarm keeps the lead away from unsteady and far
+            // nodes.
+            prefer(&mut pool, |node| view.leaders.contains(&Some(node)) || self.rpc.home() == Some(node));
         }
         match pool.choose(&mut lock(&self.rng)) {
             Some(node) => NextNode::Node(*node),
@@ -407,7 +419,7 @@ impl Router {
         }
     }
 
-    /// Tells all linked nodes something about the swarm. Waits for each at most `limit`.
+    /// Sends a request to all linked nodes, and ignores their responses. Waits for each at most `limit`.
     pub(crate) async fn tell_linked(&self, limit: Duration, request: impl FnOnce(SwarmId) -> Request) {
         let Some(view) = self.cached() else { return };
         let request = request(view.swarm);
@@ -415,15 +427,15 @@ impl Router {
         join_all(ALL_AT_ONCE, self.rpc.linked().into_iter().map(tell)).await;
     }
 
-    /// The node for a request about a node: `to`, the client's own, or another linked one for each `attempt`.
-    /// Requests a link with it.
-    pub(crate) async fn reach(&self, to: Option<NodeId>, attempt: usize) -> Option<NodeId> {
+    /// Chooses the node for a request of `ask_node`, and requests a link with it. That is `to`, or else the client's
+    /// own node, or else a linked node, another one for each `attempt`.
+    pub(crate) async fn node_for(&self, to: Option<NodeId>, attempt: usize) -> Option<NodeId> {
         let linked = self.rpc.linked();
         let any_member = || {
-            // A copy may be linked too.
+            // A node of a restored copy of the swarm may be linked too.
             let mut pool = linked.clone();
             if let Some(view) = self.cached() {
-                narrow(&mut pool, |node| is_member(&view, node));
+                prefer(&mut pool, |node| is_member(&view, node));
             }
             pool.into_iter().cycle().nth(attempt)
         };
@@ -442,9 +454,9 @@ impl Router {
         Some(node)
     }
 
-    /// Where to send a request that only `node` can answer: to it if it is linked, or else to a linked node, which
+    /// Where to send a request that only `node` can serve: to it if it is linked, or else to a linked node, which
     /// forwards it.
-    pub(crate) fn towards(&self, node: NodeId) -> Option<NodeId> {
+    pub(crate) fn route_to(&self, node: NodeId) -> Option<NodeId> {
         if self.rpc.is_linked(node) {
             return Some(node);
         }
@@ -463,7 +475,7 @@ fn is_member(view: &SwarmView, node: NodeId) -> bool {
 }
 
 /// Keeps the nodes that fit, if any does.
-fn narrow(pool: &mut Vec<NodeId>, fits: impl Fn(NodeId) -> bool) {
+fn prefer(pool: &mut Vec<NodeId>, fits: impl Fn(NodeId) -> bool) {
     if pool.iter().any(|node| fits(*node)) {
         pool.retain(|node| fits(*node));
     }

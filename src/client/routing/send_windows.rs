@@ -1,8 +1,12 @@
-//! Sends writes to a node only as fast as it answers them: see [`roundtable_core::overload`].
+//! Backpressure for writes: a client sends them to a node only as fast as that node responds. See
+//! [`roundtable_core::overload`].
 //!
-//! The others wait in this process. There they use no link, other callers can overtake them, and they are certainly not
-//! applied. A node queues what it forwards in the same way. Each `client()` and each connection of a port has its own
-//! queue here; at the leader, they are one client. Waits for a change count apart from work, on links and in nodes.
+//! A *send window* limits the writes in flight to one node. The other writes wait in this process. There they use no
+//! link, other callers can overtake them, and they are certainly not applied. A node queues the writes that it forwards
+//! in the same way.
+//!
+//! Each `Node::client()` and each connection of a port has its own queue within the window; for the leader, they are
+//! one client. Waits for a change need no room in a window: links and nodes count them separately.
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -18,36 +22,39 @@ use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Response, RpcError};
 
-/// How long a write that was sent should wait for others. It exceeds the target of a node, so that the node doesn't run dry,
-/// and is far below the time after which the node refuses.
+/// The queueing delay that a window aims for: how long a write in flight waits behind others. It exceeds the target of
+/// a node's own window, so that the node never runs out of work, and is far below the time after which the node refuses
+/// a write.
 const TARGET: Duration = Duration::from_millis(250);
-/// The same for bulk writes. Other clients' writes wait behind them, so they keep a node busy and build no longer queue.
+/// The queueing delay that a window for bulk writes aims for. Other clients' writes wait behind those, so it is just
+/// enough to keep a node busy.
 const BULK_TARGET: Duration = Duration::from_millis(2);
-/// The widest bulk window for a lone write of 1 ms. It grows with the cube of that time. So it stays narrowest up to 6 ms,
-/// where two short batches keep a node busy, and is hardly a limit from 12 ms on.
+/// The limit of a bulk window, in bytes, if a *lone write*, one that waits behind no other, takes 1 ms. The limit grows
+/// with the cube of that time, because it must change steeply. Up to 6 ms, two short batches keep a node busy, so the
+/// window stays at its minimum. From 12 ms on, the node needs many, and this is hardly a limit.
 const BULK_BYTES_AT_ONE_MS: usize = 640;
-/// The most writes under way at one node: three quarters of the requests that a link takes.
+/// The most writes in flight to one node: three quarters of the requests that a link takes.
 const MAX_WRITES: usize = 3072;
-/// With so many queues, a new one replaces those that are idle.
+/// The number of queues from which the idle ones are dropped when a new one is added.
 const MAX_IDLE_QUEUES: usize = 256;
 
 /// The writes to one node.
-struct Queue {
+struct NodeQueue {
     writes: WriteQueue<oneshot::Sender<Pass>>,
-    answers: AnswerTimes,
+    latencies: ResponseTimes,
 }
 
-/// How long a node takes to answer, by rounds. The answer to a write that was sent in one round begins the next.
+/// How long a node takes to respond, by rounds. A round ends with the first response to a write that was sent in it.
 #[derive(Debug, Default, Clone, Copy)]
-struct AnswerTimes {
+struct ResponseTimes {
     round_began: Timestamp,
     /// The last three rounds that have ended, latest first: when each began, and the longest time of a write sent in it.
     rounds: [(Timestamp, Duration); 3],
-    /// Whether the last write that ended got an answer. `None`: none has ended yet.
-    is_answering: Option<bool>,
+    /// Whether the last write that ended got a response. `None`: none has ended yet.
+    is_responding: Option<bool>,
 }
 
-impl AnswerTimes {
+impl ResponseTimes {
     fn note(&mut self, sent: Timestamp, now: Timestamp) {
         if sent >= self.round_began {
             self.rounds.rotate_right(1);
@@ -69,14 +76,14 @@ impl AnswerTimes {
 
 /// The writes of one sender, by the node that they go to.
 pub struct SendWindows {
-    queues: Mutex<VecMap<NodeId, Queue>>,
+    queues: Mutex<VecMap<NodeId, NodeQueue>>,
     limits: QueueLimits,
     clock: Clock,
-    /// Is called for each write that is refused here.
+    /// A callback for each write that is refused here as overloaded.
     pub(crate) on_refusal: Arc<OnceLock<Box<dyn Fn() + Send + Sync>>>,
 }
 
-/// A write's claim to a window: it waits, or may be sent. Dropping it lets the next write go.
+/// A write's place in a window: it is still queued, or may be sent. Dropping it lets the next write go.
 #[derive(Debug)]
 pub struct SendPermit<'a> {
     windows: &'a SendWindows,
@@ -84,12 +91,13 @@ pub struct SendPermit<'a> {
     waiting: Option<(QueuePosition, oneshot::Receiver<Pass>)>,
     pass: Option<Pass>,
     end: WriteEnd,
-    /// `None`: the write was not sent, or cancelled.
-    is_answered: Option<bool>,
+    /// Whether the write got a response. `None`: it was not sent, or was cancelled.
+    has_response: Option<bool>,
 }
 
 impl SendWindows {
-    /// If more than `waiting_bytes` wait for all nodes together, the last of the longest line is refused.
+    /// Empty windows. If more than `waiting_bytes` are queued for all nodes together, the last write of the longest
+    /// queue is refused.
     pub fn new(clock: Clock, waiting_bytes: usize) -> Self {
         let limits = QueueLimits { target: TARGET, writes: MAX_WRITES, waiting_bytes, widest: None };
         Self { queues: Mutex::default(), limits, clock, on_refusal: Arc::default() }
@@ -111,7 +119,7 @@ impl SendWindows {
     /// Waits at most for `limit` until a write may be sent.
     ///
     /// # Errors
-    /// [`Error::Unreachable`] if the node doesn't answer, and otherwise [`Error::Overloaded`].
+    /// [`Error::Unreachable`] if the node doesn't respond, and otherwise [`Error::Overloaded`].
     pub async fn enter(&self, to: NodeId, demand: Demand, limit: Duration) -> Result<SendPermit<'_>, Error> {
         let mut permit = self.join(to, demand);
         let Some((_, passed)) = &mut permit.waiting else { return Ok(permit) };
@@ -120,36 +128,37 @@ impl SendWindows {
         Ok(permit)
     }
 
-    /// How long a write to this node takes if it waits for no other. Without writes to it, the fastest node stands in.
+    /// The time of a lone write to this node. If there were no writes to it, that of the fastest node.
     pub(crate) fn lone_time(&self, node: Option<NodeId>) -> Duration {
         let queues = lock(&self.queues);
         let fastest = || queues.values().map(|queue| queue.writes.lone_time()).min().unwrap_or_default();
         node.and_then(|node| queues.get(&node)).map_or_else(fastest, |queue| queue.writes.lone_time())
     }
 
-    fn answers(&self, of: NodeId) -> AnswerTimes {
-        lock(&self.queues).get(&of).map(|queue| queue.answers).unwrap_or_default()
+    fn latencies(&self, of: NodeId) -> ResponseTimes {
+        lock(&self.queues).get(&of).map(|queue| queue.latencies).unwrap_or_default()
     }
 
     /// The error of a write that won't be sent.
     fn refuse(&self, to: NodeId) -> Error {
-        if self.answers(to).is_answering != Some(true) {
+        if self.latencies(to).is_responding != Some(true) {
             return Error::Unreachable;
         }
         self.on_refusal.get().inspect(|note| note());
         Error::Overloaded
     }
 
+    /// Lets a write pass if the window has room, and queues it otherwise.
     fn join(&self, to: NodeId, demand: Demand) -> SendPermit<'_> {
         let mut queues = lock(&self.queues);
         if queues.len() >= MAX_IDLE_QUEUES && !queues.contains_key(&to) {
             queues.retain(|_, queue| !queue.writes.is_idle());
         }
-        let new = || Queue { writes: WriteQueue::new(self.limits), answers: AnswerTimes::default() };
-        let Queue { writes: queue, answers } = queues.entry(to).or_insert_with(new);
+        let new = || NodeQueue { writes: WriteQueue::new(self.limits), latencies: ResponseTimes::default() };
+        let NodeQueue { writes: queue, latencies } = queues.entry(to).or_insert_with(new);
         if queue.is_idle() {
             // The times of an earlier burst say nothing about this one.
-            *answers = AnswerTimes::default();
+            *latencies = ResponseTimes::default();
         }
         let pass = queue.try_pass(&demand, (self.clock)());
         let waiting = pass.is_none().then(|| {
@@ -163,7 +172,7 @@ impl SendWindows {
         {
             longest.writes.withdraw_last();
         }
-        SendPermit { windows: self, to, waiting, pass, end: WriteEnd::Other, is_answered: None }
+        SendPermit { windows: self, to, waiting, pass, end: WriteEnd::Other, has_response: None }
     }
 }
 
@@ -174,25 +183,25 @@ impl std::fmt::Debug for SendWindows {
 }
 
 impl SendPermit<'_> {
-    /// Whether the last write to the node got no answer.
+    /// Whether the last write to the node got no response.
     pub(crate) fn node_is_silent(&self) -> bool {
-        self.windows.answers(self.to).is_answering == Some(false)
+        self.windows.latencies(self.to).is_responding == Some(false)
     }
 
-    /// Refuses the write, unless its node has lately answered well within the time that is `left`. It may be larger than those
-    /// writes, and need up to `transfer` more if they were slow.
+    /// Refuses the write, unless its node has lately responded well within the time that is `left`. The write may be
+    /// larger than the earlier ones, so if those were slow, it is allowed up to `transfer` more.
     pub(crate) fn check_time(&self, left: Duration, transfer: Duration) -> Result<(), Error> {
-        let usual = self.windows.answers(self.to).usual();
+        let usual = self.windows.latencies(self.to).usual();
         if left < usual * 3 / 2 + transfer.min(usual * 4) || planted(Mutation::QueuedWriteGivesUpEarly) {
             return Err(self.windows.refuse(self.to));
         }
         Ok(())
     }
 
-    /// The write has got this answer.
-    pub fn finish(mut self, answer: &Result<Response, RpcError>) {
-        self.is_answered = (!matches!(answer, Err(RpcError::NotSent(_)))).then_some(answer.is_ok());
-        self.end = match answer {
+    /// Ends the write with this response, and frees its room.
+    pub fn finish(mut self, response: &Result<Response, RpcError>) {
+        self.has_response = (!matches!(response, Err(RpcError::NotSent(_)))).then_some(response.is_ok());
+        self.end = match response {
             Ok(response) => WriteEnd::of(response),
             Err(RpcError::Lost(_)) => WriteEnd::Overloaded,
             Err(RpcError::NotSent(_)) => WriteEnd::Other,
@@ -203,7 +212,7 @@ impl SendPermit<'_> {
 impl Drop for SendPermit<'_> {
     fn drop(&mut self) {
         let mut queues = lock(&self.windows.queues);
-        let Some(Queue { writes: queue, answers }) = queues.get_mut(&self.to) else { return };
+        let Some(NodeQueue { writes: queue, latencies }) = queues.get_mut(&self.to) else { return };
         if let Some((position, passed)) = &mut self.waiting {
             queue.withdraw(*position);
             self.pass = passed.try_recv().ok();
@@ -211,9 +220,9 @@ impl Drop for SendPermit<'_> {
         let now = (self.windows.clock)();
         if let Some(pass) = self.pass.take() {
             if self.end == WriteEnd::Applied {
-                answers.note(pass.since(), now);
+                latencies.note(pass.since(), now);
             }
-            answers.is_answering = self.is_answered.or(answers.is_answering);
+            latencies.is_responding = self.has_response.or(latencies.is_responding);
             queue.finish(pass, self.end, now);
         }
         while let Some((pass, sender)) = queue.pop(now) {
@@ -237,11 +246,11 @@ mod tests {
     fn a_pause_counts_once_even_if_later_writes_overtake_its_answers() {
         let usual_ms = |writes: &[(u64, u64)]| {
             let at = |ms| Timestamp::ZERO + Duration::from_millis(ms);
-            let mut answers = AnswerTimes::default();
+            let mut latencies = ResponseTimes::default();
             for &(sent, answered) in writes {
-                answers.note(at(sent), at(answered));
+                latencies.note(at(sent), at(answered));
             }
-            answers.usual().as_millis()
+            latencies.usual().as_millis()
         };
         assert_eq!(usual_ms(&[(0, 480), (480, 482), (0, 483)]), 2);
         assert_eq!(usual_ms(&[(0, 480), (480, 482), (481, 990)]), 480, "the node stays slow");
@@ -249,24 +258,24 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_the_bulk_window_of_a_near_node_stays_narrow() {
-        for (is_bulk, answer_ms, stays) in [(true, 3, true), (true, 50, false), (false, 3, false)] {
+        for (is_bulk, response_ms, stays) in [(true, 3, true), (true, 50, false), (false, 3, false)] {
             let start = tokio::time::Instant::now();
             let windows = SendWindows::new(Arc::new(move || Timestamp::ZERO + start.elapsed()), usize::MAX);
             let windows = &if is_bulk { windows.for_bulk() } else { windows };
-            let (under_way, most) = (&Cell::new(0), &Cell::new(0));
+            let (in_flight, most) = (&Cell::new(0), &Cell::new(0));
             let batch = |partition| async move {
                 let demand = Demand::new(0, PartitionId(partition), &Operation::Advance).with_keys(256);
                 let permit = windows.enter(node(1), demand, Duration::from_secs(60)).await.unwrap();
-                most.set(most.get().max(under_way.replace(under_way.get() + 1) + 1));
-                tokio::time::sleep(Duration::from_millis(answer_ms)).await;
-                under_way.update(|count| count - 1);
+                most.set(most.get().max(in_flight.replace(in_flight.get() + 1) + 1));
+                tokio::time::sleep(Duration::from_millis(response_ms)).await;
+                in_flight.update(|count| count - 1);
                 permit.finish(&Ok(Response::Reply(Reply::Advanced)));
             };
             batch(0).await;
             futures::future::join_all((0..64).map(batch)).await;
             assert!(
                 if stays { most.get() == 1 } else { most.get() >= 8 },
-                "{is_bulk}, {answer_ms}: {most:?}"
+                "{is_bulk}, {response_ms}: {most:?}"
             );
         }
     }

@@ -1,9 +1,12 @@
 //! The client's half of exactly-once writes: their sequence numbers.
 //!
-//! Writes are numbered per partition, because a partition remembers only [`MAX_REMEMBERED`] unsettled answers: with one
-//! sequence for all, a partition without quorum would block the writes to every other. A partition's sequence continues
-//! when its swarm dissolves into another. If it restarted, a node that isn't told which of the two swarms is meant
-//! could take a write for the retry of an older one.
+//! A write is *settled* once the client will not send it again. Until then, its partition remembers the reply, and
+//! returns it to a retry.
+//!
+//! Writes are numbered per partition, because a partition remembers only [`MAX_REMEMBERED`] replies of a session: with
+//! one sequence for all, a partition without quorum would block the writes to every other. A partition's sequence
+//! continues when its swarm dissolves into another. If it restarted, a node that isn't told which of the two swarms is
+//! meant could take a write for the retry of an older one.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -26,6 +29,7 @@ pub(crate) struct Session {
     settled: Notify,
 }
 
+/// The sequence numbers of a session in one partition.
 #[derive(Debug, Default)]
 struct Window {
     next: u64,
@@ -34,6 +38,7 @@ struct Window {
 }
 
 impl Window {
+    /// The number below which all writes are settled.
     fn settled_below(&self) -> u64 {
         self.unsettled.front().copied().unwrap_or(self.next)
     }
@@ -63,6 +68,7 @@ impl Session {
         Origin { session: self.id, sequence: 0, settled_below: 0 }
     }
 
+    /// The id of the session under which the client claims locks.
     pub(crate) fn of_claims(&self) -> SessionId {
         self.id.of_claims()
     }
@@ -87,6 +93,7 @@ impl Session {
         tokio::time::timeout(timeout, wait).await.ok()
     }
 
+    /// Assigns a number to a new write. `None`: too many writes to this partition are unsettled.
     pub(crate) fn try_begin(self: &Arc<Self>, partition: PartitionRef) -> Option<InFlight> {
         let mut windows = lock(&self.windows);
         let window = windows.entry(partition.span.id()).or_default();
@@ -96,7 +103,8 @@ impl Session {
     }
 }
 
-/// A write that is not settled. Dropping it settles it: answered, failed or cancelled, it is not sent again.
+/// The sequence number of a write that is not settled. Dropping it settles the write, whether that has succeeded,
+/// failed or was cancelled.
 #[derive(Debug)]
 pub(crate) struct InFlight {
     session: Arc<Session>,

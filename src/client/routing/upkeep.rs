@@ -3,7 +3,7 @@
 //! **Problem.** A node forwards requests, so nothing tells its client of new members. When that node fails, the client knows
 //! no other address.
 //!
-//! **Method.** A client that knows few members leaves a request with its node, which answers when the members change. One
+//! **Method.** A client that knows few members long-polls its node, which responds when the members change. A client
 //! that knows enough asks for a view now and then, and when it loses its node. The interval grows with the swarm as the
 //! view does, so the cost for each client stays the same.
 
@@ -17,11 +17,11 @@ use super::map::Map;
 use crate::handle::{Client, ClientState};
 use roundtable_core::wire::{ListMembers, NodeResponse, Response, Rpc};
 
-/// With so many members that hold data, a client has another address if any one fails.
+/// The number of members with data that a client should know, so that it has another address if any one fails.
 const ENOUGH_MEMBERS: usize = 3;
-/// Time between two looks at the link, and the shortest time between two views.
+/// Time between two checks of the link, and the shortest time between two views.
 const TICK: Duration = Duration::from_secs(1);
-/// A view is used for so many ticks for each of its members.
+/// How many ticks a view is used for, for each of its members.
 const TICKS_PER_MEMBER: usize = 5;
 
 impl<R: Rpc> Client<R> {
@@ -34,7 +34,7 @@ impl<R: Rpc> Client<R> {
 
 async fn keep_current(client: Weak<ClientState>, rpc: AnyRpc) {
     let mut checksum = None;
-    // A short command sends nothing for this.
+    // The first request is delayed, so that a short command sends none.
     sleep(TICK).await;
     while let Some(client) = client.upgrade().filter(|client| !client.ending.has_ended()) {
         let view = client.router.fetch_from_last().await;
@@ -46,7 +46,7 @@ async fn keep_current(client: Weak<ClientState>, rpc: AnyRpc) {
     }
 }
 
-/// Waits until the view may be outdated. `checksum` is that of a list of members that is older than the view.
+/// Waits until the view may be outdated. `checksum` is that of the last list of members that a long poll has returned.
 async fn outdated(view: &Map, rpc: &AnyRpc, checksum: &mut Option<u64>) {
     let has_few = view.holders().count() < ENOUGH_MEMBERS;
     for _ in 1..TICKS_PER_MEMBER * view.members.len() {

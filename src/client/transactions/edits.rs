@@ -22,7 +22,7 @@ pub(super) struct EditedCollection {
     elements: Elements,
     /// The actions that have changed it.
     edits: Edits,
-    /// Its kind after the last of them; `None`: it has no elements.
+    /// The collection's kind after the last of those actions; `None`: it has no elements.
     kind: Option<Kind>,
 }
 

@@ -1,4 +1,4 @@
-//! The encoding of gossip: foca's packets in our codec, and our own exchange of lists.
+//! The messages of gossip: a member's identity, foca's packets in our codec, and our own exchange of lists.
 
 use foca::{Codec as _, Header, Message};
 use serde::{Deserialize, Serialize};
@@ -14,7 +14,8 @@ use bytes::{Buf, BufMut};
 /// has less than 1 MiB.
 pub(super) const MAX_ENTRIES_PER_EXCHANGE: usize = 256;
 
-/// A member in the protocol. Two are equal if node and incarnation are: the incarnation determines the other fields.
+/// A member as foca knows it. Two identities are equal if node and incarnation are: the incarnation determines the
+/// other fields.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Identity {
     pub(super) node: NodeId,
@@ -62,7 +63,7 @@ impl Identity {
         Self { node, incarnation, addresses: Vec::new(), weight: 0, draining: false, left: false }
     }
 
-    /// Whether the other fields are equal.
+    /// Whether all fields besides node and incarnation are equal.
     pub(super) fn has_same_data(&self, other: &Self) -> bool {
         let said = |identity: &Self| (identity.weight, identity.draining, identity.left);
         self.addresses == other.addresses && said(self) == said(other)
@@ -89,21 +90,21 @@ pub(super) enum Gossip {
     Exchange {
         #[serde(deserialize_with = "codec::at_most::<_, _, MAX_ENTRIES_PER_EXCHANGE>")]
         entries: Vec<Entry>,
-        /// Whether the receiver should answer with its own list.
+        /// Whether the receiver should respond with its own list.
         reply: bool,
     },
     /// The sender itself, and a fingerprint of all others that it knows: only nodes whose fingerprints differ need to
     /// exchange their lists.
     Comparison {
         sender: Entry,
-        /// Covers neither the sender nor the receiver.
+        /// The fingerprint of all members but the sender and the receiver.
         others: Fingerprint,
-        /// Whether the receiver should answer with its own comparison.
+        /// Whether the receiver should respond with its own comparison.
         reply: bool,
     },
     /// The sender's neighbours that it has no link with. From level 6.
     Unreached(#[serde(deserialize_with = "codec::at_most::<_, _, SMALL_SWARM>")] Vec<NodeId>),
-    /// The answer: those of them that the sender has a link with.
+    /// The response to `Unreached`: those of its nodes that the sender has a link with.
     Reached(#[serde(deserialize_with = "codec::at_most::<_, _, SMALL_SWARM>")] Vec<NodeId>),
 }
 
@@ -146,28 +147,28 @@ impl Fingerprint {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Entry {
     pub(super) identity: Identity,
-    /// Increases within an incarnation to refute a suspicion.
+    /// SWIM's own incarnation number. The member increases it to refute a suspicion, and keeps its identity.
     pub(super) refutation: u16,
-    pub(super) standing: Standing,
+    pub(super) swim_state: SwimState,
     /// For a member that is down, how many milliseconds to remember it.
     pub(super) remember_ms: u64,
 }
 
 impl Entry {
     pub(super) fn to_update(&self) -> foca::Member<Identity> {
-        foca::Member::new(self.identity.clone(), self.refutation, self.standing.into())
+        foca::Member::new(self.identity.clone(), self.refutation, self.swim_state.into())
     }
 }
 
 /// `foca::State`, which does not serialize.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Standing {
+pub(super) enum SwimState {
     Alive,
     Suspect,
     Down,
 }
 
-impl From<foca::State> for Standing {
+impl From<foca::State> for SwimState {
     fn from(state: foca::State) -> Self {
         match state {
             foca::State::Alive => Self::Alive,
@@ -177,12 +178,12 @@ impl From<foca::State> for Standing {
     }
 }
 
-impl From<Standing> for foca::State {
-    fn from(standing: Standing) -> Self {
-        match standing {
-            Standing::Alive => Self::Alive,
-            Standing::Suspect => Self::Suspect,
-            Standing::Down => Self::Down,
+impl From<SwimState> for foca::State {
+    fn from(swim_state: SwimState) -> Self {
+        match swim_state {
+            SwimState::Alive => Self::Alive,
+            SwimState::Suspect => Self::Suspect,
+            SwimState::Down => Self::Down,
         }
     }
 }
@@ -239,7 +240,7 @@ impl Packet {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PacketCodec;
 
-/// Node and incarnation.
+/// An identity in short: its node and its incarnation.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 struct Name(NodeId, u64);
 
@@ -255,6 +256,7 @@ impl From<Name> for Identity {
     }
 }
 
+/// foca's header of a packet, as it is encoded.
 #[derive(Debug, Serialize, Deserialize)]
 struct WireHeader {
     src: Identity,
@@ -278,11 +280,12 @@ enum WireMessage {
     TurnUndead,
 }
 
+/// foca's update about one member, as it is encoded.
 #[derive(Debug, Serialize, Deserialize)]
 struct WireMember {
     identity: Identity,
     refutation: u16,
-    standing: Standing,
+    swim_state: SwimState,
 }
 
 /// Why an item could not be encoded or decoded.
@@ -392,7 +395,7 @@ impl foca::Codec<Identity> for PacketCodec {
         let member = WireMember {
             identity: member.id().clone(),
             refutation: member.incarnation(),
-            standing: member.state().into(),
+            swim_state: member.state().into(),
         };
         put_item(&member, buf)
     }
@@ -402,7 +405,7 @@ impl foca::Codec<Identity> for PacketCodec {
         if !member.identity.is_within_bounds() {
             return Err(PacketError::TooLong);
         }
-        Ok(foca::Member::new(member.identity, member.refutation, member.standing.into()))
+        Ok(foca::Member::new(member.identity, member.refutation, member.swim_state.into()))
     }
 }
 

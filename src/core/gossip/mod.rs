@@ -1,34 +1,38 @@
-//! The list of members: SWIM over our links, without I/O.
+//! The list of members: SWIM over our links, without I/O. [`Membership`] is the state machine.
 //!
 //! **Guarantee.** Members that can exchange messages agree within seconds on who is a member, and on each member's
-//! addresses, weight and status. A crashed member becomes *dead* everywhere; a leaving one becomes *left*; a living one
-//! that was declared dead comes back by itself. This is gossip: late, and sometimes wrong for a while. It serves only
-//! to *place* replicas and to route requests, never to decide what was written.
+//! addresses, weight and status. A crashed member becomes *dead* everywhere, and a leaving one becomes *left*. A living
+//! one that was declared dead comes back by itself. This is gossip: late, and sometimes wrong for a while. It serves
+//! only to place replicas and to route requests, never to decide what was written.
 //!
 //! **Method.** SWIM with suspicion (A. Das, I. Gupta, A. Motivala, "SWIM: Scalable Weakly-consistent Infection-style
-//! Process Group Membership Protocol", 2002), as implemented by the crate `foca`, which uses neither sockets nor
-//! clocks. Experience with it led to these additions:
-//! - *Exchange*: on each new link, and every 30 s with a random member, both sides compare what they know, including
-//!   dead members, and exchange their lists if they differ. Gossip alone repeats a change a limited number of times,
-//!   and a member that is cut off meanwhile never learns of it. A node introduces itself every second to each linked
-//!   node that is not known as alive. So new nodes join, and those wrongly declared dead learn of it and refute it.
-//! - *Links*: a member whose link breaks and is not soon restored becomes suspect, as if a probe had failed. A crash
-//!   breaks the links to all peers at once, so it is detected no matter which member is probed next.
-//! - *Evidence*: a reported death is only a suspicion, and refused connections shorten one (`evidence`).
-//! - *Neighbours*: in a large swarm, a member gossips with a few others and watches only their links (`sparse`).
-//!   For neighbours that cannot dial each other, members that reach them stand in (`witnesses`).
-//! - *Identity*: members gossip (node, incarnation) with addresses, weight, and whether the node is draining or has
-//!   left. A member that changes any of it takes a new incarnation, and the highest one wins. So does a member that
-//!   refutes its death: **incarnations may increase at any time; use [`NodeId`] as the key**.
-//! - *Left*: SWIM only has "down". A member that leaves takes a last incarnation, marked as left, and declares that one
-//!   down.
-//! - *Source*: a node refuses a message that names another sender, has another version or exceeds a limit. It believes
-//!   what members say about *others* until that is refuted: members know the swarm's secret and are trusted, so a lying
-//!   one can make others look gone.
-//! - *Memory*: a node remembers departed members for an hour, so that late gossip cannot revive them, and at most 1024
-//!   of them. The remaining time is part of the gossip; otherwise nodes would remind each other for ever. A member without
-//!   data is forgotten after 20 s. After that, only a tombstone is left (`tombstones`).
-//! - *Listening*: a node can learn the members without becoming one (`listening`).
+//! Process Group Membership Protocol", 2002). The crate `foca` implements it, without sockets or clocks. To *accuse* a
+//! member is to suspect it, or to declare it dead. We add these parts:
+//!
+//! - *Exchange* of lists, or anti-entropy (`exchange`). SWIM repeats a change a limited number of times, so a member
+//!   that is cut off meanwhile never learns of it. On each new link, and every 30 s with a random member, both sides
+//!   compare their lists, including dead members, and exchange them if they differ. A node also introduces itself every
+//!   second to each linked node that it doesn't know as alive. So new nodes join, and those that were wrongly declared
+//!   dead learn of it and refute it.
+//! - *Broken links*. A member whose link breaks and is not soon restored becomes suspect, as if a probe had failed. A
+//!   crash breaks the links to all peers at once, so it is detected no matter which member is probed next.
+//! - *Evidence* (`evidence`). A death that another member reports is only a suspicion. Refused connections shorten a
+//!   suspicion.
+//! - *Neighbours* (`sparse`). In a large swarm, a member gossips with a few others, and watches only their links. If
+//!   two neighbours cannot dial each other, members that reach them take their place (`witnesses`).
+//! - *Incarnations* (`identity`). Members gossip a node's id and incarnation, with its addresses, its weight, and
+//!   whether it is draining or has left. A member that changes any of that takes a new incarnation, and the highest one
+//!   wins. So does a member that refutes its death. **Incarnations may increase at any time; use [`NodeId`] as the
+//!   key.**
+//! - *Leaving*. SWIM only has "down". A member that leaves takes a last incarnation, marked as left, and declares that
+//!   one down.
+//! - *Validation*. A node refuses a message that names another sender, has another version or exceeds a limit. It
+//!   believes what members say about others until that is refuted. Members know the swarm's secret and are trusted, so
+//!   a lying one can make others look gone.
+//! - *Departed members*, which are the dead and the left. A node remembers at most 1024 of them, for an hour, so that
+//!   late gossip cannot revive them. The remaining time is part of the gossip; otherwise nodes would remind each other
+//!   for ever. A member without data is remembered for 20 s. After that, only a tombstone is left (`tombstones`).
+//! - *Listening* (`listening`). A node can learn the members without becoming one.
 
 #[cfg(feature = "member")]
 mod identity;
@@ -69,13 +73,13 @@ pub const SMALL_SWARM: usize = 16;
 /// The state of a member, as the swarm sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum MemberState {
-    /// Answers probes.
+    /// The member responds to probes.
     Alive,
-    /// Did not answer a probe, and has not refuted the suspicion yet.
+    /// The member did not respond to a probe, and has not refuted the suspicion yet.
     Suspect,
-    /// Did not refute the suspicion in time.
+    /// The member did not refute the suspicion in time.
     Dead,
-    /// Announced that it leaves, and left.
+    /// The member announced that it leaves, and left.
     Left,
 }
 
@@ -91,7 +95,7 @@ impl MemberState {
 pub struct Member {
     /// The member.
     pub node: NodeId,
-    /// Increases when the member changes its data or refutes its death.
+    /// The version of its data. It increases when the member changes its data or refutes its death.
     pub incarnation: u64,
     /// The multiaddresses on which it listens. At most [`MAX_ADDRESSES`] of [`MAX_ADDRESS_BYTES`].
     pub addresses: Vec<String>,
@@ -116,7 +120,7 @@ pub struct Me {
     pub weight: u32,
 }
 
-/// An action or a change after an input.
+/// What the caller must do or learn after an input.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
     /// Send a message. It may be lost.
@@ -148,15 +152,15 @@ pub struct Change {
 /// made members look dead.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MembershipConfig {
-    /// Interval between probes, each of one member in turn. A member that has not answered by the end of it becomes
+    /// Interval between probes, each of one member in turn. A member that has not responded by the end of it becomes
     /// suspect. At least about twice `probe_rtt`, to leave time for the indirect probe. A crash is first suspected
     /// after about 1.5 intervals on average.
     pub probe_period: Duration,
-    /// How long to wait for a probe's answer before asking other members to probe. Well above the longest usual round
+    /// How long to wait for a probe's response before asking other members to probe. Well above the longest usual round
     /// trip, and below `probe_period`. A member whose link broke also becomes suspect after this time.
     pub probe_rtt: Duration,
     /// How long a suspect member may refute the suspicion before it is declared dead. Long enough for a message to
-    /// reach it and for the answer to come back on a busy machine.
+    /// reach it and for the response to come back on a busy machine.
     pub suspect_after: Duration,
     /// Interval at which changes are sent to a few members, in addition to those that travel with probes.
     pub gossip_period: Duration,

@@ -1,16 +1,16 @@
-//! Which caches have which keys of the partitions that this node leads.
+//! Tracks which clients' caches have which keys, for the partitions that this node leads.
 //!
-//! **Rule.** When the leader proposes a change of a key, no cache can answer for that key (Gray and Cheriton, *Leases*,
+//! **Rule.** When the leader proposes a change of a key, no cache can serve that key (Gray and Cheriton, *Leases*,
 //! 1989; Burrows, *Chubby*, 2006).
 //!
-//! **Method.** A read may come with a *grant*: the leader notes that the cache has the key. The cache answers with it only
-//! while its *cache lease* on the partition runs. Only a *renewal* lets a lease run, and its answer brings all
+//! **Method.** A read may come with a *grant*: the leader notes that the cache has the key. The cache serves it only
+//! while its *cache lease* on the partition runs. Only a *renewal* lets a lease run, and its response brings all
 //! *invalidations* that the cache has not confirmed. So a write invalidates its keys, and waits until each invalidation
 //! is confirmed, or until the end that the lease had at the time of the invalidation. A lease that has lapsed costs
 //! writers nothing, and can be renewed later. A cache that puts a key drops its copy by itself, and so gets no
 //! invalidation.
 //!
-//! A closed link ends nothing here: the cache's process may still run. `group::cache_leases` keeps other leaders from
+//! A closed link ends no cache lease: the cache's process may still run. `group::cache_leases` keeps other leaders from
 //! writing under these cache leases.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -1,4 +1,5 @@
-//! How fresh a replica is, for a backup without a quorum, and whether it equals another.
+//! Summaries of a replica: how fresh it is, for a backup without a quorum, and a digest that shows whether it equals
+//! another.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,7 @@
 //! Computes the digests of replicas at given indexes, a slice at a time.
 //!
-//! A frozen state shares its keys with the partition, which goes on meanwhile.
+//! A digest is computed from a frozen copy of the state, which shares its keys with the partition. So the partition
+//! goes on meanwhile.
 
 use std::collections::VecDeque;
 

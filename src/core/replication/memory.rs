@@ -15,8 +15,9 @@
 //! of the largest state are always counted, whether or not they exist. Otherwise a node would reach its limit only while
 //! it copies.
 //!
-//! **Halves.** After a split, the parent keeps the child's first state for a while. That half shares its keys with the
-//! child, as a copy does, so it takes the place of one. A node at its limit can thus split one partition at a time.
+//! **Halves.** After a split, the parent keeps the child's first state, its *half*, for a while. The half shares its
+//! keys with the child, as a copy does, so it takes the place of one. A node at its limit can thus split one partition
+//! at a time.
 
 use super::partitions::PartitionMap;
 use crate::id::PartitionId;

@@ -3,7 +3,7 @@
 //! **Problem.** A node holds replicas of many small groups. A set of tasks per group wakes a dozen tasks per write, and
 //! sends the messages of every group separately. And code with its own clock and tasks cannot be simulated.
 //!
-//! **Guarantee.** Per partition, a write that was answered with a reply is in the log of a majority and stays;
+//! **Guarantee.** Per partition, an acknowledged write is in the log of a majority and stays;
 //! linearizable reads see every write acknowledged before they began; the same inputs, timestamps and seed give the
 //! same outputs bit for bit. No message from the network, however malformed, makes the driver panic.
 //!

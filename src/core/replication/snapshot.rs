@@ -1,9 +1,9 @@
 //! Snapshot transfers: a snapshot is encoded, sent and restored piece by piece, so that a large partition neither fills a
 //! frame nor delays the heartbeats of the others, and needs no second copy in memory.
 //!
-//! Go-back-N: the receiver accepts pieces in order only and reports how far it got. Without progress the sender repeats
-//! the next piece, more and more rarely, and gives up after a while. Once that piece has arrived, it repeats the
-//! others. The snapshot ends with a checksum of the whole. [`CongestionWindow`] decides how much is sent ahead.
+//! Go-back-N: the receiver accepts pieces in order only and reports how far it got. Without progress the sender
+//! retransmits the next piece, with backoff, and gives up after a while. Once that piece has arrived, it retransmits
+//! the others. The snapshot ends with a checksum of the whole. [`CongestionWindow`] decides how much is in flight.
 
 use std::collections::VecDeque;
 use std::time::Duration;

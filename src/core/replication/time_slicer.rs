@@ -1,7 +1,7 @@
 //! Shares the node's task between large entries and everything else.
 //!
-//! **Problem.** While the task applies entries, the node answers no request and sends no heartbeat. One entry can expire a
-//! million keys or trim a huge collection, and all partitions may have a large entry at once.
+//! **Problem.** While the task applies entries, the node serves no request and sends no heartbeat. One entry can expire
+//! a million keys or trim a huge collection, and all partitions may have a large entry at once.
 //!
 //! **Method.** The node applies large entries for one *slice* of time, and then handles its inputs. Groups queue for the
 //! next slices (`group::committed`). Keys expire a slice at a time ahead of their entry, and long computations on

@@ -1,15 +1,15 @@
-//! How partitions double.
+//! How a swarm doubles its partitions, and how partitions are named before and after that.
 //!
 //! A swarm begins with its *base* of partitions. Each time it grows, every partition is split: it keeps the lower half of
 //! its arc, and a new one, its *child*, gets the upper half. The *depth* counts the splits.
 //!
 //! So a partition has two names. Its *number* is its position on the circle at one depth: users and released clients
 //! see that. Its *id* names its Raft group for good. Of P partitions, the one with the id p has the child p + P. At
-//! depth 0, both are the same.
+//! depth 0, a partition's number and id are the same.
 //!
-//! Members gossip how far the swarm has grown. When all children have had a leader, the ring doubles, and they move to
-//! their own nodes. Every request names its depth. A partition that has split further refuses it, and the client asks
-//! the half that has the key. The retry of a write goes to the parent, which says whether it was applied.
+//! Members gossip how far the swarm has grown. When all children have had a leader, the ring doubles, and the children
+//! move to their own nodes. Every request names its depth. A partition that has split further refuses it, and the
+//! client asks the half that has the key. The retry of a write goes to the parent, which says whether it was applied.
 
 use serde::{Deserialize, Serialize};
 
@@ -24,12 +24,12 @@ const MAX_DEPTH: u32 = MAX_PARTITIONS.ilog2();
 pub struct Growth(u8);
 
 impl Growth {
-    /// All partitions have this depth.
+    /// The state in which all partitions have this depth.
     pub fn at(depth: u8) -> Self {
         Self(depth.saturating_mul(2))
     }
 
-    /// Partitions are being split to this depth. All have the one before it.
+    /// The state in which partitions are being split to this depth. All have reached the depth before it.
     pub fn towards(depth: u8) -> Self {
         Self(depth.saturating_mul(2).saturating_sub(1))
     }
@@ -64,7 +64,7 @@ impl From<PartitionCount> for Division {
 }
 
 impl Division {
-    /// `None`: no swarm has so many partitions at this depth.
+    /// The division of a swarm with so many `partitions` at this depth. `None`: no swarm has that number there.
     pub fn of(partitions: u32, depth: u8) -> Option<Self> {
         let base = PartitionCount::new(partitions.checked_shr(depth.into())?).ok()?;
         Self::from(base).at(depth).filter(|division| division.count().get() == partitions)
@@ -106,13 +106,13 @@ impl Division {
         (number.0 < self.count().get()).then(|| self.span(number.0))
     }
 
-    /// `None`: that partition comes with a later split, if ever.
+    /// The partition with this id. `None`: it comes with a later split, if ever.
     pub fn with_id(self, id: PartitionId) -> Option<Span> {
         let number = || (id.0 % self.base) << self.depth | self.mirrored(id.0 / self.base);
         (id.0 < self.count().get()).then(|| self.span(number()))
     }
 
-    /// A partition at the depth of the split that creates it.
+    /// The partition with this id, at the depth of the split that creates it.
     pub fn newborn(self, id: PartitionId) -> Option<Span> {
         let depth = u32::BITS - (id.0 / self.base).leading_zeros();
         self.at(u8::try_from(depth).ok()?)?.with_id(id)
@@ -122,7 +122,7 @@ impl Division {
         Span { start: number << (MAX_DEPTH - u32::from(self.depth)), division: self }
     }
 
-    /// The last bits, one for each split, in reverse order.
+    /// The lowest `depth` bits in reverse order. This converts between a partition's number and its id.
     fn mirrored(self, bits: u32) -> u32 {
         bits.reverse_bits().checked_shr(u32::BITS - u32::from(self.depth)).unwrap_or(0)
     }
@@ -157,7 +157,7 @@ impl Span {
         PartitionId((self.start >> MAX_DEPTH) + self.division.base * self.division.mirrored(self.number().0))
     }
 
-    /// What a split makes of it: itself, and its child. `None`: there can be no more partitions.
+    /// The two halves after a split: the partition itself, and its child. `None`: there can be no more partitions.
     pub fn halves(self) -> Option<[Self; 2]> {
         let next = self.division.at(self.depth() + 1)?;
         Some([0, 1].map(|half| next.span(2 * self.number().0 + half)))
@@ -180,7 +180,8 @@ impl Span {
         self.division.count().start_of(self.number())
     }
 
-    /// The first number for a client's writes to it. A child inherits sessions, so its numbers begin above its parent's.
+    /// The first sequence number for a client's writes to this partition. A child inherits sessions, so its numbers
+    /// begin above its parent's.
     pub fn first_sequence(self) -> u64 {
         u64::from(self.id().0 / self.division.base) << 48
     }

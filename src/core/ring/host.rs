@@ -1,4 +1,4 @@
-//! Where a member runs, and the domains that fail together.
+//! Where a member runs: its *failure domains*, which are its machine and its zone.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,7 +17,7 @@ pub type Hosts = BTreeMap<NodeId, Host>;
 /// Where a member runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Host {
-    /// Its machine, until that reboots; `None`: the system does not tell.
+    /// The name of its machine, which changes at each reboot. `None`: the system does not tell.
     pub machine: Option<DomainName>,
     /// What its machine was called before the last reboot.
     pub previous_machine: Option<DomainName>,
@@ -39,7 +39,7 @@ pub enum Domain {
 }
 
 impl Domain {
-    /// The larger first.
+    /// Both kinds, the larger one first.
     pub const ALL: [Self; 2] = [Self::Zone, Self::Machine];
 
     /// The domain of a member, if it is known.
@@ -66,7 +66,8 @@ impl Domain {
 pub struct DomainName(String);
 
 impl DomainName {
-    /// The machine whose kernel has this boot id. The name tells nothing outside the swarm.
+    /// The name of the machine whose kernel has this boot id. It is a hash with the swarm's id, so it tells nothing
+    /// outside the swarm.
     pub fn of_machine(swarm: SwarmId, boot: &str) -> Self {
         let hash = Sha1::new().chain_update(swarm.0.to_be_bytes()).chain_update(boot).finalize();
         let number = hash.iter().take(8).fold(0, |number: u64, byte| number << 8 | u64::from(*byte));

@@ -6,9 +6,10 @@
 //!
 //! - [`RingPosition`]: the position of a key or a member on the circle, by SHA-1;
 //! - [`Ring`]: the map position -> partition -> replica set;
-//! - [`Growth`]: how partitions double;
+//! - [`Growth`]: how far the swarm has got in doubling its partitions;
 //! - `placement` (private): assigns partitions with bounded loads;
-//! - [`Host`]: the machine and zone of a member; `spread` (private): the rule that keeps replicas apart;
+//! - [`Host`]: the machine and zone of a member;
+//! - `spread` (private): the rule that keeps a partition's replicas on different machines or in different zones;
 //! - [`PlacementPolicy`]: how many replicas there are, and which nodes get none;
 //! - [`plan()`]: the difference between two rings.
 

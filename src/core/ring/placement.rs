@@ -21,8 +21,8 @@
 //! Two passes: first the replica sets, then each partition's owner among its replicas, by the same rule with the bound
 //! on owned partitions.
 //!
-//! **Domains.** A [`Spread`] gives the members other shares, and every step skips the pairs that it forbids. The rule
-//! always holds; a bound gives way if no chain of swaps is found.
+//! **Failure domains.** A [`Spread`] gives the members other shares, and every step skips the pairs that it forbids.
+//! Its rule always holds: if no chain of swaps is found, a member exceeds its bound instead.
 //!
 //! **Corner case.** For the last partitions, the only members with capacity may be those that already hold them. Then
 //! members are swapped along a shortest augmenting path, as in maximum bipartite matching; it exists whenever any
@@ -48,10 +48,11 @@ use crate::id::NodeId;
 /// nothing, and each costs a hash per ring.
 const VIRTUAL_NODES: u32 = 32;
 
-/// The bound on a member's load relative to its share: 5/4.
+/// The bound on a member's load relative to its share, as a numerator and a denominator.
 const BOUND: (u64, u64) = (5, 4);
 
-/// Members listed for each partition at first. Rarely are so many of them full that a partition needs more.
+/// The number of nearest members that are listed for each partition at first. Rarely are so many of them full that a
+/// partition needs more.
 const NEAREST: usize = 16;
 
 /// A partition's preference for a member: clockwise distance to its next virtual node divided by the member's weight,
@@ -236,7 +237,7 @@ struct Assignment<'a> {
     preferences: &'a [Vec<Preference>],
     bounds: &'a [usize],
     spread: Option<&'a Spread>,
-    /// Per partition. Invariant: distinct, and each among the partition's preferences.
+    /// The members that each partition has so far. Invariant: distinct, and each among the partition's preferences.
     chosen: Vec<Vec<usize>>,
     /// Per member, the number of partitions that chose it. Invariant: `loads[m] <= bounds[m]`, unless no assignment
     /// keeps that.
@@ -361,7 +362,8 @@ impl<'a> Assignment<'a> {
         }
     }
 
-    /// Gives `partition` the member that is least loaded relative to its bound.
+    /// Gives `partition` a member beyond that member's bound, as a last resort. It takes the one that is least loaded
+    /// relative to its bound.
     fn exceed(&mut self, partition: usize) {
         let least_loaded = self.preferences[partition]
             .iter()

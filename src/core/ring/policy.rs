@@ -11,7 +11,8 @@ use super::DEFAULT_REPLICAS;
 use crate::codec::at_most;
 use crate::id::NodeId;
 
-/// The most removed nodes that a swarm remembers. An earlier one that returns keeps its id, and gets new replicas.
+/// The most removed nodes that a swarm remembers. If a node that was removed before those returns, it keeps its id, and
+/// gets new replicas.
 const MAX_REMOVED: usize = 128;
 
 /// How many replicas each partition and each block has, if there are as many members.
@@ -53,8 +54,9 @@ pub enum PolicyChange {
 /// All decisions that a member knows. Each has a number that is higher than those of its kind before it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlacementPolicy {
+    /// The number of the latest decision about replicas, and what it says.
     replicas: (u64, ReplicaCount),
-    /// The latest first.
+    /// The removed nodes, each with the number of its decision, the latest first.
     #[serde(deserialize_with = "at_most::<_, _, MAX_REMOVED>")]
     removed: Vec<(u64, NodeId)>,
 }
@@ -92,7 +94,7 @@ impl PlacementPolicy {
         self.merged(&news)
     }
 
-    /// The decisions of both.
+    /// The decisions of both policies together.
     #[must_use]
     pub fn merged(&self, other: &Self) -> Self {
         let removed: BTreeSet<_> = self.removed.iter().chain(&other.removed).copied().collect();

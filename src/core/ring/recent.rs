@@ -1,5 +1,5 @@
-//! The last rings that this process has built. One of a thousand arcs or members takes milliseconds, and every task
-//! that moves a block asks for the same.
+//! A cache of the last rings that this process has built. A ring of a thousand partitions or members takes milliseconds
+//! to build, and every task that moves a block needs the same one.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -9,10 +9,10 @@ use crate::id::NodeId;
 use crate::level::Level;
 use crate::sync::lock;
 
-/// Enough for the ring of partitions and both of blocks, before and after a change.
+/// The number of rings in the cache: that of the partitions and the two of the blocks, each before and after a change.
 const KEPT: usize = 6;
 
-/// All that a ring follows from.
+/// The arguments from which a ring is built.
 #[derive(Debug, PartialEq)]
 struct Inputs {
     level: Level,
@@ -25,7 +25,7 @@ struct Inputs {
 static RECENT: Mutex<VecDeque<(Inputs, Ring)>> = Mutex::new(VecDeque::new());
 
 impl Ring {
-    /// As [`spread`](Self::spread), without building the same ring again.
+    /// As [`spread`](Self::spread), but takes the ring from the cache if it is there.
     pub fn shared(
         level: Level,
         members: Vec<(NodeId, u32)>,

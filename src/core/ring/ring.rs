@@ -37,11 +37,12 @@ pub struct Ring(Arc<Inner>);
 #[derive(PartialEq, Eq)]
 struct Inner {
     partitions: PartitionCount,
-    /// Ascending, distinct.
+    /// The members, ascending and distinct.
     members: Vec<NodeId>,
     /// Members per partition: min(replicas, members).
     width: usize,
-    /// Of partition p, `replicas[p * width..][..width]`: the owner, then the others in clockwise order.
+    /// The replica sets of all partitions in a row. That of partition p is `replicas[p * width..][..width]`: the owner,
+    /// then the others in clockwise order.
     replicas: Vec<NodeId>,
 }
 
@@ -57,7 +58,7 @@ impl Ring {
     }
 
     /// A ring with the replicas of each partition in different zones or on different machines, as far as that is
-    /// possible: see `spread`. A member's share is then its part of its domain's.
+    /// possible: see `spread`. Each zone or machine then gets a share, which its members divide by their weights.
     pub fn spread(
         level: Level,
         members: impl IntoIterator<Item = (NodeId, u32)>,

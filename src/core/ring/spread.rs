@@ -1,16 +1,18 @@
-//! Spreads the replicas of each partition over zones or machines.
+//! Spreads the replicas of each partition over failure domains: zones or machines.
 //!
 //! **Rule.** The first of these that is possible applies: one replica per zone, one per machine, two per zone, two per
 //! machine. Zones count only if every member names one. A rule is not possible if there are too few domains, or if a
 //! member would hold more than twice its share: with 4, 4 and 1 nodes, the single node would hold everything, and its
 //! memory limit would stop all writes.
 //!
-//! Of five replicas, a zone may lose two. So two per zone comes before one per machine there.
+//! With five replicas, two may be lost with one zone. So there, two per zone comes before one per machine.
 //!
-//! **Two zones** can't both be free to fail. From level 6, the lighter one gets only a minority of each partition, and
-//! within a zone, machines get as few replicas as possible. Zones of equal weight follow the rules above.
+//! **Two zones.** One of them must hold the majority of a partition. From level 6, the zone with less weight gets only
+//! a minority of each partition, so that it may fail. And within a zone, machines get as few replicas as possible.
+//! Zones of equal weight follow the rules above.
 //!
-//! Nodes of different builds must compute the same: all else is part of level 2.
+//! Nodes of different releases must compute the same ring. So these rules are fixed: the rule for two zones by level 6,
+//! and all others by level 2.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -22,13 +24,14 @@ use crate::mutation::{Mutation, planted};
 
 /// The share of a member that holds every partition.
 pub(super) const WHOLE: u64 = 1 << 20;
-/// A member holds at most this many times its share for the sake of a rule.
+/// The most that a rule may multiply a member's share by.
 const MAX_EXCESS: u64 = 2;
 
-/// A rule for the members of a ring, by their indexes.
+/// A rule that limits the replicas in each failure domain. It names members by their indexes in the ring.
 #[derive(Debug)]
 pub(super) struct Spread {
-    /// The domains of each member, the larger first. With one kind of domain, both have the same members.
+    /// The two domains of each member, as indexes into `most`: its zone, and its machine. If the rule has only one kind
+    /// of domain, both indexes stand for the same members.
     domains: Vec<[usize; 2]>,
     /// The most replicas of a partition in each domain.
     most: Vec<usize>,
@@ -37,7 +40,7 @@ pub(super) struct Spread {
 }
 
 /// Members that fail together, and the most replicas of a partition among them.
-type Limited = (Vec<usize>, usize);
+type LimitedDomain = (Vec<usize>, usize);
 
 impl Spread {
     /// The rule for these members; `None`: no rule is possible, or needed.
@@ -50,11 +53,12 @@ impl Spread {
         let weights: Vec<(u64, u64)> =
             members.iter().map(|(_, weight)| (u64::from(*weight), WHOLE)).collect();
         let fair = divide(width as u64 * WHOLE, &weights);
-        // One unit is for rounding.
+        // The added unit allows for rounding.
         let is_fair = |spread: &Self| {
             spread.shares.iter().zip(&fair).all(|(share, fair)| *share <= MAX_EXCESS * (fair + 1))
         };
         let minority = width.saturating_sub(1) / 2;
+        // The first possible rule for only zones or only machines, with one of these `counts` of replicas in each.
         let one_kind = |counts: Range<usize>| {
             let mut rules: Vec<_> = counts.flat_map(|most| Domain::ALL.map(|kind| (kind, most))).collect();
             rules.sort_by_key(|(kind, most)| (minority.max(*most), *kind == Domain::Machine));
@@ -69,6 +73,7 @@ impl Spread {
             .filter(|_| level.spares_lighter_zone() && minority > 0 && !planted(Mutation::LighterZoneNeeded));
         let Some(zones) = zones else { return one_kind(1..width) };
         let machines = groups(members, hosts, Domain::Machine)?;
+        // The first possible rule for two zones, with one of these `counts` of replicas on each machine.
         let two_zones = |counts: Range<usize>| {
             // If it can, the lighter zone has a copy of each partition.
             let mut rules =
@@ -99,15 +104,16 @@ impl Spread {
             .or_else(|| one_kind(1..width))
     }
 
-    /// The rule for these domains, each with its smaller domains and its own limit. `None`: they have too little room.
-    fn new(domains: Vec<(Vec<Limited>, usize)>, weights: &[(u64, u64)], width: usize) -> Option<Self> {
-        let part = |(group, most): &Limited| {
+    /// The rule for these outer domains, each given as its inner domains and its own limit. `None`: together they can't
+    /// take all replicas of a partition.
+    fn new(domains: Vec<(Vec<LimitedDomain>, usize)>, weights: &[(u64, u64)], width: usize) -> Option<Self> {
+        let part = |(group, most): &LimitedDomain| {
             (
                 group.iter().map(|member| weights[*member].0).sum::<u64>(),
                 group.len().min(*most) as u64 * WHOLE,
             )
         };
-        let whole = |(groups, most): &(Vec<Limited>, usize)| {
+        let whole = |(groups, most): &(Vec<LimitedDomain>, usize)| {
             let (weight, room) = groups.iter().map(part).fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
             (weight, room.min(*most as u64 * WHOLE))
         };
@@ -141,7 +147,7 @@ impl Spread {
     }
 }
 
-/// The members of each zone, if there are two of unequal weight.
+/// The members of the lighter zone and of the heavier one, if there are exactly two zones of unequal weight.
 fn lighter_and_heavier(members: &[(NodeId, u32)], hosts: &Hosts) -> Option<[Vec<usize>; 2]> {
     let mut zones: [Vec<usize>; 2] = groups(members, hosts, Domain::Zone)?.try_into().ok()?;
     let weight = |zone: &Vec<usize>| zone.iter().map(|member| u64::from(members[*member].1)).sum::<u64>();
@@ -160,7 +166,7 @@ fn groups(members: &[(NodeId, u32)], hosts: &Hosts, kind: Domain) -> Option<Vec<
         groups.entry(domain.ok_or(member)).or_default().push(member);
     }
     let mut groups: Vec<_> = groups.into_values().collect();
-    // Names decide nothing: those of machines change with each reboot.
+    // The order must not depend on names: those of machines change with each reboot.
     groups.sort_unstable();
     Some(groups)
 }
@@ -168,7 +174,7 @@ fn groups(members: &[(NodeId, u32)], hosts: &Hosts, kind: Domain) -> Option<Vec<
 /// Divides a total among parts by their weights. Each part is a weight and the most that it takes.
 fn divide(mut total: u64, parts: &[(u64, u64)]) -> Vec<u64> {
     let mut order: Vec<usize> = (0..parts.len()).collect();
-    // First those that are full soonest.
+    // The parts that reach their limit soonest go first, so that the others share what those can't take.
     order.sort_by(|a, b| (parts[*b].0 * parts[*a].1).cmp(&(parts[*a].0 * parts[*b].1)));
     let mut weights: u64 = parts.iter().map(|(weight, _)| weight).sum();
     let mut shares = vec![0; parts.len()];

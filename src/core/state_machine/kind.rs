@@ -72,15 +72,15 @@ pub enum KeyEvent {
 pub enum Verb {
     /// Some were added; to a list, at its end.
     Add,
-    /// Some were added at the beginning of a list.
+    /// Elements were added at the beginning of a list.
     AddFirst,
-    /// One was added within a list.
+    /// An element was added within a list.
     Insert,
-    /// One has changed.
+    /// An element has changed.
     Set,
-    /// The first ones were taken, or any of a set.
+    /// The first elements were taken, or any of a set.
     TakeFirst,
-    /// The last ones were taken.
+    /// The last elements were taken.
     TakeLast,
     /// Some were removed by their names.
     Remove,

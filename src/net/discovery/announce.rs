@@ -1,4 +1,4 @@
-//! The addresses that a node tells others: those that its user gave, then those that it listens on, the best first.
+//! The addresses that a node announces to others: first those that its user gave, then those that it listens on.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
@@ -15,9 +15,9 @@ use roundtable_core::sync::lock;
 /// What decides the order of a node's addresses.
 #[derive(Debug, Default)]
 pub(crate) struct Announced {
-    /// From the user.
+    /// The addresses that the user gave.
     given: Vec<Multiaddr>,
-    /// Addresses that it listens on, and through which it has had a link with another machine.
+    /// The node's own IP addresses through which it has had a link with another machine.
     used: BTreeSet<IpAddr>,
 }
 
@@ -58,7 +58,7 @@ impl Net {
         given.iter().cloned().chain(others).collect()
     }
 
-    /// Reports a linked node whose addresses don't lead to it.
+    /// Emits [`NetEvent::Unannounced`] if `node` is linked, but the addresses that it has `announced` don't lead to it.
     pub(crate) fn check_announced(&self, node: NodeId, announced: &[Multiaddr]) {
         let seen = self.link(node).and_then(|link| ip_of(&link.address.parse().ok()?));
         if let Some(seen) = seen.filter(|seen| !announced.iter().any(|it| ip_of(it) == Some(*seen)))
@@ -81,7 +81,8 @@ impl NetState {
             && Interfaces::read().is_own(address)
     }
 
-    /// Notes which of our addresses serves the link with a member at this address.
+    /// Notes from which of its own addresses this node reaches a member at the address `to`. That address ranks higher
+    /// from now on.
     pub(crate) fn note_route(&self, to: &Multiaddr) {
         let Some(ours) = ip_of(to).and_then(source_towards) else { return };
         let listening: BTreeSet<IpAddr> = self.listening().iter().filter_map(ip_of).collect();
@@ -93,7 +94,8 @@ impl NetState {
     }
 }
 
-/// The address from which the system sends to another machine. To connect a UDP socket sends nothing.
+/// The source address that the system uses for packets to `ip`. It is read from a connected UDP socket, which sends
+/// nothing.
 fn source_towards(ip: IpAddr) -> Option<IpAddr> {
     let any: IpAddr = if ip.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).ok()?;

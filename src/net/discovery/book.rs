@@ -1,16 +1,23 @@
-//! The address book: which nodes to dial, where, and when to retry.
+//! The address book: which nodes to dial, where, and when to retry. It does no I/O: time and randomness are arguments.
 //!
-//! libp2p forgets an address after one failed dial and never dials by itself, so a swarm that was split would stay
-//! split. Here, every request remains until it is withdrawn or expires. It pauses while the node is linked, and is
-//! retried with an exponential backoff with jitter. An address from a user pauses while the node that answered there is
-//! linked; when that node is gone, another one may answer. To dial a name is to look it up: each of its addresses then
-//! has a request of its own, as long as the name has it. The book does no I/O: time and randomness are arguments.
+//! **Problem.** libp2p forgets an address after one failed dial and never dials by itself, so a swarm that was split
+//! would stay split.
 //!
-//! In a large swarm, most members are *spare*: the book knows their addresses, and dials them only for a request. As
-//! long as any member is linked, discovery and addresses from a user don't bring their links back.
+//! **Method.** The book has a *dial request* for each node or address, until that is withdrawn or expires. A request is
+//! idle while its node is linked. Otherwise it is retried, with exponential backoff and jitter. There are four sources:
 //!
-//! If two nodes dialled each other at the same time, they would have to drop one connection. So the smaller one dials
-//! at once, and the other one a little later. This only saves work: if both dial, authentication keeps one connection.
+//! - A *kept* node is a member with which this process always wants a link.
+//! - A *wanted* node is one that a caller needs now. It is dialled for ten seconds.
+//! - A *hint* is an address from multicast DNS, which may be of any swarm.
+//! - An address from a user is idle while the node that responded there is linked. When that node is gone, another one
+//!   may respond. A host name is resolved, and each of its addresses gets a request of its own.
+//!
+//! In a large swarm, most members are *spare*: the book knows their addresses, and dials them only when they are
+//! wanted. As long as any member is linked, hints and addresses from a user don't bring their links back.
+//!
+//! If two nodes dialled each other at the same time, they would have to drop one connection. So the one with the
+//! smaller id dials at once, and the other one a little later. This only saves work: if both dial, authentication keeps
+//! one connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,41 +33,42 @@ use roundtable_core::backoff::Backoff;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::RedialState;
 
-/// First wait after a failed dial. It doubles with each further failure.
+/// The backoff after the first failed dial. It doubles with each further failure.
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
-/// Maximum wait between two dials of a node or address that was requested or reachable recently.
+/// Maximum backoff for a node or address that was requested or reachable recently.
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
-/// A kept node that has been unreachable for a time `t` is dialled every `t / 30`: the wait starts to grow after a
-/// minute.
+/// How slowly the backoff for a kept node grows. After a time `t` without a link it is `t / 30`, so it exceeds
+/// [`MAX_BACKOFF`] after a minute.
 const BACKOFF_DIVISOR: u32 = 30;
-/// Maximum wait between two dials of a kept node, however long it has been unreachable.
+/// Maximum backoff for a kept node, however long it has been unreachable.
 const MAX_KEPT_BACKOFF: Duration = Duration::from_secs(30);
-/// Maximum wait between two dials of an address that doesn't answer, while any member is linked.
+/// Maximum backoff for an address that doesn't respond, while any member is linked.
 const MAX_ADDRESS_BACKOFF: Duration = Duration::from_secs(30);
-/// Maximum wait between two dials of a node that is known only from discovery, and is foreign or doesn't answer.
+/// Maximum backoff for a node that is known only from discovery, and is of another swarm or doesn't respond.
 const MAX_STRANGER_BACKOFF: Duration = Duration::from_secs(60);
-/// First wait after such a node has proved to be foreign.
+/// The first backoff for a discovered node that has proved to be of another swarm.
 const FIRST_STRANGER_BACKOFF: Duration = Duration::from_secs(4);
-/// Of two nodes, the one with the larger id dials this much later, so that their dials rarely cross.
-const LARGER_WAITS: Duration = Duration::from_millis(500);
-/// In a large swarm, a discovered node is dialled this much later: by then, gossip says whether its link is needed.
-const GOSSIP_WAITS: Duration = Duration::from_secs(3);
-/// How long [`want`](Book::want) keeps dialling a node.
-const WANT_LIMIT: Duration = Duration::from_secs(10);
-/// A dial that lasts longer than this leaves its slot to others: a node that hangs must not delay the dials of all
-/// others until its handshake times out.
+/// The delay of the first dial if this node has the larger id of the two, so that their dials rarely cross.
+const LARGER_ID_DELAY: Duration = Duration::from_millis(500);
+/// The delay of the first dial of a discovered node in a large swarm. By then, gossip says whether its link is needed.
+const GOSSIP_DELAY: Duration = Duration::from_secs(3);
+/// How long [`request_link`](Book::request_link) keeps dialling a node.
+const LINK_REQUEST_LIMIT: Duration = Duration::from_secs(10);
+/// The time after which a dial no longer counts towards the limit of dials in flight. A node that hangs must not delay
+/// the dials of all others until its handshake times out.
 const SLOW_DIAL: Duration = Duration::from_secs(3);
-/// The same for a discovered node that has not even accepted the connection: a firewall probably drops it.
-const UNANSWERED_DIAL: Duration = Duration::from_millis(200);
-/// Dials that last longer are limited as well: together with the others, to this many times their number.
-const SLOW_DIALS: usize = 4;
-/// A process that has waited so long for its second link may be behind a tunnel, where dials only time out.
-const SECOND_LINK: Duration = Duration::from_millis(200);
-/// Maximum number of requests.
+/// As [`SLOW_DIAL`], for a discovered node that has not even accepted the connection: a firewall probably drops it.
+const UNACCEPTED_DIAL: Duration = Duration::from_millis(200);
+/// All dials in flight, including the slow ones, are limited to this many times the usual limit.
+const SLOW_DIAL_FACTOR: usize = 4;
+/// How long a process with a single link waits for a second one. After that, it may be behind a tunnel, where dials
+/// only time out.
+const SECOND_LINK_LIMIT: Duration = Duration::from_millis(200);
+/// Maximum number of dial requests.
 const MAX_REQUESTS: usize = 4096;
 /// Maximum number of nodes known from discovery, so that a flood of them leaves room for other requests.
 const MAX_HINTED: usize = 1024;
-/// A discovered node counts as unreached when its dials have failed for this long. It may dial this one meanwhile.
+/// How long the dials of a discovered node fail before the user is told. Meanwhile, that node may dial this one.
 const UNREACHED_AFTER: Duration = Duration::from_secs(1);
 /// Maximum number of unreached nodes that the user learns of.
 const MAX_UNREACHED: usize = 3;
@@ -72,7 +80,7 @@ const MAX_ADDRESSES: usize = 16;
 pub(crate) enum DialTarget {
     /// A node with a known id.
     Node(NodeId),
-    /// Any node that answers at an address from a user.
+    /// Any node that responds at an address from a user.
     Address(Multiaddr),
 }
 
@@ -83,7 +91,7 @@ pub(crate) enum DialFailure {
     Unreachable,
     /// No process accepted the connection.
     NoAnswer,
-    /// The process that answered doesn't belong to our swarm. If the node is known only from discovery, it probably
+    /// The process that responded doesn't belong to our swarm. If the node is known only from discovery, it probably
     /// never will.
     Stranger,
     /// As `Stranger`, and certainly because it doesn't accept this process's secret.
@@ -96,62 +104,67 @@ impl DialFailure {
     }
 }
 
-/// The members that a node has around it.
+/// Counts of the nodes in the book, which decide when multicast DNS sends a query.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Company {
+pub(crate) struct PeerCounts {
+    /// The members with a link.
     pub(crate) linked: usize,
     /// Discovered nodes without a link, such as those of other swarms.
     pub(crate) strangers: usize,
-    /// Whether it fails to dial a member with which it should keep a link.
+    /// Whether the dials of a kept member fail.
     pub(crate) misses_member: bool,
     /// The members that discovery has found, and this node. Others may be on another network, or use no multicast.
     pub(crate) nearby: usize,
-    /// How many of those have a smaller id than this node.
+    /// How many of the `nearby` members have a smaller id than this node.
     pub(crate) rank: usize,
 }
 
+/// The state of the dials of one node or address.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct DialRequest {
-    /// Dial until the request is withdrawn.
+    /// Whether the target is dialled until the request is withdrawn.
     kept: bool,
-    /// For an address: the node that answered there last.
-    answered_by: Option<NodeId>,
+    /// For an address: the node that responded there last.
+    last_node: Option<NodeId>,
     /// For an address: the name that it was found under; `None`: a user gave it.
     name: Option<Multiaddr>,
     /// Since when a caller waits for the link.
     wanted_since: Option<Instant>,
-    /// Dial until this time.
+    /// Until when the node is dialled for that caller.
     wanted_until: Option<Instant>,
     /// Addresses from a user or from the swarm.
     addresses: Vec<Multiaddr>,
     /// Addresses from discovery.
     hints: BTreeSet<Multiaddr>,
-    /// The swarm has forgotten the node: its hints go with the next dial that fails.
+    /// Whether the swarm has forgotten the node. Its hints are then dropped at the next failed dial.
     is_forgotten: bool,
+    /// The number of failed dials in a row.
     failures: u32,
     /// Time of the first of these failures.
     failing_since: Option<Instant>,
-    /// The first and the last of the latest failures, as far as all of them were rejections.
+    /// The times of the first and the last failure in the current series of [`DialFailure::Rejected`].
     rejected: Option<(Instant, Instant)>,
-    /// Whether it was ever linked, foreign or silent. A dial that crosses with another one, or breaks, shows nothing.
+    /// Whether a dial has shown what the target is: a member, a stranger, or silent. A dial that crosses with another
+    /// one, or breaks, shows nothing.
     is_tried: bool,
-    /// Whether it has ever accepted a connection or been linked, or was reported as unreached.
-    is_accounted_for: bool,
+    /// Whether the target has ever accepted a connection or been linked, or was reported as unreached already.
+    needs_no_report: bool,
     next_dial: Option<Instant>,
     dialling: Option<Dialling>,
     redial: Option<Box<Redial>>,
 }
 
-/// A dial in progress.
+/// A dial in flight.
 #[derive(Debug, Clone, Copy)]
 struct Dialling {
     since: Instant,
-    /// After this time, it leaves its slot to others.
+    /// The time after which it no longer counts towards the limit of dials in flight.
     soft_timeout: Duration,
 }
 
 impl DialRequest {
+    /// Whether there is still any reason to dial the target.
     fn is_live(&self, now: Instant) -> bool {
         self.is_requested(now) || !self.hints.is_empty()
     }
@@ -162,7 +175,7 @@ impl DialRequest {
     }
 }
 
-/// The requests of this process.
+/// The dial requests of this process.
 #[derive(Debug)]
 pub(crate) struct Book {
     us: NodeId,
@@ -233,7 +246,7 @@ impl Book {
     /// Whether a requested link with `node` is not to be expected soon.
     pub(crate) fn is_out_of_reach(&self, node: NodeId, now: Instant) -> bool {
         self.requests.get(&DialTarget::Node(node)).is_some_and(|request| {
-            let is_late = request.wanted_since.is_some_and(|since| since + SECOND_LINK <= now);
+            let is_late = request.wanted_since.is_some_and(|since| since + SECOND_LINK_LIMIT <= now);
             request.failures > 0 || is_late && self.linked.len() == 1
         })
     }
@@ -243,7 +256,7 @@ impl Book {
         let addresses = self.spare.get(&node).cloned().unwrap_or(addresses);
         if let Some(request) = self.request(DialTarget::Node(node)) {
             request.wanted_since.get_or_insert(now);
-            request.wanted_until = Some(now + WANT_LIMIT);
+            request.wanted_until = Some(now + LINK_REQUEST_LIMIT);
             if !addresses.is_empty() {
                 request.set_addresses(addresses);
             }
@@ -265,14 +278,14 @@ impl Book {
         }
     }
 
-    /// What has come of the last [`redial`](Self::redial).
+    /// The result so far of the last [`redial`](Self::redial).
     pub(crate) fn redial_state(&self, node: NodeId) -> RedialState {
         let redial = self.requests.get(&DialTarget::Node(node)).and_then(|request| request.redial.as_deref());
         redial.map_or(RedialState::Queued, Redial::state)
     }
 
-    /// Ends [`keep`](Self::keep) and [`want`](Self::want). Discovery reports each address only once, so those stay until
-    /// a dial fails. A node that returns later finds this one by itself.
+    /// Ends [`keep`](Self::keep) and [`request_link`](Self::request_link). Discovery reports each address only once, so
+    /// hints stay until a dial fails. A node that returns later finds this one by itself.
     pub(crate) fn forget(&mut self, node: NodeId) {
         self.spare.remove(&node);
         if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
@@ -299,7 +312,7 @@ impl Book {
         self.requests.retain(|_, request| request.name.as_ref() != Some(address));
     }
 
-    /// The dial of a name has found these addresses.
+    /// Notes the addresses that a host name has resolved to, and drops its earlier ones.
     pub(crate) fn resolved(&mut self, name: &Multiaddr, found: &[Multiaddr], now: Instant) {
         let target = DialTarget::Address(name.clone());
         if !self.requests.contains_key(&target) {
@@ -316,17 +329,17 @@ impl Book {
                 (request.addresses, request.next_dial) = (vec![address.clone()], Some(now));
             }
         }
-        // A name that doesn't resolve backs off like an address that doesn't answer.
+        // A name that doesn't resolve backs off like an address that doesn't respond.
         self.failed(&target, DialFailure::Unreachable, now);
     }
 
-    /// What the user gave to reach this address.
-    pub(crate) fn typed(&self, address: &Multiaddr) -> Multiaddr {
+    /// The address as the user gave it: the host name that resolved to it, or else the address itself.
+    pub(crate) fn as_given(&self, address: &Multiaddr) -> Multiaddr {
         let request = self.requests.get(&DialTarget::Address(address.clone()));
         request.and_then(|request| request.name.as_ref()).unwrap_or(address).clone()
     }
 
-    /// The requests for addresses from a user, and for those of their names.
+    /// The requests for the addresses that a user gave, and for the addresses that their host names resolve to.
     fn given(&self) -> impl Iterator<Item = (&Multiaddr, &DialRequest)> {
         self.requests.iter().filter_map(|(target, request)| match target {
             DialTarget::Address(address) => Some((address, request)),
@@ -334,21 +347,21 @@ impl Book {
         })
     }
 
-    /// Those addresses at which another node has answered, and the last such node.
+    /// The given addresses at which another node has responded, each with the last such node.
     pub(crate) fn reached(&self) -> impl Iterator<Item = (&Multiaddr, NodeId)> {
-        let answered = self.given().filter_map(|(address, request)| Some((address, request.answered_by?)));
+        let answered = self.given().filter_map(|(address, request)| Some((address, request.last_node?)));
         answered.filter(|(_, node)| *node != self.us)
     }
 
     /// An address from a user, if all of them lead to this process.
     pub(crate) fn only_own_address(&self) -> Option<Multiaddr> {
-        let is_us = |request: &DialRequest| request.answered_by == Some(self.us);
+        let is_us = |request: &DialRequest| request.last_node == Some(self.us);
         let own = self.given().filter(|(_, request)| is_us(request));
-        let own: Vec<Multiaddr> = own.map(|(address, _)| self.typed(address)).collect();
+        let own: Vec<Multiaddr> = own.map(|(address, _)| self.as_given(address)).collect();
         let may_lead_elsewhere = |(address, request): (&Multiaddr, &DialRequest)| match request.name {
             None => !own.contains(address),
             // `localhost` also stands for an address of IPv6, where the node doesn't listen.
-            Some(_) if request.answered_by.is_none() => !ip_of(address).is_some_and(|ip| ip.is_loopback()),
+            Some(_) if request.last_node.is_none() => !ip_of(address).is_some_and(|ip| ip.is_loopback()),
             Some(_) => !is_us(request),
         };
         own.first().filter(|_| !self.given().any(may_lead_elsewhere)).cloned()
@@ -366,7 +379,7 @@ impl Book {
         }
         let is_kept = self.requests.get(&DialTarget::Node(node)).is_some_and(|request| request.kept);
         let first =
-            if self.spare.is_empty() || is_kept { self.first_dial(node, now) } else { now + GOSSIP_WAITS };
+            if self.spare.is_empty() || is_kept { self.first_dial(node, now) } else { now + GOSSIP_DELAY };
         if let Some(request) = self.request(DialTarget::Node(node))
             && request.hints.len() < MAX_ADDRESSES
             && request.hints.insert(address)
@@ -377,24 +390,24 @@ impl Book {
         }
     }
 
-    /// `node` has answered at the address of another one. It is dialled there if it is kept, or if it `is_ours` and no
-    /// member is linked.
-    pub(crate) fn met(&mut self, node: NodeId, address: Multiaddr, is_ours: bool, now: Instant) {
+    /// Notes that `node` has responded to a dial that was meant for another node. It is dialled at that address if it
+    /// is kept, or if it is of our swarm (`is_ours`) and no member is linked.
+    pub(crate) fn found_elsewhere(&mut self, node: NodeId, address: Multiaddr, is_ours: bool, now: Instant) {
         let is_kept = self.requests.get(&DialTarget::Node(node)).is_some_and(|request| request.kept);
         if (is_kept && !self.linked.contains(&node) || is_ours && self.is_isolated())
             && let Some(request) = self.request(DialTarget::Node(node))
             && !request.addresses.contains(&address)
         {
             request.set_addresses([&[address], &request.addresses[..]].concat());
-            request.wanted_until = Some(now + WANT_LIMIT);
+            request.wanted_until = Some(now + LINK_REQUEST_LIMIT);
             request.dial_by(now);
         }
     }
 
-    /// An address of `node` has accepted the connection, and the handshake begins.
-    pub(crate) fn answered(&mut self, node: NodeId, address: Multiaddr) {
+    /// Notes that an address of `node` has accepted the connection, so that the handshake begins.
+    pub(crate) fn connection_accepted(&mut self, node: NodeId, address: Multiaddr) {
         let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) else { return };
-        request.is_accounted_for = true;
+        request.needs_no_report = true;
         if let Some(dial) = &mut request.dialling {
             dial.soft_timeout = SLOW_DIAL;
         }
@@ -403,7 +416,8 @@ impl Book {
         }
     }
 
-    /// The dial of one address of `node` has ended. It `may_be_node` if the handshake has shown that id, or has timed out.
+    /// Notes that the dial of one address of `node` has ended. The process there `may_be_node` if the handshake has
+    /// shown that id, or has timed out.
     pub(crate) fn address_ended(&mut self, node: NodeId, address: &Multiaddr, may_be_node: bool) {
         if let Some(redial) = self.requests.get_mut(&DialTarget::Node(node)).and_then(|it| it.redial.as_mut())
         {
@@ -415,10 +429,10 @@ impl Book {
     pub(crate) fn take_unreached(&mut self, node: NodeId, now: Instant) -> bool {
         let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) else { return false };
         let is_member = self.linked.contains(&node) || self.spare.contains_key(&node) || request.is_forgotten;
-        let is_due = !(is_member || request.is_requested(now) || request.is_accounted_for)
+        let is_due = !(is_member || request.is_requested(now) || request.needs_no_report)
             && request.failing_since.is_some_and(|since| since + UNREACHED_AFTER <= now)
             && self.unreached < MAX_UNREACHED;
-        request.is_accounted_for |= is_due;
+        request.needs_no_report |= is_due;
         self.unreached += usize::from(is_due);
         is_due
     }
@@ -435,7 +449,7 @@ impl Book {
         self.unlinked().any(|request| !request.hints.is_empty() && !request.is_tried)
     }
 
-    pub(crate) fn company(&self) -> Company {
+    pub(crate) fn peer_counts(&self) -> PeerCounts {
         let misses_member = self.unlinked().any(|request| request.kept && request.failures > 0);
         let strangers = self.unlinked().filter(|request| !request.hints.is_empty()).count();
         let (mut nearby, mut rank) = (1, 0);
@@ -448,7 +462,7 @@ impl Book {
                 rank += usize::from(*node < self.us);
             }
         }
-        Company { linked: self.linked.len(), strangers, misses_member, nearby, rank }
+        PeerCounts { linked: self.linked.len(), strangers, misses_member, nearby, rank }
     }
 
     /// Removes an address that discovery reports as expired.
@@ -458,7 +472,7 @@ impl Book {
         }
     }
 
-    /// Removes all addresses from discovery, which begins anew.
+    /// Removes all hints, because discovery restarts.
     pub(crate) fn unhint_all(&mut self) {
         for request in self.requests.values_mut() {
             request.hints.clear();
@@ -474,7 +488,7 @@ impl Book {
         if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
             is_return = is_member && request.kept && request.max_backoff(now) > MAX_BACKOFF;
             request.reset_failures();
-            (request.is_tried, request.is_accounted_for) = (true, true);
+            (request.is_tried, request.needs_no_report) = (true, true);
             request.wanted_since = None;
             request.next_dial = None;
         }
@@ -500,7 +514,7 @@ impl Book {
         if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
             request.dial_by(first);
         }
-        for request in self.requests.values_mut().filter(|request| request.answered_by == Some(node)) {
+        for request in self.requests.values_mut().filter(|request| request.last_node == Some(node)) {
             // A request for the node itself goes first.
             request.dial_by(now + MAX_BACKOFF);
         }
@@ -509,13 +523,13 @@ impl Book {
         }
     }
 
-    /// A dial led to a link with `node`, a new or an existing one.
+    /// Notes that a dial has led to a link with `node`, a new or an existing one.
     pub(crate) fn succeeded(&mut self, target: &DialTarget, node: NodeId, now: Instant) {
         let is_linked = self.linked.contains(&node);
         if let Some(request) = self.requests.get_mut(target) {
             request.dialling = None;
             if matches!(target, DialTarget::Address(_)) {
-                request.answered_by = Some(node);
+                request.last_node = Some(node);
                 request.reset_failures();
                 if !is_linked {
                     request.dial_by(now + MAX_BACKOFF);
@@ -524,32 +538,32 @@ impl Book {
         }
     }
 
-    /// A dial led to this process itself. If the target is an address, it is not dialled again.
+    /// Notes that a dial has led to this process itself. If the target is an address, it is not dialled again.
     pub(crate) fn reached_ourselves(&mut self, target: &DialTarget, now: Instant) {
         match target {
             // The request stays, without a dial, so that the next lookup of a name doesn't add it again.
             DialTarget::Address(_) => {
                 if let Some(request) = self.requests.get_mut(target) {
-                    (request.dialling, request.answered_by) = (None, Some(self.us));
+                    (request.dialling, request.last_node) = (None, Some(self.us));
                 }
             }
             DialTarget::Node(_) => self.failed(target, DialFailure::Stranger, now),
         }
     }
 
-    /// Whether the user should learn that an address doesn't answer. If it ever led to a link, it was correct, and there
-    /// is nothing to fix. Of a name's addresses, the first speaks for all, once all have failed.
+    /// Whether the user should learn that an address doesn't respond. If it ever led to a link, it was correct, and
+    /// there is nothing to fix. For a host name, only its first address is reported, and only once all have failed.
     pub(crate) fn is_worth_reporting(&self, address: &Multiaddr) -> bool {
-        let typed = self.typed(address);
+        let typed = self.as_given(address);
         let is_meant =
             |request: &&DialRequest| request.name.as_ref().or(request.addresses.first()) == Some(&typed);
         let meant: Vec<_> = self.given().map(|(_, request)| request).filter(is_meant).collect();
         let first = meant.iter().find(|request| request.name.is_some());
-        meant.iter().all(|request| request.answered_by.is_none() && request.failures > 0)
+        meant.iter().all(|request| request.last_node.is_none() && request.failures > 0)
             && first.is_none_or(|first| first.addresses.contains(address))
     }
 
-    /// A dial failed.
+    /// Notes that a dial has failed, and schedules the next one after a backoff.
     pub(crate) fn failed(&mut self, target: &DialTarget, failure: DialFailure, now: Instant) {
         let jitter = self.rng.random_range(0.75..1.25);
         let is_isolated = self.is_isolated();
@@ -582,7 +596,7 @@ impl Book {
     /// For how long every target has done nothing but reject this process's secret.
     pub(crate) fn rejected_for(&self, now: Instant) -> Duration {
         let names: BTreeSet<_> = self.requests.values().filter_map(|request| request.name.as_ref()).collect();
-        // The addresses of a name answer for it.
+        // A host name is not dialled itself: only its addresses count.
         let is_dialled = |(target, request): &(&DialTarget, &DialRequest)| {
             request.is_live(now) && !matches!(target, DialTarget::Address(name) if names.contains(name))
         };
@@ -591,8 +605,8 @@ impl Book {
         common.filter(|_| self.is_isolated()).map_or(Duration::ZERO, |(first, last)| last - first.min(last))
     }
 
-    /// The dials that are due, while fewer than `most` are in progress; half of these for nodes known only from discovery,
-    /// since any process on the network can announce them. Report the result of each with
+    /// Takes the dials that are due, so that at most `most` are in flight. Nodes that are known only from discovery get
+    /// at most half of those, because any process on the network can announce them. Report the result of each with
     /// [`succeeded`](Self::succeeded) or [`failed`](Self::failed).
     pub(crate) fn due(&mut self, now: Instant, most: usize) -> Vec<(DialTarget, Vec<Multiaddr>)> {
         self.requests.retain(|_, request| {
@@ -631,7 +645,7 @@ impl Book {
             if !addresses.is_empty() {
                 free -= 1;
                 free_for_discovered -= usize::from(is_discovered);
-                let soft_timeout = if is_discovered { UNANSWERED_DIAL } else { SLOW_DIAL };
+                let soft_timeout = if is_discovered { UNACCEPTED_DIAL } else { SLOW_DIAL };
                 request.dialling = Some(Dialling { since: now, soft_timeout });
                 due.push((target.clone(), addresses));
             }
@@ -639,12 +653,12 @@ impl Book {
         due
     }
 
-    /// How many more of these requests may be dialled, if `most` may be at the same time.
+    /// How many more dials may start for the requests that `which` selects, if `most` of them may be in flight.
     fn free_slots(&self, most: usize, now: Instant, which: impl Fn(&DialRequest) -> bool) -> usize {
         let dialling = self.requests.values().filter(|request| which(request));
         let dials: Vec<Dialling> = dialling.filter_map(|request| request.dialling).collect();
         let recent = dials.iter().filter(|dial| now < dial.since + dial.soft_timeout).count();
-        most.saturating_sub(recent).min((most * SLOW_DIALS).saturating_sub(dials.len()))
+        most.saturating_sub(recent).min((most * SLOW_DIAL_FACTOR).saturating_sub(dials.len()))
     }
 
     /// When the next dial is due.
@@ -664,8 +678,9 @@ impl Book {
         self.linked.is_empty()
     }
 
+    /// When to dial a node first: at once if this node has the smaller id.
     fn first_dial(&self, node: NodeId, now: Instant) -> Instant {
-        if self.us < node { now } else { now + LARGER_WAITS }
+        if self.us < node { now } else { now + LARGER_ID_DELAY }
     }
 
     /// The request for a target; `None` if the book is full, or the target is this process.
@@ -676,6 +691,7 @@ impl Book {
 }
 
 impl DialRequest {
+    /// Whether the request needs no dial now, because its node is linked or spare.
     fn is_fulfilled(
         &self,
         target: &DialTarget,
@@ -686,7 +702,7 @@ impl DialRequest {
         let node = match target {
             DialTarget::Node(node) => Some(node),
             DialTarget::Address(_) if one_is_enough => return !linked.is_empty(),
-            DialTarget::Address(_) => self.answered_by.as_ref(),
+            DialTarget::Address(_) => self.last_node.as_ref(),
         };
         let may_wait = self.wanted_until.is_none() && !linked.is_empty();
         node.is_some_and(|node| linked.contains(node) || may_wait && spare.contains_key(node))
@@ -698,7 +714,7 @@ impl DialRequest {
         self.rejected = None;
     }
 
-    /// Maximum wait until the next dial of a kept node.
+    /// The longest backoff for a kept node, which grows while its dials fail.
     fn max_backoff(&self, now: Instant) -> Duration {
         let failing = self.failing_since.map_or(Duration::ZERO, |since| now.duration_since(since));
         (failing / BACKOFF_DIVISOR).clamp(MAX_BACKOFF, MAX_KEPT_BACKOFF)
@@ -709,6 +725,7 @@ impl DialRequest {
         self.addresses = addresses;
     }
 
+    /// Schedules the next dial for `at`, unless it is scheduled earlier.
     fn dial_by(&mut self, at: Instant) {
         self.next_dial = Some(self.next_dial.map_or(at, |planned| planned.min(at)));
     }
@@ -740,7 +757,7 @@ mod tests {
         for number in 1..=9 {
             book.hint(node(number), address(7400), now);
         }
-        book.answered(node(1), address(7400));
+        book.connection_accepted(node(1), address(7400));
         book.link_up(node(2), true, now);
         book.link_down(node(2), now);
         book.keep(node(3), vec![address(7400)], now);
@@ -794,7 +811,7 @@ mod tests {
         book.link_up(node(2), true, now);
         book.request_link(node(1), vec![address(1)], now);
         assert_eq!(book.due(now, 8), [(target.clone(), vec![address(1)])]);
-        book.answered(node(1), address(1));
+        book.connection_accepted(node(1), address(1));
         book.redial(node(1), vec![address(1)], now);
         book.address_ended(node(1), &address(1), true);
         assert_eq!(book.redial_state(node(1)), RedialState::Queued);
@@ -805,7 +822,7 @@ mod tests {
             (true, true, RedialState::Answered),
         ] {
             if is_accepted {
-                book.answered(node(1), address(1));
+                book.connection_accepted(node(1), address(1));
                 assert_eq!(book.redial_state(node(1)), RedialState::InHandshake);
             }
             book.address_ended(node(1), &address(1), may_be_node);
@@ -816,7 +833,7 @@ mod tests {
     #[test]
     fn the_smaller_node_dials_first() {
         let now = start();
-        for (us, them, expected) in [(1, 2, now), (2, 1, now + LARGER_WAITS)] {
+        for (us, them, expected) in [(1, 2, now), (2, 1, now + LARGER_ID_DELAY)] {
             let mut book = Book::new(node(us), 0);
             book.keep(node(them), vec![address(1)], now);
             assert_eq!(book.next_deadline(), Some(expected));
@@ -841,7 +858,7 @@ mod tests {
         assert!(!book.has_failed(node(2), now));
         book.failed(&DialTarget::Node(node(2)), DialFailure::Unreachable, now);
         assert!(book.has_failed(node(2), now));
-        let later = now + WANT_LIMIT;
+        let later = now + LINK_REQUEST_LIMIT;
         assert_eq!((book.due(later, 8), book.next_deadline()), (Vec::new(), None));
 
         book.link_down(node(3), later);
@@ -893,7 +910,7 @@ mod tests {
         book.link_up(node(2), true, now);
         assert!(!is_far(&book, now));
         book.hint(node(3), address(2), now);
-        assert_eq!(book.due(now + LARGER_WAITS, 100).len(), 1);
+        assert_eq!(book.due(now + LARGER_ID_DELAY, 100).len(), 1);
         // The backoff starts again.
         book.failed(&DialTarget::Node(node(3)), DialFailure::Unreachable, now);
         assert!(!is_far(&book, now));
@@ -911,7 +928,7 @@ mod tests {
             book.link_up(member, true, now);
         }
         book.spare(spare, vec![address(1)]);
-        assert_eq!((book.company().nearby, book.company().rank), (3, 1));
+        assert_eq!((book.peer_counts().nearby, book.peer_counts().rank), (3, 1));
     }
 
     #[test]
@@ -958,7 +975,7 @@ mod tests {
         book.failed(&target, DialFailure::Unreachable, now);
         assert_eq!(book.due(now + millis(5000), 100).len(), 1);
         book.failed(&target, DialFailure::Unreachable, now + millis(5000));
-        assert!(book.due(now + WANT_LIMIT, 100).is_empty());
+        assert!(book.due(now + LINK_REQUEST_LIMIT, 100).is_empty());
         assert_eq!(book.next_deadline(), None);
     }
 
@@ -1076,7 +1093,7 @@ mod tests {
         assert!(book.is_worth_reporting(&address(1)) && !book.is_worth_reporting(&address(2)));
         book.reached_ourselves(&target(1), now);
         assert_eq!(round(&mut book, &[1, 3]).0, [target(3)]);
-        assert_eq!((book.typed(&address(3)), book.typed(&address(2))), (name.clone(), address(2)));
+        assert_eq!((book.as_given(&address(3)), book.as_given(&address(2))), (name.clone(), address(2)));
         book.undial(&name);
         assert!(book.requests.is_empty());
     }
@@ -1167,7 +1184,7 @@ mod tests {
         for peer in 1..=100 {
             book.keep(node(peer), vec![address(u16::from(peer))], now);
         }
-        let now = now + LARGER_WAITS;
+        let now = now + LARGER_ID_DELAY;
         assert_eq!(book.due(now, 8).len(), 8);
         assert_eq!(book.due(now + SLOW_DIAL / 2, 8), []);
         // None of them ever ends.
@@ -1182,7 +1199,7 @@ mod tests {
         for peer in 1..=100 {
             book.hint(node(peer), address(u16::from(peer)), now);
         }
-        let now = now + LARGER_WAITS;
+        let now = now + LARGER_ID_DELAY;
         let later = now + SLOW_DIAL * 10;
         assert_eq!(book.due(now, 8).len(), 4);
         book.request_link(node(200), vec![address(200)], now);
@@ -1214,9 +1231,9 @@ mod tests {
             book.hint(node(peer), address(peer.into()), now);
         }
         let mut dials = book.due(now, 8);
-        book.answered(node(1), address(7400));
+        book.connection_accepted(node(1), address(7400));
         for round in 1..=3 {
-            dials.extend(book.due(now + UNANSWERED_DIAL * round, 8));
+            dials.extend(book.due(now + UNACCEPTED_DIAL * round, 8));
             assert_eq!(dials.len(), 4 + 3 * round as usize, "only the handshake keeps its slot");
         }
         for (target, _) in dials {
@@ -1233,7 +1250,7 @@ mod tests {
         let mut book = Book::new(node(1), 0);
         book.keep(node(2), vec![address(2)], now);
         for (peer, is_ours) in [(2, false), (3, false), (4, true)] {
-            book.met(node(peer), address(9), is_ours, now);
+            book.found_elsewhere(node(peer), address(9), is_ours, now);
         }
         let expected = [(2, vec![address(9), address(2)]), (4, vec![address(9)])];
         assert_eq!(book.due(now, 8), expected.map(|(peer, at)| (DialTarget::Node(node(peer)), at)));

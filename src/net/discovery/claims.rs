@@ -1,7 +1,8 @@
-//! Overhears at which addresses an id is claimed by multicast DNS.
+//! Finds the addresses that multicast DNS announces for a node's own id. A foreign one shows a second process with that
+//! id.
 //!
-//! libp2p hides the answers with a node's own id from it. A second discovery under another id would see them, but would
-//! also ask and answer on each interface. So one socket only listens, and searches what it hears for the id.
+//! libp2p hides such responses from the node. A second instance under another id would see them, but would also query
+//! and respond on each interface. So one socket only listens, and searches the datagrams for the id.
 
 use std::io;
 
@@ -14,7 +15,8 @@ use super::listener::{self, MAX_DATAGRAM_BYTES};
 use crate::{Interfaces, address, os};
 use roundtable_core::id::NodeId;
 
-/// The addresses that are claimed for a node of this process, its own too. That node's discovery asks for them.
+/// The addresses that responses announce for `node`, including its real ones. This sends no query: the node's own
+/// discovery does.
 ///
 /// # Errors
 /// If the port of multicast DNS can't be opened.
@@ -37,7 +39,7 @@ pub fn claims_of(node: NodeId) -> io::Result<BoxStream<'static, String>> {
     Ok(stream::select_all(sockets.into_iter().map(overhear)).boxed())
 }
 
-/// An answer has each address as text: `dnsaddr=ADDRESS`, and then the `end` with the id.
+/// The addresses for one id in a response. Each is there as text: `dnsaddr=ADDRESS`, and then the `end` with the id.
 fn claimed(datagram: &[u8], end: &str) -> Vec<String> {
     let text = String::from_utf8_lossy(datagram);
     let addresses =

@@ -1,4 +1,4 @@
-//! What the addresses from a user lead to, and how a client uses those that work for a node of its machine.
+//! Shares the addresses that a user gave to a node with the clients on that node's machine.
 //!
 //! A member behind NAT announces its private address, while a user gives the public one. Such an address may also be one
 //! end of a tunnel, so it stays on this machine: no view and no ticket has it.
@@ -13,13 +13,13 @@ use crate::{Net, NetState};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 
-/// Maximum number of addresses that a node registers.
+/// Maximum number of given addresses that a node writes to the runtime directory.
 const MAX_REGISTERED: usize = 64;
 /// Maximum number of such addresses that a client dials for one member.
 const MAX_PER_MEMBER: usize = 4;
 
 impl Net {
-    /// The given addresses at which a member has answered, each with the id of the last one.
+    /// The given addresses that have led to a member, each with the id of the last member there.
     #[doc(hidden)]
     pub fn reached(&self) -> BTreeMap<String, String> {
         let book = lock(&self.shared.book);
@@ -27,7 +27,7 @@ impl Net {
         reached.take(MAX_REGISTERED).collect()
     }
 
-    /// A given address, if all of them lead to this process.
+    /// One of the given addresses, if all of them lead back to this process.
     #[doc(hidden)]
     pub fn only_own_address(&self) -> Option<String> {
         lock(&self.shared.book).only_own_address().map(|address| address.to_string())
@@ -41,12 +41,13 @@ impl Net {
     }
 }
 
+/// Parses one entry of [`Registration::reached`].
 fn entry((address, node): (&String, &String)) -> Option<(NodeId, Multiaddr)> {
     Some((node.parse().ok()?, parse(address).ok().filter(|address| ip_of(address).is_some())?))
 }
 
 impl NetState {
-    /// Where nodes of this machine have reached a member.
+    /// The addresses at which nodes of this machine have reached `member`.
     pub(crate) fn also_at(&self, member: NodeId) -> Vec<Multiaddr> {
         let reached = lock(&self.reached_nearby);
         let addresses = reached.iter().filter(|(node, _)| *node == member);

@@ -1,8 +1,8 @@
 //! Runs libp2p's multicast DNS on a thread with a runtime of its own.
 //!
-//! It spawns a task for each address of the machine, and doesn't end them when it is dropped: they would go on asking, and
-//! answering with outdated addresses. Here they end with their runtime. And their work, which grows with the cube of their
-//! number, delays no task of the process.
+//! libp2p spawns a task for each address of the machine, and doesn't end those tasks when it is dropped. They would go
+//! on sending queries, and responses with outdated addresses. Here they end with their runtime. The thread also keeps
+//! their work, which grows with the cube of their number, from delaying other tasks.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -24,42 +24,43 @@ use super::listener::long_datagram;
 /// Maximum number of unread events. Further ones wait in libp2p.
 const MAX_WAITING: usize = 16;
 
-/// A running discovery. It ends when it is dropped.
+/// A running instance of multicast DNS. It ends when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Instance {
     pub(crate) has_ipv6: bool,
     addresses: watch::Sender<BTreeSet<Multiaddr>>,
     events: mpsc::Receiver<Event>,
-    is_deaf: Arc<AtomicBool>,
+    is_broken: Arc<AtomicBool>,
 }
 
 impl Instance {
-    /// Starts to ask, and to answer with these addresses. It always uses IPv4: such an address may come later.
+    /// Starts to send queries, and to respond with these addresses. It always uses IPv4, because the machine may get
+    /// such an address later.
     pub(crate) fn start(us: PeerId, addresses: BTreeSet<Multiaddr>, has_ipv6: bool) -> io::Result<Self> {
         let (addresses, to_announce) = watch::channel(addresses);
         let (found, events) = mpsc::channel(MAX_WAITING);
         let (tell, has_started) = std::sync::mpsc::sync_channel(1);
-        let is_deaf = Arc::new(AtomicBool::new(false));
-        let deafness = watch_for_deafness(has_ipv6, Arc::clone(&is_deaf));
+        let is_broken = Arc::new(AtomicBool::new(false));
+        let breakage = watch_for_breakage(has_ipv6, Arc::clone(&is_broken));
         std::thread::Builder::new().name("mdns".to_owned()).spawn(move || match prepare(us, has_ipv6) {
             Ok((runtime, behaviours)) => {
                 drop(tell.send(Ok(())));
-                runtime.spawn(deafness);
+                runtime.spawn(breakage);
                 runtime.block_on(run(behaviours, to_announce, found));
             }
             Err(error) => drop(tell.send(Err(error))),
         })?;
-        // That takes a few system calls, none of which waits.
+        // This blocks only for a moment: the thread's start takes a few system calls, none of which waits.
         has_started.recv().map_err(io::Error::other)??;
-        Ok(Self { has_ipv6, addresses, events, is_deaf })
+        Ok(Self { has_ipv6, addresses, events, is_broken })
     }
 
     /// Whether libp2p has stopped listening on an interface. Only a new instance mends that.
-    pub(crate) fn is_deaf(&self) -> bool {
-        self.is_deaf.load(Ordering::Relaxed)
+    pub(crate) fn is_broken(&self) -> bool {
+        self.is_broken.load(Ordering::Relaxed)
     }
 
-    /// Answers with these addresses from now on.
+    /// Responds with these addresses from now on.
     pub(crate) fn announce(&self, addresses: BTreeSet<Multiaddr>) {
         self.addresses.send_replace(addresses);
     }
@@ -69,14 +70,15 @@ impl Instance {
     }
 }
 
-async fn watch_for_deafness(has_ipv6: bool, is_deaf: Arc<AtomicBool>) {
+/// Sets the flag when libp2p stops listening on an interface.
+async fn watch_for_breakage(has_ipv6: bool, is_broken: Arc<AtomicBool>) {
     match long_datagram(has_ipv6).await {
-        Ok(()) => is_deaf.store(true, Ordering::Relaxed),
+        Ok(()) => is_broken.store(true, Ordering::Relaxed),
         Err(error) => roundtable_core::log::debug!(%error, "a long datagram may end discovery unnoticed"),
     }
 }
 
-/// libp2p discovers by one version of IP, so each has a behaviour.
+/// Builds the thread's runtime, and a libp2p behaviour for each version of IP.
 fn prepare(us: PeerId, has_ipv6: bool) -> io::Result<(Runtime, Vec<Behaviour>)> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let by = |enable_ipv6| {
@@ -88,6 +90,7 @@ fn prepare(us: PeerId, has_ipv6: bool) -> io::Result<(Runtime, Vec<Behaviour>)> 
     Ok((runtime, behaviours))
 }
 
+/// Passes changed addresses to libp2p and its events to `found`, until the [`Instance`] is dropped.
 async fn run(
     mut behaviours: Vec<Behaviour>,
     mut to_announce: watch::Receiver<BTreeSet<Multiaddr>>,
@@ -97,7 +100,7 @@ async fn run(
     to_announce.mark_changed();
     loop {
         tokio::select! {
-            // The first answer has the addresses.
+            // New addresses go first, so that even the first response has them.
             biased;
             changed = to_announce.changed() => {
                 let Ok(()) = changed else { return };

@@ -1,4 +1,4 @@
-//! Sockets that hear what libp2p's multicast DNS hears.
+//! Sockets that receive the same datagrams as libp2p's multicast DNS, for what libp2p doesn't report.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -13,21 +13,24 @@ use tokio::net::UdpSocket;
 use super::mdns::PORT;
 use crate::os;
 
-/// libp2p reads no more of a datagram either.
+/// The most bytes that are read of a datagram. libp2p has the same limit.
 pub(super) const MAX_DATAGRAM_BYTES: usize = 4096;
 
-/// Listens on the interfaces with these addresses.
+/// A socket that receives multicast DNS over IPv4, on the interfaces with these addresses.
 pub(super) fn by_ipv4(addresses: impl IntoIterator<Item = Ipv4Addr>) -> io::Result<UdpSocket> {
     let socket = bound(Ipv4Addr::UNSPECIFIED.into())?;
     addresses.into_iter().for_each(|address| join(&socket, address));
     Ok(socket)
 }
 
+/// Joins the group of multicast DNS on the interface with this address.
 fn join(socket: &UdpSocket, address: Ipv4Addr) {
-    // Linux allows a socket only 20, but gives it all that the discovery's sockets hear.
+    // Linux lets a socket join on only 20 interfaces. An error does no harm: it also gets what libp2p's sockets have
+    // joined.
     drop(socket.join_multicast_v4(IPV4_MDNS_MULTICAST_ADDRESS, address));
 }
 
+/// A socket that receives multicast DNS over IPv6.
 pub(super) fn by_ipv6() -> io::Result<UdpSocket> {
     let socket = bound(Ipv6Addr::UNSPECIFIED.into())?;
     socket.join_multicast_v6(&IPV6_MDNS_MULTICAST_ADDRESS, 0)?;
@@ -72,7 +75,8 @@ pub(super) async fn long_datagram(also_by_ipv6: bool) -> io::Result<()> {
     }
 }
 
-/// Sends a question from this address as libp2p's discovery does, and waits until it comes back.
+/// Checks that multicast works on the interface with this address: sends a query as libp2p does, and waits until it
+/// loops back.
 ///
 /// # Errors
 /// If a socket can't be opened, or can't send or receive.

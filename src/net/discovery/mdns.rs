@@ -1,9 +1,9 @@
-//! Multicast DNS: finds the nodes of the local network. Every libp2p process answers, so authentication decides who is
-//! ours.
+//! Multicast DNS: finds the nodes of the local network. libp2p sends the first query, and this module decides when to
+//! send more. Every libp2p process responds, so only authentication shows which ones are of our swarm.
 //!
-//! **Cost.** libp2p has a socket for each of the machine's N addresses. On Linux, each of them hears all interfaces, and
-//! answers every question. So a question that loops back to this machine costs N² deliveries, and libp2p's round with one
-//! on each interface N³. Our own questions loop back only a few times in a round.
+//! **Cost.** libp2p has a socket for each of the machine's N addresses. On Linux, each socket receives from all
+//! interfaces, and responds to every query. So a query that loops back to this machine costs N² deliveries, and
+//! libp2p's round of one query on each interface costs N³. Our own queries loop back only a few times in a round.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -17,7 +17,7 @@ use libp2p::identity::Keypair;
 use libp2p::mdns;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::book::Company;
+use super::book::PeerCounts;
 use super::instance::Instance;
 use crate::date::until_next;
 use crate::identity::node;
@@ -25,56 +25,61 @@ use crate::interfaces::assignments;
 use crate::{Interfaces, address};
 use roundtable_core::id::NodeId;
 
-/// Time between two questions of a search. libp2p asks again only after five minutes, once any node has answered.
-const ASK_INTERVAL: Duration = Duration::from_secs(1);
+/// Time between two queries of [`nearby`]. Once any node has responded, libp2p itself would wait five minutes.
+const QUERY_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for `if-watch` to list the addresses.
 const LIST_LIMIT: Duration = Duration::from_secs(1);
 
-/// libp2p's question: a header that counts one question, then the name `_p2p._udp.local`, type PTR and class IN.
-const QUESTION: &[u8] = b"\0\0\0\0\0\x01\0\0\0\0\0\0\x04_p2p\x04_udp\x05local\0\0\x0c\0\x01";
+/// The query that libp2p sends: a DNS header that counts one question, then the name `_p2p._udp.local`, type PTR and
+/// class IN.
+const QUERY: &[u8] = b"\0\0\0\0\0\x01\0\0\0\0\0\0\x04_p2p\x04_udp\x05local\0\0\x0c\0\x01";
 pub(super) const PORT: u16 = 5353;
-/// A node that has been alone for a time `t` asks every `t / 4`, within these bounds.
-const MIN_PAUSE: Duration = Duration::from_millis(500);
-const MAX_PAUSE: Duration = Duration::from_secs(30);
-/// Every stranger answers each question, so a crowded network gets fewer of them.
-const PAUSE_PER_STRANGER: Duration = Duration::from_millis(200);
-/// A node with so many links is in a swarm that can survive a failure.
+/// The bounds of the backoff between queries. Within them, a node that has lacked members for a time `t` waits `t / 4`.
+const MIN_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// The least backoff for each discovered node of another swarm. All of those respond to every query, so a crowded
+/// network gets fewer queries.
+const BACKOFF_PER_STRANGER: Duration = Duration::from_millis(200);
+/// The number of links with which a node is in a swarm that can survive a failure.
 const ENOUGH_LINKS: usize = 2;
-/// Time between two questions of a whole swarm. It leaves a namesake 10 s of a minute to be dialled and reported.
+/// Time between two queries of a complete swarm. A second swarm of the same name is then reported within a minute, with
+/// 10 s for the dial.
 const TURN: Duration = Duration::from_secs(50);
 
-/// When a node asks again. Wi-Fi loses multicast, and libp2p falls silent once any process has answered. So a node goes
-/// on asking while it misses a member, or has too few to survive a failure.
-///
-/// A whole swarm misses nobody, but may have a namesake behind a switch that was off. So its members take turns: the
-/// date numbers the turns, and the order of ids says whose each one is. With clocks that disagree, they ask as often,
-/// but at uneven intervals.
+/// Decides when a node sends its next query. Wi-Fi loses multicast, and libp2p stops its queries once any process has
+/// responded. So a node repeats them, with backoff, while it misses a member or has too few to survive a failure. A
+/// complete swarm misses no member, but a second swarm of the same name may have formed behind a switch that was off.
+/// So its members take turns to send a query: the wall clock numbers the turns, and the order of ids says whose each
+/// one is. If the clocks disagree, there are as many queries, but at uneven intervals.
 #[derive(Debug, Default)]
-pub(crate) struct Questions {
+pub(crate) struct QuerySchedule {
+    /// Whether the node missed a member at the last call. A change restarts the backoff.
     misses_member: bool,
-    /// Since when the node has been short of members, and when it asks next.
+    /// Since when the node has lacked members, and when it sends its next query.
     schedule: Option<(Instant, Instant)>,
     /// The number of the present turn, and when it ends.
     turn: Option<(u128, Instant)>,
 }
 
-impl Questions {
-    /// Whether to ask now. `date` is the same moment in Unix time.
-    pub(crate) fn is_due(&mut self, company: Company, now: Instant, date: Duration) -> bool {
-        let is_our_turn = self.begins_our_turn(company, now, date);
-        self.is_due_for_shortage(company, now) || is_our_turn
+impl QuerySchedule {
+    /// Whether to send a query now. `date` is `now` in Unix time.
+    pub(crate) fn is_due(&mut self, peers: PeerCounts, now: Instant, date: Duration) -> bool {
+        let is_our_turn = self.begins_our_turn(peers, now, date);
+        self.is_due_for_shortage(peers, now) || is_our_turn
     }
 
-    fn begins_our_turn(&mut self, company: Company, now: Instant, date: Duration) -> bool {
+    /// Whether a new turn has begun since the last call, and is this node's.
+    fn begins_our_turn(&mut self, peers: PeerCounts, now: Instant, date: Duration) -> bool {
         let number = date.as_nanos() / TURN.as_nanos();
         let earlier = self.turn.replace((number, now + until_next(date, TURN)));
         earlier.is_some_and(|(earlier, _)| earlier != number)
-            && company.linked >= ENOUGH_LINKS
-            && number % company.nearby as u128 == company.rank as u128
+            && peers.linked >= ENOUGH_LINKS
+            && number % peers.nearby as u128 == peers.rank as u128
     }
 
-    fn is_due_for_shortage(&mut self, company: Company, now: Instant) -> bool {
-        let Company { linked, strangers, misses_member, .. } = company;
+    /// Whether the node lacks members, and its backoff is over.
+    fn is_due_for_shortage(&mut self, peers: PeerCounts, now: Instant) -> bool {
+        let PeerCounts { linked, strangers, misses_member, .. } = peers;
         if std::mem::replace(&mut self.misses_member, misses_member) != misses_member {
             self.schedule = None;
         }
@@ -82,11 +87,11 @@ impl Questions {
             self.schedule = None;
             return false;
         }
-        // The linked members ask too, and all hear every answer.
-        let askers = u32::try_from(linked + 1).unwrap_or(u32::MAX);
-        let least =
-            (PAUSE_PER_STRANGER * u32::try_from(strangers).unwrap_or(u32::MAX)).clamp(MIN_PAUSE, MAX_PAUSE);
-        let next = |since| now + (now.duration_since(since) / 4).clamp(least, MAX_PAUSE) * askers;
+        // The linked members send queries too, and all of them receive every response.
+        let senders = u32::try_from(linked + 1).unwrap_or(u32::MAX);
+        let least = (BACKOFF_PER_STRANGER * u32::try_from(strangers).unwrap_or(u32::MAX))
+            .clamp(MIN_BACKOFF, MAX_BACKOFF);
+        let next = |since| now + (now.duration_since(since) / 4).clamp(least, MAX_BACKOFF) * senders;
         let (since, at) = self.schedule.unwrap_or((now, next(now)));
         self.schedule = Some((since, if at <= now { next(since) } else { at.min(next(since)) }));
         at <= now
@@ -97,15 +102,14 @@ impl Questions {
     }
 }
 
-/// Asks on each interface. The answers come by multicast, so libp2p's discovery hears them.
-///
-/// One question that loops back makes all processes of this machine answer on all interfaces. It does so on one interface
-/// of each kind, since some carry no multicast.
-pub(crate) fn ask(also_by_ipv6: bool) {
-    // An interface may be down or lack multicast. That is like a lost question, and `doctor` reports it.
+/// Sends a query on each interface. The responses come by multicast, so libp2p receives them. One query that loops back
+/// is enough to make all processes of this machine respond on all interfaces. The query loops back on one interface of
+/// each kind, because some kinds carry no multicast.
+pub(crate) fn send_query(also_by_ipv6: bool) {
+    // An interface may be down or lack multicast. That is like a lost query, and `doctor` reports it.
     let send = |socket: UdpSocket, group: IpAddr| {
         socket.set_nonblocking(true)?;
-        socket.send_to(QUESTION, (group, PORT))
+        socket.send_to(QUERY, (group, PORT))
     };
     for (from, is_first) in Interfaces::read().ipv4() {
         drop(UdpSocket::bind((from, 0)).and_then(|socket| {
@@ -119,26 +123,26 @@ pub(crate) fn ask(also_by_ipv6: bool) {
     }
 }
 
-/// The addresses of nodes on the local network, as multicast DNS finds them. Doesn't end.
+/// The addresses of nodes on the local network, as multicast DNS finds them. The stream doesn't end.
 ///
 /// # Errors
 /// If the system reports no network interfaces.
 pub fn nearby() -> io::Result<BoxStream<'static, String>> {
-    Ok(discovered(ASK_INTERVAL)?.map(|(_, address)| address).boxed())
+    Ok(discovered(QUERY_INTERVAL)?.map(|(_, address)| address).boxed())
 }
 
-/// As [`nearby`], with the id that each claims.
+/// As [`nearby`], with the node id that each response claims.
 ///
 /// # Errors
 /// If the system reports no network interfaces.
-pub fn discovered(ask_interval: Duration) -> io::Result<BoxStream<'static, (Option<NodeId>, String)>> {
-    // It doesn't listen, so it announces nothing.
+pub fn discovered(query_interval: Duration) -> io::Result<BoxStream<'static, (Option<NodeId>, String)>> {
+    // This instance gets no addresses, so it announces nothing.
     let start = || {
         let us = Keypair::generate_ed25519().public().to_peer_id();
         Instance::start(us, BTreeSet::new(), Interfaces::read().is_ipv6_only())
     };
     let found = stream::unfold(
-        (start()?, Instant::now() + ask_interval),
+        (start()?, Instant::now() + query_interval),
         move |(mut discovery, mut due)| async move {
             loop {
                 match timeout_at(due, discovery.next()).await {
@@ -148,11 +152,11 @@ pub fn discovered(ask_interval: Duration) -> io::Result<BoxStream<'static, (Opti
                     Ok(Some(mdns::Event::Expired(_))) => {}
                     Ok(None) => return None,
                     Err(_) => {
-                        if discovery.is_deaf() {
+                        if discovery.is_broken() {
                             discovery = start().unwrap_or(discovery);
                         }
-                        ask(discovery.has_ipv6);
-                        due = Instant::now() + ask_interval;
+                        send_query(discovery.has_ipv6);
+                        due = Instant::now() + query_interval;
                     }
                 }
             }
@@ -188,13 +192,13 @@ mod tests {
 
     #[test]
     fn a_node_asks_ever_more_rarely_while_it_is_short_of_members() {
-        let (mut questions, mut now) = (Questions::default(), Instant::now());
+        let (mut queries, mut now) = (QuerySchedule::default(), Instant::now());
         let mut asked = |linked, misses_member, seconds: u32| {
             let ticks = (0..seconds * 10).filter(|_| {
                 now += Duration::from_millis(100);
                 // The date stands still, so no turn begins.
-                let company = Company { linked, strangers: 0, misses_member, nearby: 1, rank: 0 };
-                questions.is_due(company, now, Duration::ZERO)
+                let peers = PeerCounts { linked, strangers: 0, misses_member, nearby: 1, rank: 0 };
+                queries.is_due(peers, now, Duration::ZERO)
             });
             ticks.count()
         };
@@ -212,12 +216,12 @@ mod tests {
     fn questions_of_a_day(clocks: &[Duration]) -> Vec<Duration> {
         let (start, mut asked) = (Instant::now(), Vec::new());
         for (rank, ahead) in clocks.iter().enumerate() {
-            let company =
-                Company { linked: 2, strangers: 0, misses_member: false, nearby: clocks.len(), rank };
-            let (mut questions, mut passed) = (Questions::default(), Duration::ZERO);
+            let peers =
+                PeerCounts { linked: 2, strangers: 0, misses_member: false, nearby: clocks.len(), rank };
+            let (mut queries, mut passed) = (QuerySchedule::default(), Duration::ZERO);
             while passed < DAY {
-                asked.extend(questions.is_due(company, start + passed, *ahead + passed).then_some(passed));
-                passed = questions.next_deadline().expect("it asks again") - start;
+                asked.extend(queries.is_due(peers, start + passed, *ahead + passed).then_some(passed));
+                passed = queries.next_deadline().expect("it asks again") - start;
             }
         }
         asked.sort();

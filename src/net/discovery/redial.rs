@@ -1,4 +1,4 @@
-//! What the dials of one node have found since a caller asked for a new one.
+//! The result of a *redial*: a new dial of one node, by which a client checks whether that node still runs.
 
 use std::collections::BTreeSet;
 
@@ -6,14 +6,17 @@ use libp2p::Multiaddr;
 
 use roundtable_core::wire::RedialState;
 
+/// What the dials of a node have found since the redial was requested.
 #[derive(Debug, Default)]
 pub(super) struct Redial {
-    /// Addresses from a user at which the node has answered before. Only these may lead there, as through a tunnel.
+    /// The addresses from a user at which the node has responded before. Behind a tunnel, no others lead to it.
     pub(super) also_at: Vec<Multiaddr>,
+    /// Whether the new dial has started.
     pub(super) has_begun: bool,
     /// The addresses that have accepted a connection, and whose handshake has not ended.
     handshakes: BTreeSet<Multiaddr>,
-    has_answered: bool,
+    /// Whether a process that may be the node has accepted a connection.
+    has_responded: bool,
 }
 
 impl Redial {
@@ -21,17 +24,19 @@ impl Redial {
         Self { also_at, ..Self::default() }
     }
 
+    /// Notes that an address has accepted the connection.
     pub(super) fn accepted(&mut self, address: Multiaddr) {
         self.handshakes.insert(address);
     }
 
-    /// The dial of an address has ended. A timeout shows a busy node only if the connection was accepted.
+    /// Notes that the dial of an address has ended. It counts as a response only if the connection was accepted, and if
+    /// the process there `may_be_node`.
     pub(super) fn ended(&mut self, address: &Multiaddr, may_be_node: bool) {
-        self.has_answered |= self.handshakes.remove(address) && may_be_node;
+        self.has_responded |= self.handshakes.remove(address) && may_be_node;
     }
 
     pub(super) fn state(&self) -> RedialState {
-        if self.has_answered {
+        if self.has_responded {
             RedialState::Answered
         } else if !self.has_begun {
             RedialState::Queued

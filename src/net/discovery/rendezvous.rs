@@ -2,7 +2,8 @@
 //!
 //! Each node keeps a file there with its swarm's name, its addresses and the secret. Only the user can access the
 //! directory and the file. A reader can tell the file of a live node from what a crash left behind, and removes the
-//! latter. A node writes its file again if somebody has removed it. `os` says how, and where the directory is.
+//! latter. A node writes its file again if somebody has removed it. The module `os` knows where the directory is, and
+//! how to tell a live file.
 //!
 //! **Of the nodes on one machine, at most one creates a swarm.** A node may do so only if no other one is in the swarm
 //! or creates it. It decides and registers that under a lock, which is held for a moment. So the number of nodes and the
@@ -30,10 +31,10 @@ const LOCK_POLL: Duration = Duration::from_millis(20);
 const MAX_FILE_BYTES: u64 = 64 * 1024;
 /// The most nodes of one swarm on one machine that a caller gets.
 const MAX_REGISTRATIONS: usize = 256;
-/// The same for all swarms together.
+/// The most nodes of all swarms together that a caller gets.
 const MAX_OF_ALL_SWARMS: usize = 4096;
 
-/// The nodes of a swarm that this user runs on this machine, except transient ones.
+/// The nodes of a swarm that this user runs on this machine, except [transient](Registration::is_transient) ones.
 pub fn running_here(directory: Option<&Path>, swarm: &str) -> Vec<NodeId> {
     let nodes = registered(directory, swarm).into_iter().filter(|node| !node.is_transient);
     nodes.filter_map(|registration| registration.node.parse().ok()).collect()
@@ -44,16 +45,16 @@ pub fn swarms_here(directory: Option<&Path>, swarm: &str) -> Vec<SwarmId> {
     registered(directory, swarm).iter().filter_map(Registration::member_of).collect()
 }
 
-/// Without a runtime directory no node is known, as when none runs.
+/// The registrations of a swarm's nodes. There are none if the runtime directory can't be opened.
 fn registered(directory: Option<&Path>, swarm: &str) -> Vec<Registration> {
     Rendezvous::open(directory.map(Path::to_owned)).map(|it| it.nodes(swarm)).unwrap_or_default()
 }
 
-/// The nodes that a command means, if it names only their swarm's name. They may be in several swarms: then it means the
-/// one that a node was told to join, else the one that has more than transient nodes.
+/// Chooses the nodes that a command connects to, among those with its swarm's name. If they are in several swarms, it
+/// takes the swarm that a node was told to join, or else the one that has a node that is not transient.
 ///
 /// # Errors
-/// If there is not exactly one such swarm. Has a node of each.
+/// If there is not exactly one such swarm. The error has one node of each swarm.
 pub fn meant(nodes: &[Registration]) -> Result<Vec<Registration>, Vec<Registration>> {
     // A node that only has an address to join may never find a swarm there.
     let counts = |node: &&Registration| node.is_member() || (node.is_invited && node.secret.is_some());
@@ -97,7 +98,8 @@ pub struct Registration {
     pub addresses: Vec<String>,
     /// The swarm's secret as text; `None`: an open swarm.
     pub secret: Option<Hidden<String>>,
-    /// Whether this node, or the one of this machine that it has the secret from, has made it up since its start.
+    /// Whether the secret was generated rather than given: by this node in this run, or by the node of this machine
+    /// that it has the secret from.
     #[serde(default)]
     pub is_secret_made_up: bool,
     /// Whether the node is in the swarm.
@@ -113,10 +115,10 @@ pub struct Registration {
     /// Whether it keeps data in a directory. Nodes up to 0.1.9 don't say so.
     #[serde(default)]
     pub has_data_on_disk: bool,
-    /// The session in which `up` was run.
+    /// The Unix session in which `up` was run.
     #[serde(default)]
     pub started_in: Option<UnixSession>,
-    /// The ports at which it answers Redis and HTTP clients.
+    /// The ports at which it serves Redis and HTTP clients.
     #[serde(default)]
     pub client_ports: Vec<u16>,
     /// The multiaddresses that it was given and at which it has reached a member, each with that member's id.
@@ -133,7 +135,7 @@ pub struct UnixSession {
     pub seen_at: u64,
 }
 
-/// How far a node is.
+/// How far a node has got in finding or creating its swarm.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RegisteredStage {
     /// It looks for the swarm, and doesn't create it.
@@ -148,7 +150,7 @@ pub enum RegisteredStage {
 }
 
 impl RegisteredStage {
-    /// Members come first, then a node that creates the swarm.
+    /// The sort key of a stage: members come first, then a node that creates the swarm.
     fn order(self) -> u8 {
         match self {
             Self::Member(_) => 0,
@@ -169,12 +171,13 @@ impl Registration {
         if let RegisteredStage::Member(swarm) = self.stage { Some(swarm) } else { None }
     }
 
-    /// A swarm's id tells only where its first node kept the data.
+    /// Whether the node is a member of a swarm with data on disk. The swarm's id tells only where its first node kept
+    /// the data, so the node's own directory counts too.
     fn is_of_swarm_on_disk(&self) -> bool {
         self.member_of().is_some_and(|swarm| self.has_data_on_disk || !swarm.seems_in_memory())
     }
 
-    /// Whether both nodes look for the same swarm or are in it.
+    /// Whether `other` is another node with the same swarm name and secret.
     pub fn is_beside(&self, other: &Self) -> bool {
         self.node != other.node && self.swarm == other.swarm && self.is_of(other.secret().as_ref())
     }
@@ -203,7 +206,7 @@ pub struct LocalSecret {
     pub rendezvous: Rendezvous,
     /// The name of the swarm.
     pub swarm: String,
-    /// What it was when the client connected.
+    /// The secret with which the client connected.
     pub first: Secret,
 }
 
@@ -215,8 +218,8 @@ impl SecretSource for LocalSecret {
     }
 }
 
-/// The node whose secret a new node takes, of the `others` on this machine. One that was told to join an address has no
-/// secret, and doesn't know whether the swarm there has one.
+/// The node whose secret a new node takes, of the `others` on this machine. A node that still looks for the swarm at an
+/// address and has no secret is skipped: it doesn't know whether that swarm has one.
 pub fn secret_giver(others: &[Registration]) -> Option<&Registration> {
     others.iter().find(|node| node.secret.is_some() || node.stage != RegisteredStage::Looking)
 }
@@ -244,7 +247,8 @@ fn later_members<'a>(
     others.iter().filter(move |other| !is_in_use && other.is_member())
 }
 
-/// Two swarms of one name on this machine that can't meet, because one has made up a secret. Each has a member here.
+/// Two swarms of one name on this machine that can't connect, because one has generated its own secret. Each has a
+/// member here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Namesakes<'a> {
     /// The swarm whose secret was generated, and one of its members.
@@ -253,7 +257,8 @@ pub struct Namesakes<'a> {
     pub other: (SwarmId, &'a Registration),
 }
 
-/// The namesakes among the nodes of one name. Swarms whose secrets were all given are meant to be apart.
+/// Finds the pairs of such swarms among the nodes of one swarm name. Two swarms whose secrets were both given are meant
+/// to be apart, and are no pair.
 pub fn namesakes(nodes: &[Registration]) -> Vec<Namesakes<'_>> {
     let mut swarms: BTreeMap<SwarmId, &Registration> = BTreeMap::new();
     for node in nodes {
@@ -319,7 +324,7 @@ impl Drop for Registered {
     }
 }
 
-/// Held while a node of a swarm of one name decides whether to create it.
+/// The lock of a swarm name. A node holds it while it decides whether to create that swarm.
 #[derive(Debug)]
 pub struct CreationLock {
     _files: Vec<File>,
@@ -338,7 +343,8 @@ impl Rendezvous {
         Ok(rendezvous)
     }
 
-    /// The directory in which a node registers now. That of a session goes when its user logs out.
+    /// The directory in which a node registers now. That can change: a login session's directory is deleted when its
+    /// user logs out.
     fn directory(&self) -> io::Result<&Path> {
         let mut first_error = None;
         for directory in &self.dirs.own {
@@ -355,7 +361,8 @@ impl Rendezvous {
     /// # Errors
     /// If the lock file can't be opened or locked.
     pub async fn lock(&self, swarm: &str, timeout: Duration) -> io::Result<Option<CreationLock>> {
-        // A session and cron register in different directories, but have the last one in common.
+        // The lock is taken in all directories: a login session and cron register in different ones, and share only the
+        // last.
         let first = self.directory()?;
         let later =
             self.dirs.own.iter().filter(|other| *other != first && make_private_directory(other).is_ok());
@@ -400,6 +407,7 @@ impl Rendezvous {
         self.dirs.own.first().filter(|_| self.dirs.others.is_empty()).map(PathBuf::as_path)
     }
 
+    /// At most `most` of the live nodes that are wanted, in the order of [`nodes`](Self::nodes).
     fn live(&self, is_wanted: impl Fn(&Registration) -> bool, most: usize) -> Vec<Registration> {
         // Another user may have made a directory at one of these paths.
         let directories = self.dirs.all().filter(|directory| check_private(directory).is_ok());

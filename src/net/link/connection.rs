@@ -200,14 +200,14 @@ impl NetState {
         let Some(target) = &connection.target else { return };
         lock(&self.book).succeeded(target, node, Instant::now());
         if let DialTarget::Address(address) = target {
-            let address = lock(&self.book).typed(address).to_string();
+            let address = lock(&self.book).as_given(address).to_string();
             self.forget_report(&address);
             self.emit(NetEvent::Reached { address, node });
         }
     }
 
     pub(crate) fn dial_failed(&self, address: &Multiaddr, failure: DialFailure, reason: &str) {
-        let typed = lock(&self.book).typed(address).to_string();
+        let typed = lock(&self.book).as_given(address).to_string();
         match failure {
             DialFailure::Stranger | DialFailure::Rejected => self.refused(&typed, reason),
             _ if !lock(&self.book).is_worth_reporting(address) => {}

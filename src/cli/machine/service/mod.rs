@@ -54,7 +54,7 @@ pub(crate) struct Record {
     pub(crate) swarm: Option<SwarmId>,
     pub(crate) secret: Option<Hidden<String>>,
     pub(crate) reach: Reach,
-    /// Several machines may share a home directory.
+    /// The id of the machine that runs the service. Several machines may share a home directory.
     pub(crate) machine: Option<String>,
     pub(crate) end: Option<End>,
     /// The directory that it was read from.

@@ -8,11 +8,12 @@
 //! - A small write goes *direct*, in its caller's future, if the lane has room and a number at once. Nothing ever waits for
 //!   this lane, so a future that isn't polled can at most send others to the second.
 //! - Any other write is *queued* in the send window of its node. It runs in a task, which frees its room and its number as soon
-//!   as the answer arrives. A bulk write has a window of its own, with a far shorter queue at the node.
+//!   as the response arrives. A bulk write has a window of its own, with a far shorter queue at the node.
 //!
-//! Both lanes take their numbers from the client's session, so that a write voids a late copy of one that was cancelled before
-//! it. Only if that session has no number free, a queued write waits for one of a *spare* session, which no direct write uses.
-//! A write voids none of the other session, just as it voids none while an older write is unsettled.
+//! Both lanes take their numbers from the client's session. So once a write is applied, the partition ignores a delayed
+//! request of an earlier write that was cancelled. Only if that session has no number free, a queued write waits for
+//! one of a *spare* session, which no direct write uses. That protection doesn't hold between the two sessions, just as
+//! it doesn't while an older write is unsettled.
 
 use std::marker::PhantomData;
 use std::mem::{replace, take};
@@ -34,12 +35,12 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::overload::{ATTEMPT_TIMEOUT, Demand};
 use roundtable_core::state_machine::{MAX_DEADLINE, Query};
 
-/// The highest cost of a direct write.
+/// The highest cost of a direct write, in bytes.
 const MAX_DIRECT_COST: usize = 4 * 1024;
-/// The cost of all direct writes of a client: some 170 small ones, or 130 ms at 4 Mbit/s.
+/// The highest cost of all direct writes of a client together: some 170 small ones, or 130 ms at 4 Mbit/s.
 const DIRECT_BYTES: usize = 64 * 1024;
 
-/// What the writes of a client share.
+/// The two lanes, which all writes of a client share.
 #[derive(Debug)]
 pub(crate) struct Lanes {
     // Invariant: the sum of the costs of all `DirectShare`s, at most DIRECT_BYTES.
@@ -109,7 +110,7 @@ impl<'a> Call<'a> {
         debug_assert!(self.in_flight.is_none() && !self.retries.maybe_applied);
         let client: Client =
             Client { shared: Arc::clone(self.client), options: self.options.clone(), rpc: PhantomData };
-        // This call is over, so any action can stand in.
+        // This call is over, so any action can take the place of the one that moves.
         let action = replace(&mut self.action, Action::read(Query::HomeClock));
         let Self { began, pinned_to, retries: Retries { deadline, attempt_timeout, .. }, .. } = *self;
         let write = boxed(async move {
@@ -130,7 +131,7 @@ impl<'a> Call<'a> {
         let leader = router.leader(id);
         let operation = self.action.operation().expect("only writes are queued");
         let mut demand = Demand::new(self.options.caller.into(), id, operation);
-        // Later writes to its partition may be waiting for the number of a retry.
+        // A retry goes first: later writes to its partition may be waiting for its number to be settled.
         demand.is_high_priority |= self.options.holds_keys || self.in_flight.is_some();
         let (latest, transfer) = (self.began + MAX_DEADLINE, allowance(demand.cost()));
         let until = if self.bulk.is_some() { latest } else { self.retries.deadline };
@@ -147,7 +148,7 @@ impl<'a> Call<'a> {
         if has_moved && !planted(Mutation::QueuedWriteKeepsLeader) {
             return Err(NextStep::Reroute);
         }
-        // Sent too late for its answer, the write would have an unknown outcome instead of a definite refusal.
+        // Sent too late for its response, the write would have an unknown outcome instead of a definite refusal.
         let left = until.since(self.client.now());
         let is_late = left < (until.since(self.began) / 2).min(ATTEMPT_TIMEOUT + transfer);
         if is_late && !self.retries.maybe_applied {

@@ -210,7 +210,7 @@ impl<'a> Call<'a> {
             return NextStep::Fail(Error::Closed);
         }
         let router = &self.client.router;
-        let view = match router.trusted() {
+        let view = match router.current() {
             Some(view) if !self.refresh_view => Some(view),
             // Other calls may be requesting a view too, so this one needs its own time limit.
             _ => Box::pin(tokio::time::timeout(self.remaining(), self.client.refresh_view()))

@@ -146,7 +146,7 @@ impl Call<'_> {
             }
             Refusal::OtherSwarm => {
                 self.retries.last_error = Error::NotServing;
-                router.distrust(partition.swarm);
+                router.mark_stale(partition.swarm);
                 NextStep::OtherNode
             }
             // Only a request for a piece of an export gets this refusal.
@@ -158,12 +158,12 @@ impl Call<'_> {
                 {
                     return NextStep::Reroute;
                 }
-                router.distrust(partition.swarm);
+                router.mark_stale(partition.swarm);
                 NextStep::Fail(self.options.unfinished())
             }
             Refusal::BadRequest(reason) => {
                 // The view may be the cause, so the next call requests a new one.
-                router.distrust(partition.swarm);
+                router.mark_stale(partition.swarm);
                 NextStep::Fail(Error::Refused(reason))
             }
         }

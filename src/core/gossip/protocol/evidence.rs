@@ -1,7 +1,7 @@
 //! What it takes to declare a member dead.
 //!
-//! **Problem.** In SWIM, a reported death is final. A node that was cut off takes all others for dead, and when it
-//! returns, they would believe that of each other.
+//! **Problem.** In SWIM, a reported death is final. A node that was cut off considers all others dead. When it returns
+//! and reports that, they would believe it of each other.
 //!
 //! **Method.** A node declares a member dead only when it has suspected that member itself for long enough. A reported
 //! death is at most a suspicion, and a working link outranks it.
@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use super::Membership;
+use super::{Membership, Suspicion};
 use crate::gossip::MemberState;
 use crate::gossip::identity::Identity;
 use crate::id::NodeId;
@@ -21,10 +21,10 @@ use crate::time::Timestamp;
 /// Time to refute a suspicion, for a member whose machine refuses connections.
 const REFUSED_GRACE: Duration = Duration::from_secs(1);
 
-/// Who was refused by a member since its link with this node broke.
+/// Whose connections a member's machine has refused since that member's link with this node broke.
 #[derive(Debug)]
 pub(super) struct Refusals {
-    /// Later refusals say nothing about that break.
+    /// The time after which a refusal no longer counts: it says nothing about that break.
     pub(super) until: Timestamp,
     this_node: bool,
     another: bool,
@@ -37,8 +37,8 @@ impl Refusals {
 }
 
 impl Membership {
-    /// The machine of `node` has refused a connection from `witness`, which may be this node. Returns whether that counts
-    /// as evidence.
+    /// Notes that the machine of `node` has refused a connection from `witness`, which may be this node. Returns
+    /// whether that counts as evidence.
     pub fn refused(&mut self, witness: NodeId, node: NodeId, now: Timestamp) -> bool {
         let may_accuse = self.is_present(node) && !self.is_listening() && !self.has_left();
         let Some(refusals) = self.refusals.get_mut(&node).filter(|_| may_accuse) else { return false };
@@ -50,8 +50,9 @@ impl Membership {
     }
 
     /// Whether `from` reports the death of a third member that is present here. Such an update goes to
-    /// [`doubt`](Self::doubt) instead of foca. A node that only listens accuses nobody, so it must believe the members.
-    pub(super) fn is_hearsay(&self, from: NodeId, update: &foca::Member<Identity>) -> bool {
+    /// [`handle_reported_death`](Self::handle_reported_death) instead of foca. A node that only listens accuses nobody,
+    /// so it must believe the members.
+    pub(super) fn is_reported_death(&self, from: NodeId, update: &foca::Member<Identity>) -> bool {
         let said = update.id();
         update.state() == foca::State::Down
             && !said.left
@@ -61,8 +62,9 @@ impl Membership {
             && !planted(Mutation::ReportedDeathBelieved)
     }
 
-    /// Handles a reported death.
-    pub(super) fn doubt(&mut self, report: &foca::Member<Identity>, now: Timestamp) {
+    /// Handles a reported death: suspects the member if it has no link or is suspect already, and tells it if it has a
+    /// link.
+    pub(super) fn handle_reported_death(&mut self, report: &foca::Member<Identity>, now: Timestamp) {
         let said = report.id();
         let Some(known) = self.member(said.node).filter(|it| it.incarnation <= said.incarnation) else {
             return;
@@ -87,13 +89,14 @@ impl Membership {
     pub(super) fn suspect(&mut self, node: NodeId, deadline: Timestamp, now: Timestamp) {
         let Some(member) = self.foca.iter_members().find(|member| member.id().node == node) else { return };
         let (identity, refutation) = (member.id().clone(), member.incarnation());
+        let incarnation = identity.incarnation;
         let deadline = match self.suspected.get(&node) {
-            Some(&(at, of, refuted)) if (of, refuted) == (identity.incarnation, refutation) => {
-                at.min(deadline)
+            Some(running) if running.incarnation == incarnation && running.refutation == refutation => {
+                running.deadline.min(deadline)
             }
             _ => deadline,
         };
-        self.suspected.insert(node, (deadline, identity.incarnation, refutation));
+        self.suspected.insert(node, Suspicion { deadline, incarnation, refutation });
         self.apply_update(foca::Member::new(identity, refutation, foca::State::Suspect), now);
     }
 }

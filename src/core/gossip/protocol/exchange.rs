@@ -16,18 +16,18 @@ use std::time::Duration;
 
 use super::{Membership, as_millis, log_refused};
 use crate::gossip::MembershipError;
-use crate::gossip::identity::{Entry, Fingerprint, Gossip, Identity, MAX_ENTRIES_PER_EXCHANGE, Standing};
+use crate::gossip::identity::{Entry, Fingerprint, Gossip, Identity, MAX_ENTRIES_PER_EXCHANGE, SwimState};
 use crate::id::NodeId;
 use crate::time::Timestamp;
 
-/// Number of nodes to which a node offers its list in each announce period. After that many exchanges, its list equals
-/// those of most other nodes.
+/// The most nodes to which a node sends its whole list unasked, in each announce period. After that many exchanges, its
+/// list equals those of most other nodes.
 pub(super) const MAX_OFFERS: usize = 3;
 
 /// How often a node compares its list with that of a new neighbour, once in each announce period, until they are equal.
 pub(super) const MAX_COMPARISONS: u8 = 5;
 
-/// A departure up to this age is spread as gossip, an older one only in exchanges.
+/// The age up to which a departure is spread as gossip. An older one is spread only in exchanges of lists.
 const GOSSIP_DEPARTURES_FOR: Duration = Duration::from_secs(60);
 
 impl Membership {
@@ -38,7 +38,7 @@ impl Membership {
         self.send(node, &Gossip::Comparison { sender: self.entry_of_me(), others, reply });
     }
 
-    /// What this node knows of all members but itself and `node`.
+    /// The fingerprint of all members but this node and `node`.
     fn fingerprint_without(&self, node: NodeId) -> Fingerprint {
         let mut others = self.fingerprint;
         for member in [self.me, node].iter().filter_map(|node| self.member(*node)) {
@@ -47,6 +47,7 @@ impl Membership {
         others
     }
 
+    /// Applies a list of members, and responds with this node's list if the sender asks for a `reply`.
     pub(super) fn handle_exchange(
         &mut self,
         from: NodeId,
@@ -62,8 +63,9 @@ impl Membership {
         Ok(())
     }
 
-    /// If the sender knows other members than this node, the one that knows fewer offers its list and gets the other
-    /// one. So a new node asks a few members, instead of being told by all of them.
+    /// Compares the sender's fingerprint with this node's. If they differ, the node that knows fewer members sends its
+    /// list, and gets the other list in response. So a new node asks a few members, instead of being told by all of
+    /// them.
     pub(super) fn handle_comparison(
         &mut self,
         from: NodeId,
@@ -88,7 +90,7 @@ impl Membership {
         }
         let ours = self.fingerprint_without(from);
         if self.is_listening() {
-            self.overhear(from, theirs, ours != theirs);
+            self.handle_introduction(from, theirs, ours != theirs);
         } else if ours == theirs {
             self.differing.remove(&from);
         } else if (ours, self.me) < (theirs, from) && self.offers > 0 {
@@ -101,7 +103,7 @@ impl Membership {
         Ok(())
     }
 
-    /// Applies the entries that are new. `false`: this node has left, and reminded the sender of it.
+    /// Applies the entries that are new. Returns `false` if this node has left; it then only tells the sender so.
     fn learn(&mut self, from: NodeId, entries: &[Entry], now: Timestamp) -> Result<bool, MembershipError> {
         let named: Vec<Identity> = entries.iter().map(|entry| entry.identity.clone()).collect();
         self.check_member_limit(&named)?;
@@ -111,24 +113,24 @@ impl Membership {
             return Ok(false);
         }
         let incarnation = self.foca.identity().incarnation;
-        self.outbid_rumours(&named);
+        self.override_rumours(&named);
         self.refute(entries);
-        let living = entries.iter().filter(|entry| entry.standing != Standing::Down);
+        let living = entries.iter().filter(|entry| entry.swim_state != SwimState::Down);
         self.restore_departures(living.map(|entry| &entry.identity), now);
-        self.contradict(from, entries, now);
-        self.correct(from, entries, now);
+        self.report_conflict(from, entries, now);
+        self.correct_suspicions(from, entries, now);
         let news = entries.iter().filter(|entry| self.is_news(entry));
-        let (hearsay, entries): (Vec<&Entry>, Vec<&Entry>) =
-            news.partition(|entry| self.is_hearsay(from, &entry.to_update()));
-        for report in hearsay {
-            self.doubt(&report.to_update(), now);
+        let (reported_deaths, entries): (Vec<&Entry>, Vec<&Entry>) =
+            news.partition(|entry| self.is_reported_death(from, &entry.to_update()));
+        for report in reported_deaths {
+            self.handle_reported_death(&report.to_update(), now);
         }
         if entries.is_empty() && self.foca.identity().incarnation == incarnation {
             return Ok(true);
         }
         let remember =
-            |entry: &Entry| Duration::from_millis(entry.remember_ms).min(self.remembers(&entry.identity));
-        let down = |entry: &&Entry| entry.standing == Standing::Down;
+            |entry: &Entry| Duration::from_millis(entry.remember_ms).min(self.retention(&entry.identity));
+        let down = |entry: &&Entry| entry.swim_state == SwimState::Down;
         let forget_at: BTreeMap<NodeId, Timestamp> = entries
             .iter()
             .copied()
@@ -146,14 +148,15 @@ impl Membership {
         let old = old.into_iter().filter(|entry| entry.remember_ms > 0).map(Entry::to_update);
         let result = self.foca.apply_many(old, false, &mut self.effects);
         log_refused("exchange", result);
-        self.settle(&forget_at, now);
+        self.process_effects(&forget_at, now);
         Ok(true)
     }
 
-    /// If `from` says that it is alive, but is accused here, or uses an incarnation that this node knows with other
-    /// data, tells it so. Only that node can resolve this, by taking a higher incarnation.
-    fn contradict(&mut self, from: NodeId, entries: &[Entry], now: Timestamp) {
-        let own = |entry: &&Entry| entry.identity.node == from && entry.standing != Standing::Down;
+    /// Sends `from` the entry that this node has for it, if that conflicts with what `from` says of itself: it is
+    /// accused here, or its incarnation is known with other data. Only `from` can resolve the conflict, by taking a
+    /// higher incarnation.
+    fn report_conflict(&mut self, from: NodeId, entries: &[Entry], now: Timestamp) {
+        let own = |entry: &&Entry| entry.identity.node == from && entry.swim_state != SwimState::Down;
         let Some(said) = entries.iter().find(own).map(|entry| &entry.identity) else {
             return;
         };
@@ -180,7 +183,7 @@ impl Membership {
             identity: self.foca.identity().clone(),
             // foca doesn't expose the current value, so send the lowest. Each of foca's packets has the current one.
             refutation: 0,
-            standing: if self.has_left() { Standing::Down } else { Standing::Alive },
+            swim_state: if self.has_left() { SwimState::Down } else { SwimState::Alive },
             remember_ms: as_millis(self.config.remember_departed),
         }
     }
@@ -190,7 +193,7 @@ impl Membership {
         Entry {
             identity: member.id().clone(),
             refutation: member.incarnation(),
-            standing: member.state().into(),
+            swim_state: member.state().into(),
             remember_ms: as_millis(forget_at.since(now)),
         }
     }
@@ -202,6 +205,7 @@ impl Membership {
         entries
     }
 
+    /// Sends entries in as many messages as they need. Only the last one asks for a `reply`.
     pub(super) fn send_exchange(&mut self, to: NodeId, entries: &[Entry], reply: bool) {
         let parts = entries.chunks(MAX_ENTRIES_PER_EXCHANGE);
         let last = parts.len().saturating_sub(1);

@@ -3,7 +3,7 @@
 //! A joiner may need to know the swarm before it can choose its weight, and binaries below level 3 must never hear of a
 //! member of weight 0: they would give it replicas. Such a node *listens*. It sends nothing about itself, probes nobody
 //! and accuses nobody. Members introduce themselves to it every second, as to any linked node that they don't know, and
-//! it asks for their list if the fingerprints differ. All released binaries answer that.
+//! it asks for their list if the fingerprints differ. All released binaries respond to that request.
 
 use foca::Foca;
 use rand::SeedableRng;
@@ -18,7 +18,8 @@ use crate::time::Timestamp;
 /// The state of a node that listens.
 #[derive(Debug, Default)]
 pub(super) struct Listening {
-    /// The number of other members that the last member to introduce itself knew; `None`: none has yet.
+    /// How many other members were in the fingerprint of the last introduction. `None`: no member has introduced itself
+    /// yet.
     others: Option<usize>,
 }
 
@@ -33,25 +34,26 @@ impl Membership {
     /// Stops listening, and becomes a member of this weight.
     pub fn announce(&mut self, weight: u32, now: Timestamp) {
         (self.listening, self.accuses_from) = (None, now);
-        self.lost.clear();
+        self.suspect_at.clear();
         self.begin_with(weight, now);
         for node in self.links.clone() {
             self.link_up(node);
         }
     }
 
-    /// Whether the node is still listening.
+    /// Whether the node only listens, and is no member yet.
     pub fn is_listening(&self) -> bool {
         self.listening.is_some()
     }
 
-    /// Whether this node listens, and knows as many members as one of them does.
+    /// Whether this node listens, and knows as many members as the last member that introduced itself.
     pub fn has_heard_all(&self) -> bool {
         let others = self.listening.as_ref().and_then(|listening| listening.others);
         others.is_some_and(|others| self.records.len() >= others + 2)
     }
 
-    /// Replaces this node's identity. Changing it in foca would gossip the old one as dead.
+    /// Gives this node a weight, by restarting foca with the same members. A change of identity in foca would gossip
+    /// the old one as dead.
     fn begin_with(&mut self, weight: u32, now: Timestamp) {
         let identity = Identity { weight, ..self.foca.identity().clone() };
         let fresh =
@@ -63,18 +65,20 @@ impl Membership {
         if let Some(record) = self.records.remove(&self.me) {
             self.fingerprint.remove(Fingerprint::of(&record.member));
         }
-        self.settle(&std::collections::BTreeMap::new(), now);
+        self.process_effects(&std::collections::BTreeMap::new(), now);
     }
 
-    /// Until a member has introduced itself, any linked node may know one: it may be listening, too.
+    /// Asks `node` for its list, if this node listens and no member has introduced itself yet. `node` may be listening
+    /// too, and still know a member.
     pub(super) fn ask_for_first_list(&mut self, node: NodeId) {
         if self.listening.as_ref().is_some_and(|listening| listening.others.is_none()) {
             self.ask_for_list(node);
         }
     }
 
-    /// A member has introduced itself. Fingerprints don't show the end of a suspicion, but lists do.
-    pub(super) fn overhear(&mut self, from: NodeId, theirs: Fingerprint, differs: bool) {
+    /// Handles the introduction of a member: asks for its list if its fingerprint `differs`. It also asks while any
+    /// member is suspect, because only a list shows the end of a suspicion.
+    pub(super) fn handle_introduction(&mut self, from: NodeId, theirs: Fingerprint, differs: bool) {
         self.listening = Some(Listening { others: Some(theirs.count()) });
         let has_suspects = self.members().any(|member| member.state == MemberState::Suspect);
         if (differs || has_suspects) && self.offers > 0 {
@@ -87,7 +91,7 @@ impl Membership {
         self.transmit(node, &Gossip::Exchange { entries: Vec::new(), reply: true });
     }
 
-    /// Tells another node that listens where it finds members.
+    /// Sends the members that this node knows to another node that listens.
     pub(super) fn pass_list_on(&mut self, to: NodeId, now: Timestamp) {
         let others = self.foca.iter_members().take(MAX_ENTRIES_PER_EXCHANGE);
         let entries = others.map(|member| self.entry_of(member, now)).collect();

@@ -1,4 +1,4 @@
-//! The membership state machine.
+//! The state machine of membership. It passes inputs to foca, and turns foca's state into our members.
 
 mod evidence;
 mod exchange;
@@ -34,7 +34,7 @@ use sparse::Sparse;
 pub use sparse::neighbours;
 use tombstones::Tombstones;
 
-/// A member without data is forgotten this soon: a test suite starts thousands.
+/// How long a departed member without data is remembered. The time is short, because a test suite starts thousands.
 const REMEMBER_WITHOUT_DATA: Duration = Duration::from_secs(20);
 
 /// First byte of every gossip message.
@@ -43,7 +43,7 @@ const GOSSIP_VERSION: u8 = 1;
 /// Maximum length of a SWIM packet, in bytes: a header and a few dozen members.
 const MAX_PACKET_BYTES: NonZeroUsize = NonZeroUsize::new(16 * 1024).expect("not zero");
 
-/// Number of members asked to probe one that did not answer, and number of members that get each round of gossip.
+/// Number of members asked to probe one that did not respond, and number of members that get each round of gossip.
 const FANOUT: NonZeroUsize = NonZeroUsize::new(3).expect("not zero");
 
 /// How often a node repeats a change: enough for a few thousand members.
@@ -61,21 +61,22 @@ pub struct Membership {
     config: MembershipConfig,
     rng: StdRng,
     me: NodeId,
-    /// Includes this node. Invariant: each of foca's members is here, with the same incarnation. After each deadline,
-    /// at most `MAX_DEPARTED` are departed.
+    /// All known members, including this node. Invariant: each of foca's members is here, with the same incarnation.
+    /// After each deadline, at most `MAX_DEPARTED` are departed.
     records: BTreeMap<NodeId, Record>,
     // Invariant: the sum of Fingerprint::of over all records.
     fingerprint: Fingerprint,
+    /// The members and joining nodes that have a link with this node.
     links: BTreeSet<NodeId>,
-    /// Nodes that may know other members than this one, and how often to compare the lists again.
+    /// The nodes whose list may differ from this node's, each with the number of comparisons that are left.
     differing: BTreeMap<NodeId, u8>,
-    /// How many lists may still be offered in this announce period.
+    /// How many more times this node may send its whole list in this announce period.
     offers: usize,
     /// Members whose link broke, and when to suspect them if it is not restored.
-    lost: BTreeMap<NodeId, Timestamp>,
-    /// Members that this node suspects: when to declare them dead, and their incarnation and refutation then.
-    suspected: BTreeMap<NodeId, (Timestamp, u64, u16)>,
-    /// Members whose link has just broken.
+    suspect_at: BTreeMap<NodeId, Timestamp>,
+    /// The members that this node suspects itself.
+    suspected: BTreeMap<NodeId, Suspicion>,
+    /// The members whose link has just broken, and whose connections they have refused since.
     refusals: BTreeMap<NodeId, Refusals>,
     /// foca's timers, in order. The number distinguishes equal times.
     timers: BTreeMap<(Timestamp, u64), Timer<Identity>>,
@@ -85,17 +86,18 @@ pub struct Membership {
     /// The level of the swarm.
     level: Level,
     tombstones: Tombstones,
-    /// `None`: the swarm is small.
+    /// The state of gossip in a large swarm. `None`: the swarm is small.
     sparse: Option<Sparse>,
-    /// `None`: the node is a member.
+    /// The state of a node that only listens. `None`: the node is a member.
     listening: Option<Listening>,
     /// Before this time, the node neither suspects a member for its link nor declares it dead.
     accuses_from: Timestamp,
-    /// Before this time, it starts no probe.
+    /// Before this time, the node starts no probe.
     probes_from: Timestamp,
     outputs: VecDeque<Output>,
 }
 
+/// A member, and how long it is remembered.
 #[derive(Debug)]
 struct Record {
     member: Member,
@@ -103,7 +105,16 @@ struct Record {
     forget_at: Timestamp,
 }
 
-/// foca's output.
+/// This node's own suspicion of a member.
+#[derive(Clone, Copy)]
+struct Suspicion {
+    /// When the member is declared dead, unless it has raised one of its numbers below by then.
+    deadline: Timestamp,
+    incarnation: u64,
+    refutation: u16,
+}
+
+/// What foca has asked for during an input: packets to send, and timers to set.
 #[derive(Debug, Default)]
 struct Effects {
     packets: Vec<(NodeId, Vec<u8>)>,
@@ -138,7 +149,7 @@ impl Membership {
             links: BTreeSet::new(),
             differing: BTreeMap::new(),
             offers: MAX_OFFERS,
-            lost: BTreeMap::new(),
+            suspect_at: BTreeMap::new(),
             suspected: BTreeMap::new(),
             refusals: BTreeMap::new(),
             timers: BTreeMap::new(),
@@ -154,7 +165,7 @@ impl Membership {
             outputs: VecDeque::new(),
             config,
         };
-        this.settle(&BTreeMap::new(), now);
+        this.process_effects(&BTreeMap::new(), now);
         this
     }
 
@@ -195,8 +206,8 @@ impl Membership {
 
     /// When the next member becomes suspect or dead because of its link.
     fn next_accusation(&self) -> Timestamp {
-        let suspected = self.suspected.values().map(|(at, _, _)| *at);
-        self.lost.values().copied().chain(suspected).min().unwrap_or(Timestamp::NEVER)
+        let suspected = self.suspected.values().map(|suspicion| suspicion.deadline);
+        self.suspect_at.values().copied().chain(suspected).min().unwrap_or(Timestamp::NEVER)
     }
 
     /// The time at which a timer of foca really fires, if it was set for `at`. Timers that pick random members never
@@ -220,7 +231,7 @@ impl Membership {
         }
         self.links.insert(node);
         self.refusals.remove(&node);
-        self.lost.remove(&node);
+        self.suspect_at.remove(&node);
         if self.sparse.is_some() {
             self.suspected.remove(&node);
         }
@@ -238,7 +249,7 @@ impl Membership {
             _ => Some(now + self.config.probe_rtt),
         };
         if let Some(at) = suspect_at.filter(|_| self.is_present(node) && node != self.me) {
-            self.lost.entry(node).or_insert(at);
+            self.suspect_at.entry(node).or_insert(at);
             self.refusals.insert(node, Refusals::until(now + self.config.suspect_after));
         }
     }
@@ -253,7 +264,7 @@ impl Membership {
         let incarnation = me.incarnation.saturating_add(1);
         let me = Identity { incarnation, addresses, draining, ..me.clone() };
         self.become_identity(me);
-        self.settle(&BTreeMap::new(), now);
+        self.process_effects(&BTreeMap::new(), now);
     }
 
     /// Announces to all members that this node leaves; it no longer takes part. Call it when all data is handed over,
@@ -267,12 +278,12 @@ impl Membership {
         self.become_identity(Identity { incarnation, left: true, ..me.clone() });
         let result = self.foca.leave_cluster(&mut self.effects);
         log_refused("leave", result);
-        // `settle` sends each new identity to the linked nodes.
+        // `process_effects` sends each new identity to the linked nodes.
         let unlinked: Vec<NodeId> = self.others_present().filter(|node| !self.links.contains(node)).collect();
         for node in unlinked {
             self.send_exchange(node, &[self.entry_of_me()], false);
         }
-        self.settle(&BTreeMap::new(), now);
+        self.process_effects(&BTreeMap::new(), now);
         self.timers.clear();
     }
 
@@ -304,11 +315,11 @@ impl Membership {
                 self.handle_comparison(from, &sender, others, reply, now)
             }
             Gossip::Unreached(nodes) => {
-                self.bear_witness(from, nodes, now);
+                self.handle_unreached(from, nodes, now);
                 Ok(())
             }
             Gossip::Reached(nodes) => {
-                self.hear_witness(from, &nodes, now);
+                self.handle_reached(from, &nodes, now);
                 Ok(())
             }
         }
@@ -322,12 +333,12 @@ impl Membership {
         self.notice_lateness(now);
         while let Some(timer) = self.take_due_timer(now) {
             match self.foca.handle_timer(timer, &mut self.effects) {
-                // See `probes_unreached`.
+                // This error is expected after `probes_unreached` has dropped a timer.
                 Err(foca::Error::IncompleteProbeCycle) => {}
                 result => log_refused("timer", result),
             }
             // Timers set by this one must run after those that are already due.
-            self.settle(&BTreeMap::new(), now);
+            self.process_effects(&BTreeMap::new(), now);
         }
         if self.accuses_from <= now {
             self.suspect_lost(now);
@@ -363,9 +374,9 @@ impl Membership {
             }
         }
         if self.sparse.is_none() {
-            self.settle(&BTreeMap::new(), now);
+            self.process_effects(&BTreeMap::new(), now);
         }
-        self.tell_news_if_due(now);
+        self.send_changes_if_due(now);
     }
 
     fn take_due_timer(&mut self, now: Timestamp) -> Option<Timer<Identity>> {
@@ -374,21 +385,21 @@ impl Membership {
     }
 
     /// Suspects members whose link was not restored, and declares those dead that did not refute it. foca does the same
-    /// for members that don't answer its probes, but has no function to start it.
+    /// for members that don't respond to its probes, but has no function to start it.
     fn suspect_lost(&mut self, now: Timestamp) {
         let due: Vec<NodeId> =
-            self.lost.iter().filter(|(_, at)| **at <= now).map(|(node, _)| *node).collect();
+            self.suspect_at.iter().filter(|(_, at)| **at <= now).map(|(node, _)| *node).collect();
         for node in due {
             match self.sparse.as_ref().and_then(|sparse| sparse.accuse_again_at(node, now)) {
-                Some(again) => self.lost.insert(node, again),
-                None => self.lost.remove(&node),
+                Some(again) => self.suspect_at.insert(node, again),
+                None => self.suspect_at.remove(&node),
             };
             self.suspect(node, now + self.config.suspect_after, now);
         }
         let due: Vec<NodeId> =
-            self.suspected.iter().filter(|(_, (at, _, _))| *at <= now).map(|(node, _)| *node).collect();
+            self.suspected.iter().filter(|(_, it)| it.deadline <= now).map(|(node, _)| *node).collect();
         for node in due {
-            let Some((_, incarnation, refutation)) = self.suspected.remove(&node) else {
+            let Some(Suspicion { incarnation, refutation, .. }) = self.suspected.remove(&node) else {
                 continue;
             };
             let unrefuted = self.foca.iter_members().find(|member| {
@@ -402,8 +413,8 @@ impl Membership {
         }
     }
 
-    /// Tells suspect members, so that they can refute it: gossip may not reach them, and foca waits only for its own
-    /// suspicions. The answer to the announcement has the refutation.
+    /// Tells each suspect member of the suspicion, so that it can refute it. Gossip may not reach it, and foca waits
+    /// only for its own suspicions. The member's response to the announcement has the refutation.
     fn notify_suspects(&mut self, now: Timestamp) {
         let suspects: Vec<foca::Member<Identity>> = self
             .foca
@@ -419,12 +430,14 @@ impl Membership {
         }
     }
 
+    /// Gives foca an update that this node has made itself.
     fn apply_update(&mut self, update: foca::Member<Identity>, now: Timestamp) {
         let result = self.foca.apply_many(std::iter::once(update), self.sparse.is_none(), &mut self.effects);
         log_refused("link", result);
-        self.settle(&BTreeMap::new(), now);
+        self.process_effects(&BTreeMap::new(), now);
     }
 
+    /// Checks a SWIM packet, and gives it to foca without the updates that this node doesn't take on trust.
     fn handle_packet(&mut self, from: NodeId, bytes: &[u8], now: Timestamp) -> Result<(), MembershipError> {
         let mut packet = Packet::decode(bytes)?;
         let (claimed, named) = (packet.header.src.node, packet.named());
@@ -436,24 +449,26 @@ impl Membership {
             return Ok(());
         }
         if packet.header.dst.incarnation > self.foca.identity().incarnation {
-            self.outbid(packet.header.dst.incarnation);
+            self.raise_incarnation_above(packet.header.dst.incarnation);
         }
-        self.outbid_rumours(&named);
+        self.override_rumours(&named);
         let living = packet.updates.iter().filter(|update| update.state() != foca::State::Down);
         self.restore_departures(living.map(foca::Member::id).chain([&packet.header.src]), now);
         let count = packet.updates.len();
         packet.updates.retain(|update| !self.needs_age(update));
-        let hearsay: Vec<_> = packet.updates.extract_if(.., |update| self.is_hearsay(from, update)).collect();
+        let reported_deaths: Vec<_> =
+            packet.updates.extract_if(.., |update| self.is_reported_death(from, update)).collect();
         let rest = if packet.updates.len() == count { bytes } else { &packet.encode()? };
         let result = self.foca.handle_data(rest, &mut self.effects);
-        self.settle(&BTreeMap::new(), now);
-        for report in &hearsay {
-            self.doubt(report, now);
+        self.process_effects(&BTreeMap::new(), now);
+        for report in &reported_deaths {
+            self.handle_reported_death(report, now);
         }
         result.map_err(|error| MembershipError::Protocol(error.to_string()))
     }
 
-    /// Whether this is the death of an unknown member with data. The ring depends on its age, which only an exchange tells.
+    /// Whether this is the death of an unknown member with data. Such an update is dropped: the ring depends on the age
+    /// of the death, which only an exchange of lists tells.
     fn needs_age(&self, update: &foca::Member<Identity>) -> bool {
         let said = update.id();
         update.state() == foca::State::Down
@@ -492,12 +507,14 @@ impl Membership {
         log_refused("change of identity", result);
     }
 
+    /// Sends a message, unless the node only listens.
     fn send(&mut self, to: NodeId, gossip: &Gossip) {
         if !self.is_listening() {
             self.transmit(to, gossip);
         }
     }
 
+    /// Sends a message, even if the node only listens.
     fn transmit(&mut self, to: NodeId, gossip: &Gossip) {
         let mut bytes = vec![GOSSIP_VERSION];
         bytes.extend(codec::encode(gossip));
@@ -505,9 +522,9 @@ impl Membership {
         self.outputs.push_back(Output::Send { to, bytes });
     }
 
-    /// Call after each input to foca: sends its packets, stores its timers and updates our records. `forget_at` says
-    /// when to forget members that the input may have reported as departed.
-    fn settle(&mut self, forget_at: &BTreeMap<NodeId, Timestamp>, now: Timestamp) {
+    /// Sends foca's packets, stores its timers, and updates our records. Call it after each input to foca. `forget_at`
+    /// says when to forget members that the input may have reported as departed.
+    fn process_effects(&mut self, forget_at: &BTreeMap<NodeId, Timestamp>, now: Timestamp) {
         self.drop_rumours();
         let known = self.member(self.me).map(|member| member.incarnation);
         if known != Some(self.foca.identity().incarnation) {
@@ -539,31 +556,32 @@ impl Membership {
             self.choose_neighbours(now);
         }
         self.drop_backlog();
-        self.tell_news_if_due(now);
+        self.send_changes_if_due(now);
     }
 
-    /// Other members may know an incarnation of this node that is higher than ours, or equal with other data: from an
-    /// earlier run, or a lie. It would win over ours everywhere, so take a higher one.
-    fn outbid_rumours(&mut self, named: &[Identity]) {
+    /// Takes a higher incarnation if a message has a *rumour* about this node: an identity with a higher incarnation,
+    /// or with the same one and other data. A rumour is from an earlier run or a lie, and would win over the real
+    /// identity everywhere.
+    fn override_rumours(&mut self, named: &[Identity]) {
         let node = self.me;
         for rumour in named.iter().filter(|identity| identity.node == node) {
             let me = self.foca.identity();
             let above = rumour.incarnation > me.incarnation;
             if above || (rumour == me && !rumour.has_same_data(me)) {
-                self.outbid(rumour.incarnation);
+                self.raise_incarnation_above(rumour.incarnation);
             }
         }
     }
 
-    /// Takes a higher incarnation, if what others say of this one is wrong and would win over this node's word.
+    /// Takes an incarnation above that of an earlier run of this node, unless it has one already.
     pub fn outbid_earlier_run(&mut self, incarnation: u64, now: Timestamp) {
         if incarnation >= self.foca.identity().incarnation && !self.has_left() {
-            self.outbid(incarnation);
-            self.settle(&BTreeMap::new(), now);
+            self.raise_incarnation_above(incarnation);
+            self.process_effects(&BTreeMap::new(), now);
         }
     }
 
-    fn outbid(&mut self, incarnation: u64) {
+    fn raise_incarnation_above(&mut self, incarnation: u64) {
         let incarnation = incarnation.saturating_add(1);
         self.become_identity(Identity { incarnation, ..self.foca.identity().clone() });
     }
@@ -623,12 +641,12 @@ impl Membership {
             let forget_at = match self.records.get(&identity.node) {
                 _ if state.is_present() => Timestamp::NEVER,
                 Some(record) if was_departed => record.forget_at,
-                _ => forget_at.get(&identity.node).copied().unwrap_or(now + self.remembers(identity)),
+                _ => forget_at.get(&identity.node).copied().unwrap_or(now + self.retention(identity)),
             };
             // For a member that departed before we heard of it, `forget_at` tells when that was.
             let member = match before {
                 None if !state.is_present() => {
-                    Member { since: forget_at - self.remembers(identity), ..member }
+                    Member { since: forget_at - self.retention(identity), ..member }
                 }
                 _ => member,
             };
@@ -647,7 +665,7 @@ impl Membership {
     }
 
     /// How long a member is remembered after it has died or left.
-    fn remembers(&self, member: &Identity) -> Duration {
+    fn retention(&self, member: &Identity) -> Duration {
         let most = if member.weight == 0 { REMEMBER_WITHOUT_DATA } else { Duration::MAX };
         self.config.remember_departed.min(most)
     }
@@ -695,11 +713,11 @@ fn swim_config(config: &MembershipConfig) -> foca::Config {
         num_indirect_probes: FANOUT,
         max_transmissions: MAX_TRANSMISSIONS,
         suspect_to_down_after: config.suspect_after,
-        // `forget_departed` does that.
+        // `forget_departed` removes dead members.
         remove_down_after: None,
         max_packet_size: MAX_PACKET_BYTES,
         notify_down_members: true,
-        // Our exchanges do that.
+        // Our exchange of lists takes the place of foca's announcements.
         periodic_announce: None,
         periodic_announce_to_down_members: None,
         periodic_gossip: Some(PeriodicParams { frequency: config.gossip_period, num_members: FANOUT }),

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use super::witnesses::Witnesses;
 use super::{Effects, Membership};
-use crate::gossip::identity::{Entry, Standing};
+use crate::gossip::identity::{Entry, SwimState};
 use crate::gossip::{Member, MemberState, SMALL_SWARM};
 use crate::id::NodeId;
 use crate::level::Level;
@@ -25,19 +25,19 @@ use crate::vec_map::VecMap;
 /// The number of cycles. Each orders the members by another quarter of their public keys.
 const CYCLES: usize = 4;
 /// Least time between two messages with changes.
-const NEWS_INTERVAL: Duration = Duration::from_millis(100);
+const SEND_INTERVAL: Duration = Duration::from_millis(100);
 /// Time to restore the link with a neighbour.
 const RELINK_LIMIT: Duration = Duration::from_millis(1500);
 /// Time to link with a new neighbour, or with all members when the swarm has become small.
 pub(super) const LINK_LIMIT: Duration = Duration::from_secs(10);
-/// A neighbour that lives but cannot be linked is accused at growing intervals, up to this one.
+/// The longest backoff between two accusations of a neighbour that lives but cannot be linked.
 const MAX_ACCUSATION_INTERVAL: Duration = Duration::from_secs(600);
-/// A node that handles a deadline this late is short of CPU.
+/// The delay in handling a deadline from which a node counts as short of CPU.
 const LATE: Duration = Duration::from_millis(250);
-/// A node that is short of CPU accuses no member for this long.
-const ACCUSATION_PAUSE: Duration = Duration::from_secs(5);
-/// A node that is always late postpones an accusation by this much at most.
-const MAX_ACCUSATION_PAUSE: Duration = Duration::from_secs(30);
+/// How long a node that is short of CPU accuses no member.
+const ACCUSATION_DELAY: Duration = Duration::from_secs(5);
+/// The most that an accusation is postponed, even if the node is always late.
+const MAX_ACCUSATION_DELAY: Duration = Duration::from_secs(30);
 
 /// The state of gossip in a large swarm.
 #[derive(Debug, Default)]
@@ -47,7 +47,8 @@ pub(super) struct Sparse {
     pub(super) witnesses: Witnesses,
     /// Members whose change is still to be passed on.
     news: BTreeSet<NodeId>,
-    next_news: Timestamp,
+    /// The earliest time for the next message with changes.
+    next_send: Timestamp,
 }
 
 impl Sparse {
@@ -56,10 +57,11 @@ impl Sparse {
     }
 
     pub(super) fn next_deadline(&self) -> Timestamp {
-        if self.news.is_empty() { Timestamp::NEVER } else { self.next_news }
+        if self.news.is_empty() { Timestamp::NEVER } else { self.next_send }
     }
 
-    /// A link broke. Returns when to suspect that node, if it is a neighbour or stands in for one.
+    /// Notes that the link with `node` broke. Returns when to suspect that node, if it is a neighbour or stands in for
+    /// one.
     pub(super) fn lose(&mut self, node: NodeId, now: Timestamp) -> Option<Timestamp> {
         if let Some(since) = self.neighbours.get_mut(&node) {
             *since = now;
@@ -67,6 +69,7 @@ impl Sparse {
         self.watches(node).then_some(now + RELINK_LIMIT)
     }
 
+    /// Whether a broken link with `node` makes it suspect.
     fn watches(&self, node: NodeId) -> bool {
         self.neighbours.contains_key(&node) || self.witnesses.stands_in(node)
     }
@@ -114,7 +117,8 @@ impl Membership {
         Some(sparse.neighbours.keys().copied().chain(stand_ins))
     }
 
-    /// The linked nodes that get this node's news: its neighbours, and others in place of those without a link.
+    /// The linked nodes to which this node passes changes on: its neighbours, and others in place of those without a
+    /// link.
     pub fn listeners(&self) -> Vec<NodeId> {
         let Some(sparse) = &self.sparse else { return Vec::new() };
         let (near, others): (Vec<_>, Vec<_>) = self.links.iter().partition(|node| sparse.watches(**node));
@@ -126,7 +130,7 @@ impl Membership {
     pub(super) fn choose_neighbours(&mut self, now: Timestamp) {
         if !self.level.has_sparse_links() || self.others_present().count() < SMALL_SWARM {
             if self.sparse.is_some() {
-                self.tell_news(now);
+                self.send_changes(now);
                 self.sparse = None;
                 self.probes_from = now + LINK_LIMIT;
             }
@@ -135,11 +139,11 @@ impl Membership {
         let chosen = neighbours(self.me, self.others_present());
         let sparse = self.sparse.get_or_insert_default();
         sparse.neighbours.retain(|node, _| chosen.contains(node));
-        self.lost.retain(|node, _| chosen.contains(node) || sparse.witnesses.stands_in(*node));
+        self.suspect_at.retain(|node, _| chosen.contains(node) || sparse.witnesses.stands_in(*node));
         for node in chosen {
             sparse.neighbours.entry(node).or_insert(now);
             if !self.links.contains(&node) {
-                self.lost.entry(node).or_insert(now + LINK_LIMIT);
+                self.suspect_at.entry(node).or_insert(now + LINK_LIMIT);
             }
         }
     }
@@ -158,22 +162,22 @@ impl Membership {
     /// Postpones all accusations if this node runs late.
     pub(super) fn notice_lateness(&mut self, now: Timestamp) {
         if self.sparse.is_some() && !self.is_listening() && now.since(self.next_deadline()) >= LATE {
-            let limit = self.next_accusation().min(now) + MAX_ACCUSATION_PAUSE;
-            self.accuses_from = limit.min(now + ACCUSATION_PAUSE);
+            let limit = self.next_accusation().min(now) + MAX_ACCUSATION_DELAY;
+            self.accuses_from = limit.min(now + ACCUSATION_DELAY);
         }
     }
 
-    /// Passes changes on, at most once per [`NEWS_INTERVAL`].
-    pub(super) fn tell_news_if_due(&mut self, now: Timestamp) {
+    /// Passes changes on, at most once per [`SEND_INTERVAL`].
+    pub(super) fn send_changes_if_due(&mut self, now: Timestamp) {
         if self.sparse.as_ref().is_some_and(|sparse| sparse.next_deadline() <= now) {
-            self.tell_news(now);
+            self.send_changes(now);
         }
     }
 
-    fn tell_news(&mut self, now: Timestamp) {
+    fn send_changes(&mut self, now: Timestamp) {
         let Some(sparse) = &mut self.sparse else { return };
         let news = std::mem::take(&mut sparse.news);
-        sparse.next_news = now + NEWS_INTERVAL;
+        sparse.next_send = now + SEND_INTERVAL;
         let changed = self.foca.iter_membership_state().filter(|member| news.contains(&member.id().node));
         let entries: Vec<Entry> = changed.map(|member| self.entry_of(member, now)).collect();
         for node in self.listeners() {
@@ -182,7 +186,7 @@ impl Membership {
     }
 
     /// Repeats the suspicions that should have ended long ago. The end of a suspicion is sent only once, so that
-    /// message was probably lost. A neighbour that knows better answers with [`Self::correct`].
+    /// message was probably lost. A neighbour that knows better responds with [`Self::correct_suspicions`].
     pub(super) fn repeat_overdue_suspicions(&mut self, now: Timestamp) {
         let Some(sparse) = &mut self.sparse else { return };
         for Member { node, state, since, .. } in self.records.values().map(|record| &record.member) {
@@ -192,9 +196,10 @@ impl Membership {
         }
     }
 
-    /// Answers outdated suspicions with the current entries. Fingerprints don't show suspicions.
-    pub(super) fn correct(&mut self, from: NodeId, entries: &[Entry], now: Timestamp) {
-        let suspects = entries.iter().filter(|entry| entry.standing == Standing::Suspect);
+    /// Responds to outdated suspicions with the current entries. A comparison would not find them: fingerprints don't
+    /// show suspicions.
+    pub(super) fn correct_suspicions(&mut self, from: NodeId, entries: &[Entry], now: Timestamp) {
+        let suspects = entries.iter().filter(|entry| entry.swim_state == SwimState::Suspect);
         let said: VecMap<NodeId, (u64, u16)> = suspects
             .map(|entry| (entry.identity.node, (entry.identity.incarnation, entry.refutation)))
             .collect();
@@ -211,14 +216,14 @@ impl Membership {
         self.send_exchange(from, &ended, false);
     }
 
-    /// Whether an entry can change anything. Most arrive once from each neighbour.
+    /// Whether an entry can change anything. In a large swarm most can't, because each arrives once from each neighbour.
     pub(super) fn is_news(&self, entry: &Entry) -> bool {
         self.sparse.is_none()
             || self.member(entry.identity.node).is_none_or(|known| {
-                let is_same = match entry.standing {
-                    Standing::Alive => known.state == MemberState::Alive,
-                    Standing::Suspect => false,
-                    Standing::Down => !known.state.is_present(),
+                let is_same = match entry.swim_state {
+                    SwimState::Alive => known.state == MemberState::Alive,
+                    SwimState::Suspect => false,
+                    SwimState::Down => !known.state.is_present(),
                 };
                 known.incarnation < entry.identity.incarnation
                     || known.incarnation == entry.identity.incarnation && !is_same
@@ -228,9 +233,9 @@ impl Membership {
     /// Refutes a suspicion with a new incarnation: foca's own refutation travels only in its packets.
     pub(super) fn refute(&mut self, entries: &[Entry]) {
         let me = self.foca.identity();
-        let accuses = |entry: &Entry| entry.identity == *me && entry.standing == Standing::Suspect;
+        let accuses = |entry: &Entry| entry.identity == *me && entry.swim_state == SwimState::Suspect;
         if self.sparse.is_some() && entries.iter().any(accuses) {
-            self.outbid(me.incarnation);
+            self.raise_incarnation_above(me.incarnation);
         }
     }
 }

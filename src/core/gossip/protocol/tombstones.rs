@@ -1,8 +1,9 @@
-//! Keeps old news from reviving members that are forgotten.
+//! Keeps outdated gossip from reviving members that are forgotten.
 //!
-//! A laptop that wakes still takes every member for alive. So a forgotten member leaves a *tombstone*: its last
-//! incarnation, which is neither listed nor gossiped. If news names it alive with no higher one, the node remembers the
-//! departure again for a moment. The sender then learns of it as of any other, and a member that really runs refutes it.
+//! A laptop that wakes still considers every member alive. So a forgotten member leaves a *tombstone*: its last
+//! incarnation, which is neither listed nor gossiped. If a message says that it is alive, and has no higher
+//! incarnation, the node remembers the departure again for a moment. The sender then learns of it as of any other, and
+//! a member that really runs refutes it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,7 +17,7 @@ use crate::time::Timestamp;
 /// The last [`MAX_MEMBERS`] forgotten members.
 #[derive(Debug, Default)]
 pub(super) struct Tombstones {
-    /// The last incarnation, and whether the member has left.
+    /// For each member, its last incarnation, and whether it has left rather than died.
     of: BTreeMap<NodeId, (u64, bool)>,
     /// The same members, the oldest first.
     order: VecDeque<NodeId>,
@@ -37,7 +38,8 @@ impl Tombstones {
 }
 
 impl Membership {
-    /// Remembers the departures that news of these living members would undo. Call it before you apply the news.
+    /// Marks those members as departed again that a message calls `living` although they have a tombstone. Call it
+    /// before you apply the message.
     pub(super) fn restore_departures<'a>(
         &mut self,
         living: impl Iterator<Item = &'a Identity>,
@@ -57,7 +59,7 @@ impl Membership {
         let updates = departed.into_iter().map(|identity| foca::Member::new(identity, 0, foca::State::Down));
         let result = self.foca.apply_many(updates, false, &mut self.effects);
         log_refused("tombstones", result);
-        self.settle(&forget_at, now);
+        self.process_effects(&forget_at, now);
     }
 }
 

@@ -1,9 +1,10 @@
-//! Neighbours that cannot dial each other, such as containers without a published port.
+//! Failure detection for neighbours that cannot dial each other, such as containers without a published port.
 //!
-//! A missing link with such a neighbour says nothing about it. So a node names the living neighbours that it cannot reach
-//! to the members that it is linked with, its *witnesses*. Each answers which of them it has a link with, and those are
-//! not accused. For a while, the two also stand in as each other's neighbours: they keep their link, watch it, and pass
-//! news on. So every member is watched by one that can reach it.
+//! A missing link with such a neighbour says nothing about it. So a node names the living neighbours that it cannot
+//! reach to the members that it is linked with, its *witnesses*. Each witness responds with those that it has a link
+//! with, and the node doesn't accuse them. For a while, the node and the witness also *stand in* as each other's
+//! neighbours: they keep their link, watch it, and pass changes on. So every member is watched by one that can reach
+//! it.
 //!
 //! In a small swarm, all members are neighbours. SWIM's indirect probes don't help there, because they go to random
 //! members, which may be out of reach too. So a probe of a member without a link counts for nothing.
@@ -23,10 +24,11 @@ use crate::mutation::{Mutation, planted};
 use crate::time::Timestamp;
 use crate::vec_map::VecMap;
 
-/// How long a neighbour has no link before the witnesses are asked, and the time between two questions. Two answers may
-/// be lost within [`LINK_LIMIT`].
+/// How long a neighbour has no link before the witnesses are asked, and the time between two such requests. Two
+/// responses may be lost within [`LINK_LIMIT`].
 const ASK_INTERVAL: Duration = Duration::from_secs(3);
 
+/// The state of the requests to witnesses in a large swarm.
 #[derive(Debug, Default)]
 pub(super) struct Witnesses {
     /// The members that stand in as neighbours, and until when.
@@ -61,7 +63,7 @@ impl Membership {
             && self.has_witnesses()
     }
 
-    /// Asks about the neighbours without a link, if that is due.
+    /// Asks the witnesses about the neighbours without a link, if that is due.
     pub(super) fn ask_witnesses(&mut self, now: Timestamp) {
         if !self.has_witnesses() {
             return;
@@ -78,13 +80,14 @@ impl Membership {
         }
     }
 
-    /// In a small swarm: whom to ask about now. Each member without a link is accused unless a witness answers in time.
+    /// The members to ask about now, in a small swarm. Each member without a link is accused unless a witness responds
+    /// in time.
     fn unreached_members(&mut self, now: Timestamp) -> Vec<NodeId> {
         let unlinked: Vec<NodeId> = self.others_present().filter(|node| !self.links.contains(node)).collect();
-        self.lost.retain(|node, _| unlinked.contains(node));
+        self.suspect_at.retain(|node, _| unlinked.contains(node));
         let (mut unreached, mut is_due) = (Vec::new(), false);
         for node in unlinked {
-            let left = self.lost.entry(node).or_insert(now + LINK_LIMIT).since(now);
+            let left = self.suspect_at.entry(node).or_insert(now + LINK_LIMIT).since(now);
             // A link that has just broken is evidence, and a witness may not have noticed the end of its own yet.
             if left > self.config.probe_rtt {
                 unreached.push(node);
@@ -94,7 +97,7 @@ impl Membership {
         if is_due { unreached } else { Vec::new() }
     }
 
-    /// The same in a large swarm.
+    /// The neighbours to ask about now, in a large swarm.
     fn unreached_neighbours(&mut self, now: Timestamp) -> Vec<NodeId> {
         let Some(sparse) = &mut self.sparse else { return Vec::new() };
         let state = |node: &NodeId| self.records.get(node).map(|record| record.member.state);
@@ -116,15 +119,17 @@ impl Membership {
         unreached
     }
 
-    pub(super) fn bear_witness(&mut self, from: NodeId, mut unreached: Vec<NodeId>, now: Timestamp) {
+    /// Acts as a witness: responds with those of the sender's `unreached` members that this node has a link with.
+    pub(super) fn handle_unreached(&mut self, from: NodeId, mut unreached: Vec<NodeId>, now: Timestamp) {
         self.stand_in(from, now);
         unreached.retain(|node| self.links.contains(node));
         self.send(from, &Gossip::Reached(unreached));
     }
 
-    pub(super) fn hear_witness(&mut self, from: NodeId, reached: &[NodeId], now: Timestamp) {
+    /// Handles a witness's response: postpones the accusation of the members that it has `reached`.
+    pub(super) fn handle_reached(&mut self, from: NodeId, reached: &[NodeId], now: Timestamp) {
         self.stand_in(from, now);
-        for (_, accuse_at) in self.lost.iter_mut().filter(|(node, _)| reached.contains(node)) {
+        for (_, accuse_at) in self.suspect_at.iter_mut().filter(|(node, _)| reached.contains(node)) {
             *accuse_at = (*accuse_at).max(now + LINK_LIMIT);
         }
         if self.sparse.is_none() {
@@ -133,6 +138,7 @@ impl Membership {
         }
     }
 
+    /// Treats `node` as a neighbour for a while.
     fn stand_in(&mut self, node: NodeId, now: Timestamp) {
         let is_member = self.is_present(node);
         if let Some(sparse) = self.sparse.as_mut().filter(|_| is_member) {

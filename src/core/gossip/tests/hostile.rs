@@ -17,7 +17,7 @@ fn a_false_report_of_death_is_refuted() {
         let entry = Entry {
             identity: Identity { left, ..Identity::named(victim, incarnation + ahead) },
             refutation: 0,
-            standing: Standing::Down,
+            swim_state: SwimState::Down,
             remember_ms: 3_600_000,
         };
         let rumour = forged(&Gossip::Exchange { entries: vec![entry], reply: false });
@@ -70,7 +70,7 @@ fn gossip_beyond_a_limit_is_refused() {
     let long = vec![1; MAX_GOSSIP_BYTES + 1];
     assert!(matches!(node.handle_message(from, &long, now), Err(MembershipError::TooLong)));
     let of =
-        |identity: Identity| Entry { identity, refutation: 0, standing: Standing::Alive, remember_ms: 0 };
+        |identity: Identity| Entry { identity, refutation: 0, swim_state: SwimState::Alive, remember_ms: 0 };
     let mut identity = Identity::named(from, 9);
     identity.addresses = vec!["a".repeat(MAX_ADDRESS_BYTES + 1)];
     let gossip = forged(&Gossip::Exchange { entries: vec![of(identity)], reply: false });
@@ -97,7 +97,7 @@ fn in_a_large_swarm_a_suspicion_ends_even_if_its_refutation_is_lost() {
         sparse_from_the_start.for_each(|index| swarm.node(index).set_level(crate::level::Level::LATEST, now));
         let known = swarm.node(0).member(victim).expect("known").incarnation;
         let identity = Identity::named(victim, known);
-        let entry = Entry { identity, refutation: 0, standing: Standing::Suspect, remember_ms: 0 };
+        let entry = Entry { identity, refutation: 0, swim_state: SwimState::Suspect, remember_ms: 0 };
         let rumour = forged(&Gossip::Exchange { entries: vec![entry], reply: false });
         swarm.group[2] = 1;
         for at in [1, 2] {

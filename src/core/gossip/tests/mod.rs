@@ -13,7 +13,7 @@ use proptest::prelude::*;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::identity::{Entry, Gossip, Identity, Standing};
+use super::identity::{Entry, Gossip, Identity, SwimState};
 use super::*;
 use crate::codec;
 
@@ -600,7 +600,7 @@ fn remembered_departed_members_are_limited() {
             .map(|_| Entry {
                 identity: Identity::named(NodeId::from_public_key(rng.random()), 1),
                 refutation: 0,
-                standing: Standing::Down,
+                swim_state: SwimState::Down,
                 remember_ms: 1_000_000,
             })
             .collect();
@@ -673,16 +673,16 @@ proptest! {
                 prop_oneof![1u64..4, 1u64..1000],
                 any::<bool>(),
                 prop_oneof![Just(0u16), any::<u16>(), Just(u16::MAX)],
-                prop_oneof![Just(Standing::Alive), Just(Standing::Suspect), Just(Standing::Down)],
+                prop_oneof![Just(SwimState::Alive), Just(SwimState::Suspect), Just(SwimState::Down)],
                 prop_oneof![Just(0u64), Just(u64::MAX), 0..3_600_000u64],
             ),
             1..20,
         ),
     ) {
         let mut swarm = settled(5, 3);
-        for (of, to, incarnation, left, refutation, standing, remember_ms) in lies {
+        for (of, to, incarnation, left, refutation, swim_state, remember_ms) in lies {
             let identity = Identity { left, ..Identity::named(swarm.ids[of], incarnation) };
-            let entries = vec![Entry { identity, refutation, standing, remember_ms }];
+            let entries = vec![Entry { identity, refutation, swim_state, remember_ms }];
             let (liar, now) = (swarm.ids[0], swarm.now);
             let lie = forged(&Gossip::Exchange { entries, reply: false });
             let _ = swarm.node(to).handle_message(liar, &lie, now);

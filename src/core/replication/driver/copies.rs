@@ -1,5 +1,5 @@
-//! What this node's replicas hold by themselves: for a backup without a quorum, for comparisons, and before a recovery
-//! replaces them.
+//! Reads this node's replicas without asking their leaders: for a backup without a quorum, to compare replicas, and
+//! before a recovery replaces them.
 
 use super::Driver;
 use crate::id::{PartitionId, ReplicaId};

@@ -1,14 +1,16 @@
-//! Splits the groups of a node until all have the depth of the swarm. `group::split` has the steps of one.
+//! Splits the groups of a node until all have the depth of the swarm. `group::split` has the steps of one split, and
+//! `ring::growth` defines *depth* and *child*.
 //!
-//! **In order, and within the memory.** A replica that prepares a split holds its keys twice. So only the first few do
-//! that at a time. All nodes go by the same order, so the first group is ready on all its voters. Halves are
-//! kept for a voter that is away, and need memory too: near its limit, a node waits until they are forgotten.
+//! **In order, and within the memory.** A replica that prepares a split holds its keys twice. So only the first few
+//! groups do that at a time. All nodes go by the same order, so the first group is ready on all its voters. After a
+//! split, the parent keeps the child's first state, its *half*, for a voter that is away. Halves need memory too: near
+//! its limit, a node waits until they are dropped.
 //!
-//! **One child.** A node founds its replica of a child only if it never had one in that generation: an earlier
+//! **One child.** A node creates its replica of a child only if it never had one in that generation: an earlier
 //! replica may have voted.
 //!
-//! **Recovery.** A survivor that missed a split also has keys of the child, and that may be their last copy. So it counts
-//! as a damaged replica of the child, too. A recovery takes only its own partition's share of it.
+//! **Recovery.** A surviving replica that missed a split also has keys of the child, and that may be their last copy.
+//! So it counts as a damaged replica of the child, too. A recovery takes only its own partition's share of it.
 //!
 //! If no node there knows of the split, the recovered group has all those keys, and takes writes for them. So it retires
 //! the children of the earlier generation, as it retires that generation itself. When it splits, its own child takes

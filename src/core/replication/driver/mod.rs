@@ -1,4 +1,4 @@
-//! The driver: all groups of a node. Inputs mark groups, and each pass handles the marked ones.
+//! The driver: all groups of a node. An input only marks its group. A *pass* then handles each marked group once.
 
 mod cache_renewals;
 pub(super) mod copies;

@@ -1,10 +1,10 @@
 //! Sends a replica the entries that it lacks: once, and after a snapshot a part at a time.
 //!
-//! **Problem.** The usual window is meant for many short appends. With full ones, all that was written during a long
-//! transfer would arrive at once, and hold up both nodes.
+//! **Problem.** Raft's usual limit of appends in flight, its *window*, is meant for many short appends. With full ones,
+//! all that was written during a long transfer would arrive at once, and hold up both nodes.
 //!
-//! **Rule.** The window is narrow from a snapshot on until the backlog fits into it. If the replica loses ground that
-//! way, it gets the usual window: a copy matters more than a pause.
+//! **Rule.** The window is narrow from a snapshot on until the backlog fits into it. If the replica falls further
+//! behind that way, it gets the usual window: a complete replica matters more than a short stall.
 //!
 //! **Probes.** While Raft doesn't know where a log ends, it repeats its append with every heartbeat. So a probe goes
 //! without its entries if they are large, and they follow when it is accepted.

@@ -2,7 +2,7 @@
 //!
 //! **Method.** Clients wait in the leader's memory, in the order in which they began. Each element wakes one of them, which
 //! then sends an ordinary command to take it. Until then the element is *reserved*, and wakes no other client. Nothing
-//! but fairness depends on this: after a change of leader they ask again, and have the same queue positions.
+//! but fairness depends on this: after a change of leader, the clients ask again, and have the same queue positions.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

@@ -1,8 +1,10 @@
-//! The leader's part in cached reads: `caches` has the table.
+//! The leader's part in cached reads: it limits cache leases, and waits for them. `caches` defines them, and has their
+//! table.
 //!
-//! **Rule.** A cache lease ends before anybody but this leader can change a key. It lies within the leader lease,
-//! so the vote guards of a majority cover it; the leader takes such a guard, too. A transfer, a change of voters and a
-//! split get past those guards, so they wait until no cache lease runs.
+//! **Rule.** A cache lease ends before anybody but this leader can change a key. It lies within the leader lease, so a
+//! majority has promised to elect no other leader meanwhile (the *vote guard* of `elections`). The leader makes that
+//! promise too. A leadership transfer, a change of voters and a split bypass that promise, so they wait until no cache
+//! lease runs.
 
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 //! **Rule.** A change is based on one configuration and refused under any other; only a live replica that has caught up
 //! becomes a voter; the new configuration must be able to reach a quorum. Replica ids are never reused: a removed
 //! replica never returns, and must learn of its removal, or it would keep its data and ask for votes forever. So the
-//! leader tells it for a while, and a replica without a leader asks around.
+//! leader tells it for a while, and a replica without a leader asks the others whether it is still a member.
 //!
 //! Removing a voter takes two changes: the first demotes it to a learner, the second removes the learner. A voter that
 //! was removed in one step would delete itself while other voters may not know yet that the configuration with its vote

@@ -1,4 +1,4 @@
-//! Counts the partition's time, and carries it from one leader to the next.
+//! Counts the *partition time*, the clock by which leases and keys expire, and carries it from one leader to the next.
 //!
 //! **Problem.** Only entries carry the time into the log, and an idle partition has none. A leader that continued from
 //! the last entry would add the whole idle time to every lease and every time to live.

@@ -1,7 +1,7 @@
 //! Committed entries that wait until the node has time for them: see `time_slicer`.
 //!
 //! **Rule.** Entries are applied in order, so later writes of the partition wait, too. Reads under the leader lease go
-//! on: no entry that waits is acknowledged.
+//! on: a write that waits here is not acknowledged yet, so they needn't see it.
 
 use std::collections::VecDeque;
 use std::mem;

@@ -1,9 +1,10 @@
-//! Counts for keys the time in which a partition had no leader, by the wall clocks of its voters.
+//! Lets keys expire during the time in which a partition had no leader. The partition time stands still then, so this
+//! uses the wall clocks of the voters.
 //!
-//! **Method.** The log notes the *epoch*: the date minus the partition's time. It changes only while that time stands
-//! still, or when clocks are set, so the leader seldom has to note it again. A new leader that finds the epoch later
-//! than noted takes the difference, the *time off*, from every time to live, before it serves anything. Voters tell
-//! their clocks with their votes, and in response to heartbeats.
+//! **Method.** The log notes the *epoch*: the *date*, which is the wall clock's time, minus the partition time. The
+//! epoch changes only while the partition time stands still, or when clocks are set, so the leader seldom has to note
+//! it again. A new leader that finds the epoch later than noted takes the difference, the *time off*, from every time
+//! to live, before it serves anything. Voters tell their clocks with their votes, and in response to heartbeats.
 //!
 //! **Rule.** When in doubt, keys live longer. The leader notes a date that a majority has not passed, and counts up to
 //! a date that a majority has reached. So one wrong clock among three deletes

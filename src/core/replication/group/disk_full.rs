@@ -12,7 +12,7 @@
 //! partition.
 //!
 //! A leader whose own disk is full transfers its leadership to a voter with free space, if those with free space are a
-//! majority without it: so one full disk of three stops nothing. **Leadership does not go back and forth**: it goes
+//! majority without it: so one full disk of three stops no write. **Leadership does not go back and forth**: it goes
 //! only to a replica that has reported free space in this term and no full disk recently, each such voter gets one
 //! offer per round, and a full replica campaigns after all others.
 

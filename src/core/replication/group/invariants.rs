@@ -1,4 +1,4 @@
-//! Checks the invariants of a replica's parts, as often as their size allows.
+//! Checks the invariants of a replica's parts. The larger a part is, the more rarely it is checked.
 
 use super::{Group, GroupContext, LeaderState};
 use crate::invariant::{CheckBudget, Checked, ENTRY_BYTES, ensure};

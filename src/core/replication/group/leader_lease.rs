@@ -1,4 +1,5 @@
-//! The time for which no other replica can lead, so that the leader answers reads alone: see `reads`.
+//! The *leader lease*: the time for which no other replica can lead, so that the leader serves reads without asking
+//! them. See `reads`.
 
 use std::time::Duration;
 

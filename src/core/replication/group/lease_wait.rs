@@ -1,13 +1,16 @@
 //! After a recovery or a restore, a request for a lock also waits for its own lease.
 //!
-//! **Problem.** The lock delay covers the leases that the state knows of. A holder that began after the backup may have a
-//! longer one. Its standby probably asks for the same.
+//! **Problem.** After a recovery or a restore, the partition grants no lock for a while. That *lock delay* covers the
+//! leases that the state knows of. A holder that began after the backup may have a longer lease. A process that waits
+//! to take over from it probably asks for the same length.
 //!
-//! **Method.** The leader proposes no request until its lease has passed since the start of the generation. It answers as if
-//! the lock delay lasted. A waiter then finds that it is not in the queue, and asks again, as clients of all versions do.
+//! **Method.** The leader proposes no request until its lease has passed since the start of the generation. It responds
+//! as if the lock delay lasted. A waiter then finds that it is not in the queue, and asks again, as clients of all
+//! versions do.
 //!
-//! The state has no field for that start. So the leader keeps it in a session of its own, as the number below which all is
-//! settled. Sessions pass to new replicas and to both halves of a split, and end by themselves.
+//! The state has no field for that start. So the leader keeps it in a session of its own, in the field for the sequence
+//! number below which all writes are settled. Sessions pass to new replicas and to both halves of a split, and end by
+//! themselves.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Lets backups read the log.
 //!
-//! **Rule.** The leader keeps the entries that a reader has not fetched, but not for long and not at any price: a reader
-//! that finds them gone copies the partition again.
+//! **Rule.** The leader keeps the entries that a reader has not fetched, but only within limits of time and memory: a
+//! reader that finds them gone copies the partition again.
 
 use std::time::Duration;
 

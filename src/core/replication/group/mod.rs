@@ -3,26 +3,27 @@
 //! **Rule.** Inputs only change the state of the replica; its *pass* (`pass`) lets Raft write, send and apply, in
 //! that order. Every other rule has its own module, together with its constants:
 //!
-//! - `proposals`: adds commands to the log, applies them, and answers the proposers;
+//! - `proposals`: adds commands to the log, applies them, and responds to the proposers;
 //! - `clock`: carries the partition's time from one leader to the next;
-//! - `dates`: counts for keys the time without a leader, by wall clocks;
+//! - `dates`: lets keys expire during the time without a leader, by wall clocks;
 //! - `numbers`: keeps versions and fencing tokens comparable across partitions;
 //! - `commit_notices`: tells followers what is committed;
 //! - `committed`: entries that wait until the node has time for them;
-//! - `reads`: decides when the state is recent enough to be read; `leader_lease`: for how long without asking;
+//! - `reads`: decides when the state is recent enough to be read; `leader_lease`: for how long the leader needn't ask a
+//!   quorum;
 //! - `watchers`: clients that wait for a change of one key or lock;
 //! - `recent`: which keys changed, for clients that watch a prefix;
-//! - `leases`: key leases, which keep writes from keys that a client reads or changes;
-//! - `cache_leases`: keeps writes from keys that a cache answers for;
+//! - `leases`: key leases, which hold back writes to the keys that a client reads or changes;
+//! - `cache_leases`: holds back writes to the keys that a cache serves;
 //! - `blocked_clients`: clients that wait for the elements of a collection;
 //! - `log_readers`: lets backups read the log;
 //! - `replicas`: the voters and learners, and their nodes;
 //! - `changes`: configuration changes, leadership transfers, removed replicas;
-//! - `elections`: votes and campaigns; `contact`: the silence of the leader;
+//! - `elections`: votes and campaigns; `contact`: what a replica does that hears no leader;
 //! - `transfers`: sends and receives snapshots for replicas that lag too far;
 //! - `backlog`: sends replicas the entries that they lack, once and a part at a time;
 //! - `persistence`: writes to the disk, and the messages that wait for them;
-//! - `split`: splits the partition, and founds its child;
+//! - `split`: splits the partition, and creates its child;
 //! - `messages`: checks the messages of other replicas;
 //! - `disk_full`, `offers`: leadership and proposals while disks are full;
 //! - `recovery`: restores a replica after a restart, and recovers a group that lost its majority;

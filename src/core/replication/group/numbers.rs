@@ -6,10 +6,9 @@
 //!
 //! **Method.** Nodes tell each other the highest number that they know: issued by a partition, or accepted as a token.
 //! - *A much higher token is refused.* [`MAX_AHEAD`] allows for numbers that were issued since the last message. After
-//!   a recovery, a partition's numbers leap, and others may refuse its tokens for some seconds; clients repeat the
-//!   write.
-//!   A key whose own fence is that high takes any token: it is from protocol 6, which accepted tokens from elsewhere,
-//!   such as times.
+//!   a recovery, a partition's numbers leap, and others may refuse its tokens for some seconds; clients retry the
+//!   write. A key that was written with so high a token takes any token: that write is from protocol 6, which accepted
+//!   tokens from elsewhere, such as times.
 //! - *A grant continues above that number.* So the next holder of a lock can write what earlier tokens have written, no
 //!   matter which lock those were from, or whether they were invented.
 //!

@@ -1,9 +1,9 @@
 //! What a replica writes to the disk of its node, and the messages that wait for it: see `pass`.
 //!
-//! **Rule.** A snapshot on the disk replaces the entries before it, so it must be complete before anything counts on it.
-//! A small one is part of a batch. A large one would delay the writes of all other partitions, so it is saved beside the
-//! batches, and a later batch refers to it. If the replica writes another snapshot in the meantime, the earlier one is
-//! discarded: the disk would go back.
+//! **Rule.** A snapshot on the disk replaces the entries before it, so it must be complete before anything counts on
+//! it. A small one is part of a batch. A large one would delay the writes of all other partitions, so it is saved
+//! beside the batches, and a later batch refers to it. If the replica writes another snapshot in the meantime, the
+//! earlier one is discarded: it would put an older state on the disk.
 
 use std::collections::VecDeque;
 

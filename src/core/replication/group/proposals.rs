@@ -1,8 +1,8 @@
-//! Adds proposals to the log, applies entries, and answers the proposers.
+//! Adds proposals to the log, applies entries, and responds to the proposers.
 //!
-//! **Rule.** A proposal is answered exactly once, and never with more than is known: with the reply when its own entry
-//! (same index *and* term) is applied; with *not leader* when it was never in the log or another entry has replaced it;
-//! with *unknown* when this node lost its leadership before either was known.
+//! **Rule.** A proposal gets exactly one response, which never says more than is known. It is the reply when the
+//! proposal's own entry (same index *and* term) is applied. It is *not leader* when the proposal was never in the log,
+//! or another entry has replaced it. It is *unknown* when this node lost its leadership before either was known.
 //!
 //! The proposals of one pass go to Raft as one message, so that they reach the followers as one.
 //!

@@ -1,15 +1,15 @@
 //! Linearizable reads and waits.
 //!
-//! **Rule.** The state that answers a read has every write that was acknowledged before the read began. There are two
+//! **Rule.** The state that serves a read has every write that was acknowledged before the read began. There are two
 //! ways. In a *round* (Ongaro 6.4), a quorum confirms *after* the read arrived that this replica still leads, and the
 //! state has reached the index that was committed then. Or the *leader lease* of an earlier round is still valid: each
 //! follower that responded supports no other node for a while after the leader asked, so no other node can have
 //! acknowledged a write. In both cases the leader must first have applied an entry of its own term: before that it does
 //! not know which entries its predecessors committed.
 //!
-//! A wait is a read that is answered at the next change; it ends with the leadership.
+//! A wait is a read that gets its response at the next change; it ends with the leadership.
 //!
-//! A read of a key that a transaction is changing waits for the decision. The state that then answers it is later than
+//! A read of a key that a transaction is changing waits for the decision. The state that then serves it is later than
 //! the one that it was allowed to see, so the rule holds.
 
 use std::collections::VecDeque;

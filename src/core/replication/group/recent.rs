@@ -1,4 +1,5 @@
-//! Which keys changed recently, for clients that watch a prefix, and how, for clients that listen to events.
+//! Records which keys changed recently, for clients that watch a prefix. It also records how they changed, for clients
+//! that listen to events.
 //!
 //! **Rule.** While a client watches a prefix, the leader records which keys change. A watcher names the position up to
 //! which it knows all changes, and gets the present state of every key that changed after it. If the record does not

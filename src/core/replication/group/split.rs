@@ -1,4 +1,5 @@
-//! A replica's part in a split.
+//! A replica's part in a split. The partition keeps the lower *half* of its keys, and a new partition, its *child*,
+//! gets the upper half.
 //!
 //! 1. Each replica prepares its two halves while it serves, and tells the leader when it is ready.
 //! 2. The leader proposes the split. Until that is applied, it takes no client's write and has no leader lease. So each

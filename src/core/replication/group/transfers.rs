@@ -5,7 +5,7 @@
 //! renews the vote guard like any message from the leader, so that a long transfer does not look like silence.
 //!
 //! **On the disk first.** A durable replica saves a large snapshot before it offers it to Raft: see `persistence`.
-//! Meanwhile it answers that it has everything, and the sender asks now and then.
+//! Meanwhile it responds that it has all pieces, and the sender polls it until the snapshot is installed.
 //!
 //! **No size is too large.** Neither side holds more than a few pieces. The leader keeps the log entries after the
 //! snapshot until the replica has caught up, however many there are, as long as they are fewer bytes than the state

@@ -1,11 +1,12 @@
-//! Key leases: for a moment, the leader proposes no write of other clients to them.
+//! Key leases: for a moment, the leader proposes no other client's write to some keys.
 //!
 //! **Problem.** A transaction fails if a key changes after it was read. Clients near the leader are always faster than
-//! others, and some key of a large read or a backup always changes. So these would never succeed.
+//! others, and some key of a large read or a backup always changes. So the transactions of far clients, large reads and
+//! backups would never succeed.
 //!
 //! **Method.** Such a client asks for a key lease. While that runs, the leader refuses other transactions at its keys,
 //! so their clients ask for leases, too. It holds plain writes back, and proposes them before the next lease begins.
-//! The client gets its answer when earlier writes are applied and prepared transactions have released the keys.
+//! The client gets its response when earlier writes are applied and prepared transactions have released the keys.
 //!
 //! A plain write is held back for half a second. Then it passes, unless the key lease is *long*: such a one refuses it,
 //! and its client sends it again until its deadline. Each piece of the holder's transaction renews a long key lease.
@@ -13,8 +14,8 @@
 //! A transaction has the same *rank* in all partitions and attempts. It waits for older leases, and takes younger ones
 //! away (wound-wait: Rosenkrantz, Stearns and Lewis, 1978). So no clients wait in a circle, and the oldest succeeds.
 //!
-//! **Only progress depends on key leases**: commits and second looks compare versions. A lease ends with its holder's
-//! write, on request, after its duration, and with the leadership.
+//! **Only progress depends on key leases**: a commit, or the check after a read, still compares versions. A lease ends
+//! with its holder's write, on request, after its duration, and with the leadership.
 
 mod table;
 

@@ -1,11 +1,13 @@
-//! Finds out whether a client's swarm is out of reach, before the client follows a restored copy.
+//! Checks that a client's swarm is out of reach, before the client follows a *restored copy*: a swarm that was restored
+//! from its backup.
 //!
-//! **Problem.** To have no link with a member says little: after a rolling restart or a pause, a copy may only have answered
-//! first. Its client would write to the copy, and hold locks there, while the original serves.
+//! **Problem.** A missing link with a member says little: after a rolling restart or a pause of the process, the copy
+//! may only have responded first. The client would write to the copy, and hold locks there, while the original serves.
 //!
-//! **Method.** A task dials every member with data anew. The swarm is *silent* once none has answered for [`SILENCE`] after
-//! the last of those dials has begun. The task goes on dialling, so that this is still true when the client moves. It ends
-//! after an answer, after a pause of the process, and when the client no longer asks. The next question starts it again.
+//! **Method.** A task dials every member with data anew. The swarm is *silent* once none has responded for [`SILENCE`]
+//! after the last of those dials has begun. The task goes on dialling, so that this is still true when the client
+//! moves. It ends after a response, after a pause of the process, and when the client no longer asks. The next call of
+//! [`SilenceCheck::is_silent`] starts it again.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -21,18 +23,18 @@ use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{MemberView, RedialState, Rpc};
 
-/// How long the members have to answer. Each is dialled at least twice in this time.
+/// How long the members have to respond. Each is dialled at least twice in this time.
 const SILENCE: Duration = Duration::from_secs(5);
-/// Time between two looks at the dials.
+/// Time between two polls of the dials.
 const TICK: Duration = Duration::from_millis(100);
-/// A longer time between two looks shows that the process was paused.
+/// A time between two polls that shows that the process was paused.
 const PAUSE: Duration = Duration::from_secs(1);
-/// The task ends if the client has not asked for this long.
-const UNASKED: Duration = Duration::from_secs(10);
+/// The time without a call of [`SilenceCheck::is_silent`] after which the task ends.
+const IDLE_LIMIT: Duration = Duration::from_secs(10);
 
-/// Dropping it ends its task.
+/// The check of one swarm. Dropping it ends its task.
 #[derive(Debug, Default)]
-pub(super) struct RollCall {
+pub(super) struct SilenceCheck {
     task: JoinSet<()>,
     state: Arc<Mutex<State>>,
 }
@@ -40,13 +42,13 @@ pub(super) struct RollCall {
 #[derive(Debug, Default)]
 struct State {
     asked_at: Timestamp,
-    /// The time of the last look, if the swarm was silent then.
+    /// The time of the last poll, if the swarm was silent then.
     silent_at: Option<Timestamp>,
     has_warned: bool,
 }
 
-impl RollCall {
-    /// Whether these members are silent by now. Begins to dial them, unless that is under way.
+impl SilenceCheck {
+    /// Whether these members are silent by now. Begins to dial them, unless the task does that already.
     pub(super) fn is_silent(&mut self, members: Vec<MemberView>, rpc: &AnyRpc, clock: &Clock) -> bool {
         let now = clock();
         self.task.try_join_next();
@@ -76,7 +78,7 @@ async fn run(members: Vec<MemberView>, rpc: AnyRpc, clock: Clock, state: Arc<Mut
         let is_over = all_dialled_at.is_some_and(|at| now.since(at) >= SILENCE);
         let mut state = lock(&state);
         state.silent_at = None;
-        // An answer ends the task no sooner than silence would, so a busy member isn't dialled again and again.
+        // A response ends the task no sooner than silence would, so a busy member isn't dialled again and again.
         let answered = dials.iter().position(|dial| *dial == RedialState::Answered).filter(|_| is_over);
         if let Some(at) = answered
             && !std::mem::replace(&mut state.has_warned, true)
@@ -87,7 +89,7 @@ async fn run(members: Vec<MemberView>, rpc: AnyRpc, clock: Clock, state: Arc<Mut
                  client stays. If that swarm is lost for good, end that member, or restart this program."
             );
         }
-        if answered.is_some() || now.since(before) >= PAUSE || now.since(state.asked_at) >= UNASKED {
+        if answered.is_some() || now.since(before) >= PAUSE || now.since(state.asked_at) >= IDLE_LIMIT {
             return;
         }
         if is_over && dials.iter().all(|dial| *dial == RedialState::Unanswered) {
@@ -140,7 +142,7 @@ mod tests {
             Timestamp::ZERO + start.elapsed() + paused
         });
         let members = view(3).members;
-        let (rpc, mut call) = (AnyRpc::new(Dials { start, state }), RollCall::default());
+        let (rpc, mut call) = (AnyRpc::new(Dials { start, state }), SilenceCheck::default());
         while start.elapsed().as_secs() < 60 {
             if call.is_silent(members.clone(), &rpc, &clock) {
                 return Some(start.elapsed().as_secs());
