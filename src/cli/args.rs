@@ -276,7 +276,8 @@ fn overview(root: &clap::Command) -> String {
 /// A heading and words, in as many lines as they need.
 fn wrapped(heading: &str, words: impl Iterator<Item = String>) -> String {
     let bold = Style::new().bold();
-    let (mut text, mut column) = (format!("{bold}{heading:<8}{bold:#}"), 8);
+    let mut text = format!("{bold}{heading:<8}{bold:#}");
+    let mut column = 8;
     for word in words {
         if column + 1 + word.len() > WIDTH {
             text += "\n        ";

@@ -25,7 +25,8 @@ pub(super) fn rewritten(args: &[OsString], definition: &clap::Command) -> Option
     let mut words = words(options, definition);
     let has = |name| words.iter().any(|word| name_of(word) == name);
     let mut plain = (0..words.len()).filter(|at| !name_of(&words[*at]).starts_with('-'));
-    let (command, action) = (plain.next()?, plain.next());
+    let command = plain.next()?;
+    let action = plain.next();
     let has_node_options = has("--join") || has("--no-mdns");
     // Words by their position, options by their name; an empty text drops the option.
     let mut replaced: Vec<(usize, &str)> = Vec::new();
@@ -132,7 +133,8 @@ pub(super) fn apply_join_variable(target: &mut Target) {
                 "the swarm of `roundtable login`; set ROUNDTABLE_SERVER for another"
             }
             _ => {
-                (target.server, target.sources.server) = (addresses, Source::Variable);
+                target.server = addresses;
+                target.sources.server = Source::Variable;
                 return;
             }
         }

@@ -66,13 +66,15 @@ impl CongestionWindow {
 
     /// A piece of this size was confirmed, this long after it was first sent.
     pub fn confirmed(&mut self, bytes: usize, took: Duration) {
-        (self.shortest, self.latest) = (self.shortest.min(took), took);
+        self.shortest = self.shortest.min(took);
+        self.latest = took;
         let target =
             (self.shortest + 2 * MIN_QUEUE).clamp(TARGET, LONG_TARGET).max(self.shortest + MIN_QUEUE);
         let share = |part: Duration| {
             usize::try_from(bytes as u128 * part.as_micros() / target.as_micros()).unwrap_or(bytes)
         };
-        let (more, less) = (share(target.saturating_sub(took)), share(took.saturating_sub(target)));
+        let more = share(target.saturating_sub(took));
+        let less = share(took.saturating_sub(target));
         let window = (self.window + more).saturating_sub(less.min(bytes / 2));
         self.window = window.clamp(SMALL_BYTES, self.widest);
     }

@@ -346,7 +346,8 @@ impl Net {
         forwards: Option<&'a Responder>,
     ) -> impl Future<Output = Result<Response, RpcError>> + use<'a> {
         // Outside the future, which then holds the value only once.
-        let (body, level) = (encode(request), request.level());
+        let body = encode(request);
+        let level = request.level();
         let may_be_relayed = self.shared.us.role == Role::Client && request.may_be_relayed();
         async move {
             let link = match self.member(to) {

@@ -671,7 +671,9 @@ impl SwarmTask {
         };
         roundtable_core::log::debug!(?target, reason, ?error, "dial failed");
         self.shared.failed(target, failure);
-        let (shared, target, address) = (Arc::clone(&self.shared), target.clone(), address.map(without_peer));
+        let shared = Arc::clone(&self.shared);
+        let target = target.clone();
+        let address = address.map(without_peer);
         let check = address.clone().zip(self.shared.access.prologue.of_protocol_6()).filter(|_| may_be_old);
         let report = move |reason: &str| match (target, address) {
             (DialTarget::Address(typed), _) => shared.dial_failed(&typed, failure, reason),
@@ -731,7 +733,8 @@ impl SwarmTask {
 
     fn report_strangers(&mut self) {
         let now = Instant::now();
-        let (shared, accepted) = (&self.shared, self.last_accepted);
+        let shared = &self.shared;
+        let accepted = self.last_accepted;
         self.strangers.retain(|(since, from, reason)| {
             let is_over = now >= *since + STRANGER_DELAY;
             if is_over && accepted.is_none_or(|accepted| accepted + STRANGER_DELAY < *since) {

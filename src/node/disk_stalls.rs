@@ -83,7 +83,8 @@ impl StallDetector {
 
     /// The node has entered another swarm, whose batches are counted from the beginning.
     pub(super) fn begin(&mut self) {
-        (self.given, self.written) = (0, 0);
+        self.given = 0;
+        self.written = 0;
     }
 }
 

@@ -104,7 +104,8 @@ impl Node {
         let unregister = parts.signals.stop.child_token();
         let mut tasks = JoinSet::new();
         if let Some(search) = parts.search {
-            let (signals, events) = (Arc::clone(&parts.signals), parts.signals.events.subscribe());
+            let signals = Arc::clone(&parts.signals);
+            let events = parts.signals.events.subscribe();
             tasks.spawn(boxed(obstacles::watch(search, parts.rpc.clone(), signals, events)));
         }
         let is_durable = parts.runtime.data().is_some();
@@ -158,7 +159,8 @@ impl Node {
     /// Keeps the node registered until it stops or has left, so that other processes of this user find it.
     pub(crate) fn keep_registered(&self, local_nodes: LocalNodes) {
         let run = local_nodes.run(Arc::clone(&self.signals), self.rpc.inputs.clone());
-        let (unregister, left) = (self.unregister.clone(), self.signals.left.clone());
+        let unregister = self.unregister.clone();
+        let left = self.signals.left.clone();
         self.tasks().spawn(self.holding.track_future(async move {
             tokio::select! {
                 biased;

@@ -255,7 +255,8 @@ pub(super) fn inlet(services: Arc<Services>, memory_limit: u64) -> (Inlet, Inbox
     let links = Arc::new(LinkChanges::default());
     let wake = Arc::new(Notify::new());
     let last_iteration = Arc::new(LastIteration(AtomicU64::new(Clock.now().as_micros())));
-    let (older_work, refusals) = (Arc::default(), Arc::default());
+    let older_work = Arc::default();
+    let refusals = Arc::default();
     let inlet = Inlet {
         inputs: sender,
         links: Arc::clone(&links),

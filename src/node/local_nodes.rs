@@ -224,7 +224,11 @@ impl LocalNodes {
     fn register(&mut self, stage: RegisteredStage) {
         let secret = self.net.secret().map(|secret| secret.to_text().into());
         let reached = self.net.reached();
-        self.update(|us| (us.stage, us.secret, us.reached) = (stage, secret, reached));
+        self.update(|us| {
+            us.stage = stage;
+            us.secret = secret;
+            us.reached = reached;
+        });
     }
 
     fn update(&mut self, change: impl FnOnce(&mut Registration)) {

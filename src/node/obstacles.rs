@@ -69,7 +69,8 @@ pub(super) async fn watch(
     mut events: Receiver<NodeEvent>,
 ) {
     let watch = Watch { search, rpc, signals };
-    let (mut looks, mut logged) = (FuturesUnordered::new(), BTreeSet::new());
+    let mut looks = FuturesUnordered::new();
+    let mut logged = BTreeSet::new();
     loop {
         let obstacles = tokio::select! {
             // The last event may say why the node ends.
@@ -188,7 +189,8 @@ impl Watch {
             // Those have warnings of their own.
             return None;
         }
-        let (name, ours) = (&self.search.swarm, *self.signals.entered.borrow());
+        let name = &self.search.swarm;
+        let ours = *self.signals.entered.borrow();
         let is_seed = self.search.seeds.iter().any(|seed| seed == address);
         let is_ours = found.as_ref().is_some_and(|found| Some(found.swarm) == ours);
         if (is_seed || is_ours) && self.is_alone() {

@@ -56,7 +56,8 @@ impl NodeRpc {
         }
         let held = held.ok_or(RpcError::NotSent("the node's queue is full"))?;
         let (respond, response) = oneshot::channel();
-        let (respond, arrived) = (Respond::Here(respond), Clock.now());
+        let respond = Respond::Here(respond);
+        let arrived = Clock.now();
         let input = Input::Request { request, respond, arrived, held: Some(InputBudget::without_link(held)) };
         self.inputs.try_send(input).map_err(|_| RpcError::NotSent("the node's queue is full"))?;
         answered(timeout, response).await

@@ -73,7 +73,8 @@ impl Node {
 /// Ends the node's start in each swarm as soon as it is ready, even if no probe asks. Otherwise a later first probe would
 /// blame it for another node that is down.
 pub(super) async fn note_readiness(client: Client, me: NodeId, mut swarm: watch::Receiver<Option<SwarmId>>) {
-    let (mut marks, mut marked_in) = (Marks::default(), None);
+    let mut marks = Marks::default();
+    let mut marked_in = None;
     while let Ok(current) = swarm.wait_for(Option::is_some).await.map(|current| *current) {
         if std::mem::replace(&mut marked_in, current) != current {
             marks = Marks::default();

@@ -34,7 +34,8 @@ pub(super) async fn watch(rpc: NodeRpc, swarm: String, has_mdns: bool) {
     let mut twins = BTreeSet::new();
     sleep(CHECK_INTERVAL).await;
     loop {
-        let (mut suspects, mut discovery) = (std::mem::take(&mut twins), None);
+        let mut suspects = std::mem::take(&mut twins);
+        let mut discovery = None;
         for _ in 0..CHECKS_PER_ROUND {
             let is_alone = has_mdns && rpc.net.linked().is_empty();
             discovery = if is_alone { discovery.or_else(|| claims_of(rpc.me).ok()) } else { None };

@@ -42,7 +42,8 @@ pub(super) fn settled<'a>(
     let listed =
         listed.filter(|old| known.saved.as_ref().is_none_or(|it| it.swarm.is_none() && it.name == old.name));
     let current = listed.or_else(|| known.current()).filter(|_| known.swarms.len() > 1)?;
-    let (theirs, back) = (current.described(), known.how_to_use(current));
+    let theirs = current.described();
+    let back = known.how_to_use(current);
     let is_at_work = current.live_service().is_some()
         || (current.login.is_some() && !current.is_elsewhere() && !ours.is_joined)
         || (current.name == DEFAULT_SWARM

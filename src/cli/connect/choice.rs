@@ -133,17 +133,21 @@ pub(super) fn choose(known: &mut Known, asked: Asked) -> Result<Choice, Failure>
                 (swarm, choice.note) = known.beside_plain_node(swarm);
             }
             choice.login = swarm.login.clone().filter(|_| !swarm.is_served());
-            (choice.name, choice.id, choice.swarm) = (swarm.name.clone(), swarm.id, Some(swarm.clone()));
+            choice.name = swarm.name.clone();
+            choice.id = swarm.id;
+            choice.swarm = Some(swarm.clone());
         }
     } else if let Some(ticket) = tickets.first() {
-        (choice.name, choice.id) = (ticket.name.clone(), ticket.swarm);
+        choice.name.clone_from(&ticket.name);
+        choice.id = ticket.swarm;
     } else {
         // Only the node at an address can say what its swarm is. The connection tries the likeliest login there.
         let all = named.map_or_else(|| known.swarms.iter().collect(), |text| known.called(text));
         let is_running_there = |swarm: &&Swarm| is_there(swarm) && !swarm.nodes.is_empty();
         let by_id = all.first().copied().filter(|swarm| named.is_some_and(|text| swarm.name != text));
         if let Some(swarm) = by_id.or(all.iter().copied().find(is_running_there)) {
-            (choice.name, choice.id) = (swarm.name.clone(), by_id.and_then(|swarm| swarm.id));
+            choice.name.clone_from(&swarm.name);
+            choice.id = by_id.and_then(|swarm| swarm.id);
         }
         let with_login = all.iter().filter(|swarm| swarm.login.is_some());
         let likeliest = with_login.max_by_key(|swarm| (is_there(swarm), known.is_last_login(swarm)));
@@ -194,7 +198,8 @@ impl Known {
             }
             (false, _) => return (current, None),
         };
-        let (name, switch) = (other.described(), self.how_to_use(other));
+        let name = other.described();
+        let switch = self.how_to_use(other);
         (
             used,
             Some(format!(
@@ -252,7 +257,8 @@ impl Known {
     fn claim(&self, swarm: &Swarm, is_named: bool) -> Claim {
         let is_saved = swarm.id.is_some() && self.saved.as_ref().is_some_and(|it| it.swarm == swarm.id);
         let has_chosen_login = self.saved.is_none() && matches!(self.last_login, Some((_, true)));
-        let (runs, lasts) = (!swarm.nodes.is_empty(), swarm.has_lasting_node());
+        let runs = !swarm.nodes.is_empty();
+        let lasts = swarm.has_lasting_node();
         let has_name = is_named || swarm.name == DEFAULT_SWARM;
         let claims = [
             (Claim::Saved, is_saved),

@@ -50,9 +50,11 @@ pub(crate) async fn redeemed(
     let code = given.remove(index).0.parse()?;
     let addresses = addresses_among(&given, guest)?;
     note("looking for the machine that shows this code");
-    let (search, sightings) = (Search { guest, has_address: !addresses.is_empty() }, Mutex::default());
+    let search = Search { guest, has_address: !addresses.is_empty() };
+    let sightings = Mutex::default();
     let mut redeeming = std::pin::pin!(redeem_noting(code, &addresses, LIMIT, &sightings));
-    let (mut pause, mut told) = (SILENT_SEARCH, String::new());
+    let mut pause = SILENT_SEARCH;
+    let mut told = String::new();
     let found = loop {
         if let Ok(found) = timeout(pause, &mut redeeming).await {
             break found;
@@ -61,7 +63,8 @@ pub(crate) async fn redeemed(
         if findings != told {
             note(&format!("still looking: {findings}"));
         }
-        (pause, told) = (NEWS_INTERVAL, findings);
+        pause = NEWS_INTERVAL;
+        told = findings;
     };
     let Admission { ticket, host, words } = found.map_err(|error| {
         let is_wrong = matches!(error, RedeemError::WrongCode | RedeemError::TooManyGuesses);

@@ -96,7 +96,8 @@ impl Swarm {
     /// one with the lowest port.
     pub(crate) fn main_node(&self) -> Option<NodeId> {
         let is_on_network = |node: &Registration| node.addresses.iter().any(|it| !is_loopback(it));
-        let (members, service) = (self.nodes.iter().filter(|node| node.is_member()), self.service_node());
+        let members = self.nodes.iter().filter(|node| node.is_member());
+        let service = self.service_node();
         let rank = |node: &&Registration| (Some(*node) != service, port_of(node));
         members.filter(|node| is_on_network(node)).min_by_key(rank)?.node.parse().ok()
     }

@@ -93,7 +93,9 @@ pub(crate) struct Follower<W> {
 impl<W: Watching> Follower<W> {
     pub(crate) fn new(watch: W, at_outage: AtOutage, session: &Session) -> Self {
         let Session { client, connection, target } = session;
-        let (net, client, target) = (connection.net().clone(), client.clone(), target.clone());
+        let net = connection.net().clone();
+        let client = client.clone();
+        let target = target.clone();
         Self { watch, at_outage, told: Told::Answers, net, is_local: connection.is_local(), client, target }
     }
 

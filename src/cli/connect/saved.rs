@@ -57,7 +57,8 @@ impl Saved {
     ) -> io::Result<()> {
         let directory = state::directory().ok_or_else(|| io::Error::other(crate::os::words::NO_HOME))?;
         let others = entries().into_iter().filter(|entry| !entry.is_for(apart));
-        let (machine, login) = (machine_id(), last_login.map(id));
+        let machine = machine_id();
+        let login = last_login.map(id);
         let entry = saved.map(|saved| Entry { machine, apart: apart.map(Path::to_owned), login, saved });
         let entries: Vec<Entry> = entry.into_iter().chain(others).take(MAX_CHOICES).collect();
         private::make_directory(&directory)?;

@@ -65,7 +65,8 @@ impl Search {
     }
 
     fn of_unreached(self, Unreached { address, fault, .. }: &Unreached) -> String {
-        let (shown, open) = (plain_address(address), open_port(address));
+        let shown = plain_address(address);
+        let open = open_port(address);
         match fault {
             _ if !self.has_address => {
                 format!(

@@ -147,7 +147,9 @@ impl Target {
 
     /// Lets advice and the commands that this process starts mean the swarm of a node here.
     pub(crate) fn adopt_swarm(&self, swarm: &Swarm, known: &Known) {
-        let (name, id, source) = (swarm.name.clone(), swarm.id, self.sources.swarm);
+        let name = swarm.name.clone();
+        let id = swarm.id;
+        let source = self.sources.swarm;
         self.adopt(&Choice { name, id, swarm: Some(swarm.clone()), source, ..Choice::default() }, known);
     }
 

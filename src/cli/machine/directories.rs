@@ -169,7 +169,8 @@ impl Candidates {
             }
             entries => entries?,
         };
-        let (mut last, mut directories) = (0, Vec::new());
+        let mut last = 0;
+        let mut directories = Vec::new();
         for entry in entries {
             let name = entry?.file_name();
             let Some((number, suffix)) = name.to_str().and_then(numbered) else { continue };
@@ -211,7 +212,8 @@ impl Candidates {
     /// the system, they are those of this machine.
     pub(crate) fn passed_over(&self) -> Option<String> {
         let lines = self.foreign.iter().filter_map(|directory| {
-            let (path, node) = (directory.path.display(), directory.node.as_ref()?);
+            let path = directory.path.display();
+let node = directory.node.as_ref()?;
             let weight = if node.is_weightless == Some(true) { " --weight 0" } else { "" };
             Some(format!(
                 "{path} has data of the swarm `{}` ({}) from a machine with another id. If that was this one, \
@@ -259,7 +261,8 @@ impl Candidates {
     /// machine, and too few of them run. For other swarms, only the running node finds out what is missing.
     pub(crate) fn missing_nodes(&self, request: &DirectoryRequest) -> Option<String> {
         let node = self.tried.as_ref()?;
-        let (all, here) = (node.members.len() + 1, self.swarms.iter().filter(|it| Some(**it) == node.swarm));
+        let all = node.members.len() + 1;
+        let here = self.swarms.iter().filter(|it| Some(**it) == node.swarm);
         let running = node.members.iter().filter(|member| request.running.contains(member)).count() + 1;
         // Any one node of three or more may be missing. Of two, the one that stopped last may serve alone.
         let to_start = all - running;
@@ -288,7 +291,8 @@ impl Candidates {
     pub(crate) fn set_aside(&mut self) -> Result<Vec<PathBuf>, Failure> {
         let all = self.fitting.drain(..).chain(self.of_other_kind.drain(..));
         let (blank, old): (Vec<_>, Vec<_>) = all.partition(Directory::is_blank);
-        (self.fitting, self.beside) = (blank.into(), None);
+        self.fitting = blank.into();
+        self.beside = None;
         let renamed = old.iter().filter_map(|directory| {
             let failure = |error| format!("not started: cannot rename {}: {error}", directory.path.display());
             set_aside(&directory.path).map_err(|error| Failure::other(failure(error))).transpose()

@@ -35,7 +35,8 @@ pub(crate) struct OtherNode {
 
 impl OtherNode {
     fn read(home: PathBuf, swarm_name: String, swarm: Option<SwarmId>, is_service: bool) -> Self {
-        let (is_on_network, settings) = (directories::is_on_network(&home), SavedSettings::read(&home));
+        let is_on_network = directories::is_on_network(&home);
+        let settings = SavedSettings::read(&home);
         Self { home, swarm_name, swarm, is_service, is_on_network, settings }
     }
 

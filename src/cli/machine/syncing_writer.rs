@@ -36,7 +36,8 @@ impl<'a> SyncingWriter<'a> {
             spawn_blocking(move || or_plain_sync(&file, file.sync_data()).map(|()| evict(&file)))
         });
         let synced = ready!(Pin::new(syncing).poll(context));
-        (self.syncing, self.unsynced) = (None, 0);
+        self.syncing = None;
+        self.unsynced = 0;
         Poll::Ready(synced?)
     }
 }

@@ -172,7 +172,8 @@ impl UserFile {
             sync_name(&whole)?;
             kept.map_or(Ok(()), |old| overwrite(&old, &new).and_then(|()| fs::remove_file(&whole)))
         };
-        let (path, whole) = (self.path.display(), whole.display());
+        let path = self.path.display();
+        let whole = whole.display();
         commit().map_err(|error| {
             Failure::other(format!("{path}: {error}: it may be incomplete; {whole} has the whole output"))
                 .partly()
@@ -247,7 +248,8 @@ pub(crate) fn followed(path: &Path) -> Option<PathBuf> {
 
 /// Copies a file over another. What makes that longer comes first, so that a full disk leaves it as it was.
 fn overwrite(old: &File, new: &File) -> io::Result<()> {
-    let (before, after) = (old.metadata()?.len(), new.metadata()?.len());
+    let before = old.metadata()?.len();
+    let after = new.metadata()?.len();
     let copy = |mut old: &File, mut new: &File, from, bytes| {
         old.seek(SeekFrom::Start(new.seek(SeekFrom::Start(from))?))?;
         io::copy(&mut new.take(bytes), &mut old)

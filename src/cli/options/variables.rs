@@ -115,8 +115,8 @@ pub(crate) fn named(mut error: clap::Error, command: &Command) -> clap::Error {
     let source =
         options(command).into_iter().find(|option| is_shown(option) && value(option).is_some_and(has_it));
     if let Some(name) = source.and_then(Arg::get_env) {
-        let (tip, escaped) =
-            (format!("the variable {} has this value", name.display()), invalid.escape_debug());
+        let tip = format!("the variable {} has this value", name.display());
+        let escaped = invalid.escape_debug();
         error.insert(ContextKind::InvalidValue, ContextValue::String(escaped.to_string()));
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }

@@ -172,7 +172,8 @@ impl Outlet {
         write: impl FnMut(&[u8]) -> io::Result<usize> + Send + 'static,
     ) -> io::Result<Arc<Self>> {
         let outlet = Arc::new(Self::default());
-        let (shared, mut sink) = (Arc::clone(&outlet), Sink { write, format, dropped: 0, is_torn: false });
+        let shared = Arc::clone(&outlet);
+        let mut sink = Sink { write, format, dropped: 0, is_torn: false };
         std::thread::Builder::new().name("output".to_owned()).spawn(move || {
             loop {
                 shared.step(&mut sink);

@@ -56,7 +56,8 @@ impl Live {
 
     /// Shows this text from now on.
     pub(crate) fn show(&mut self, text: String) {
-        let (bar, message) = (self.bar.clone(), harmless(&text));
+        let bar = self.bar.clone();
+        let message = harmless(&text);
         if self.shown != text && outlet::draw(Stream::Out, move || bar.set_message(message)) {
             self.shown = text;
         }

@@ -288,7 +288,8 @@ fn escaped(bytes: &[u8], is_escaped: fn(char) -> bool) -> String {
 pub(crate) fn wrapped(text: &str, width: usize) -> String {
     let mut lines = Vec::new();
     for line in text.split('\n') {
-        let (mut begun, mut is_quoted) = (String::new(), false);
+        let mut begun = String::new();
+        let mut is_quoted = false;
         let ends_word = |c| {
             is_quoted ^= c == '`';
             c == ' ' && !is_quoted

@@ -51,7 +51,8 @@ impl Launch {
     ) -> io::Result<Attended<'a>> {
         // The command may fill the output that it shares with this process.
         outlet::detach_errors()?;
-        let (lease, grace) = (self.lease, self.grace.unwrap_or(self.lease / GRACE_SHARE));
+        let lease = self.lease;
+        let grace = self.grace.unwrap_or(self.lease / GRACE_SHARE);
         let start = Start {
             words: &self.words,
             has_input: self.has_input,

@@ -79,7 +79,8 @@ async fn run_each(
     running: &mut Option<Attended<'static>>,
 ) -> Result<End, Failure> {
     let mut signals = Signals::new()?;
-    let (mut status, mut was_slow) = (ExitStatus::default(), false);
+    let mut status = ExitStatus::default();
+    let mut was_slow = false;
     for left in (0..most).rev() {
         let run = tokio::select! {
             biased;

@@ -89,7 +89,8 @@ impl<R: Rpc> Client<R> {
         let grant = Grant { rights: rights.clone(), note: note.into() };
         let mut changed =
             self.erased().change_access(AccessChange::Issue(secret.id(), secret.check_key(), grant)).await?;
-        (changed.ticket.secret, changed.ticket.rights) = (Some(secret), rights);
+        changed.ticket.secret = Some(secret);
+        changed.ticket.rights = rights;
         Ok(changed)
     }
 
@@ -169,7 +170,8 @@ impl Client {
         avoid: Option<NodeId>,
         request: impl Fn(Duration) -> AccessRequest,
     ) -> Result<AccessResponse, Error> {
-        let (rpc, until) = (self.rpc(), self.now() + self.deadline());
+        let rpc = self.rpc();
+        let until = self.now() + self.deadline();
         let mut view = self.known_view().await?;
         let mut last = Error::Unreachable;
         while self.now() + PAUSE < until {

@@ -111,7 +111,8 @@ impl UpgradeStatus {
     fn of(view: &SwarmView, answers: &[(&NodeStatus, Option<Description>)]) -> Self {
         let members = view.members.iter().filter(|member| member.on_ring).chain(view.holders());
         let mut nodes: BTreeMap<_, _> = members.map(|member| (member.node, None)).collect();
-        let (mut levels, mut serving) = (BTreeMap::new(), BTreeSet::new());
+        let mut levels = BTreeMap::new();
+        let mut serving = BTreeSet::new();
         for (status, description) in answers {
             let (level, needs) =
                 description.as_ref().map_or((Level::ONE, Level::ONE), |it| (it.program, it.facts.level));

@@ -343,7 +343,9 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
 
     /// One try to add the snapshots of these partitions to the file. Returns the bytes of the largest.
     async fn copy(&mut self, partitions: &[PartitionRef]) -> Result<u64, BackupError> {
-        let (logs, has_logs, is_alone) = (&self.logs, self.has_logs, partitions.len() == 1);
+        let logs = &self.logs;
+        let has_logs = self.has_logs;
+        let is_alone = partitions.len() == 1;
         let prepare = move |partition| async move {
             // Before the export, so that no command is missed.
             let log = if has_logs { logs.read(partition, None, true).await? } else { None };
@@ -439,7 +441,8 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
             let pages = join_all(MAX_BATCH, reads.drain(..self.log_batch.min(reads.len())).map(read));
             self.log_batch = MAX_BATCH;
             for (partition, page) in pages.await {
-                let (id, log) = (partition.span.id(), &mut self.partitions.entry(partition).or_default().log);
+                let id = partition.span.id();
+                let log = &mut self.partitions.entry(partition).or_default().log;
                 // A split counts as a gap, so that it doesn't interrupt the copy of another partition.
                 let page = page.or_else(|error| match error {
                     BackupError::Partition { error: Error::Split, .. } => Ok(None),
@@ -477,7 +480,8 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
     /// Where the logs end, along the ring. `None`: a partition must be copied again first.
     async fn cut(&mut self) -> Result<Option<(BackupMethod, Vec<u64>)>, BackupError> {
         let partitions = self.partition_refs();
-        let (client, mut fastest) = (self.logs.client.clone(), Duration::MAX);
+        let client = self.logs.client.clone();
+        let mut fastest = Duration::MAX;
         for tries in 0..MAX_MOMENTS {
             let needed = u32::try_from(fastest.as_millis() * 3 / 2).ok().filter(|_| tries >= SHORT_MOMENTS);
             let began = client.now();

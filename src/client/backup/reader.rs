@@ -214,7 +214,9 @@ impl<'a, R: AsyncRead + AsyncSeek + Unpin> BackupReader<'a, R> {
 
     /// Goes back to the first partition.
     pub(super) fn rewind(&mut self) {
-        (self.next, self.completion, self.second_pass) = (0, Completion::default(), None);
+        self.next = 0;
+        self.completion = Completion::default();
+        self.second_pass = None;
     }
 
     fn next_partition(&mut self) -> Option<(PartitionId, PartitionIndex)> {

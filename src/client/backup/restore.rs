@@ -283,9 +283,11 @@ async fn verify<F: AsyncRead + AsyncSeek + Unpin + Send>(
     reader: &mut BackupReader<'_, F>,
     progress: impl FnMut(u64) + Send,
 ) -> Result<Verified, RestoreError> {
-    let (mut keys, mut longest_lease_ms) = (0, 0);
+    let mut keys = 0;
+    let mut longest_lease_ms = 0;
     let mut highest = Version(0);
-    let (mut forgotten, mut fence) = (FencingToken(0), FencingToken(0));
+    let mut forgotten = FencingToken(0);
+    let mut fence = FencingToken(0);
     let backup = reader.identify(progress).await?;
     while let Some(state) = reader.next().await? {
         keys += state.len().saturating_sub(state.registered()) as u64;
@@ -460,7 +462,8 @@ impl RestoreTarget {
     async fn send(&self, parts: &mut ImportParts) -> Result<(), RestoreError> {
         parts.bytes = 0;
         let queues = std::mem::take(&mut parts.closed).into_iter().map(|(partition, queue)| {
-            let (target, partition_number) = (self.clone(), partition.span.number());
+            let target = self.clone();
+            let partition_number = partition.span.number();
             let send = move |(number, items): (u64, Vec<Imported>)| {
                 let target = target.clone();
                 async move {

@@ -40,8 +40,9 @@ pub(crate) async fn fetch_copies<'a, W: AsyncWrite + Unpin + Send>(
     let tickets = if has_tickets { client.saved_tickets().await? } else { None };
     let ticket_count = tickets.as_ref().map_or(0, |saved| saved.grants().len() as u64);
     let mut writer = Writer::begin_with(file, &header, FORMAT, tickets).await?;
-    let (mut contents, mut snapshots, mut datasets) =
-        (BackupContents::new(BackupMethod::Stale), Vec::new(), Vec::new());
+    let mut contents = BackupContents::new(BackupMethod::Stale);
+    let mut snapshots = Vec::new();
+    let mut datasets = Vec::new();
     let of = u32::try_from(chosen.len()).unwrap_or(u32::MAX);
     let mut done = BackupProgress { of, ..BackupProgress::default() };
     let mut found = Vec::new();
@@ -125,8 +126,8 @@ pub async fn write_copies<W: AsyncWrite + Unpin>(
 async fn survey(client: &Client, view: &Map) -> Result<Copies, Error> {
     let members =
         view.members.iter().filter(|member| member.holds_data() && member.state != MemberState::Left);
-    let (nodes, client): (Vec<_>, _) =
-        (members.map(|member| member.node).collect(), client.clone().telling_unfinished());
+    let nodes: Vec<_> = members.map(|member| member.node).collect();
+    let client = client.clone().telling_unfinished();
     let answers = join_all(
         CONCURRENT_MEMBERS,
         nodes.iter().map(|node| client.ask(*node, ListCopies { swarm: view.swarm })),
@@ -151,7 +152,8 @@ async fn survey(client: &Client, view: &Map) -> Result<Copies, Error> {
 fn choose(division: Division, copies: &Copies) -> Vec<(Span, Option<(NodeId, ReplicaCopy)>)> {
     let known: Vec<_> =
         copies.iter().filter_map(|(_, copy)| division.at(copy.depth)?.with_id(copy.partition)).collect();
-    let (mut open, mut chosen): (Vec<_>, _) = (division.spans().collect(), Vec::new());
+    let mut open: Vec<_> = division.spans().collect();
+    let mut chosen = Vec::new();
     while let Some(span) = open.pop() {
         if known.iter().any(|part| part.depth() > span.depth() && part.before(span.depth()) == span) {
             open.extend(span.halves().into_iter().flatten());

@@ -104,7 +104,8 @@ impl<R: Rpc> Client<R> {
             map => map.map(|_| self.erased())?,
         };
         let summary = restore_keys(client, &mut reader, progress).await?;
-        let (keys, of) = (summary.keys, summary.keys);
+        let keys = summary.keys;
+        let of = summary.keys;
         let interrupted = |error| RestoreError::Interrupted { keys, of, error: Box::new(error) };
         let Copied { datasets, scripts, left_out } =
             restore(client, &mut reader).await.map_err(interrupted)?;

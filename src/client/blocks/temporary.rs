@@ -45,7 +45,8 @@ impl Temporary {
             never = claim(client, &folder) => match never {},
         };
         // They may not exist. The members remove what cannot be removed now.
-        let (input, output) = (client.dataset(names.input), client.dataset(names.output));
+        let input = client.dataset(names.input);
+        let output = client.dataset(names.output);
         drop(tokio::join!(input.remove(), output.remove()));
         done
     }
@@ -86,7 +87,8 @@ pub async fn remove_abandoned(client: &Client, me: NodeId) -> Infallible {
 }
 
 async fn unowned(client: &Client, me: NodeId) -> Result<Vec<Vec<u8>>, Error> {
-    let (map, mut names) = (client.map().await?, Vec::new());
+    let map = client.map().await?;
+    let mut names = Vec::new();
     for (partition, _) in map.partitions().zip(&map.leaders).filter(|(_, leader)| **leader == Some(me)) {
         let mut next = Some(b".".to_vec());
         while let Some(after) = next.filter(|after| after.starts_with(b".")) {

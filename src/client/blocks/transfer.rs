@@ -92,12 +92,14 @@ impl BlockTransfer {
             let mut puts: FuturesUnordered<_> = replicas
                 .iter()
                 .map(|node| {
-                    let (name, bytes) = (name.to_vec(), bytes.clone());
+                    let name = name.to_vec();
+                    let bytes = bytes.clone();
                     let request = BlockRequest::Put { block, name, checksum, bytes };
                     self.ask_until(&placement, *node, request, until)
                 })
                 .collect();
-            let (mut stored, mut reason) = (0, None);
+            let mut stored = 0;
+            let mut reason = None;
             let linked = self.client.rpc().linked();
             let linked = replicas.iter().filter(|node| linked.contains(node)).count();
             // Once a majority has it, don't wait for unlinked replicas.
@@ -167,7 +169,8 @@ impl BlockTransfer {
     /// [`DatasetError::BlockMissing`] if no node sends it before the deadline.
     pub async fn get(&self, block: BlockId, info: BlockInfo) -> Result<Bytes, DatasetError> {
         let deadline = self.client.now() + self.client.deadline();
-        let (mut fresh, mut search) = (false, Search::Nearby);
+        let mut fresh = false;
+        let mut search = Search::Nearby;
         let is_right =
             |bytes: &Bytes| bytes.len() == info.length as usize && crc32c::crc32c(bytes) == info.checksum;
         loop {

@@ -149,7 +149,8 @@ impl<R: Rpc> DatasetWriter<R> {
             return Err(DatasetError::TooLong);
         }
         self.next += 1;
-        let (transfer, name) = (Arc::clone(&self.transfer), Arc::clone(&self.name));
+        let transfer = Arc::clone(&self.transfer);
+        let name = Arc::clone(&self.name);
         let id = BlockId { dataset: self.id, number };
         let write = async move { transfer.write(id, &name, block).await };
         self.transfer.client.spawn_in(&mut self.under_way, write);
@@ -181,7 +182,8 @@ impl BlockTransfer {
     pub async fn write(&self, id: BlockId, name: &[u8], block: Block) -> Result<BlockInfo, DatasetError> {
         let Block { bytes, records } = block;
         let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-        let (checksum, bytes) = (crc32c::crc32c(&bytes), Bytes::from(bytes));
+        let checksum = crc32c::crc32c(&bytes);
+        let bytes = Bytes::from(bytes);
         self.put(id, name, checksum, &bytes).await?;
         Ok(BlockInfo { number: id.number, length, records, checksum })
     }

@@ -56,7 +56,8 @@ impl Topics {
     pub async fn receive(&self, client: &Client, deliver: &(dyn Fn(Delivery) + Sync)) {
         let _receiving = Receiving(self);
         let mut looks = pin!(self.looks(client));
-        let (mut fetchers, mut running) = (FuturesUnordered::new(), BTreeMap::<NodeId, AbortHandle>::new());
+        let mut fetchers = FuturesUnordered::new();
+        let mut running = BTreeMap::<NodeId, AbortHandle>::new();
         loop {
             let (view, revision) = tokio::select! {
                 Some(look) = looks.next() => look,
@@ -138,10 +139,14 @@ impl Fetcher<'_> {
     /// # Errors
     /// [`Error::Unfinished`] if the member runs a binary before level 4.
     async fn keep_mailbox(&self, in_touch: &mut Option<Timestamp>) -> Result<(), Error> {
-        let (mut received, mut answered) = (0, Instant::now());
-        let (mut is_new, mut is_full, mut is_whole) = (true, false, None);
+        let mut received = 0;
+        let mut answered = Instant::now();
+        let mut is_new = true;
+        let mut is_full = false;
+        let mut is_whole = None;
         while let Some(changes) = self.topics.take_changes(self.node, is_full) {
-            let (number, sent) = (self.topics.next_request(), self.client.now());
+            let number = self.topics.next_request();
+            let sent = self.client.now();
             let answer = match received {
                 0 => Some(self.open(number, &changes, &mut is_whole).await),
                 _ => self.fetch(number, received, &changes).await,
@@ -150,7 +155,8 @@ impl Fetcher<'_> {
             is_full = answer == Ok(ChannelResponse::TooManyTopics);
             let error = match answer {
                 Ok(ChannelResponse::Fetched { messages, lost }) => {
-                    (received, answered) = (number, Instant::now());
+                    received = number;
+                    answered = Instant::now();
                     // A client that was paused reads an old answer.
                     let is_empty_and_fresh =
                         messages.is_empty() && self.client.now().since(sent) < WAIT + ANSWER_TIMEOUT;
@@ -263,7 +269,8 @@ impl Fetcher<'_> {
     ) -> Result<ChannelResponse, Error> {
         // This process's own node may always have an answer at once.
         tokio::task::coop::consume_budget().await;
-        let (rpc, request) = (self.client.rpc(), Request::Channels(request));
+        let rpc = self.client.rpc();
+        let request = Request::Channels(request);
         match rpc.call_with_soft_timeout(self.node, request, wait + ANSWER_TIMEOUT, MAX_DEADLINE).await {
             Ok(Response::Channels(response)) => Ok(response),
             Ok(Response::Refused(Refusal::Unfinished)) => Err(Error::Unfinished),

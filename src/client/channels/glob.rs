@@ -5,7 +5,8 @@ pub const MAX_PATTERN_BYTES: usize = 1024;
 
 /// Whether the whole text fits the pattern. Takes at most as many steps as the product of their lengths.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut pattern, mut text) = (pattern, text);
+    let mut pattern = pattern;
+    let mut text = text;
     // After the last `*`: the pattern behind it, and the text that it may still swallow.
     let mut retry: Option<(&[u8], &[u8])> = None;
     loop {
@@ -20,9 +21,13 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
             (_, [first, rest @ ..]) => one(pattern, *first).map(|after| (after, rest)),
         };
         match (fits, retry) {
-            (Some((after, rest)), _) => (pattern, text) = (after, rest),
+            (Some((after, rest)), _) => {
+                pattern = after;
+                text = rest;
+            }
             (None, Some((after, [_, rest @ ..]))) => {
-                (pattern, text) = (after, rest);
+                pattern = after;
+                text = rest;
                 retry = Some((after, rest));
             }
             (None, _) => return false,

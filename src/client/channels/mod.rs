@@ -68,8 +68,10 @@ impl<R: Rpc> Client<R> {
         channel: impl AsRef<[u8]>,
         message: impl AsRef<[u8]>,
     ) -> Result<(), KeyError> {
-        let (client, name) = (self.erased(), channel.as_ref());
-        let (size, limit) = (name.len() + message.as_ref().len(), MAX_MESSAGE_BYTES);
+        let client = self.erased();
+        let name = channel.as_ref();
+        let size = name.len() + message.as_ref().len();
+        let limit = MAX_MESSAGE_BYTES;
         let failed = |error| KeyError::new(name, error);
         if size > limit {
             return Err(failed(Error::Limit(LimitError::TooLarge { what: "message", size, limit })));
@@ -117,7 +119,8 @@ impl Client {
     /// The member at which this client publishes. It stays the same while it is linked, because messages on two ways may
     /// overtake each other.
     fn publishing_member(&self, view: &SwarmView) -> Option<NodeId> {
-        let (rpc, mut chosen) = (self.rpc(), lock(&self.shared.publishes_at));
+        let rpc = self.rpc();
+        let mut chosen = lock(&self.shared.publishes_at);
         let is_member =
             |node: &_| view.members.iter().any(|member| member.node == *node && member.holds_data());
         if !chosen.is_some_and(|node| is_member(&node) && rpc.is_linked(node)) {
@@ -132,7 +135,8 @@ impl Client {
 
     /// Asks the member at which this client publishes. If that is busy, it waits rather than ask another.
     async fn ask_about_channels(&self, request: ChannelRequest) -> Result<ChannelResponse, Error> {
-        let (request, until) = (Request::Channels(request), self.now() + self.deadline());
+        let request = Request::Channels(request);
+        let until = self.now() + self.deadline();
         self.check_rights(&request)?;
         loop {
             let view = self.known_view().await?;

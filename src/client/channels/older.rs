@@ -67,11 +67,13 @@ impl Fetcher<'_> {
                 self.topics.tell_anew(self.node);
             }
             let Some(mut changes) = self.topics.take_changes(self.node, false) else { return };
-            let (server, number) = (self.topics.mailbox, self.topics.next_request());
+            let server = self.topics.mailbox;
+            let number = self.topics.next_request();
             let request = ChannelRequest::Listen { server, number, is_first, topics: changes.topics.clone() };
             is_first = self.ask(request, Duration::ZERO).await != Ok(ChannelResponse::Noted(true));
             if is_first {
-                (changes.revision, changes.is_complete) = (self.topics.state().revision, true);
+                changes.revision = self.topics.state().revision;
+                changes.is_complete = true;
             }
             self.topics.note_told(self.node, &changes);
             if changes.is_complete {

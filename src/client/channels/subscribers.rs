@@ -205,7 +205,8 @@ struct Receiver(Arc<Subscribers>);
 
 impl Receiver {
     async fn run(self, client: Client) {
-        let (all, mut revision) = (&self.0, 0);
+        let all = &self.0;
+        let mut revision = 0;
         let deliver = |delivery| all.deliver(delivery);
         let checks = async {
             while !all.close_if_unused(&mut revision) {

@@ -178,7 +178,8 @@ impl Topics {
         let mut state = self.state();
         let mut before = std::mem::take(&mut state.members);
         for member in view.holders() {
-            let (addresses, is_suspect) = (member.addresses.clone(), member.state != MemberState::Alive);
+            let addresses = member.addresses.clone();
+            let is_suspect = member.state != MemberState::Alive;
             let new = || MemberProgress { skipped: state.looked, ..MemberProgress::default() };
             let progress = before.remove(&member.node).unwrap_or_else(new);
             state.members.insert(

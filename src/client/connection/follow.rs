@@ -97,7 +97,8 @@ fn replace_dials(net: &Net, dialled: &mut Vec<String>, addresses: Vec<String>) {
 pub(crate) async fn follow_waiting_nodes(net: Net, here: Rendezvous, name: String, waiting: Vec<NodeId>) {
     loop {
         sleep(WAITING_PAUSE).await;
-        let (mut nodes, ours) = (here.nodes(&name), net.secret());
+        let mut nodes = here.nodes(&name);
+        let ours = net.secret();
         if nodes.iter().any(|node| node.is_member() && node.is_of(ours.as_ref())) {
             return;
         }

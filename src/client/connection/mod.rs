@@ -183,7 +183,8 @@ impl ConnectionBuilder {
         if let Some(here) = rendezvous.clone().filter(|_| may_follow && has_secret) {
             following.spawn(boxed(follow_waiting_nodes(net.clone(), here, swarm.clone(), local.clone())));
         }
-        let (mut reasons, mut dialled) = (Vec::new(), Vec::new());
+        let mut reasons = Vec::new();
+        let mut dialled = Vec::new();
         let reach = async {
             for addresses in dials {
                 for address in &addresses {

@@ -20,7 +20,8 @@ pub fn addresses_in(tickets: &[Ticket]) -> impl Iterator<Item = String> {
 
 /// Separates tickets from addresses.
 pub fn split(join: &[Hidden<String>]) -> Result<(Vec<Ticket>, Vec<String>), StartError> {
-    let (mut tickets, mut addresses) = (Vec::new(), Vec::new());
+    let mut tickets = Vec::new();
+    let mut addresses = Vec::new();
     for Hidden(text) in join {
         if Ticket::looks_like(text) {
             tickets.push(text.parse()?);

@@ -302,7 +302,10 @@ impl<R: Rpc> Client<R> {
     /// last page, and a page that a node has begun to send may take up to [`MAX_DEADLINE`].
     #[must_use]
     pub fn with_deadline(&self, deadline: Duration) -> Self {
-        self.with(|options| (options.deadline, options.is_deadline_firm) = (deadline.min(MAX_DEADLINE), true))
+        self.with(|options| {
+            options.deadline = deadline.min(MAX_DEADLINE);
+            options.is_deadline_firm = true;
+        })
     }
 
     /// A clone that waits for `wait` while a partition has no quorum, before it returns [`Error::NoQuorum`]. With

@@ -52,7 +52,9 @@ impl Differences {
                 }
             }
         };
-        let (mut found, mut equal, mut open) = (Self::default(), BTreeSet::new(), Vec::new());
+        let mut found = Self::default();
+        let mut equal = BTreeSet::new();
+        let mut open = Vec::new();
         let nodes: Vec<NodeId> = view.holders().map(|member| member.node).collect();
         for _ in 0..MAX_ROUNDS {
             let before = open.len();

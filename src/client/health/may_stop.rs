@@ -93,8 +93,14 @@ impl MayStop {
             return Self::Unknown(named(&silent));
         }
 
-        let (mut without_quorum, mut short, mut copying, mut too_large, mut few) = (0, 0, 0, 0, 0);
-        let (mut missing, mut too_small, mut unlinked) = (BTreeSet::new(), BTreeSet::new(), None);
+        let mut without_quorum = 0;
+        let mut short = 0;
+        let mut copying = 0;
+        let mut too_large = 0;
+        let mut few = 0;
+        let mut missing = BTreeSet::new();
+        let mut too_small = BTreeSet::new();
+        let mut unlinked = None;
         let mut one_may_stop = wanted.minority() > 1;
         for partition in NodeStatus::partitions(view.partitions, statuses.values().copied()) {
             let Some(PartitionVotes { leader: latest, quorum, present, absent, behind, unlinked: pairs }) =

@@ -195,7 +195,8 @@ impl Checkup {
 
     fn no_quorum(&self, verdict: &MayStop) -> Option<Problem> {
         let MayStop::Needed(Obstacle::NoQuorum(count)) = verdict else { return None };
-        let (loss, text) = (self.quorum_loss(), format!("{} without a quorum", partitions(*count)));
+        let loss = self.quorum_loss();
+        let text = format!("{} without a quorum", partitions(*count));
         if loss.missing().is_empty() {
             return self.lost_to_damage();
         }
@@ -207,7 +208,8 @@ impl Checkup {
         if self.asked != Asked::All {
             return None;
         }
-        let (mut count, mut nodes) = (0, BTreeSet::new());
+        let mut count = 0;
+        let mut nodes = BTreeSet::new();
         for replicas in Replicas::by_partition(&self.statuses).values() {
             if replicas.damaged().next().is_some() && !replicas.is_served() && !replicas.can_elect() {
                 count += 1;

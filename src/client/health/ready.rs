@@ -274,7 +274,9 @@ async fn look_at_start(
 
 /// Whether every partition has a leader, and goes on without any one voter if there are enough members with room.
 fn survives_another_loss(view: &SwarmView, votes: &SwarmVotes<'_>) -> Result<(), Unready> {
-    let (holders, mut weak, mut missing) = (view.holders().count(), 0, BTreeSet::new());
+    let holders = view.holders().count();
+    let mut weak = 0;
+    let mut missing = BTreeSet::new();
     for partition in NodeStatus::partitions(view.partitions, votes.statuses.values().copied()) {
         let Some(votes) = votes.of(partition) else {
             weak += 1;

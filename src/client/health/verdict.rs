@@ -115,7 +115,8 @@ impl Reports<'_> {
     }
 
     fn verdict(&self, kind: Domain) -> DomainVerdict {
-        let (word, hosts) = (kind.word(), &self.layout.hosts);
+        let word = kind.word();
+        let hosts = &self.layout.hosts;
         let count = self.count(kind);
         let refusal = |may_stop, why: &str| DomainVerdict {
             may_stop,

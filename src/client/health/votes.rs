@@ -132,8 +132,8 @@ impl<'a> SwarmVotes<'a> {
         let busy: BTreeSet<NodeId> =
             linked.copied().filter(|other| !self.statuses.contains_key(other)).collect();
         let needs_it = |replicas: &Replicas<'_>| {
-            let (quorum, is_up) =
-                (replicas.quorum(), |voter| busy.contains(&voter) || self.can_store(voter, replicas));
+            let quorum = replicas.quorum();
+            let is_up = |voter| busy.contains(&voter) || self.can_store(voter, replicas);
             let has_others = self.statuses.len() > 1 || quorum.voters().any(|voter| busy.contains(&voter));
             has_others && quorum.is_met_by(is_up) && !quorum.is_met_by(|voter| voter != node && is_up(voter))
         };

@@ -229,7 +229,8 @@ impl Guest {
         };
         match ask(&mut node, &FromGuest::Prove { proof: key.prove_guest() }).await {
             Ok(FromMember::Welcome { proof, ticket }) if key.is_member(&ticket, &proof) => {
-                let (host, words) = (node.host.clone(), key.words().join(" "));
+                let host = node.host.clone();
+                let words = key.words().join(" ");
                 Answer::Admitted(Admission { ticket, host, words })
             }
             // The node doesn't have this code: it has said so, or its proof is wrong.

@@ -47,9 +47,12 @@ pub async fn look_for(name: &str, limit: Duration) -> io::Result<Option<SwarmNea
 /// # Errors
 /// If multicast DNS doesn't work.
 pub async fn look_around(name: &str, limit: Duration, enough: usize) -> io::Result<Neighbours> {
-    let (mut found, mut over) = (by_multicast()?, std::pin::pin!(sleep(limit)));
-    let (mut sightings, mut swarms) = (Sightings::default(), Vec::<SwarmNearby>::new());
-    let (mut visits, mut questions) = (FuturesUnordered::new(), FuturesUnordered::new());
+    let mut found = by_multicast()?;
+    let mut over = std::pin::pin!(sleep(limit));
+    let mut sightings = Sightings::default();
+    let mut swarms = Vec::<SwarmNearby>::new();
+    let mut visits = FuturesUnordered::new();
+    let mut questions = FuturesUnordered::new();
     while swarms.len() < enough {
         tokio::select! {
             Some((claimed, address)) = found.next() => {

@@ -148,7 +148,8 @@ impl Sightings {
         let without_fault = self.0.values().filter(|sighting| fault(sighting).is_none());
         let mut settled: BTreeSet<NodeId> = without_fault.filter_map(|sighting| sighting.claimed).collect();
         let unreached = self.0.iter().filter_map(|(address, sighting)| {
-            let (fault, claimed) = (fault(sighting)?, sighting.claimed);
+            let fault = fault(sighting)?;
+            let claimed = sighting.claimed;
             let counts = !sighting.is_found
                 || (has_usual_port(address)
                     && !interfaces.is_inward(address)

@@ -61,7 +61,8 @@ struct Runs {
 impl Runs {
     async fn of(order: Order, format: Format, mut pieces: mpsc::Receiver<Vec<u8>>) -> io::Result<Self> {
         let mut next_run = async || {
-            let (mut run, mut memory) = (Vec::new(), 0);
+            let mut run = Vec::new();
+            let mut memory = 0;
             while memory < RUN_BYTES
                 && let Some(piece) = pieces.recv().await
             {
@@ -71,10 +72,12 @@ impl Runs {
             }
             run
         };
-        let (mut runs, mut run) = (Self::new(order, format)?, next_run().await);
+        let mut runs = Self::new(order, format)?;
+        let mut run = next_run().await;
         while !run.is_empty() {
             let (added, next) = tokio::join!(spawn_blocking(move || runs.with(&run)), next_run());
-            (runs, run) = (added??, next);
+            runs = added??;
+            run = next;
         }
         Ok(runs)
     }
@@ -100,7 +103,8 @@ impl Runs {
         self.extents.push(start..start + run.parts.iter().map(|part| part.bytes).sum::<u64>());
         self.pieces = blocks.last().map_or(self.pieces, |last| last.position + 1);
         self.bytes += pieces.iter().map(|piece| piece.len() as u64).sum::<u64>();
-        (self.input, self.dropped) = (self.input.and(run.input), self.dropped.and(run.dropped));
+        self.input = self.input.and(run.input);
+        self.dropped = self.dropped.and(run.dropped);
         Ok(self)
     }
 
@@ -116,12 +120,14 @@ impl Runs {
             moved_bytes: 0,
             tally: Tally::default(),
         };
-        let (file, most) = (Arc::new(file), (MERGED_BYTES / extents.len().max(1)).min(PIECE_BYTES));
+        let file = Arc::new(file);
+        let most = (MERGED_BYTES / extents.len().max(1)).min(PIECE_BYTES);
         // One thread reads them all, so they can share the file's position.
         let sources = extents.into_iter().map(|Range { start, end }| {
             let file = Arc::clone(&file);
             (start..end).step_by(most).map(move |at| {
-                let (mut file, mut piece) = (&*file, Vec::with_capacity(most));
+                let mut file = &*file;
+                let mut piece = Vec::with_capacity(most);
                 file.seek(SeekFrom::Start(at))?;
                 file.take((end - at).min(most as u64)).read_to_end(&mut piece)?;
                 io::Result::Ok(piece.into())

@@ -114,7 +114,8 @@ pub(super) async fn carry_out<W: Work>(
         let now = client.now();
         for attempt in workers.assign(client, &placement, work, plan, now) {
             let request = work.request(attempt, plan);
-            let (client, placement) = (client.clone(), Arc::clone(&placement));
+            let client = client.clone();
+            let placement = Arc::clone(&placement);
             running.spawn(boxed(async move {
                 let result = ask(&client, &placement, attempt.node, request).await;
                 (attempt, result)

@@ -446,7 +446,8 @@ impl<R: Rpc> Job<R> {
     /// The job for a caller that keeps the journal itself; `None`: the program is no command.
     #[doc(hidden)]
     pub async fn command(&self) -> Result<Option<CommandJob>, JobError> {
-        let (spec, program) = (&self.spec, self.spec.program.clone()?);
+        let spec = &self.spec;
+        let program = self.spec.program.clone()?;
         if is_built_in(&program) || matches!(program, ProgramRef::Uploaded { .. }) {
             return Ok(None);
         }
@@ -681,7 +682,8 @@ impl JobSpec {
         } else if self.limits.time_ms > MAX_COMMAND_TIME_MS {
             return refuse("a command can have at most 24 h for a record");
         }
-        let (client, name) = (self.client.clone(), named_as(&self.program.clone()?));
+        let client = self.client.clone();
+        let name = named_as(&self.program.clone()?);
         Ok(CommandJob {
             client,
             transfer,
@@ -752,7 +754,9 @@ impl JobSpec {
             // The work of a built-in program follows from its bytes.
             let needs_capacity = self.per_task.is_some() || !is_built_in(&named);
             let asked = linked.iter().map(|&node| {
-                let (client, placement, program) = (&self.client, &placement, named.clone());
+                let client = &self.client;
+                let placement = &placement;
+                let program = named.clone();
                 async move {
                     let request = WorkRequest::Describe { program: program.clone() };
                     let answer = coordinator::ask(client, placement, node, request).await;
@@ -767,7 +771,9 @@ impl JobSpec {
                 return Ok(Found::Command(capacities));
             }
             let mut found: Option<(u32, Shape)> = None;
-            let (mut without, mut slots, mut has_older_members) = (BTreeSet::new(), VecMap::new(), false);
+            let mut without = BTreeSet::new();
+            let mut slots = VecMap::new();
+            let mut has_older_members = false;
             // A member that has just started answers within a second.
             let is_one_silent =
                 answers.iter().any(|(_, answer, _)| matches!(answer, Err(WorkError::Refused(_))));

@@ -119,7 +119,8 @@ impl JobSource {
                 let leaders = client.view().await?.leaders;
                 let part = |partition: u32| {
                     let leader = leaders.get(partition as usize).copied().flatten();
-                    let (partition, prefix) = (PartitionId(partition), prefix.clone());
+                    let partition = PartitionId(partition);
+                    let prefix = prefix.clone();
                     let input = match division.depth() {
                         0 => MapInput::Keys { partition, prefix },
                         depth => MapInput::KeysAt { depth, partition, prefix },
@@ -183,10 +184,12 @@ impl Work for MapReduce {
     type Range = Reduced;
 
     fn request(&self, attempt: Attempt, plan: &PlanOf<Self>) -> WorkRequest {
-        let (job, call) = (self.job, self.call.clone());
+        let job = self.job;
+        let call = self.call.clone();
         match attempt.task {
             Next::Run(at) => {
-                let (task, input) = (attempt.run_name(), plan.part(at).input.clone());
+                let task = attempt.run_name();
+                let input = plan.part(at).input.clone();
                 WorkRequest::Map { job, task, call, input, ranges: self.ranges, cut: self.cut }
             }
             Next::Range(_) => {
@@ -257,7 +260,8 @@ pub(super) fn summary(plan: &PlanOf<MapReduce>, expected: Option<u64>) -> Result
         failed: failed.collect(),
         ..JobSummary::empty()
     };
-    let (mut made, mut reduced) = (Fingerprint::default(), Fingerprint::default());
+    let mut made = Fingerprint::default();
+    let mut reduced = Fingerprint::default();
     for run in plan.made_runs() {
         made = made.and(run.pairs);
         summary.input_records += run.records;

@@ -65,8 +65,10 @@ pub fn merge<E>(
     mut filler: Filler,
 ) -> Result<Summed, Failed<E>> {
     let mut merge = Merge::new(order, format, sources)?;
-    let (mut output, mut dropped) = (Fingerprint::default(), Fingerprint::default());
-    let (mut first_key, mut row) = (None, Vec::new());
+    let mut output = Fingerprint::default();
+    let mut dropped = Fingerprint::default();
+    let mut first_key = None;
+    let mut row = Vec::new();
     let told = |key: &[u8]| Bytes::copy_from_slice(&key[..key.len().min(MAX_TOLD_KEY_BYTES)]);
     while let Some(merged) = merge.next_record()? {
         first_key.get_or_insert_with(|| told(merged.key));

@@ -71,7 +71,8 @@ impl Fetching {
         for run in runs {
             let (sender, receiver) = mpsc::channel(READ_AHEAD);
             let is_remote = Some(run.node) != me;
-            let (rpc, permits) = (client.rpc().clone(), Arc::clone(&permits));
+            let rpc = client.rpc().clone();
+            let permits = Arc::clone(&permits);
             let moved = is_remote.then(|| Arc::clone(&moved));
             tasks.spawn(boxed(
                 RangeFetch { rpc, swarm, job, range, run: *run, limit, permits, moved }.run(sender),
@@ -131,7 +132,8 @@ impl RangeFetch {
 
     async fn part(&self, offset: u64) -> Option<Bytes> {
         let Self { job, range, run: RunRef { node, task, .. }, limit, .. } = *self;
-        let (mut tries, mut busy) = (0, Duration::ZERO);
+        let mut tries = 0;
+        let mut busy = Duration::ZERO;
         while tries < MAX_TRIES && busy < BUSY_LIMIT {
             let permit = self.permits.acquire().await.ok()?;
             let request = WorkRequest::Part { job, task, range, offset, limit };

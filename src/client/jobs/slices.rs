@@ -42,7 +42,8 @@ pub(super) fn cut(parts: Vec<Part<Vec<InputRef>>>, per_task: NonZeroU32) -> Vec<
                     task.input.push(Slice { block, skipped, records });
                     task.bytes += bytes_of(skipped + records) - bytes_of(skipped);
                 }
-                (skipped, room) = (skipped + records, room - records);
+                skipped += records;
+                room -= records;
             }
         }
     }

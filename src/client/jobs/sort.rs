@@ -214,7 +214,8 @@ impl<R: Rpc> Sort<R> {
     #[doc(hidden)]
     #[must_use]
     pub fn of_rows(mut self, rows: Rows) -> Self {
-        (self.spec.order, self.spec.rows) = (rows.keying.order(), Some(rows));
+        self.spec.order = rows.keying.order();
+        self.spec.rows = Some(rows);
         self
     }
 
@@ -294,7 +295,8 @@ impl SortSpec {
         progress: &'a mut (dyn FnMut(SortProgress) + Send),
     ) -> Boxed<'a, Result<SortStream, SortError>> {
         boxed(async move {
-            let (manifest, transfer) = (self.manifest().await?, self.transfer().await?);
+            let manifest = self.manifest().await?;
+            let transfer = self.transfer().await?;
             let placement = transfer.placement(false).await?;
             let mut plan = Plan::of_runs(cut_blocks(&coordinator::input_of(&manifest), &placement, SIZES));
             let work = Sorting { sort: self, manifest: &manifest, splitters: Vec::new() };
@@ -340,7 +342,8 @@ impl SortSpec {
         manifest: &Manifest,
         progress: &mut (dyn FnMut(SortProgress) + Send),
     ) -> Result<(Manifest, SortSummary), SortError> {
-        let (input, of) = (coordinator::input_of(manifest), manifest.bytes());
+        let input = coordinator::input_of(manifest);
+        let of = manifest.bytes();
         let placement = transfer.placement(false).await?;
         let ranges = usize::try_from(of.div_ceil(RANGE_BYTES)).unwrap_or(MAX_RANGES);
         let ranges = ranges.max(placement.members().len()).clamp(1, MAX_RANGES);
@@ -435,7 +438,9 @@ impl Work for Sorting<'_> {
     type Range = Merged;
 
     fn request(&self, attempt: Attempt, plan: &PlanOf<Self>) -> WorkRequest {
-        let (job, order, format) = (self.sort.job, self.sort.order, self.manifest.format);
+        let job = self.sort.job;
+        let order = self.sort.order;
+        let format = self.manifest.format;
         match (attempt.task, self.sort.rows.as_ref().map(|rows| rows.keying.clone())) {
             (Next::Run(at), Some(keying)) => WorkRequest::SortRows {
                 job,

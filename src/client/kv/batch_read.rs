@@ -58,7 +58,8 @@ impl Client {
     pub async fn read_at_one_moment(&self, keys: &[&Key]) -> Option<Vec<Option<Entry>>> {
         let view = self.shared.router.cached().filter(|_| keys.len() <= MAX_GLANCED)?;
         let mut others = self.by_leader(&view, keys);
-        let (home, is_alone) = (self.rpc().home(), others.len() == 1);
+        let home = self.rpc().home();
+        let is_alone = others.len() == 1;
         let middle: Vec<_> = others.extract_if(.., |(leader, _)| is_alone || Some(*leader) == home).collect();
         let glance = |groups, with_values| self.glance(view.swarm, keys, groups, with_values);
 

@@ -50,7 +50,8 @@ impl ChangeFeeds {
 
     /// Gives the reader the name of each key with its prefix that changes from now on.
     async fn join(&self, reader: &Arc<FeedReader>) -> Result<(), Error> {
-        let (partition, mut begin) = (reader.partition, None);
+        let partition = reader.partition;
+        let mut begin = None;
         loop {
             {
                 let mut readers = lock(&self.readers);

@@ -143,7 +143,8 @@ impl<T: Send + Sync + 'static> MirrorBuilder<T> {
     async fn scan(&self, client: Client) -> Result<(Watcher, LocalCopy<T>), KeyErrorKind> {
         // The view comes first: versions compare only within a swarm, and the watcher notices if this one is replaced.
         let view = client.known_view().await?;
-        let (mut copy, mut known) = (LocalCopy::new(&self.prefix), Known::new());
+        let mut copy = LocalCopy::new(&self.prefix);
+        let mut known = Known::new();
         let mut entries = client.scan(&self.prefix);
         while let Some((key, entry)) = entries.try_next().await? {
             known.insert(key.clone(), entry.version);
@@ -198,7 +199,10 @@ impl<T: Send + Sync + 'static> IntoFuture for MirrorBuilder<T> {
             let mut task = JoinSet::new();
             self.values.client.clone().spawn_in(&mut task, async move {
                 let Err(stopped) = self.follow(&sender).await;
-                sender.send_modify(|copy| (copy.is_current, copy.stopped) = (false, Some(stopped)));
+                sender.send_modify(|copy| {
+                    copy.is_current = false;
+                    copy.stopped = Some(stopped);
+                });
             });
             let mut mirror = Mirror { copy, unread: None, task: Arc::new(task) };
             while !mirror.copy.borrow_and_update().is_listed {
@@ -259,7 +263,8 @@ impl<T> Mirror<T> {
     /// # Errors
     /// If the value is not of this type, the key lacks the mirror's prefix, or the mirror has stopped.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Arc<T>>, KeyError> {
-        let (key, copy) = (key.as_ref(), self.copy.borrow());
+        let key = key.as_ref();
+        let copy = self.copy.borrow();
         if !key.starts_with(&copy.prefix) {
             return Err(KeyError::new(key, Error::Refused("the key lacks the mirror's prefix".to_owned())));
         }

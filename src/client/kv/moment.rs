@@ -129,7 +129,8 @@ impl<R: Rpc> Client<R> {
         &self,
         prefix: impl IntoBytes<P>,
     ) -> Result<Vec<(Vec<u8>, Entry)>, ScanError> {
-        let (client, prefix) = (self.erased(), bytes_of(prefix));
+        let client = self.erased();
+        let prefix = bytes_of(prefix);
         let list = |reader: Client| collect_listing(reader.scan(&prefix), |entry: &Entry| entry.value.len());
         boxed(client.at_one_moment(&prefix, list)).await.map_err(|failure| failure.error)
     }
@@ -143,8 +144,11 @@ impl Client {
         prefix: &[u8],
         mut list: impl FnMut(Client) -> F,
     ) -> Result<T, E> {
-        let (reader, until) = (linearizable(self.clone()), self.now() + self.deadline());
-        let (mut pauses, mut attempts, mut cause) = (PAUSES, 0, ScanFailure::from(ScanError::Unconfirmed));
+        let reader = linearizable(self.clone());
+        let until = self.now() + self.deadline();
+        let mut pauses = PAUSES;
+        let mut attempts = 0;
+        let mut cause = ScanFailure::from(ScanError::Unconfirmed);
         loop {
             let marks = Marks::set(self, prefix);
             let (marks, listed) = if planted(Mutation::ListingBeforeLastMark) {
@@ -188,7 +192,9 @@ pub async fn collect_listing<V>(
     entries: impl Stream<Item = Result<(Vec<u8>, V), Error>>,
     value_bytes: fn(&V) -> usize,
 ) -> Result<Vec<(Vec<u8>, V)>, ScanFailure> {
-    let (mut entries, mut all, mut bytes) = (pin!(entries), Vec::new(), 0);
+    let mut entries = pin!(entries);
+    let mut all = Vec::new();
+    let mut bytes = 0;
     while let Some((key, value)) = entries.try_next().await? {
         bytes += PageSize::of_entry(&key, value_bytes(&value));
         if bytes > MAX_ATOMIC_SCAN_BYTES {
@@ -254,7 +260,8 @@ impl Marks {
     /// Leaders of earlier releases can't say that nothing has changed. This empty page is refused while there may be some.
     async fn require_level_six(&self) -> Result<(), Error> {
         loop {
-            let (prefix, size) = (self.prefix.clone(), PageSize::new(0, 0));
+            let prefix = self.prefix.clone();
+            let size = PageSize::new(0, 0);
             let partition = self.client.known_view().await?.partition_of(&prefix);
             let query = Query::List { prefix, after: Vec::new(), size, with_values: false };
             match self.client.read_at(partition, query).await {

@@ -289,8 +289,12 @@ impl Watcher {
 
     /// Sends the next request to a partition.
     fn ask(&mut self, partition: PartitionRef, part: PartitionWatch) {
-        let (client, prefix, is_key) = (self.client.of_all_kinds(), self.prefix.clone(), self.is_key);
-        let (after, unlisted, is_interrupted) = (part.position, part.unlisted.clone(), part.is_interrupted);
+        let client = self.client.of_all_kinds();
+        let prefix = self.prefix.clone();
+        let is_key = self.is_key;
+        let after = part.position;
+        let unlisted = part.unlisted.clone();
+        let is_interrupted = part.is_interrupted;
         if after.is_none() || unlisted.is_some() || is_interrupted {
             self.behind.insert(partition);
         }
@@ -369,7 +373,8 @@ impl PartitionWatch {
             PartitionNews::Waited(CallOutcome::Answer(Answer::Changes { position, changes })) => {
                 // A long answer lacks the elements of collections, but a list has them.
                 let changes = changes.filter(|all| !all.iter().flat_map(|(_, it)| it).any(Entry::is_brief));
-                (self.position, self.unlisted) = (Some(position), changes.is_none().then(Rest::default));
+                self.position = Some(position);
+                self.unlisted = changes.is_none().then(Rest::default);
                 Ok(changes.into_iter().flatten().map(|(key, entry)| (key.into_vec(), entry)).collect())
             }
             PartitionNews::Waited(_) => Err(unexpected()),

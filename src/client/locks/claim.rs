@@ -84,8 +84,11 @@ impl Client {
         let until = self.now() + terms.wait;
         loop {
             let ClaimTerms { name, claim, mode, lease, note, .. } = terms.clone();
-            let (mut sent, wait) = (self.now(), until.since(self.now()));
-            let (lease_ms, place_ms, wait_ms) = (ttl_ms(lease), short_ms(QUEUE_LEASE), Some(short_ms(wait)));
+            let mut sent = self.now();
+            let wait = until.since(self.now());
+            let lease_ms = ttl_ms(lease);
+            let place_ms = short_ms(QUEUE_LEASE);
+            let wait_ms = Some(short_ms(wait));
             let contend = Operation::Contend { name, claim, mode, lease_ms, place_ms, wait_ms, note };
             let reply = match self.write_if_known(contend).await {
                 Some(reply) => reply?,
@@ -130,7 +133,8 @@ impl Client {
         until: Timestamp,
         renewed: &mut Timestamp,
     ) -> Result<Option<FencingToken>, Error> {
-        let (name, claim) = (&terms.name, terms.claim);
+        let name = &terms.name;
+        let claim = terms.claim;
         loop {
             let slice = until.since(self.now()).min(terms.lease.min(QUEUE_LEASE) / RENEW_SHARE);
             self.await_change(Watch::Claim { name: name.clone(), claim }, slice).await;
@@ -158,7 +162,9 @@ impl Client {
 
     /// Renews a claim, and returns its token. `None`: the claim is gone. `Some(None)`: it still waits.
     async fn renewed(&self, name: &[u8], claim: Claim) -> Result<Option<Option<FencingToken>>, Error> {
-        let (name, session, numbers) = (name.to_vec(), claim.session, vec![claim.number]);
+        let name = name.to_vec();
+        let session = claim.session;
+        let numbers = vec![claim.number];
         match self.write(Operation::Renew { name, session, numbers }).await? {
             Reply::Renewed { alive } => Ok(alive.first().map(|(_, token)| *token)),
             _ => Err(unexpected()),

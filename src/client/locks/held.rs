@@ -130,7 +130,8 @@ impl Held {
 
     /// Changes one key, and returns the change's result.
     async fn change(&self, key: Vec<u8>, change: Change) -> Result<Option<i64>, Error> {
-        let (view, LockGrant { name, token }) = (self.client.known_view().await?, &*self.grant);
+        let view = self.client.known_view().await?;
+        let LockGrant { name, token } = &*self.grant;
         let partition = view.partition_of(name);
         // A shortcut past the engine of transactions, for the cost of a put.
         if partition == view.partition_of(&key) && !planted(Mutation::LostHolderWrites) {

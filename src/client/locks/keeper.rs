@@ -201,7 +201,8 @@ impl Keeper {
         if trusted {
             trust.send_modify(|trust| trust.token = Some(token));
         } else if let Some(one) = kept.get_mut(&number) {
-            (one.next, one.is_granted) = (now, true);
+            one.next = now;
+            one.is_granted = true;
             self.news.notify_one();
         }
         trusted
@@ -218,7 +219,10 @@ impl Keeper {
     pub(crate) fn lose_all(&self, now: Timestamp) {
         let Claims { kept, trust, .. } = &mut *lock(&self.claims);
         for trust in std::mem::take(kept).keys().filter_map(|number| trust.get(number)) {
-            trust.send_modify(|trust| (trust.lost, trust.lapses) = (true, now));
+            trust.send_modify(|trust| {
+                trust.lost = true;
+                trust.lapses = now;
+            });
         }
     }
 

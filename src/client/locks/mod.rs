@@ -385,7 +385,8 @@ impl LockSession {
 
     /// The operation that ends the claim.
     fn ending(&self) -> Operation {
-        let (name, claim) = (self.name.clone(), self.claim);
+        let name = self.name.clone();
+        let claim = self.claim;
         match self.subject {
             Subject::Lock => Operation::Release { name, claim },
             Subject::Key => Operation::Unregister { key: name, claim },
@@ -448,14 +449,17 @@ impl LockSession {
             return None;
         }
         let LockTerms { name, mode, note, .. } = terms.clone();
-        let (claim, lease_ms, place_ms) = (self.claim, ttl_ms(self.lease), short_ms(MAX_QUEUE_LEASE));
+        let claim = self.claim;
+        let lease_ms = ttl_ms(self.lease);
+        let place_ms = short_ms(MAX_QUEUE_LEASE);
         let contend = Operation::Contend { name, claim, mode, lease_ms, place_ms, wait_ms: None, note };
         Box::pin(client.write_if_known(contend)).await
     }
 
     /// Waits until the claim holds the lock or has lost its position, at most until `until`.
     async fn wait(&self, until: Timestamp) -> ClaimState {
-        let (mut trust, mut notice) = (self.trust.clone(), OutageNotice::default());
+        let mut trust = self.trust.clone();
+        let mut notice = OutageNotice::default();
         loop {
             let remaining = until.since(self.client.now());
             if remaining.is_zero() {
@@ -499,7 +503,8 @@ impl LockSession {
 
     /// Ends the claim in the background.
     fn abandon(&self) {
-        let (shared, number) = (&self.client.shared, self.claim.number);
+        let shared = &self.client.shared;
+        let number = self.claim.number;
         // An end that no longer finds the claim must find its clean-up.
         let clean_up =
             (!std::mem::replace(&mut *lock(&self.over), true)).then(|| shared.ending.clean_ups.token());

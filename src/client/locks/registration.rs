@@ -102,7 +102,8 @@ impl IntoFuture for RegistrationBuilder {
                 version: AtomicU64::new(0),
                 heals: AtomicBool::new(self.heals),
             });
-            let (value, end) = (self.value?, self.client.end_of(self.wait));
+            let value = self.value?;
+            let end = self.client.end_of(self.wait);
             let write = |client| boxed(key.write_by(client, Some(value.clone()), RegisterIf::Always));
             if let Err(error) = key.session.client.through_outages(end, Error::is_outage, write).await {
                 let may_be_written = error.is_outage() && !*lock(&key.session.over);
@@ -232,7 +233,8 @@ impl RegisteredKey {
         let mut last = self.value.lock().await;
         let value = value.unwrap_or_else(|| last.clone());
         let session @ LockSession { claim, .. } = &self.session;
-        let (key, lease_ms) = (session.name.clone(), ttl_ms(session.lease));
+        let key = session.name.clone();
+        let lease_ms = ttl_ms(session.lease);
         let operation = Operation::Register { key, value: value.clone(), claim: *claim, lease_ms, when };
         operation.check()?;
         let sent = client.now();

@@ -218,7 +218,8 @@ impl ListSource {
     async fn second_opinion(&mut self, client: &Client, list: &MemberList) -> Option<(NodeId, MemberList)> {
         let living = |list: &MemberList| count_of(list, Presence::Alive);
         let dead: Vec<_> = list.members.iter().filter(|it| it.presence == Presence::Dead).collect();
-        let (rpc, (count, link_limit)) = (&client.shared.router.rpc, SECOND_OPINIONS);
+        let rpc = &client.shared.router.rpc;
+        let (count, link_limit) = SECOND_OPINIONS;
         let is_trusted = list.is_complete && !self.is_cut_off;
         if dead.is_empty() || is_trusted || rpc.home().is_some() {
             return None;

@@ -181,13 +181,15 @@ impl Recovery {
                 survey => survey?,
             };
             let selected = if selected.is_empty() { survey.partitions() } else { selected.clone() };
-            let (mut findings, count) = (survey.findings(&selected), survey.view.partitions);
+            let mut findings = survey.findings(&selected);
+            let count = survey.view.partitions;
             let keys = findings.keys().map(|partition| (count, *partition));
             since = keys.map(|key| (key, since.get(&key).copied().unwrap_or(now))).collect();
             let mut is_open = now < begun + WATCHED && survey.has_unconfirmed(&selected);
             for (partition, condition) in &mut findings {
                 if now < since[&(count, *partition)] + WATCHED {
-                    (*condition, is_open) = (Outage::Electing, true);
+                    *condition = Outage::Electing;
+                    is_open = true;
                 }
             }
             if !is_open || is_last {

@@ -117,7 +117,8 @@ impl Survey {
 
     /// Which of these partitions do not serve, and why.
     pub(super) fn findings(&self, selected: &BTreeSet<PartitionId>) -> Findings {
-        let (replicas, none) = (Replicas::by_partition(self.statuses.values()), Replicas::default());
+        let replicas = Replicas::by_partition(self.statuses.values());
+        let none = Replicas::default();
         let condition = |partition: &PartitionId| {
             let replicas = replicas.get(partition).unwrap_or(&none);
             Some((*partition, self.condition(*partition, replicas)?))

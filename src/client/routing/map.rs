@@ -127,7 +127,8 @@ impl PartitionRef {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let (mut open, mut done) = (vec![self], Vec::new());
+        let mut open = vec![self];
+        let mut done = Vec::new();
         while let Some(partition) = open.pop() {
             match work(partition).await {
                 Err(Error::Split) if planted(Mutation::UpperHalfSkipped) => open.push(partition.halves()?[0]),
@@ -149,7 +150,9 @@ impl Client {
         read: ReadPage<T>,
     ) -> Result<Page<T>, Error> {
         let answers = partition.in_parts(|part| self.read_at(part, query.clone())).await?;
-        let (mut all, mut end, parts) = (Vec::new(), None, answers.len());
+        let mut all = Vec::new();
+        let mut end = None;
+        let parts = answers.len();
         for answer in answers {
             let (entries, more) = read(answer).ok_or_else(unexpected)?;
             // A page that makes no progress would be requested forever.

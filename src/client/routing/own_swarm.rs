@@ -159,7 +159,8 @@ fn possible_survivors(own: &Map, copy: &Map) -> Vec<MemberView> {
 
 /// Queries the first partition of a swarm.
 async fn query_first_partition(other: &Map, query: Query, rpc: &AnyRpc) -> Option<Answer> {
-    let ((swarm, partition), consistency) = (other.partitions().next()?.named(), Consistency::Linearizable);
+    let (swarm, partition) = other.partitions().next()?.named();
+    let consistency = Consistency::Linearizable;
     let request = Request::Read { swarm, partition, consistency, query, forwarded: false };
     match rpc.call(other.node, request, CONTENTS_TIMEOUT).await {
         Ok(Response::Answer { answer, .. }) => Some(answer),

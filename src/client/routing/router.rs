@@ -90,7 +90,8 @@ impl RouteCache {
     fn note_forwarded(&mut self, now: Timestamp) -> usize {
         let (count, since) = &mut self.forwarded;
         if since.is_none_or(|since| now.since(since) >= Duration::from_secs(1)) {
-            (*count, *since) = (0, Some(now));
+            *count = 0;
+            *since = Some(now);
         }
         *count += 1;
         if *count > BUSY_FORWARDS { BUSY_LINKS } else { CLIENT_LINKS }

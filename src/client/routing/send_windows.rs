@@ -124,7 +124,8 @@ impl SendWindows {
         let mut permit = self.join(to, demand);
         let Some((_, passed)) = &mut permit.waiting else { return Ok(permit) };
         let Ok(Ok(pass)) = tokio::time::timeout(limit, passed).await else { return Err(self.refuse(to)) };
-        (permit.pass, permit.waiting) = (Some(pass), None);
+        permit.pass = Some(pass);
+        permit.waiting = None;
         Ok(permit)
     }
 

@@ -147,7 +147,8 @@ impl Pool {
         let deadline = self.client.now() + self.client.deadline();
         let last_deadline =
             if self.client.options.is_deadline_firm { deadline } else { deadline + DEFAULT_HANDOVER };
-        let (key, body) = (Bytes::copy_from_slice(key), body.into());
+        let key = Bytes::copy_from_slice(key);
+        let body = body.into();
         let asking = Asking { pool: self, key, body, deadline, last_deadline, seen: None };
         unconstrained_after_yield(pin!(asking.run())).await
     }
@@ -266,7 +267,8 @@ impl Asking<'_> {
     }
 
     async fn call(&self, node: NodeId, owner: &Owner) -> Result<Bytes, ShardError> {
-        let (client, shard) = (&self.pool.client, owner.shard());
+        let client = &self.pool.client;
+        let shard = owner.shard();
         #[expect(clippy::cast_possible_truncation, reason = "any 64 bits of a random number will do")]
         let call = ShardCall {
             id: self.pool.random() as u64,

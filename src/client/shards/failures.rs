@@ -32,7 +32,8 @@ struct Series {
 impl Failures {
     /// Counts an error for the member's report.
     pub(super) fn count(&mut self, shard: u32, error: &str) {
-        (self.total, self.last) = (self.total + 1, format!("shard {shard}: {error}"));
+        self.total += 1;
+        self.last = format!("shard {shard}: {error}");
     }
 
     /// Notes that a function has failed without serving its shard.

@@ -65,8 +65,8 @@ impl Link {
 
     /// Moves calls from a node's queue into the inbox. Returns whether the node has answered.
     async fn fetch(&self, node: NodeId, wait: Duration, inbox: &Inbox) -> bool {
-        let (fetch, sent) =
-            (ShardMessage::Fetch { secret: self.secret, timeout_ms: millis(wait) }, self.pool.client.now());
+        let fetch = ShardMessage::Fetch { secret: self.secret, timeout_ms: millis(wait) };
+        let sent = self.pool.client.now();
         let Some(ShardResponse::Calls(calls)) = self.ask(node, fetch, wait).await else { return false };
         for call in calls {
             // From before the fetch, so that a pause of this process counts.
@@ -141,7 +141,9 @@ impl Link {
     pub(super) async fn answer(&self, results: mpsc::UnboundedReceiver<Unsent>) {
         let batches = stream::unfold((results, None), async |(mut results, kept): (_, Option<Unsent>)| {
             let first = if let Some(kept) = kept { kept } else { results.recv().await? };
-            let (node, mut bytes, mut batch) = (first.node, first.bytes(), vec![first]);
+            let node = first.node;
+            let mut bytes = first.bytes();
+            let mut batch = vec![first];
             loop {
                 match results.try_recv().ok() {
                     Some(next)

@@ -166,7 +166,9 @@ impl Serve {
     async fn run(mut self) -> Result<(), ShardError> {
         let Some(node) = self.pool.client.rpc().node_end() else { return boxed(self.serve()).await };
         let ends_with_node = Arc::new(AtomicBool::new(false));
-        let (signal, watched, flag) = (self.until, node.clone(), Arc::clone(&ends_with_node));
+        let signal = self.until;
+        let watched = node.clone();
+        let flag = Arc::clone(&ends_with_node);
         self.until = boxed(async move {
             tokio::select! {
                 biased;
@@ -185,7 +187,8 @@ impl Serve {
     async fn serve(self) -> Result<(), ShardError> {
         let Self { pool, terms, count: named, name, wait, until } = self;
         let mut joining = Joining { client: pool.client.clone(), end: pool.client.end_of(wait), until };
-        let (wanted, takes_requests) = (checked(named.unwrap_or(DEFAULT_SHARDS))?, terms.takes_requests);
+        let wanted = checked(named.unwrap_or(DEFAULT_SHARDS))?;
+        let takes_requests = terms.takes_requests;
         let secret = pool.random();
         let number = member_of(secret);
         let name = name.unwrap_or_else(|| format!("{:08x}", number >> 96));
@@ -222,7 +225,8 @@ impl Serve {
             inbox: Arc::clone(&inbox),
         });
         // A task of its own, since every request passes through it.
-        let (mut traffic, closing) = (JoinSet::new(), CancellationToken::new());
+        let mut traffic = JoinSet::new();
+        let closing = CancellationToken::new();
         if takes_requests {
             let closing = closing.clone();
             traffic.spawn(boxed(async move {
@@ -270,7 +274,8 @@ fn look_pause(memberships: usize) -> Option<Duration> {
 /// Checks the limits of a member before it writes anything.
 fn check(name: &str, lease: Duration) -> Result<(), Error> {
     if name.len() > MAX_MEMBER_NAME_BYTES {
-        let (size, limit) = (name.len(), MAX_MEMBER_NAME_BYTES);
+        let size = name.len();
+        let limit = MAX_MEMBER_NAME_BYTES;
         return Err(LimitError::TooLarge { what: "member's name", size, limit }.into());
     }
     if (MIN_LEASE_MS..=MAX_LEASE_MS).contains(&ttl_ms(lease)) {
@@ -388,7 +393,8 @@ impl Member {
 
     /// The note that this member's membership lock should have now.
     fn membership_note(&self) -> String {
-        let (now, mut failures) = (self.pool.client.now(), lock(&self.failures));
+        let now = self.pool.client.now();
+        let mut failures = lock(&self.failures);
         failures.forget(now, |shard| self.inbox.is_served(shard));
         let declined = failures.declined(now);
         let is_out = self.state.get().plan.steps_out(&declined);
@@ -409,7 +415,8 @@ impl Member {
 
     /// Stays a member until the signal comes, and then leaves.
     async fn stay(&self, mut membership: LockGuard, until: Boxed<'static, ()>) -> Result<(), ShardError> {
-        let (mut stored, mut report) = (Some(self.membership_note()), None);
+        let mut stored = Some(self.membership_note());
+        let mut report = None;
         let keeping = async {
             loop {
                 tokio::select! {

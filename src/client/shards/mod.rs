@@ -142,7 +142,8 @@ impl Shards {
     /// # Errors
     /// [`ShardError::InUse`] if the pool has a member or an owner. Otherwise as [`Shards::owner`]; you may repeat the call.
     pub async fn set_count(&self, shards: u32) -> Result<(), ShardError> {
-        let (count, client) = (pool::checked(shards)?, &self.pool.client);
+        let count = pool::checked(shards)?;
+        let client = &self.pool.client;
         // No member joins while this is held, and each reads the number again after it has joined.
         let guard =
             client.lock(self.pool.members_lock()).try_acquire().await.map_err(|error| match error {

@@ -71,7 +71,8 @@ pub(super) async fn tend(member: Arc<Member>, shard: u32) -> Result<(), Error> {
             }
         };
         member.handovers.fetch_add(u64::from(!is_restart), Ordering::Relaxed);
-        let (began, traffic) = (Instant::now(), Arc::<Traffic>::default());
+        let began = Instant::now();
+        let traffic = Arc::<Traffic>::default();
         let ended = boxed(member.own(shard, &guard, note, Arc::clone(&traffic))).await;
         if let Err(fault) = &ended {
             member.note_fault(shard, fault, traffic.has_answered());
@@ -100,7 +101,8 @@ impl Member {
     }
 
     fn note_fault(&self, shard: u32, fault: &Fault, has_answered: bool) {
-        let (why, now) = (fault.to_string(), self.pool.client.now());
+        let why = fault.to_string();
+        let now = self.pool.client.now();
         (self.terms.report)(shard, if let Fault::Failed(error) = fault { error.as_ref() } else { fault });
         // A command that takes no requests has done its work if it ends well.
         if matches!(fault, Fault::Returned) && !self.terms.takes_requests {

@@ -55,7 +55,8 @@ impl Membership {
 
 impl fmt::Display for Membership {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (out, Note { member, count, name, .. }) = (if self.is_out { OUT } else { "" }, &self.note);
+        let out = if self.is_out { OUT } else { "" };
+        let Note { member, count, name, .. } = &self.note;
         let declined = list_shards(self.declined.iter().flatten());
         write!(f, "{out}{member:032x} {count} {declined} {}", shortened(name, MAX_NOTED_TEXT_BYTES))
     }

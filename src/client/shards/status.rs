@@ -70,7 +70,8 @@ impl Shards {
             reports.iter().flat_map(|lock| &lock.holders).filter_map(|claim| PoolMember::parse(&claim.note));
         let mut reports: BTreeMap<_, _> = reports.map(|report| (report.id, report)).collect();
         let members = memberships.into_iter().map(|membership| {
-            let (id, name) = (membership.note.member, membership.note.name);
+            let id = membership.note.member;
+            let name = membership.note.name;
             PoolMember { id, name, is_out: membership.is_out, ..reports.remove(&id).unwrap_or_default() }
         });
         Ok(members.collect())
@@ -79,10 +80,11 @@ impl Shards {
 
 impl Member {
     fn report(&self) -> String {
-        let (handovers, waiting) = (self.handovers.load(Ordering::Relaxed), self.inbox.waiting());
+        let handovers = self.handovers.load(Ordering::Relaxed);
+        let waiting = self.inbox.waiting();
         let failures = lock(&self.failures);
-        let (failing, error) =
-            (list_shards(failures.failing()), shortened(&failures.last, MAX_NOTED_TEXT_BYTES));
+        let failing = list_shards(failures.failing());
+        let error = shortened(&failures.last, MAX_NOTED_TEXT_BYTES);
         format!("{:032x} {handovers} {} {waiting} {failing} {error}", self.note.member, failures.total)
     }
 
@@ -97,7 +99,8 @@ impl Member {
                     told = boxed(claim.set_note(report.clone().into())).await.ok().map(|()| report);
                 }
                 None => {
-                    let (name, wait) = (self.pool.reports_lock(), self.pool.client.deadline());
+                    let name = self.pool.reports_lock();
+                    let wait = self.pool.client.deadline();
                     *claim = boxed(self.share(name, report.clone(), wait)).await.ok();
                     told = Some(report);
                 }

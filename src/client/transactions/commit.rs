@@ -53,7 +53,9 @@ async fn divide(
     changes: &[(Key, logged::Change)],
     view: &Map,
 ) -> (Parts, Numbers) {
-    let (mut parts, mut numbers, mut yielder) = (Parts::new(), Numbers::new(), Yielder::default());
+    let mut parts = Parts::new();
+    let mut numbers = Numbers::new();
+    let mut yielder = Yielder::default();
     for (number, (key, condition)) in conditions.iter().enumerate() {
         let partition = view.partition_of(&key.name).span;
         parts.entry(partition).or_default().conditions.push((key.clone(), condition.clone().into()));
@@ -91,11 +93,13 @@ impl Client {
     ) -> Result<(Results, Vec<PartitionRef>), TransactionError> {
         let Draft { conditions, changes, grant, .. } = draft;
         let grant = grant.as_ref().filter(|_| !planted(Mutation::LostHolderWrites));
-        let (until, mut log_checks_grants) = (self.now() + self.deadline(), true);
+        let until = self.now() + self.deadline();
+        let mut log_checks_grants = true;
         let mut fence = grant.map(|grant| grant.token).filter(|_| !changes.is_empty() && self.may_fence());
         loop {
             let view = self.known_view().await?;
-            let (swarm, client) = (view.swarm, self.until(until));
+            let swarm = view.swarm;
+            let client = self.until(until);
             let (mut parts, numbers) = divide(conditions, changes, &view).await;
             // A grant adds up to two conditions.
             let has_room = |part: &Part| check_size(part.conditions.len() + part.changes.len() + 2);
@@ -150,7 +154,8 @@ impl Client {
         fence: Option<FencingToken>,
     ) -> Result<Results, TransactionError> {
         let Some((span, mut part)) = parts.pop_first() else { return Ok(Results::new()) };
-        let (keys, of_grant) = (keys_with_results(&part), part.conditions.len());
+        let keys = keys_with_results(&part);
+        let of_grant = part.conditions.len();
         part.conditions
             .extend(grant.map(|it| (it.name.clone().into(), logged::Condition::Holding(it.token))));
         if let Some(token) = fence {
@@ -189,7 +194,8 @@ impl Client {
             None => Coordinator::new(id, home, parts),
             Some(rounds) => Coordinator::staged(id, home, parts, rounds).map_err(Error::from)?,
         };
-        let (client, waiting) = (self.clone(), Arc::new(()));
+        let client = self.clone();
+        let waiting = Arc::new(());
         let caller = Arc::downgrade(&waiting);
         finish_anyway(boxed(async move {
             client.coordinate(swarm, coordinator, &numbers, grant, until, &caller).await

@@ -88,8 +88,11 @@ impl Coordinator {
     /// The requests of the next round, each with its partition. The parts with the most pieces left go first. A
     /// partition that has begun and gets no piece gets an empty one, which renews its lock.
     pub fn prepares(&mut self) -> Vec<(Span, Operation)> {
-        let (id, rounds) = (self.id, self.unsent.values().map(Vec::len).max());
-        let (mut requests, mut bytes, is_staged) = (Vec::new(), 0, self.is_staged());
+        let id = self.id;
+        let rounds = self.unsent.values().map(Vec::len).max();
+        let mut requests = Vec::new();
+        let mut bytes = 0;
+        let is_staged = self.is_staged();
         for (span, pieces) in &mut self.unsent {
             let after = self.prepared.get(span).map(|(lock, _)| *lock);
             let is_next = Some(pieces.len()) == rounds && (bytes < FULL_ROUND_BYTES || !is_staged);

@@ -201,8 +201,8 @@ impl Engine {
 
     fn client(&self) -> Client {
         self.client.with_deadline(self.left()).with(|options| {
-            (options.lease_holder, options.holds_keys) =
-                (self.key_leases.holder_of_writes(), !self.key_leases.is_empty());
+            options.lease_holder = self.key_leases.holder_of_writes();
+            options.holds_keys = !self.key_leases.is_empty();
         })
     }
 
@@ -230,7 +230,10 @@ impl Engine {
                 Err(_) => return Err(TransactionError::Contended),
                 Ok(Err(Error::NoQuorum)) => return Err(Error::NoQuorum.into()),
                 // The attempt may succeed without key leases, or fail with an error of its own.
-                Ok(_) => (self.began, self.has_key_leases) = (self.client.now(), true),
+                Ok(_) => {
+                    self.began = self.client.now();
+                    self.has_key_leases = true;
+                }
             }
             Ok(())
         })

@@ -90,7 +90,8 @@ impl KeyLeases {
         for (name, mode) in keys.iter().filter(|(name, _)| (1..=MAX_KEY_BYTES).contains(&name.len())) {
             parts.entry(view.partition_of(name)).or_default().push((KeyBytes::from(name.clone()), *mode));
         }
-        let (holder, duration_ms) = (self.holder, u32::try_from(duration.as_millis()).unwrap_or(u32::MAX));
+        let holder = self.holder;
+        let duration_ms = u32::try_from(duration.as_millis()).unwrap_or(u32::MAX);
         let client = &self.client;
         let lease = |partition, mut rank, keys| async move {
             for scope in scopes_of(keys) {
@@ -122,8 +123,10 @@ impl KeyLeases {
     }
 
     fn ending(&mut self) -> Boxed<'static, ()> {
-        let (client, holder) = (self.client.with_deadline(END_TIMEOUT), self.holder);
-        let (partitions, single_key) = (take(&mut self.partitions), self.single_key.take());
+        let client = self.client.with_deadline(END_TIMEOUT);
+        let holder = self.holder;
+        let partitions = take(&mut self.partitions);
+        let single_key = self.single_key.take();
         // Take a new number: a leader would refuse the next request with the old one as a late copy.
         self.holder = holder.checked_add(1).unwrap_or(1);
         boxed(async move {
@@ -181,7 +184,8 @@ impl Client {
     ) -> Result<Option<Vec<PartitionMark>>, Error> {
         let mut leases = KeyLeases::new(self);
         leases.partitions.extend(partitions);
-        let (client, holder) = (&leases.client, leases.holder);
+        let client = &leases.client;
+        let holder = leases.holder;
         let look = |watch: Watch| {
             try_join_all(
                 PARALLEL,

@@ -244,7 +244,8 @@ impl Transaction {
 
     async fn draft(&self, client: Client) -> Result<(Entries, Draft), TransactionError> {
         let keys: Vec<_> = self.reads.iter().cloned().map(Key::from).collect();
-        let (found, client) = (client.read_batch(&Vec::from_iter(&keys), true).await, &client);
+        let found = client.read_batch(&Vec::from_iter(&keys), true).await;
+        let client = &client;
         let read = |(key, found): (Key, Option<Answer>)| async move {
             let entry = match found {
                 // A batch shows collections in another form.

@@ -120,7 +120,8 @@ impl<R: Rpc> Client<R> {
             let until = client.now() + client.deadline();
             let attempt =
                 Attempt { client, until, rpc: PhantomData, keys: Arc::default(), acting: Arc::default() };
-            let (running, grant) = (work(attempt.clone()), grant.clone());
+            let running = work(attempt.clone());
+            let grant = grant.clone();
             async move {
                 let result = running.await;
                 match attempt.draft(result.is_ok()) {

@@ -83,7 +83,8 @@ impl Running {
         let ticks_left = ticks.saturating_sub(watch.ticks());
         drop(watch);
         let instance = instance.map_err(|error| store.data().error(&error, limits))?;
-        let (exports, limits) = (program.exports, *limits);
+        let exports = program.exports;
+        let limits = *limits;
         Ok(Self { runtime, store, instance, exports, limits, ticks_left, output_left: limits.output_bytes })
     }
 
@@ -153,10 +154,12 @@ impl Running {
         parameters: P,
         append: impl FnOnce(&[u8], &[u32]) -> Result<(), BadBatch>,
     ) -> Result<(), ProgramError> {
-        let (left, limit) = (self.output_left, self.limits.output_bytes);
+        let left = self.output_left;
+        let limit = self.limits.output_bytes;
         let bytes = self.call(function, parameters, |store, answer: Answer<BatchOut>| {
             let batch = answer.map_err(ProgramError::failed)?;
-            let (bytes, ends) = (batch.bytes.as_le_slice(store), batch.ends.as_le_slice(store));
+            let bytes = batch.bytes.as_le_slice(store);
+            let ends = batch.ends.as_le_slice(store);
             let longest = bytes.len().max(size_of_val(ends));
             if longest > MAX_OUTPUT_BATCH_BYTES {
                 return Err(ProgramError::TooMuchOutput { limit: MAX_OUTPUT_BATCH_BYTES as u64 });

@@ -33,7 +33,8 @@ const TARGET: u64 = 400;
 /// # Errors
 /// If it cannot be read, or would take too much time or memory.
 pub(super) fn survey(bytes: &[u8]) -> Result<(), LoadError> {
-    let (mut weight, mut parts) = (0u64, 0);
+    let mut weight = 0u64;
+    let mut parts = 0;
     for payload in Parser::new(0).parse_all(bytes) {
         match payload.map_err(|error| not_read(&error))? {
             Payload::CodeSectionEntry(body) => weight += weigh(&body)?,
@@ -58,9 +59,13 @@ fn weigh(body: &FunctionBody<'_>) -> Result<u64, LoadError> {
     for group in body.get_locals_reader().map_err(|error| not_read(&error))? {
         locals += u64::from(group.map_err(|error| not_read(&error))?.0);
     }
-    let (mut blocks, mut branches, mut all_loops, mut targets) = (0u64, 0u64, 0u64, 0u64);
+    let mut blocks = 0u64;
+    let mut branches = 0u64;
+    let mut all_loops = 0u64;
+    let mut targets = 0u64;
     // Whether each open block is a loop.
-    let (mut open, mut loops) = (Vec::new(), 0);
+    let mut open = Vec::new();
+    let mut loops = 0;
     for operator in body.get_operators_reader().map_err(|error| not_read(&error))? {
         let operator = operator.map_err(|error| not_read(&error))?;
         match &operator {

@@ -323,7 +323,8 @@ impl AccessList {
         }
         self.expelled.extend(expel);
         self.draw(random);
-        (self.current.members, self.current.since_ms) = (members, now_ms);
+        self.current.members = members;
+        self.current.since_ms = now_ms;
         Ok(())
     }
 

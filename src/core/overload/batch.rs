@@ -78,10 +78,8 @@ impl BatchWindow {
         let rate_of = |bytes: usize| bytes as u128 * 1_000_000 / took.as_micros().max(1);
         self.rates = self.rates.wrapping_add(rate_of(bytes));
         self.shortest = self.shortest.min(took);
-        let (delivered, target) = (
-            self.delivered.wrapping_sub(start.delivered),
-            TARGET + self.shortest.min(self.limits.longest_path),
-        );
+        let delivered = self.delivered.wrapping_sub(start.delivered);
+        let target = TARGET + self.shortest.min(self.limits.longest_path);
         let rate = rate_of(delivered).min(self.rates.wrapping_sub(start.rates));
         let fits = usize::try_from(rate * target.as_millis() / 1000);
         let fits = fits.unwrap_or(usize::MAX).min(delivered.saturating_mul(self.limits.max_growth));

@@ -261,7 +261,8 @@ impl<T> WriteQueue<T> {
             lane,
         };
         if planted(Mutation::WritesWaitInOneLine) {
-            (position.is_low_priority, position.virtual_finish) = (true, 0);
+            position.is_low_priority = true;
+            position.virtual_finish = 0;
         }
         self.lanes.entry(lane).or_default().insert(position, (demand, write));
         position
@@ -326,7 +327,9 @@ impl<T> WriteQueue<T> {
     }
 
     fn pass(&mut self, demand: &Demand, now: Timestamp) -> Pass {
-        let (lane, cost, partition) = (demand.lane(), demand.cost, demand.partition.0 as usize);
+        let lane = demand.lane();
+        let cost = demand.cost;
+        let partition = demand.partition.0 as usize;
         self.by_partition.resize(self.by_partition.len().max(partition + 1), 0);
         self.passes += 1;
         self.by_class[lane.0 as usize] += cost;

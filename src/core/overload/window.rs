@@ -111,7 +111,8 @@ impl Window {
         match self.probe {
             Probe::Running { since, .. } if passed >= since => {
                 let target = self.whole_target();
-                (self.latency, self.probe) = (took, Probe::NotBefore(now + PROBE_INTERVAL));
+                self.latency = took;
+                self.probe = Probe::NotBefore(now + PROBE_INTERVAL);
                 if self.widest.is_some() {
                     self.bytes = if took > 2 * self.alone { MAX_BYTES } else { self.bytes };
                     self.alone = took.min(self.max_alone);

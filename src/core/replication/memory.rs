@@ -147,7 +147,8 @@ impl NodeMemory {
     /// Whether a state of `bytes` fits, in place of one of `held` bytes or as a new replica, and beside `arriving`
     /// bytes of other states.
     pub(super) fn has_room(&self, held: Option<usize>, bytes: usize, arriving: usize) -> bool {
-        let (limit, growth) = (self.limit.min(self.container_limit), bytes.saturating_sub(held.unwrap_or(0)));
+        let limit = self.limit.min(self.container_limit);
+        let growth = bytes.saturating_sub(held.unwrap_or(0));
         let copies = self.largest.max(bytes).saturating_mul(COPIES);
         let after = [growth, arriving, copies].into_iter().fold(self.total, usize::saturating_add);
         match held {

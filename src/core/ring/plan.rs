@@ -23,7 +23,8 @@ pub fn plan(old: &Ring, new: &Ring) -> Vec<Move> {
         .max(new.partitions())
         .iter()
         .filter_map(|partition| {
-            let (before, after) = (old.replicas(partition), new.replicas(partition));
+            let before = old.replicas(partition);
+            let after = new.replicas(partition);
             let only_in = |these: &[NodeId], others: &[NodeId]| -> Vec<NodeId> {
                 these.iter().filter(|node| !others.contains(node)).copied().collect()
             };

@@ -130,7 +130,8 @@ impl Spread {
             for ((group, most), total) in groups.into_iter().zip(totals) {
                 let parts: Vec<_> = group.iter().map(|member| weights[*member]).collect();
                 for (member, share) in group.into_iter().zip(divide(total, &parts)) {
-                    (spread.domains[member], spread.shares[member]) = ([larger, spread.most.len()], share);
+                    spread.domains[member] = [larger, spread.most.len()];
+                    spread.shares[member] = share;
                 }
                 spread.most.push(most);
             }

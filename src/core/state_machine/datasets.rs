@@ -108,7 +108,8 @@ impl Datasets {
         while datasets.len() < limit.min(MAX_LISTED_DATASETS) as usize
             && let Some((name, (version, manifest))) = rest.next()
         {
-            let (version, summary) = (*version, manifest.summary());
+            let version = *version;
+            let summary = manifest.summary();
             datasets.push((KeyBytes::from(name.clone()), SealedDataset { version, summary, blocks: None }));
         }
         Answer::Datasets { datasets, more: rest.peek().is_some() }

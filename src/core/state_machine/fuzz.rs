@@ -14,7 +14,8 @@ fn state() -> StateMachine {
     let mut state = StateMachine::default();
     let session = SessionId(7);
     let claim = |number| Claim { session, number };
-    let (name, note) = (b"lock".to_vec(), b"note".to_vec());
+    let name = b"lock".to_vec();
+    let note = b"note".to_vec();
     let acquire = |number| Operation::Acquire {
         name: name.clone(),
         claim: claim(number),

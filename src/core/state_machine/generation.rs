@@ -25,7 +25,8 @@ impl StateMachine {
             let delay = if planted(Mutation::LongLeaseForgotten) { 0 } else { longest };
             let until =
                 PartitionTime(self.time.0.saturating_add(delay.clamp(MIN_LOCK_DELAY_MS, MAX_LEASE_MS)));
-            let (level, version) = (self.level, self.latest());
+            let level = self.level;
+            let version = self.latest();
             if level.has_lock_delay() {
                 self.locks_mut().void(until);
             } else {

@@ -276,7 +276,8 @@ impl StateMachine {
     pub(super) fn restore_token(&mut self, key: &Key, token: FencingToken) {
         let Some(slot) = self.keys.get(key) else { return self.fences.remember(key, token) };
         self.fences.accepted(token);
-        let (value, large) = (slot.value.to_vec(), slot.large.cloned());
+        let value = slot.value.to_vec();
+        let large = slot.large.cloned();
         let slot = KeySlot {
             value: &value,
             large: large.as_ref(),
@@ -299,7 +300,8 @@ impl StateMachine {
         });
         let keys = lasting.flat_map(move |(database, name, slot)| {
             let ttl_ms = slot.expiry.map(|expiry| expiry.0.saturating_sub(now.0).max(1));
-            let (key, kind) = (database.key(name), slot.kind);
+            let key = database.key(name);
+            let kind = slot.kind;
             let large = slot.large.filter(|_| slot.needs_collections());
             let value = || slot.flat().map_or_else(|| slot.value.to_vec(), Cow::into_owned);
             let last = match kind {

@@ -33,7 +33,8 @@ impl Listing {
             .skip_while(|(name, _)| *name <= after || *name < prefix)
             .take_while(|(name, _)| name.starts_with(prefix))
             .filter(|(_, slot)| slot.expiry.is_none_or(|expiry| self.now < expiry));
-        let (mut names, mut bytes) = (Vec::new(), 0);
+        let mut names = Vec::new();
+        let mut bytes = 0;
         while names.len() < MAX_NAMES
             && bytes <= MAX_SCAN_BYTES
             && let Some((name, _)) = rest.next()

@@ -333,7 +333,8 @@ impl LockTable {
             return Reply::NotAcquired { ahead: 0 };
         }
         // A repeated request sets the length of the lease anew. Its sender knows no queue leases.
-        (entry.lease_ms, entry.queue_lease) = (request.lease_ms, None);
+        entry.lease_ms = request.lease_ms;
+        entry.queue_lease = None;
         self.repeated(request.claim, now)
     }
 

@@ -40,7 +40,8 @@ impl StateMachine {
             LogPage { generation: self.generation, last: applied, more: false, commands: Vec::new() };
         for (index, command) in log {
             if !page.commands.is_empty() && page.commands.len() + command.len() > MAX_PAGE_BYTES {
-                (page.last, page.more) = (index - 1, true);
+                page.last = index - 1;
+                page.more = true;
                 break;
             }
             page.commands.extend(index.to_le_bytes());

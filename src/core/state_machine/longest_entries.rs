@@ -141,11 +141,13 @@ impl Partition {
         let edit = |edits| Operation::Edit { key: name(0).into(), edits };
         let act = |action| edit(Edits::of(kind, action));
         let transact = |change: Change| Operation::Transact { part: part(0..1, |_| change.clone()) };
-        let (mut stored, mut singles) = (Collection::new(kind), Edits::default());
+        let mut stored = Collection::new(kind);
+        let mut singles = Edits::default();
         stored.run_all(&add(kind, 0..SIZE / 4), 0);
         (SIZE..SIZE + MAX_NAMED).for_each(|number| singles.append(&add(kind, number..number + 1)));
         let (value, _) = stored.piece(0, MAX_PART_BYTES - 100);
-        let (names, element) = (joined((0..MAX_NAMED).map(name)), name(0));
+        let names = joined((0..MAX_NAMED).map(name));
+        let element = name(0);
         let equal = Action::RemoveEqual { element: &element, reverse: false, limit: u64::MAX };
         self.fill(part(0..1, |_| edited(add(kind, 0..SIZE))));
         let full = self.state.clone();
@@ -203,7 +205,9 @@ fn the_longest_entries_are_short() {
     it.fill(part(0..SIZE, |number| Change::Put { value: Vec::new(), ttl_ms: None, token: token(number) }));
     it.measure("flush of keys with tokens", [Operation::Flush { key: name(0), database: None }]);
     let claim = |number| Claim { session: SessionId(1), number: number as u64 };
-    let (mode, lease_ms, when) = (LockMode::Exclusive, TTL_MS, RegisterIf::Always);
+    let mode = LockMode::Exclusive;
+    let lease_ms = TTL_MS;
+    let when = RegisterIf::Always;
     it.measure_claims("locks", |number| Operation::Acquire {
         name: name(number),
         claim: claim(number),

@@ -40,7 +40,8 @@ pub struct MemoryParts {
 impl MemoryParts {
     /// The parts of `used` bytes that these states need.
     pub(crate) fn of<'a>(states: impl Iterator<Item = &'a StateMachine>, used: usize) -> Self {
-        let (mut parts, mut rest) = (Self::default(), used as u64);
+        let mut parts = Self::default();
+        let mut rest = used as u64;
         for state in states {
             let [all, tokens, locks, sessions] = [
                 state.memory(),

@@ -408,8 +408,8 @@ impl StateMachine {
                 self.locks_mut().set_note(&name, claim, note, version)
             }
             Operation::PutFenced { key, value, ttl_ms, token } => {
-                let (key, slot) =
-                    (key.into(), KeySlot { token: Some(token), ..KeySlot::new(&value, version) });
+                let key = key.into();
+                let slot = KeySlot { token: Some(token), ..KeySlot::new(&value, version) };
                 self.check_token(&key, token).err().unwrap_or_else(|| self.set(&key, slot, ttl_ms))
             }
             Operation::DeleteFenced { key, token } => {
@@ -500,7 +500,9 @@ impl StateMachine {
     /// Sets the time to live of a key, and keeps its value.
     fn expire(&mut self, key: &Key, ttl_ms: Option<u64>, version: Version) -> Reply {
         let Some(slot) = self.keys.get(key) else { return Reply::NotFound };
-        let (kind, value, large) = (slot.kind, slot.value.to_vec(), slot.large.cloned());
+        let kind = slot.kind;
+        let value = slot.value.to_vec();
+        let large = slot.large.cloned();
         self.set(key, KeySlot { kind, large: large.as_ref(), ..KeySlot::new(&value, version) }, ttl_ms)
     }
 
@@ -714,7 +716,8 @@ impl StateMachine {
 
     /// The keys that expire at a partition time.
     pub fn keys_due(&self, at: PartitionTime) -> impl Iterator<Item = Key> {
-        let (lapsed, at) = (self.lapsed(at), self.calendar.for_keys(at));
+        let lapsed = self.lapsed(at);
+        let at = self.calendar.for_keys(at);
         self.keys
             .each()
             .flat_map(move |(database, keys)| keys.due_by(at).map(move |name| database.key(name)))

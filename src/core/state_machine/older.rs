@@ -43,7 +43,8 @@ impl Translator {
 
     /// Takes the next command, and returns its replacement if it needs one.
     pub fn translate(&mut self, index: u64, command: Command) -> Option<Command> {
-        let (time, origin) = (command.time, command.origin);
+        let time = command.time;
+        let origin = command.origin;
         let mut replacement = None;
         self.state.apply_with(index, command, |state, operation| {
             replacement = self.fences.replace(state, &operation);
@@ -65,7 +66,8 @@ impl OldFences {
                     .get(&key[..].into())
                     .filter(|slot| slot.kind == Kind::String && slot.integer().is_none())?;
                 let sum = std::str::from_utf8(slot.value).ok()?.parse::<i64>().ok()?.checked_add(*by)?;
-                let (key, value) = (key.clone(), sum.to_string().into_bytes());
+                let key = key.clone();
+                let value = sum.to_string().into_bytes();
                 Some(Operation::CompareAndReplace { key, expected: slot.version, value })
             }
             Operation::Acquire { name, claim, .. }

@@ -118,12 +118,14 @@ impl AnswerTotals {
     }
 
     fn add(&mut self, Self { weight, bytes }: Self) {
-        (self.weight, self.bytes) = (self.weight + weight, self.bytes + bytes);
+        self.weight += weight;
+        self.bytes += bytes;
     }
 
     fn remove(&mut self, reply: &Reply) {
         let Self { weight, bytes } = Self::of(reply);
-        (self.weight, self.bytes) = (self.weight - weight, self.bytes - bytes);
+        self.weight -= weight;
+        self.bytes -= bytes;
     }
 }
 

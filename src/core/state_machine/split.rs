@@ -129,7 +129,8 @@ impl StateMachine {
         operation: &Operation,
     ) -> Option<impl FnOnce() -> SplitClaims + Send + use<>> {
         let Operation::Split { cut, .. } = *operation else { return None };
-        let (locks, registrations) = (Arc::clone(&self.locks), self.registrations.clone());
+        let locks = Arc::clone(&self.locks);
+        let registrations = self.registrations.clone();
         Some(move || SplitClaims::new(locks, registrations, cut))
     }
 
@@ -137,8 +138,10 @@ impl StateMachine {
     fn cut_off(&mut self, cut: Cut) -> Self {
         self.depth = cut.depth;
         // A backup is cut into other parts for more partitions, so its restore cannot go on.
-        (self.import, self.staged) = (None, Collection::default());
-        let (locks, registrations) = (take(&mut self.locks), take(&mut self.registrations));
+        self.import = None;
+        self.staged = Collection::default();
+        let locks = take(&mut self.locks);
+        let registrations = take(&mut self.registrations);
         let SplitClaims([lower, (locks, registrations)]) = match self.precomputed.claims.take() {
             // Since the claims were divided, some of them or the lock delay can only have expired.
             Some(ahead)
@@ -173,7 +176,8 @@ impl StateMachine {
             child.sessions = self.sessions.clone();
         }
         if planted(Mutation::ChildCountsAnew) {
-            (child.applied, child.version_offset) = (1, 0);
+            child.applied = 1;
+            child.version_offset = 0;
         }
         child
     }

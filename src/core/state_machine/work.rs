@@ -31,7 +31,8 @@ pub(crate) struct NextWork {
 impl StateMachine {
     /// Estimates the next command, for a node that works for about `slice_us` at a time.
     pub(crate) fn work(&self, command: &Command, slice_us: usize) -> NextWork {
-        let (time, operation) = (self.time.max(command.time), &command.operation);
+        let time = self.time.max(command.time);
+        let operation = &command.operation;
         let due = self.keys_due(time).map(drop).chain(self.locks.due_by(time).map(drop));
         let expiry = KEY_US * due.take(slice_us + 1).count();
         let target = operation.effect().target;
@@ -69,7 +70,8 @@ impl StateMachine {
     /// Removes some of the keys and locks that expire at the `time` of the next command, before it is applied. That
     /// command must be committed. Returns the number of keys; `None`: there is nothing to remove in advance.
     pub(crate) fn expire_ahead(&mut self, time: PartitionTime, slice_us: usize) -> Option<usize> {
-        let (time, most) = (self.time.max(time), slice_us.div_ceil(2));
+        let time = self.time.max(time);
+        let most = slice_us.div_ceil(2);
         let keys = self.expire_keys(time, most);
         (keys + self.locks_mut().expire_lone(time, most - keys) > 0).then_some(keys)
     }

@@ -44,7 +44,8 @@ pub(super) fn read_header(path: &Path) -> io::Result<(u32, u32)> {
 
 fn parse(header: &[u8; HEADER_BYTES]) -> io::Result<(u32, u32)> {
     let number = |at: usize| u32::from_le_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
-    let (checksum, length) = (number(4), number(8));
+    let checksum = number(4);
+    let length = number(8);
     if header[..4] != MAGIC || length as usize > MAX_BLOCK_BYTES {
         return Err(damaged("it has no valid header"));
     }

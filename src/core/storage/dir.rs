@@ -227,7 +227,8 @@ impl DataDir {
     /// If the disk fails, or the name is invalid. The file is in one of the two directories.
     pub fn put_away(&self, name: &str, swarm: SwarmId) -> Result<(), FileError> {
         check(name)?;
-        let (path, to) = (self.inner.path.join(name), self.swarm_path(swarm));
+        let path = self.inner.path.join(name);
+        let to = self.swarm_path(swarm);
         let moved = match self.inner.disk.rename(&path, &to.join(name)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return self.forget(name),
             moved => moved,

@@ -41,7 +41,9 @@ impl SegmentIndex {
             }
             LoggedWrite::HardState { replica, term, vote, commit, .. } => {
                 let outline = self.outline(partition, *replica);
-                (outline.term, outline.vote, outline.commit) = (*term, *vote, *commit);
+                outline.term = *term;
+                outline.vote = *vote;
+                outline.commit = *commit;
             }
             LoggedWrite::State { replica, replaces_log, file, .. } => {
                 self.state(partition, *replica, *replaces_log, *file);

@@ -216,7 +216,8 @@ impl Replay {
     pub(super) fn segment(&mut self, number: u64, mark: u64, bytes: &[u8]) -> SegmentScan {
         let mut read = SegmentScan { end: None, continued: false, has_summary: false };
         // `at` is the end of the last valid record, `next` the end of its padding.
-        let (mut at, mut next) = (0, 0);
+        let mut at = 0;
+        let mut next = 0;
         while !read.continued {
             let Some((found, record)) = format::next_record(bytes, at, mark) else { break };
             if read.end.is_none() {

@@ -51,7 +51,9 @@ fn fill<'d>(
 ) -> Result<(u64, u32), WriteError> {
     let description = format::encode_description(description);
     let begin = format::state_head_bytes(&description);
-    let (mut end, mut synced, mut data_checksum) = (begin, begin, 0);
+    let mut end = begin;
+    let mut synced = begin;
+    let mut data_checksum = 0;
     let mut sync = |written: u64| {
         file.sync().map_err(WriteError::of)?;
         file.evict();

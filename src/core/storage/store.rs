@@ -224,7 +224,8 @@ impl Store {
             .name("storage".to_owned())
             .spawn(move || worker.run())
             .map_err(|source| StoreError::Io { path: path.clone(), source })?;
-        let (thread, saver) = (Mutex::new(Some(thread)), Mutex::new(None));
+        let thread = Mutex::new(Some(thread));
+        let saver = Mutex::new(None);
         let store = Self { shared, config, thread, saver, path, dir: dir.clone() };
         Ok((store, Recovered { stored, findings }))
     }
@@ -408,7 +409,8 @@ fn parts(number: u64, writes: Vec<Write>, saved: &VecMap<u64, SnapshotFile>) -> 
             part.writes.extend(writes);
             part.bytes += bytes;
         } else {
-            let (number, saved) = (number.saturating_sub(1), saved.clone());
+            let number = number.saturating_sub(1);
+            let saved = saved.clone();
             parts.push(Batch { number, writes, bytes, saved });
         }
     }

@@ -327,10 +327,14 @@ impl LogWriter {
             match write {
                 Write::State { partition, replica, state, .. } => {
                     let StoredSnapshot { index, term, header, data } = state;
-                    let (partition, replica, index, term) = (*partition, *replica, *index, *term);
+                    let partition = *partition;
+                    let replica = *replica;
+                    let index = *index;
+                    let term = *term;
                     let description = StateDescription { partition, replica, index, term, header };
                     let mut data = Some(Cow::Borrowed(data.as_slice()));
-                    let (disk, stats) = (&*self.disk, &mut self.stats);
+                    let disk = &*self.disk;
+                    let stats = &mut self.stats;
                     let next = || data.take();
                     let file = write_snapshot(disk, &self.path, &description, self.sequence, stats, next)?;
                     files.push(file);
@@ -526,7 +530,8 @@ impl LogWriter {
         if !self.is_long() || !self.requested.open.is_empty() || self.segments.is_empty() {
             return Vec::new();
         }
-        let (now, oldest) = (self.current.number, self.oldest());
+        let now = self.current.number;
+        let oldest = self.oldest();
         let requested = &mut self.requested;
         let last_asked = |partition: &PartitionId| requested.asked.get(partition).copied();
         let mut ask: Vec<_> = self.index.holders(oldest).filter(|p| last_asked(p) != Some(now)).collect();

@@ -161,7 +161,8 @@ pub fn narrow(character: char) -> char {
 
 /// Reads at least [`MARK_BYTES`], unless the text or a line ends before.
 fn first_bytes(source: &mut impl Read) -> io::Result<Vec<u8>> {
-    let (mut head, mut length) = (vec![0; READ_BYTES], 0);
+    let mut head = vec![0; READ_BYTES];
+    let mut length = 0;
     while length < MARK_BYTES && !head[..length].contains(&b'\n') {
         match source.read(&mut head[length..]) {
             Ok(0) => break,

@@ -349,7 +349,8 @@ impl Renewal {
                 operation: Operation::Renew { name, session, numbers },
                 forwarded: false,
             } if *session == origin.session.of_claims() => {
-                let (name, numbers) = (name.clone(), numbers.clone());
+                let name = name.clone();
+                let numbers = numbers.clone();
                 Some((*swarm, Self { partition: *partition, origin: *origin, name, numbers }))
             }
             _ => None,

@@ -136,7 +136,8 @@ fn job_requests_keep_their_encoding() {
 
     let request = |request| encoded(&Request::Work { swarm: SWARM, request });
     let response = |response| encoded(&Response::Work(response));
-    let (job, node) = (JobId(7), NodeId::from_public_key([3; 32]));
+    let job = JobId(7);
+    let node = NodeId::from_public_key([3; 32]);
     let program = ProgramRef::Named { name: "word-count".to_owned(), version: Some(1) };
     let limits = Limits { fuel: 1, memory_bytes: 2, time_ms: 3, output_bytes: 4 };
     let arguments = vec![serde_bytes::ByteBuf::from(&b"arg"[..])];
@@ -150,7 +151,8 @@ fn job_requests_keep_their_encoding() {
     let dataset = Destination::Dataset { id: DatasetId(8), name: b"out".to_vec(), first: 65_536 };
     let runs = vec![RunRef { node, task: 16, bytes: 300 }];
     let pairs = Fingerprint { records: 5, sum: 6 };
-    let (format, range) = (Format::Lines, 1);
+    let format = Format::Lines;
+    let range = 1;
     let encodings = [
         request(WorkRequest::Describe { program }),
         request(WorkRequest::Map { job, task: 16, call: call.clone(), input, ranges: 3, cut: Cut::Keys }),

@@ -60,7 +60,8 @@ impl LocalNode {
             [lowest, highest] => (Level(lowest), Level(highest)),
             _ => (Level::ONE, Level::ONE),
         };
-        let (level, needed) = (highest.min(Level::LATEST), lowest.max(self.lowest));
+        let level = highest.min(Level::LATEST);
+        let needed = lowest.max(self.lowest);
         if level < needed && (role, self.role) == (Role::Member, Role::Member) {
             return Err(AuthError::Finished { older: level, swarm: needed });
         }
@@ -200,7 +201,8 @@ where
     let tag = mac(list.check_key(ticket), &sent).finalize().into_bytes();
     stream.write_all(&[&tag[..], &list.secret().sign(&sent)].concat()).await?;
     stream.flush().await?;
-    let (mut tag, mut signature) = ([0; 32], [0; 64]);
+    let mut tag = [0; 32];
+    let mut signature = [0; 64];
     stream.read_exact(&mut tag).await?;
     stream.read_exact(&mut signature).await?;
     let received = transcript((peer, &theirs), (us.node, &ours));

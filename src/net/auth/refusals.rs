@@ -48,7 +48,8 @@ impl ClientPort {
         *refused += 1;
         if warned.is_none_or(|at| Clock.now().since(at) >= WARNING_INTERVAL) {
             *warned = Some(Clock.now());
-            let (name, advice) = (self.name(), self.advice(LinkBudget::of_this_process()));
+            let name = self.name();
+            let advice = self.advice(LinkBudget::of_this_process());
             roundtable_core::log::warn!(
                 "too many clients at the {name} port, {refused} refused so far. {advice}"
             );

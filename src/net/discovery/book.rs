@@ -215,7 +215,8 @@ impl Book {
         let first = self.first_dial(node, now);
         if let Some(request) = self.request(DialTarget::Node(node)) {
             let is_news = !request.kept || request.addresses != addresses;
-            (request.kept, request.is_forgotten) = (true, false);
+            request.kept = true;
+            request.is_forgotten = false;
             request.set_addresses(addresses);
             if is_news {
                 request.dial_by(first);
@@ -226,7 +227,8 @@ impl Book {
     /// Dials `node` only for [`request_link`](Self::request_link), until it is kept or forgotten.
     pub(crate) fn spare(&mut self, node: NodeId, addresses: Vec<Multiaddr>) {
         if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
-            (request.kept, request.is_forgotten) = (false, false);
+            request.kept = false;
+            request.is_forgotten = false;
             request.set_addresses(addresses.clone());
         }
         self.spare.insert(node, addresses);
@@ -289,7 +291,8 @@ impl Book {
     pub(crate) fn forget(&mut self, node: NodeId) {
         self.spare.remove(&node);
         if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
-            (request.kept, request.is_forgotten) = (false, true);
+            request.kept = false;
+            request.is_forgotten = true;
             request.wanted_until = None;
             request.addresses.clear();
         }
@@ -325,8 +328,10 @@ impl Book {
             if let Some(request) = self.request(DialTarget::Address(address.clone()))
                 && !request.kept
             {
-                (request.kept, request.name) = (true, Some(name.clone()));
-                (request.addresses, request.next_dial) = (vec![address.clone()], Some(now));
+                request.kept = true;
+                request.name = Some(name.clone());
+                request.addresses = vec![address.clone()];
+                request.next_dial = Some(now);
             }
         }
         // A name that doesn't resolve backs off like an address that doesn't respond.
@@ -452,7 +457,8 @@ impl Book {
     pub(crate) fn peer_counts(&self) -> PeerCounts {
         let misses_member = self.unlinked().any(|request| request.kept && request.failures > 0);
         let strangers = self.unlinked().filter(|request| !request.hints.is_empty()).count();
-        let (mut nearby, mut rank) = (1, 0);
+        let mut nearby = 1;
+        let mut rank = 0;
         for (target, request) in &self.requests {
             if let DialTarget::Node(node) = target
                 && !request.hints.is_empty()
@@ -488,7 +494,8 @@ impl Book {
         if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
             is_return = is_member && request.kept && request.max_backoff(now) > MAX_BACKOFF;
             request.reset_failures();
-            (request.is_tried, request.needs_no_report) = (true, true);
+            request.is_tried = true;
+            request.needs_no_report = true;
             request.wanted_since = None;
             request.next_dial = None;
         }
@@ -544,7 +551,8 @@ impl Book {
             // The request stays, without a dial, so that the next lookup of a name doesn't add it again.
             DialTarget::Address(_) => {
                 if let Some(request) = self.requests.get_mut(target) {
-                    (request.dialling, request.last_node) = (None, Some(self.us));
+                    request.dialling = None;
+                    request.last_node = Some(self.us);
                 }
             }
             DialTarget::Node(_) => self.failed(target, DialFailure::Stranger, now),
@@ -574,7 +582,8 @@ impl Book {
             }
             request.is_tried |= failure != DialFailure::Unreachable;
             let failing = now.duration_since(*request.failing_since.get_or_insert(now));
-            let (is_stranger, is_discovered) = (failure.is_stranger(), !request.is_requested(now));
+            let is_stranger = failure.is_stranger();
+            let is_discovered = !request.is_requested(now);
             let first_rejection = request.rejected.map_or(now, |(first, _)| first);
             request.rejected = (failure == DialFailure::Rejected).then_some((first_rejection, now));
             let most = match target {

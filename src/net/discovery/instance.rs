@@ -96,7 +96,8 @@ async fn run(
     mut to_announce: watch::Receiver<BTreeSet<Multiaddr>>,
     found: mpsc::Sender<Event>,
 ) {
-    let (listener_id, mut announced) = (ListenerId::next(), BTreeSet::new());
+    let listener_id = ListenerId::next();
+    let mut announced = BTreeSet::new();
     to_announce.mark_changed();
     loop {
         tokio::select! {

@@ -53,7 +53,8 @@ fn bound(ip: IpAddr) -> io::Result<UdpSocket> {
 /// Waits until the system reports a datagram as too long, on any present or later interface. Windows does that, and
 /// libp2p then ends its discovery on that interface for good.
 pub(super) async fn long_datagram(also_by_ipv6: bool) -> io::Result<()> {
-    let (ipv4, mut interfaces) = (by_ipv4([])?, IfWatcher::new()?);
+    let ipv4 = by_ipv4([])?;
+    let mut interfaces = IfWatcher::new()?;
     let ipv6 = also_by_ipv6.then(by_ipv6).and_then(Result::ok);
     let mut datagrams = [[0; MAX_DATAGRAM_BYTES]; 2];
     let [of_ipv4, of_ipv6] = &mut datagrams;

@@ -212,7 +212,8 @@ pub struct LocalSecret {
 
 impl SecretSource for LocalSecret {
     fn secret_for(&self, node: NodeId) -> Option<Secret> {
-        let (nodes, node) = (self.rendezvous.nodes(&self.swarm), node.to_string());
+        let nodes = self.rendezvous.nodes(&self.swarm);
+        let node = node.to_string();
         let ours = nodes.iter().filter(|other| other.is_of(Some(&self.first)));
         ours.min_by_key(|other| other.node != node)?.secret()
     }

@@ -117,7 +117,8 @@ impl Bulk {
         out: &mut Vec<u8>,
         now: Timestamp,
     ) -> bool {
-        let (bytes, held) = (FRAME_OVERHEAD_BYTES + body.len(), out.len() + self.waiting_bytes);
+        let bytes = FRAME_OVERHEAD_BYTES + body.len();
+        let held = out.len() + self.waiting_bytes;
         if held + MAX_BODY_BYTES <= limit {
             self.gaps.retain(|flow| self.flows.contains_key(flow));
         }

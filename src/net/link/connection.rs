@@ -267,7 +267,8 @@ impl NetState {
     pub(crate) fn busy(&self, connection: &Connection, reason: &str) {
         let Some(target) = &connection.target else { return };
         if let Some(node) = NodeId::from_peer_id_bytes(&connection.peer.to_bytes()) {
-            let (address, reason) = (connection.address.to_string(), reason.to_owned());
+            let address = connection.address.to_string();
+            let reason = reason.to_owned();
             self.emit(NetEvent::Busy { node, address, reason, is_proven: true });
         }
         self.failed(target, DialFailure::Unreachable);

@@ -80,7 +80,8 @@ pub(crate) fn append(buffer: &mut Vec<u8>, kind: FrameKind, id: u64, body: &[u8]
     debug_assert!(body.len() <= MAX_BODY_BYTES);
     if kind == FrameKind::Patch {
         debug_assert!(u16::try_from(body.len()).is_ok() && u8::try_from(id).is_ok());
-        let ([low, high, ..], [id, ..]) = (body.len().to_le_bytes(), id.to_le_bytes());
+        let [low, high, ..] = body.len().to_le_bytes();
+        let [id, ..] = id.to_le_bytes();
         buffer.extend_from_slice(&[low, high, id, kind as u8]);
         return buffer.extend_from_slice(body);
     }

@@ -108,7 +108,9 @@ impl Pulse {
             return None;
         }
         // The heartbeat itself is one write.
-        (self.writes, self.quiet, self.watches) = (writes + 1, 0, watches);
+        self.writes = writes + 1;
+        self.quiet = 0;
+        self.watches = watches;
         Some(if watches { 0 } else { UNWATCHED })
     }
 }

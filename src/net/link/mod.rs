@@ -172,7 +172,8 @@ impl Link {
         inbound: bool,
         budget: &Arc<QueueBudget>,
     ) -> Arc<Self> {
-        let (node, role) = (peer.credentials.node, peer.role);
+        let node = peer.credentials.node;
+        let role = peer.role;
         let outbox =
             || Outbox::new((role == Role::Client).then(|| Arc::clone(budget)), peer.level.has_paced_links());
         Arc::new(Self {
@@ -569,7 +570,9 @@ where
     for (stream, channel) in [(requests, Channel::Requests), (messages, Channel::Messages)] {
         let (reader, writer) = stream.split();
         let writer: Arc<Sink> = Arc::new(Mutex::new(Box::new(writer)));
-        let (reading, writing, inbound) = (Arc::clone(link), Arc::clone(link), Arc::clone(inbound));
+        let reading = Arc::clone(link);
+        let writing = Arc::clone(link);
+        let inbound = Arc::clone(inbound);
         tasks.spawn(boxed(async move { (channel, read(reader, reading, channel, inbound).await) }));
         tasks.spawn(boxed(async move { (channel, write(writer, writing.outbox(channel)).await) }));
     }

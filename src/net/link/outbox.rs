@@ -81,7 +81,8 @@ impl Queue {
         if !self.batching.is_idle() || self.bytes.len() > SMALL_BYTES {
             return None;
         }
-        let (sink, mut context) = (self.lent.upgrade()?, Context::from_waker(Waker::noop()));
+        let sink = self.lent.upgrade()?;
+        let mut context = Context::from_waker(Waker::noop());
         let Poll::Ready(Ok(written)) = Pin::new(&mut *lock(&sink)).poll_write(&mut context, &self.bytes)
         else {
             return None;
@@ -186,7 +187,8 @@ impl Outbox {
     /// Changes the queue, counts its bytes, and writes them or wakes the writer.
     fn change<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
         let mut queue = lock(&self.queue);
-        let (queued, before) = (queue.bytes.len(), queue.held());
+        let queued = queue.bytes.len();
+        let before = queue.held();
         let result = change(&mut queue);
         // Wraps around if there are fewer now.
         let more = queue.held().wrapping_sub(before);

@@ -85,10 +85,13 @@ pub(crate) fn is_repetition(kind: FrameKind, body: &[u8]) -> bool {
 
 /// The patch between two messages of one length.
 fn difference(old: &[u8], new: &[u8]) -> Patch {
-    let (mut patch, mut skipped, mut at) = (Patch::new(), 0, 0);
+    let mut patch = Patch::new();
+    let mut skipped = 0;
+    let mut at = 0;
     while at < new.len() {
         if old[at] == new[at] {
-            (skipped, at) = (skipped + 1, at + 1);
+            skipped += 1;
+            at += 1;
             continue;
         }
         let step = (skipped, word(&new[at..]).wrapping_sub(word(&old[at..])));
@@ -96,19 +99,23 @@ fn difference(old: &[u8], new: &[u8]) -> Patch {
             Some((last, times)) if *last == step => *times += 1,
             _ => patch.push((step, 1)),
         }
-        (skipped, at) = (0, at + WORD_BYTES);
+        skipped = 0;
+        at += WORD_BYTES;
     }
     // Small numbers are shorter.
     let mut before = 0;
     for ((_, added), _) in &mut patch {
-        (*added, before) = (added.wrapping_sub(before), *added);
+        let absolute = *added;
+        *added = absolute.wrapping_sub(before);
+        before = absolute;
     }
     patch
 }
 
 /// `None`: the patch reaches beyond the message.
 fn apply(patch: &Patch, message: &mut [u8]) -> Option<()> {
-    let (mut at, mut added) = (0, 0_i32);
+    let mut at = 0;
+    let mut added = 0_i32;
     for &((skipped, more), times) in patch {
         added = added.wrapping_add(more);
         for _ in 0..times {

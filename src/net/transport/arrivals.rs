@@ -72,7 +72,9 @@ impl Arrivals {
             waiting.replace_one();
         }
         waiting.last += 1;
-        let (source, number, replaced) = (source(from), waiting.last, CancellationToken::new());
+        let source = source(from);
+        let number = waiting.last;
+        let replaced = CancellationToken::new();
         waiting.by_source.entry(source).or_default().push((number, replaced.clone()));
         Arrival { arrivals: Arc::clone(self), source, number, replaced: Box::pin(replaced.cancelled_owned()) }
     }

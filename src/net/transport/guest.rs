@@ -119,7 +119,9 @@ pub async fn visit(identity: &Identity, address: &str) -> io::Result<GuestStream
         stream.write_all(&MARK).await?;
         let handshake = handshake_of(&identity.keypair())?;
         let (peer, stream) = handshake.upgrade_outbound(stream, "").await.map_err(io::Error::other)?;
-        let (us, host, source) = (identity.node_id(), host(&address), source(&address));
+        let us = identity.node_id();
+        let host = host(&address);
+        let source = source(&address);
         Ok(GuestStream { us, them: node(peer)?, host, source, stream })
     };
     tokio::time::timeout(DIAL_LIMIT, handshake).await.map_err(|_| io::ErrorKind::TimedOut)?
@@ -161,7 +163,9 @@ impl Reception {
             let accepted = self.handshake.upgrade_inbound(stream, "").await;
             // As text: otherwise a guest that hangs up is reported as a node with another secret.
             let (peer, stream) = accepted.map_err(|error| io::Error::other(error.to_string()))?;
-            let (us, host, source) = (self.us, host(from), source(from));
+            let us = self.us;
+            let host = host(from);
+            let source = source(from);
             self.guests.receive(GuestStream { us, them: node(peer)?, host, source, stream }).await;
         }
         Err(io::Error::other("it was a guest"))

@@ -200,7 +200,8 @@ impl NodeBuilder {
     /// Without a [`port`](Self::port), the node prefers its `usual` one, and leaves free those that others keep.
     #[doc(hidden)]
     pub fn kept_ports(mut self, usual: Option<u16>, of_others: BTreeSet<u16>) -> Self {
-        (self.usual_port, self.ports_of_others) = (usual, of_others);
+        self.usual_port = usual;
+        self.ports_of_others = of_others;
         self
     }
 

@@ -19,7 +19,8 @@ const LOOKS: u32 = 5;
 
 /// Blocks until the store is closed. `false`: the disk hangs.
 pub(super) fn close(store: Store, holding: TaskTrackerToken) -> bool {
-    let (store, (closed, is_closed)) = (Arc::new(store), sync_channel::<()>(0));
+    let store = Arc::new(store);
+    let (closed, is_closed) = sync_channel::<()>(0);
     // A tuple drops in order: the lock of the directory ends first.
     let held = (Arc::clone(&store), holding, closed);
     let thread = std::thread::Builder::new().name("closing".to_owned()).spawn(move || {
@@ -31,7 +32,8 @@ pub(super) fn close(store: Store, holding: TaskTrackerToken) -> bool {
     if let Err(error) = thread {
         warn!(%error, "writes that were not acknowledged yet may be lost");
     }
-    let (mut syncs, mut silent) = (store.stats().fsyncs, 0);
+    let mut syncs = store.stats().fsyncs;
+    let mut silent = 0;
     while is_closed.recv_timeout(CLOSE_TIMEOUT / LOOKS) == Err(RecvTimeoutError::Timeout) {
         let before = std::mem::replace(&mut syncs, store.stats().fsyncs);
         silent = if syncs == before { silent + 1 } else { 0 };

@@ -337,7 +337,8 @@ impl Data {
         if left {
             self.dir.put_away(IDENTITY_FILE, swarm)?;
         }
-        let (root, name) = (self.dir.path(), swarm.to_string());
+        let root = self.dir.path();
+        let name = swarm.to_string();
         match os::rename(&root.join(BLOCKS).join(&name), &root.join(&name).join(BLOCKS)) {
             Err(source) if source.kind() != io::ErrorKind::NotFound => {
                 return Err(FileError::Io { path: root.join(BLOCKS), source });
@@ -520,7 +521,9 @@ impl Data {
         if let Some(file) = &mut self.swarm
             && (file.members != members || self.hosts != hosts || self.notes != notes)
         {
-            (file.members, self.hosts, self.notes) = (members, hosts, notes);
+            file.members = members;
+            self.hosts = hosts;
+            self.notes = notes;
             self.unsaved = true;
             self.save_soon();
         }
@@ -564,8 +567,10 @@ impl Data {
             && let Some(file) = &self.swarm
         {
             self.unsaved = false;
-            let (owner, id) = (Arc::clone(&self.owner), file.swarm);
-            let (hosts, file) = (encode(&(file.swarm, &self.hosts)), file.encode());
+            let owner = Arc::clone(&self.owner);
+            let id = file.swarm;
+            let hosts = encode(&(file.swarm, &self.hosts));
+            let file = file.encode();
             let notes = encode(&(id, &self.notes));
             let past = encode(&(id, &self.notes.past));
             // A tuple drops in order: the lock ends before the token does.
@@ -668,7 +673,8 @@ impl Data {
             if std::mem::replace(&mut self.full, full) != full {
                 return if full { Event::Full } else { Event::NotFull };
             }
-            let (store, save_at) = (self.store.as_ref(), self.save_at.filter(|_| self.saving.is_empty()));
+            let store = self.store.as_ref();
+            let save_at = self.save_at.filter(|_| self.saving.is_empty());
             let event = async {
                 match store {
                     Some(store) => store.next_event().await,

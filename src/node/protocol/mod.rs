@@ -707,7 +707,8 @@ impl Core {
 
     fn create(&mut self, now: Timestamp) {
         let id = if self.config.durable { SwarmId::new } else { SwarmId::in_memory }(self.rng.random());
-        let (id, level) = (id.dated(self.unix_ms), self.common_level());
+        let id = id.dated(self.unix_ms);
+        let level = self.common_level();
         let mut swarm = self.new_swarm(id, self.config.partitions, level, now);
         swarm.note_date(self.unix_ms, now);
         swarm.create(now);

@@ -47,7 +47,8 @@ impl Core {
     /// [`Core::request`] over a link of level 1: see `swarm::older`.
     pub(crate) fn request_of_older(&mut self, request_id: u64, mut request: Box<Request>, now: Timestamp) {
         let Stage::Serving(swarm) = &mut self.stage else { return self.request(request_id, request, now) };
-        let (id, translated) = (swarm.older_id(), swarm.translate(&mut request, now));
+        let id = swarm.older_id();
+        let translated = swarm.translate(&mut request, now);
         let mut response = match translated {
             Translation::Renew(span) => {
                 return self.outputs.push_back(Output::Renew { request_id, span, request });

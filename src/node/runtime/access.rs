@@ -108,7 +108,8 @@ impl Runtime {
                 Ok(members) => {
                     let limit = Duration::from_millis(timeout_ms.min(MAX_WAIT_MS).into());
                     let saved = self.adopt(list, Some(caller));
-                    let (net, ticket) = (self.net.clone(), self.ticket());
+                    let net = self.net.clone();
+                    let ticket = self.ticket();
                     let members =
                         members.into_iter().map(|node| (node, self.access.confirmed_by(node))).collect();
                     self.access.answering.spawn(boxed(async move {

@@ -48,13 +48,17 @@ pub(crate) async fn watch(rpc: NodeRpc, signals: Arc<NodeSignals>) {
 
 /// Waits until members on other machines can tell.
 async fn only_dials_out(rpc: &NodeRpc, client: &Client) -> bool {
-    let (mut failures, mut pause) = (0, FIRST_PAUSE);
+    let mut failures = 0;
+    let mut pause = FIRST_PAUSE;
     while failures < FAILURES {
         sleep(std::mem::replace(&mut pause, CHECK_INTERVAL)).await;
         let Ok(view) = client.view().await else { continue };
         match can_be_dialled(client, &view, rpc.me, &rpc.net.linked()).await {
             Some(true) => return false,
-            Some(false) => (failures, pause) = (failures + 1, FIRST_PAUSE),
+            Some(false) => {
+                failures += 1;
+                pause = FIRST_PAUSE;
+            }
             None => {}
         }
     }

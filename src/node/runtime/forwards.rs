@@ -65,7 +65,9 @@ impl Forwarder {
             return self.refusals.refuse(respond);
         }
         let timeout = FORWARD_TIMEOUT + Duration::from_millis(u64::from(asked));
-        let (net, windows, refusals) = (net.clone(), Arc::clone(&self.windows), Arc::clone(&self.refusals));
+        let net = net.clone();
+        let windows = Arc::clone(&self.windows);
+        let refusals = Arc::clone(&self.refusals);
         tasks.spawn(boxed(async move {
             let mut permit = None;
             if let Some(demand) = demand {

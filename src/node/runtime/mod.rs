@@ -680,7 +680,8 @@ impl Runtime {
     }
 
     fn ask_for_disk(&mut self, node: NodeId) {
-        let (net, inputs) = (self.net.clone(), self.rpc.inputs.clone());
+        let net = self.net.clone();
+        let inputs = self.rpc.inputs.clone();
         self.errands.spawn(boxed(async move {
             let answer = net.ask(node, &Status.into(), (ASK_TIMEOUT, ASK_TIMEOUT), None).await;
             if let Some(status) = answer.ok().and_then(Status::answer_in) {
@@ -691,7 +692,8 @@ impl Runtime {
     }
 
     fn ask_for_origin(&mut self, node: NodeId, theirs: SwarmId, ours: SwarmId) {
-        let (net, inputs) = (self.net.clone(), self.rpc.inputs.clone());
+        let net = self.net.clone();
+        let inputs = self.rpc.inputs.clone();
         let host = net.links().iter().find(|link| link.node == node).and_then(|link| ip_in(&link.address));
         self.errands.spawn(boxed(async move {
             if let Some(is_copy) = is_copy(&net, node, theirs, ours).await {

@@ -17,12 +17,14 @@ pub(super) async fn renew(rpc: impl Rpc, id: SwarmId, named: Span, mut request: 
     else {
         return Response::Refused(Refusal::NotServing);
     };
-    let (claims, mut alive) = (numbers.len(), VecMap::new());
+    let claims = numbers.len();
+    let mut alive = VecMap::new();
     let mut open = vec![named.before(0), named];
     open.dedup();
     while let Some(span) = open.pop().filter(|_| alive.len() < claims) {
         if let Request::Write { swarm, partition, .. } = &mut request {
-            (*swarm, *partition) = (id.at_depth(span.depth()), span.id());
+            *swarm = id.at_depth(span.depth());
+            *partition = span.id();
         }
         match rpc.call(local, request.clone(), FORWARD_TIMEOUT).await {
             Ok(Response::Reply(Reply::Renewed { alive: found })) => alive.extend(found),

@@ -89,7 +89,8 @@ impl Services {
         WorkerSetup { assignments, programs, memory }: WorkerSetup,
         stop: &CancellationToken,
     ) {
-        let (blocks, stop) = (|| Arc::clone(&self.blocks), || stop.clone());
+        let blocks = || Arc::clone(&self.blocks);
+        let stop = || stop.clone();
         tasks.spawn(boxed(Repair { me, client: new_client(), blocks: blocks(), stop: stop() }.run()));
         tasks.spawn(boxed(Scrub { blocks: blocks(), stop: stop() }.run()));
         tasks.spawn(boxed(Fetcher { client: new_client(), blocks: blocks(), stop: stop() }.run()));

@@ -167,7 +167,8 @@ impl TestSwarm {
         };
         let member = &mut self.members[number];
         // A node that has left comes back as a new one.
-        (member.id, member.port) = (node.id(), port_of(&node));
+        member.id = node.id();
+        member.port = port_of(&node);
         member.node = Some(node);
         self.apply_network_partitions().await;
         Ok(())

@@ -20,7 +20,8 @@ pub(super) struct NodeThread {
 
 impl NodeThread {
     pub(super) async fn start(number: usize) -> io::Result<Self> {
-        let ((alive, dropped), (started, runtime)) = (oneshot::channel(), oneshot::channel());
+        let (alive, dropped) = oneshot::channel();
+        let (started, runtime) = oneshot::channel();
         std::thread::Builder::new().name(format!("node-{number}")).spawn(move || {
             match Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => {
@@ -55,7 +56,8 @@ impl NodeThread {
         if self.pause.is_some() {
             return;
         }
-        let ((pause, resumed), (holding, is_held)) = (mpsc::sync_channel(0), oneshot::channel::<()>());
+        let (pause, resumed) = mpsc::sync_channel(0);
+        let (holding, is_held) = oneshot::channel::<()>();
         self.pause = Some(pause);
         self.runtime.spawn(boxed(async move {
             drop(holding);

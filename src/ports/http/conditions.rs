@@ -89,7 +89,8 @@ impl EntityTags {
         if text == "*" {
             return Some(Self::Any);
         }
-        let (mut versions, mut rest) = (Vec::new(), text.trim_start_matches(BETWEEN));
+        let mut versions = Vec::new();
+        let mut rest = text.trim_start_matches(BETWEEN);
         while !rest.is_empty() {
             let weak = rest.strip_prefix("W/");
             let (tag, after) = weak.unwrap_or(rest).strip_prefix('"')?.split_once('"')?;

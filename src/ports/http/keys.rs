@@ -36,7 +36,8 @@ pub(super) async fn get(
     let Some(entry) = client.get_any(&key).await? else {
         return Err(Problem::new(StatusCode::NOT_FOUND, "there is no such key"));
     };
-    let (version, ttl_ms) = (entry.version, entry.ttl_ms);
+    let version = entry.version;
+    let ttl_ms = entry.ttl_ms;
     if !conditions.if_match(Some(version)) {
         return Err(Error::Conflict { version: Some(version) }.into());
     }

@@ -59,7 +59,8 @@ pub(super) async fn acquire(
 ) -> Result<Answer, Problem> {
     let lease = parameters.duration("lease")?.unwrap_or(DEFAULT_LEASE);
     let wanted = parameters.duration("wait")?.unwrap_or_default();
-    let (wait, began) = (wanted.min(MAX_WAIT), client.now());
+    let wait = wanted.min(MAX_WAIT);
+    let began = client.now();
     let note = parameters.bytes("note").unwrap_or_default();
     let mode = match (parameters.flag("shared")?, parameters.number("permits")?) {
         (false, None) => LockMode::Exclusive,

@@ -60,7 +60,8 @@ impl MetricsText {
     }
 
     fn histogram(&mut self, name: &str, label: Option<&str>, latency: &Latency) {
-        let (before, mut count) = (label.map(|label| format!("{label},")).unwrap_or_default(), 0);
+        let before = label.map(|label| format!("{label},")).unwrap_or_default();
+        let mut count = 0;
         let bounds = LATENCY_BOUNDS_US.iter().map(|bound| seconds(*bound)).chain(["+Inf".to_owned()]);
         for (bound, bucket) in bounds.zip(latency.buckets) {
             count += bucket;
@@ -98,7 +99,8 @@ pub(super) fn text(metrics: &NodeMetrics, cache: CacheStats, health: Option<&Hea
 /// The problems of the swarm, by their kinds. The metrics of peers stand for the other kinds.
 pub(super) fn of_problems(problems: &[Problem]) -> String {
     use ProblemKind::{Differing, Disk, Memory, Missing, NoQuorum, Rival, Unlinked};
-    let (mut page, name) = (MetricsText::default(), "roundtable_problem");
+    let mut page = MetricsText::default();
+    let name = "roundtable_problem";
     page.describe(
         name,
         "gauge",
@@ -121,7 +123,8 @@ pub(super) fn of_outage(without_leader: usize) -> String {
 
 /// The metrics of a pool of shards.
 pub(super) fn of_pool(name: &[u8], owners: &[Option<Owner>], members: &[PoolMember]) -> String {
-    let (mut page, pool) = (MetricsText::default(), escaped(&String::from_utf8_lossy(name)));
+    let mut page = MetricsText::default();
+    let pool = escaped(&String::from_utf8_lossy(name));
     let unowned = owners.iter().filter(|owner| owner.is_none()).count();
     for (name, help, value) in [
         ("roundtable_pool_shards", "Shards of the pool.", owners.len()),
@@ -133,7 +136,8 @@ pub(super) fn of_pool(name: &[u8], owners: &[Option<Owner>], members: &[PoolMemb
     let mut by_member = |name: &str, help: &str, value: fn(&PoolMember) -> u64| {
         page.describe(name, if name.ends_with("_total") { "counter" } else { "gauge" }, help);
         for member in members {
-            let (member_name, id) = (escaped(&member.name), member.id >> 96);
+            let member_name = escaped(&member.name);
+            let id = member.id >> 96;
             page.sample(
                 name,
                 &format!("{{pool=\"{pool}\",member=\"{member_name}\",id=\"{id:08x}\"}}"),
@@ -164,7 +168,8 @@ pub(super) fn of_differences(count: usize) -> String {
 
 /// The metrics of overload.
 pub(super) fn of_load(load: &NodeLoad) -> String {
-    let (mut page, name) = (MetricsText::default(), "roundtable_write_queue_delay_seconds");
+    let mut page = MetricsText::default();
+    let name = "roundtable_write_queue_delay_seconds";
     let help = "1 while writes wait long for their turn, or requests are refused as overloaded.";
     page.gauge("roundtable_overloaded", help, u8::from(load.is_overloaded));
     page.counter("roundtable_overload_refusals_total", "Requests refused as overloaded.", load.refused);

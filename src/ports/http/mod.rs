@@ -138,7 +138,8 @@ impl Listener {
     #[doc(hidden)]
     pub fn serve_health(self, client: &Client) -> Server {
         let Self { socket, address, access, certificate } = self;
-        let (opened, stop) = (CancellationToken::new(), CancellationToken::new());
+        let opened = CancellationToken::new();
+        let stop = CancellationToken::new();
         let link = link(if certificate.is_some() { "https" } else { "http" }, address, &access.token);
         let site = HttpState {
             client: client.clone(),
@@ -279,7 +280,8 @@ async fn accept(socket: TcpListener, site: Arc<HttpState>) {
 
 async fn serve(stream: TcpStream, site: Arc<HttpState>, counted: Arc<Connection>) {
     tcp::prepare(&stream, KEEPALIVE);
-    let (stop, displaced) = (site.stop.clone(), counted.displaced.clone());
+    let stop = site.stop.clone();
+    let displaced = counted.displaced.clone();
     let socket = |stream| Socket::new(stream, &counted.client_end);
     let handshake = tls::accept(site.certificate.as_ref(), stream, socket, ONLY_TLS);
     let stream = tokio::select! {
@@ -294,7 +296,8 @@ async fn serve(stream: TcpStream, site: Arc<HttpState>, counted: Arc<Connection>
         return;
     }
     let answer = service_fn(move |request| {
-        let (site, counted) = (Arc::clone(&site), Arc::clone(&counted));
+        let site = Arc::clone(&site);
+        let counted = Arc::clone(&counted);
         let busy = counted.busy();
         async move {
             let answer = routes::answer(&site, &counted, request).await.map(|body| match body {

@@ -33,7 +33,8 @@ pub(super) async fn list(
     let list = |reader: Client| async move {
         let options =
             ListOptions { limit: Some(limit + 1), budget: site.lists.clone(), ..ListOptions::default() };
-        let (mut entries, mut text) = (reader.list_keys(prefix, options), Text::default());
+        let mut entries = reader.list_keys(prefix, options);
+        let mut text = Text::default();
         text.add(r#"{"entries":["#, &site.moments)?;
         let mut count = 0;
         while let Some((key, entry)) = entries.try_next().await? {

@@ -86,7 +86,8 @@ impl KeyPage {
         {
             match entries.try_next().await? {
                 Some((key, entry)) if self.left > 0 && self.bytes <= MAX_PAGE_BYTES => {
-                    (self.left, self.bytes) = (self.left - 1, self.bytes + key.len() + entry.value.len());
+                    self.left -= 1;
+                    self.bytes = self.bytes + key.len() + entry.value.len();
                     text.extend(self.last.is_some().then_some(b','));
                     text.extend_from_slice(entry_json(&key, &entry).to_string().as_bytes());
                     self.last = Some(key);

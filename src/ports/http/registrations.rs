@@ -21,7 +21,8 @@ pub(super) async fn register(
     let lease = parameters.duration("lease")?.unwrap_or(DEFAULT_LEASE);
     let text = claim_text(&mut parameters)?.unwrap_or_else(new_claim);
     parameters.finish()?;
-    let (claim, lease_ms) = (claim(&key, &text), u64::try_from(lease.as_millis()).unwrap_or(u64::MAX));
+    let claim = claim(&key, &text);
+    let lease_ms = u64::try_from(lease.as_millis()).unwrap_or(u64::MAX);
     let value = value.read(MAX_VALUE_BYTES).await?;
     match client.write(Operation::Register { key, value, claim, lease_ms, when: RegisterIf::Always }).await? {
         Reply::Written { version } => Ok(BodyJson::Registered { claim: &text, version: version.0 }.answer()),

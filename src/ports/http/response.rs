@@ -174,7 +174,8 @@ impl Problem {
     }
 
     pub(super) fn answer(self) -> Answer {
-        let (error, written) = (self.why.as_str(), self.written);
+        let error = self.why.as_str();
+        let written = self.written;
         let body = json!(match self.count {
             Some(count) => BodyJson::Stopped { error, written, count },
             None => BodyJson::Problem { error, written },
@@ -226,7 +227,8 @@ impl From<Error> for Problem {
 
 impl From<BulkError> for Problem {
     fn from(error: BulkError) -> Self {
-        let (why, count) = (error.to_string(), error.done);
+        let why = error.to_string();
+        let count = error.done;
         let problem = Self::from(error.cause);
         Self {
             why,

@@ -242,7 +242,8 @@ async fn counted(site: &HttpState) -> Result<Answer, Problem> {
     let cache = site.client.cache_stats();
     let text = match metrics.status.state {
         SwarmState::Created { .. } => {
-            let (view, peers) = (site.client.view().await?, site.client.ask(node, ListPeers).await?);
+            let view = site.client.view().await?;
+            let peers = site.client.ask(node, ListPeers).await?;
             let checkup = Checkup::look(&site.client, view, Purpose::Metrics).await;
             let own = if checkup.asked == Asked::All {
                 metrics::text(&metrics, cache, Some(&checkup.health()))

@@ -27,7 +27,8 @@ pub(super) async fn request(
 pub(super) async fn counted(client: &Client, name: &[u8], parameters: Parameters) -> Result<Answer, Problem> {
     parameters.finish()?;
     let pool = client.shards(name);
-    let (owners, members) = (pool.owners().await.map_err(problem)?, pool.members().await.map_err(problem)?);
+    let owners = pool.owners().await.map_err(problem)?;
+    let members = pool.members().await.map_err(problem)?;
     Ok(whole(StatusCode::OK, metrics::CONTENT_TYPE, metrics::of_pool(name, &owners, &members)))
 }
 

@@ -124,7 +124,8 @@ impl Share {
     }
 
     fn resize_within(&self, bytes: usize, limit: usize) -> bool {
-        let (before, after) = (counted(self.bytes()), counted(bytes));
+        let before = counted(self.bytes());
+        let after = counted(bytes);
         let change =
             |all: usize| (all - before).checked_add(after).filter(|all| after < before || *all <= limit);
         let fits = before == after

@@ -66,8 +66,10 @@ pub(super) async fn serve(
     stop: CancellationToken,
 ) -> io::Result<()> {
     let (reader, writer) = tokio::io::split(stream);
-    let (server, memory) = (Arc::clone(&session.shared), session.shared.budget.share());
-    let (mut parser, mut batch) = (Parser::new(server.budget.share()), Batch::default());
+    let server = Arc::clone(&session.shared);
+    let memory = session.shared.budget.share();
+    let mut parser = Parser::new(server.budget.share());
+    let mut batch = Batch::default();
     let input = Input {
         reader,
         bytes: BytesMut::new(),
@@ -78,7 +80,8 @@ pub(super) async fn serve(
         server: Arc::clone(&server),
     };
     let mut socket = BufferedSocket { input, writer, output: Vec::new() };
-    let (mut stopped, mut lacks_memory_since) = (pin!(stop.cancelled()), None);
+    let mut stopped = pin!(stop.cancelled());
+    let mut lacks_memory_since = None;
     let client = client.for_new_caller();
     session.describe();
     session.tickets = client.rpc().access();
@@ -127,7 +130,8 @@ pub(super) async fn serve(
             Wait::Databases => {
                 let looked =
                     Box::pin(PipelineStore::new(&client, &session.shared).look_for_databases()).await;
-                (session.no_databases, batch.has_looked) = (looked.err().map(ExecFailure::into_reply), true);
+                session.no_databases = looked.err().map(ExecFailure::into_reply);
+                batch.has_looked = true;
             }
             Wait::Input if socket.input.ended => return Ok(()),
             Wait::Input => {
@@ -288,8 +292,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> BufferedSocket<S> {
             reply.encode(batch.protocols.remove(0), &mut self.output);
             return self.flush().await;
         }
-        let ((answers, mut ready), mut protocols) =
-            (mpsc::channel::<Reply>(MAX_PIPELINE), batch.protocols.drain(..));
+        let (answers, mut ready) = mpsc::channel::<Reply>(MAX_PIPELINE);
+        let mut protocols = batch.protocols.drain(..);
         let write = async move {
             while protocols.len() > 0 {
                 let collect = async {
@@ -321,7 +325,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> BufferedSocket<S> {
     /// Writes the output, and reads on meanwhile: a client that sends more than the network holds would otherwise wait
     /// for us, and we for it.
     async fn flush(&mut self) -> io::Result<()> {
-        let (mut bytes, writer) = (&self.output[..], &mut self.writer);
+        let mut bytes = &self.output[..];
+        let writer = &mut self.writer;
         while !bytes.is_empty() {
             let write = async {
                 let written = writer.write(bytes).await?;
@@ -380,7 +385,8 @@ impl<S: AsyncRead + Unpin> Input<S> {
         self.memory.resize(self.memory.bytes().max(needed));
         let read = self.reader.read_buf(&mut (&mut self.bytes).limit(space)).await?;
         self.server.counters.input_bytes.fetch_add(read as u64, Ordering::Relaxed);
-        (self.ended, self.has_more) = (read == 0, read == space);
+        self.ended = read == 0;
+        self.has_more = read == space;
         Ok(())
     }
 

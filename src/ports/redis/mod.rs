@@ -127,7 +127,8 @@ impl Listener {
     }
 
     fn start(self, client: &Client) -> Server {
-        let (address, stop) = (self.address, CancellationToken::new());
+        let address = self.address;
+        let stop = CancellationToken::new();
         let mut tasks = JoinSet::new();
         let client = client.with_deadline(self.timeout);
         let stop_limit = client.deadline() * 2;
@@ -205,7 +206,9 @@ async fn accept(listener: Listener, client: Client, stop: CancellationToken) {
                 shared.counters.connections.fetch_add(1, Ordering::Relaxed);
                 let local = stream.local_addr().unwrap_or(address);
                 let session = Session::new(Arc::clone(&shared), peer, local, Clock.now());
-                let (certificate, client, close) = (certificate.clone(), client.clone(), close.clone());
+                let certificate = certificate.clone();
+                let client = client.clone();
+                let close = close.clone();
                 connections.spawn(boxed(async move {
                     tcp::prepare(&stream, KEEPALIVE);
                     let handshake = tls::accept(certificate.as_ref(), stream, |stream| stream, ONLY_TLS);

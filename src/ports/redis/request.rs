@@ -61,7 +61,9 @@ pub(super) struct Parser {
 
 impl Parser {
     pub(super) fn new(memory: Share) -> Self {
-        let (arguments, announced, refusal) = (Vec::new(), None, None);
+        let arguments = Vec::new();
+        let announced = None;
+        let refusal = None;
         Self { arguments, missing: 0, announced, rest: 0, bytes: 0, refusal, earlier: 0, memory }
     }
 
@@ -243,14 +245,16 @@ fn split(line: &[u8]) -> Option<Vec<Vec<u8>>> {
 
 /// The first word of a line, and what follows it.
 fn word(mut rest: &[u8]) -> Option<(Vec<u8>, &[u8])> {
-    let (mut word, mut quote) = (Vec::new(), None);
+    let mut word = Vec::new();
+    let mut quote = None;
     let digit = |byte: &u8| (byte & 15) + if *byte > b'9' { 9 } else { 0 };
     let is_end = |rest: &[u8]| rest.first().is_none_or(u8::is_ascii_whitespace);
     loop {
         let (byte, length) = match (quote, rest) {
             (None, _) if is_end(rest) => return Some((word, rest)),
             (None, [byte @ (b'"' | b'\''), after @ ..]) => {
-                (quote, rest) = (Some(*byte), after);
+                quote = Some(*byte);
+                rest = after;
                 continue;
             }
             // A closing quote ends the word.

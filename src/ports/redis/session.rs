@@ -148,7 +148,8 @@ impl Session {
 
     /// A session without a connection, for the commands that a script calls.
     pub(super) fn of_script(shared: Arc<ServerState>) -> Self {
-        let (address, now) = (shared.address, shared.started);
+        let address = shared.address;
+        let now = shared.started;
         Self::new(shared, address, address, now)
     }
 
@@ -243,8 +244,9 @@ impl Session {
         let [name, library, version] =
             [&self.name, &self.library[0], &self.library[1]].map(|it| String::from_utf8_lossy(it));
         let [channels, shards, patterns] = self.subscriptions();
-        let (is_subscriber, database, protocol) =
-            (self.subscriber.is_some(), selected.database, protocol as u8);
+        let is_subscriber = self.subscriber.is_some();
+        let database = selected.database;
+        let protocol = protocol as u8;
         let flags = if is_subscriber { 'P' } else { 'N' };
         let rest = format!(
             "idle=0 flags={flags} db={database} sub={channels} psub={patterns} ssub={shards} multi=-1 qbuf=0 qbuf-free=0 \

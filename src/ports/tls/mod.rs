@@ -77,7 +77,8 @@ impl Certificate {
     /// built without TLS.
     pub fn from_files(chain: &Path, key: &Path) -> Result<Self, CertificateError> {
         let acceptor = Mutex::new(Acceptor::read(chain, key, None)?);
-        let (chain, key) = (chain.to_owned(), key.to_owned());
+        let chain = chain.to_owned();
+        let key = key.to_owned();
         Ok(Self(Arc::new(CertificateFiles {
             chain,
             key,
@@ -105,11 +106,13 @@ impl Certificate {
     }
 
     fn warn_of_expiry(&self) {
-        let (now, mut warn_at) = (Clock::unix_ms() / 1000, lock(&self.0.warn_at));
+        let now = Clock::unix_ms() / 1000;
+        let mut warn_at = lock(&self.0.warn_at);
         let left = self.expiry().saturating_sub(now);
         if left < EXPIRY_WARNING.as_secs() && *warn_at <= now {
             *warn_at = now + WARNING_INTERVAL.as_secs();
-            let (file, hours_left) = (self.0.chain.display(), left / 3600);
+            let file = self.0.chain.display();
+            let hours_left = left / 3600;
             roundtable_core::log::warn!(%file, hours_left, "the certificate of the ports expires: renew it");
         }
     }
@@ -138,7 +141,10 @@ impl CertificateFiles {
         let mut refusal = lock(&self.refusal);
         let old = lock(&self.acceptor).clone();
         match Acceptor::read(&self.chain, &self.key, Some(old)) {
-            Ok(acceptor) => (*lock(&self.acceptor), *refusal) = (acceptor, None),
+            Ok(acceptor) => {
+                *lock(&self.acceptor) = acceptor;
+                *refusal = None;
+            }
             Err(error) => {
                 if refusal.replace(error.to_string()) != *refusal {
                     roundtable_core::log::warn!("the ports keep the certificate that they have: {error}");

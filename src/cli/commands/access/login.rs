@@ -167,7 +167,8 @@ fn list(known: &Known, output: Output) -> Result<(), Failure> {
     let mut table = Table::new(&["", "SWARM", "ID", "ADDRESS", "HERE"]);
     let mut listed = Vec::new();
     for swarm in &known.swarms {
-        let (name, id) = (&swarm.name, swarm.id.map(|id| id.to_string()));
+        let name = &swarm.name;
+        let id = swarm.id.map(|id| id.to_string());
         let of_node = swarm.nodes.first().map(|node| &node.addresses);
         let addresses =
             swarm.login.as_ref().map(|login| &login.addresses).or(of_node).cloned().unwrap_or_default();
@@ -215,8 +216,8 @@ async fn log_in(code: Hidden<String>, target: &Target) -> Result<Ticket, Failure
     let typed = found.iter().filter_map(|Hidden(text)| canonical(text).ok());
     let typed: Vec<String> = typed.filter(|address| !ticket.addresses.contains(address)).collect();
     ticket.addresses.splice(..0, typed);
-    let (builder, mut cause) =
-        (Connection::builder().join([ticket.to_string()]).timeout(target.timeout), None);
+    let builder = Connection::builder().join([ticket.to_string()]).timeout(target.timeout);
+    let mut cause = None;
     let connection = builder.connect_noting(&mut cause).await.map_err(|error| {
         let failure = Failure::from(error);
         match &cause {
@@ -229,7 +230,8 @@ async fn log_in(code: Hidden<String>, target: &Target) -> Result<Ticket, Failure
     if ticket.rights == Rights::Member && ticket.secret.is_some() {
         // A ticket of its own outlasts a new secret, and can be revoked alone.
         let own = client.issue_ticket(Rights::Admin, login_note()).await.map_err(access::failure)?.ticket;
-        (ticket.secret, ticket.rights) = (own.secret, own.rights);
+        ticket.secret = own.secret;
+        ticket.rights = own.rights;
     }
     Ok(with_members(Ticket { swarm: Some(view.swarm), ..ticket }, &view))
 }

@@ -75,7 +75,9 @@ pub(crate) fn listed(tickets: &BTreeMap<TicketId, Grant>) -> (Table, Vec<Value>)
     let mut table = Table::new(&["TICKET", "RIGHTS", "PREFIX", "NOTE"]);
     let mut rows = Vec::new();
     for (id, grant) in tickets {
-        let (id, rights, prefix) = (id.to_string(), grant.rights.name(), grant.rights.prefix());
+        let id = id.to_string();
+        let rights = grant.rights.name();
+        let prefix = grant.rights.prefix();
         let row = TicketJson { id: &id, rights, prefix: &String::from_utf8_lossy(prefix), note: &grant.note };
         rows.push(json!(row));
         table.row([id, rights.to_owned(), printable(prefix), printable(grant.note.as_bytes())]);

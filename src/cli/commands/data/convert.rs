@@ -37,7 +37,9 @@ pub(crate) async fn converted(
     is_scratch: bool,
 ) -> Result<(Vec<u8>, Converter), Failure> {
     if let [input @ Input { location: Location::Dataset(name), stored: Some(format), .. }] = inputs {
-        let (client, input, format) = (client.clone(), input.clone(), *format);
+        let client = client.clone();
+        let input = input.clone();
+        let format = *format;
         let is_taken;
         (is_taken, converter) = on_thread(move || {
             let is_taken =
@@ -49,7 +51,8 @@ pub(crate) async fn converted(
             return Ok((name.clone(), converter));
         }
     }
-    let (dataset, format) = (client.dataset(temporary.clone()), converter.format());
+    let dataset = client.dataset(temporary.clone());
+    let format = converter.format();
     let mut writer =
         if is_scratch { dataset.create_scratch(format).await? } else { dataset.create(format).await? };
     let write = async |mut pieces: mpsc::Receiver<Vec<u8>>| {
@@ -72,7 +75,9 @@ pub(crate) async fn convert<T>(
 ) -> Result<(Converter, T), Failure> {
     let bar = copying(inputs.iter().map(|input| input.bytes).sum());
     let (sender, pieces) = mpsc::channel(WAITING_PIECES);
-    let (client, inputs, progress) = (client.clone(), inputs.to_vec(), bar.clone());
+    let client = client.clone();
+    let inputs = inputs.to_vec();
+    let progress = bar.clone();
     let converting = on_thread(move || {
         for input in inputs.iter().take_while(|_| !sender.is_closed()) {
             reading(&client, input, &mut converter, |it, source| {

@@ -183,7 +183,8 @@ async fn copy_out(
     }
     to.write(&encoder.finish()?).await?;
     if let Some(restorer) = restorer {
-        (summary.records, summary.format) = (restorer.rows, restorer.formats().1);
+        summary.records = restorer.rows;
+        summary.format = restorer.formats().1;
     }
     Ok(summary)
 }

@@ -116,7 +116,8 @@ impl Input {
         if typed == "-" {
             return Ok(Self { location: Location::Pipe, stored: None, bytes: None });
         }
-        let (typed_bytes, file) = (typed.as_encoded_bytes(), std::fs::metadata(typed));
+        let typed_bytes = typed.as_encoded_bytes();
+        let file = std::fs::metadata(typed);
         let marked = typed_bytes.strip_prefix(DATASET).filter(|_| file.is_err());
         let mut dataset = None;
         for name in std::iter::once(typed_bytes).chain(marked) {
@@ -184,7 +185,8 @@ pub(crate) fn output_location(output: Option<&OsStr>, input: &Location) -> Locat
     let Some(output) = output.filter(|output| *output != "-") else {
         return Location::Pipe;
     };
-    let (name, file) = (output.as_encoded_bytes(), Path::new(output));
+    let name = output.as_encoded_bytes();
+    let file = Path::new(output);
     if let Some(name) = name.strip_prefix(DATASET) {
         return Location::Dataset(name.to_vec());
     }

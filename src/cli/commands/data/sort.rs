@@ -124,7 +124,8 @@ impl Command for Sort {
                 // Only a file stays hidden until its last record is verified.
                 Location::File(file) if is_scratch && to.is_ordinary_file() => {
                     UserFile::check(file)?;
-                    let (converter, how) = (converter.clone(), (order, format));
+                    let converter = converter.clone();
+                    let how = (order, format);
                     if client.view().await?.members.len() == 1 {
                         (Self::alone(client, &inputs, converter, how, &to).await, true)
                     } else {
@@ -248,7 +249,8 @@ impl Sort {
         let begin = async |temporary: &Temporary| {
             let (name, converter) =
                 converted(client, inputs, converter, temporary.input.clone(), true).await?;
-            let (sort, restorer) = (client.sort(name, Vec::new(), order), restorer(converter, true, format)?);
+            let sort = client.sort(name, Vec::new(), order);
+            let restorer = restorer(converter, true, format)?;
             let stream = Self::watched(&sort, async |progress| sort.stream(progress).await).await?;
             Ok::<_, Failure>((sort, stream, restorer))
         };

@@ -167,7 +167,8 @@ fn explanation(argument: &Arg) -> String {
 
 /// Paragraphs; indented lines stay as they are.
 fn prose(text: &mut String, notes: &str) {
-    let (mut literal, mut gap) = (false, false);
+    let mut literal = false;
+    let mut gap = false;
     for (number, line) in notes.lines().enumerate() {
         if line.is_empty() {
             gap = true;
@@ -183,7 +184,8 @@ fn prose(text: &mut String, notes: &str) {
         if indented && !literal {
             *text += ".nf\n";
         }
-        (literal, gap) = (indented, false);
+        literal = indented;
+        gap = false;
         *text += &escaped(line);
         *text += "\n";
     }

@@ -15,8 +15,8 @@ pub(crate) struct Version {}
 impl Command for Version {
     async fn run(self, _: &Target, output: Output) -> Result<(), Failure> {
         let version = env!("CARGO_PKG_VERSION");
-        let (protocol, level) =
-            (roundtable_core::wire::PROTOCOL_VERSION, roundtable_core::level::Level::LATEST);
+        let protocol = roundtable_core::wire::PROTOCOL_VERSION;
+        let level = roundtable_core::level::Level::LATEST;
         output.answer(
             || format!("roundtable {version}, protocol {protocol}, level {level}"),
             || json!({"version": version, "protocol": protocol, "level": level}),

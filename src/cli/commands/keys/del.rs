@@ -43,7 +43,8 @@ pub(crate) struct Del {
 impl Command for Del {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
-        let (client, key) = (&session.client, self.key.0);
+        let client = &session.client;
+        let key = self.key.0;
         if self.prefix {
             let count = delete_all(client, key.clone()).await?;
             if count == 0 {

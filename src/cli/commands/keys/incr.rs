@@ -45,7 +45,8 @@ impl Command for Incr {
             && let Ok(Some(entry)) = session.client.get(key).await
             && let Some(number) = number_before_line_end(&entry.value)
         {
-            let (version, key) = (entry.version, quoted(&visible(key)));
+            let version = entry.version;
+            let key = quoted(&visible(key));
             let ttl = entry.ttl_ms.map(|ms| format!(" --ttl {}ms", ms.max(1))).unwrap_or_default();
             let message = format!(
                 "not added: the value has a line end after its number, as `echo` writes one. Store the number alone \

@@ -53,7 +53,8 @@ impl Command for Put {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let value = self.value.read()?;
         let session = connect(target).await?;
-        let (client, key) = (&session.client, self.key.0);
+        let client = &session.client;
+        let key = self.key.0;
         if let Some(held) = self.holding.held(client, self.token) {
             match self.ttl {
                 Some(ttl) => held.put_with_ttl(key, value, ttl).await?,

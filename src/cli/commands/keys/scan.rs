@@ -123,7 +123,8 @@ impl Scan {
             return client.list_keys(self.prefix(), options(limit));
         };
         // The keys of a folder are neighbours.
-        let (start, mut last) = (self.prefix().len(), None);
+        let start = self.prefix().len();
+        let mut last = None;
         let once = move |(mut key, entry): (Vec<u8>, _)| {
             key.truncate(level_end(&key, start, separator.as_bytes()));
             let is_new = last.replace(key.clone()).is_none_or(|last| last != key);

@@ -90,7 +90,8 @@ pub(crate) fn text(name: &[u8], lock: &LockView) -> String {
             Some(token) => format!("held\ttoken {token}"),
             None => "waits\t-".to_owned(),
         };
-        let (mode, lease) = (mode(claim.mode), units::duration(Duration::from_millis(claim.lease_ms)));
+        let mode = mode(claim.mode);
+        let lease = units::duration(Duration::from_millis(claim.lease_ms));
         format!("{}\t{state}\t{mode}\tlease {lease}\t{}", printable(name), printable(&claim.note))
     };
     let lines: Vec<String> = lock.holders.iter().chain(&lock.waiters).map(line).collect();

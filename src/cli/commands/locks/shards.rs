@@ -146,7 +146,8 @@ impl Shards {
 }
 
 fn member(pool: &client::Shards, commands: &Arc<Commands>) -> Serve {
-    let (leaving, commands) = (commands.leaving.clone().cancelled_owned(), Arc::clone(commands));
+    let leaving = commands.leaving.clone().cancelled_owned();
+    let commands = Arc::clone(commands);
     pool.serve(move |shard| Arc::clone(&commands).run(shard)).without_requests().until(leaving).on_error(
         |shard, error| {
             note(&format!("roundtable: shard {shard}: {}", visible(error.to_string().as_bytes())));
@@ -160,8 +161,10 @@ impl Commands {
         let cancelled = CancellationToken::new();
         let _cancels = cancelled.drop_guard_ref();
         let lock = shard.lock().ok_or("its lock was lost")?;
-        let (number, closing) = (shard.number(), shard.closing());
-        let (this, cancelled) = (Arc::clone(&self), cancelled.clone());
+        let number = shard.number();
+        let closing = shard.closing();
+        let this = Arc::clone(&self);
+        let cancelled = cancelled.clone();
         let command = async move {
             let mut command = this.launch.start(Some(&lock), &[("ROUNDTABLE_SHARD", &number.to_string())])?;
             let ended = cancelled.run_until_cancelled(attend(&mut command, closing)).await;
@@ -204,7 +207,8 @@ fn has_failed(status: ExitStatus) -> bool {
 }
 
 async fn show(pool: &client::Shards, output: Output) -> Result<(), Failure> {
-    let (owners, members) = (pool.owners().await?, pool.members().await?);
+    let owners = pool.owners().await?;
+    let members = pool.members().await?;
     let text = || {
         let mut table = Table::new(&["shard", "token", "owner"]);
         for (shard, owner) in owners.iter().enumerate() {
@@ -242,7 +246,8 @@ fn trouble(member: &PoolMember) -> Option<String> {
         [shard] => format!("keeps failing at shard {shard}"),
         shards => format!("keeps failing at the shards {shards:?}"),
     };
-    let (name, error) = (printable(member.name.as_bytes()), visible(member.error.as_ref()?.as_bytes()));
+    let name = printable(member.name.as_bytes());
+    let error = visible(member.error.as_ref()?.as_bytes());
     Some(format!("{name} {what}; last error at {error}"))
 }
 

@@ -86,7 +86,8 @@ pub(crate) async fn answer(client: &Client, status: &NodeStatus) -> StatusAnswer
         LoadReport::look(client, status.node),
         lock_delay::left(client)
     );
-    let (members, disk_hangs) = (&checkup.view.members, checkup.layout.disk_hangs);
+    let members = &checkup.view.members;
+    let disk_hangs = checkup.layout.disk_hangs;
     let health = checkup.health();
     let is_out =
         totals(status).without_quorum > 0 || matches!(health.node, MayStop::Needed(Obstacle::NoQuorum(_)));

@@ -38,7 +38,8 @@ impl Command for Grow {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let client = connect(target).await?.client;
         roundtable_client::report::names::learn(&client).await;
-        let (before, start) = (client.view().await?.partitions, Instant::now());
+        let before = client.view().await?.partitions;
+        let start = Instant::now();
         let wanted = self.to.unwrap_or(before + 1);
         if wanted.div_ceil(before).next_power_of_two() * before > MAX_PARTITIONS {
             let message = format!(

@@ -85,7 +85,8 @@ impl Restore {
     }
 
     pub(crate) async fn restore(&self, mut file: File, client: &Client) -> Result<Restored, Failure> {
-        let (start, length) = (Instant::now(), file.metadata().await.map_or(0, |file| file.len()));
+        let start = Instant::now();
+        let length = file.metadata().await.map_or(0, |file| file.len());
         let bar = bar("{bar:40} {percent:>3}% {msg}");
         let progress = |progress: RestoreProgress| {
             if progress.of == 0 {

@@ -119,7 +119,8 @@ pub(crate) fn level_text(status: &UpgradeStatus) -> String {
 /// What must happen before a finish.
 fn obstacles(status: &UpgradeStatus) -> String {
     let named = |nodes: Vec<NodeId>| nodes.into_iter().map(name).collect::<Vec<_>>().join(", ");
-    let (older, away) = (named(status.older().collect()), named(status.away().collect()));
+    let older = named(status.older().collect());
+    let away = named(status.away().collect());
     let leaderless = units::partitions(status.without_quorum.len());
     let steps = [
         (!older.is_empty()).then(|| format!("restart {older} with the new version")),

@@ -62,7 +62,8 @@ impl Command for Leave {
         // From now on, `stop --when-safe` sees that the node is leaving.
         maintenance.release().await;
         let mut was_confirmed = asked?;
-        let (mut before, mut named) = (None, BTreeSet::new());
+        let mut before = None;
+        let mut named = BTreeSet::new();
         loop {
             // The other members know at once when the node has left; after the last one of a swarm, no node is linked.
             match soon.view().await {
@@ -123,7 +124,8 @@ impl Leave {
                 "not left: {why}; start another node that can take it over, or delete it with --discard-data"
             ))),
             Err(Error::NoQuorum) => {
-                let (status, view) = (client.status(node).await?, client.view_of(node).await?);
+                let status = client.status(node).await?;
+                let view = client.view_of(node).await?;
                 let checkup = Checkup::look(client, view, Purpose::Quorum).await;
                 let advice = checkup.quorum_loss().advice();
                 Err(Failure::new(Code::NoQuorum, without_quorum(&status, &checkup.view.members, &advice)))

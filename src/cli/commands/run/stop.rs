@@ -148,7 +148,8 @@ async fn lock_if_safe(client: &Client, node: NodeId) -> Result<Result<Maintenanc
 }
 
 async fn wait_until_safe(client: &Client, node: NodeId, limit: Duration) -> Result<MaintenanceLock, Failure> {
-    let (began, mut told) = (Instant::now(), String::new());
+    let began = Instant::now();
+    let mut told = String::new();
     loop {
         let why = match lock_if_safe(client, node).await? {
             Ok(maintenance) => return Ok(maintenance),

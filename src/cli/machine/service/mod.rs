@@ -95,7 +95,8 @@ impl Record {
 
     /// This user's services on this machine, and why a record could not be read.
     pub(crate) fn of_this_machine() -> (Vec<Self>, Option<Failure>) {
-        let (state, units) = (state::directory(), unit::usual_directory());
+        let state = state::directory();
+        let units = unit::usual_directory();
         let entries = state.iter().chain(&units).filter_map(|it| fs::read_dir(it).ok()).flatten().flatten();
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
         let names: BTreeSet<String> = names.filter(|name| unit::is_name(name)).collect();
@@ -104,7 +105,8 @@ impl Record {
             let saved = state.as_ref().map_or(Ok(None), |state| saved(&state.join(name)))?;
             Ok(saved.or_else(|| Self::of_older_unit(&units.as_ref()?.join(name))))
         });
-        let (mut records, mut damage) = (Vec::new(), None);
+        let mut records = Vec::new();
+        let mut damage = None;
         for record in read.chain([saved(Path::new(OF_PACKAGE))]) {
             match record {
                 Ok(record) => records.extend(record),
@@ -149,7 +151,9 @@ impl Record {
     /// Takes over the swarm that the data directory has, if any.
     pub(crate) fn learn_from_directory(&mut self) {
         if let Some(kept) = self.kept().filter(|kept| kept.swarm.is_some()) {
-            (self.swarm, self.name, self.machine) = (kept.swarm, kept.swarm_name, kept.machine);
+            self.swarm = kept.swarm;
+            self.name = kept.swarm_name;
+            self.machine = kept.machine;
             self.secret = kept.secret.map(|secret| Hidden(secret.to_text()));
         }
     }
@@ -225,8 +229,8 @@ impl Record {
 
     /// Waits until commands find a node on this machine: systemd may be starting the service, or be about to.
     pub(crate) async fn wait_for_node(&self, limit: Duration) -> Result<(), Failure> {
-        let (here, began) =
-            (Rendezvous::open(self.option("runtime-dir").map(PathBuf::from))?, Instant::now());
+        let here = Rendezvous::open(self.option("runtime-dir").map(PathBuf::from))?;
+        let began = Instant::now();
         loop {
             let mut nodes = here.nodes(&self.name).into_iter().filter(|node| !node.addresses.is_empty());
             // An application that started before the service may have created a swarm of its own.

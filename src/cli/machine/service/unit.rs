@@ -90,7 +90,8 @@ pub(crate) fn text(
     let words = [binary.as_os_str(), "up".as_ref()].into_iter().chain(record.options.iter().map(OsStr::new));
     let words: Vec<String> = words.map(quoted).collect::<Result<_, _>>()?;
     let command = words.join(" ").replace('$', "$$");
-    let (mut needs, mut target) = (String::new(), "default.target");
+    let mut needs = String::new();
+    let mut target = "default.target";
     if for_machine {
         needs += "Wants=network-online.target\nAfter=network-online.target\n";
         if let Some(data_dir) = &record.directory {
@@ -98,7 +99,8 @@ pub(crate) fn text(
         }
         target = "multi-user.target";
     }
-    let (surroundings, variable) = (&record.surroundings, environment(VARIABLE, directory.as_os_str())?);
+    let surroundings = &record.surroundings;
+    let variable = environment(VARIABLE, directory.as_os_str())?;
     Ok(format!(
         "{MARK}\n[Unit]\nDescription=Roundtable node\n{needs}\n\
          [Service]\n{surroundings}{variable}ExecStart={command}\n{SUPERVISION}\n\
@@ -119,7 +121,9 @@ fn quoted(word: &OsStr) -> Result<String, String> {
 
 /// The words of a line that has systemd's double quotes.
 pub(crate) fn unquoted(line: &str) -> Vec<String> {
-    let (mut words, mut word, mut is_quoted) = (Vec::new(), None::<String>, false);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut is_quoted = false;
     let mut chars = line.chars();
     while let Some(c) = chars.next() {
         match c {

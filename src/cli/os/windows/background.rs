@@ -90,8 +90,10 @@ impl Detached {
                 .collect(),
             log: log.path.clone().into(),
         };
-        let ((mut pipe, name), program) = (pipe_to_helper()?, std::env::current_exe()?);
-        let (program, line) = (program.to_string_lossy(), format!("roundtable {ROLE} {name}"));
+        let (mut pipe, name) = pipe_to_helper()?;
+        let program = std::env::current_exe()?;
+        let program = program.to_string_lossy();
+        let line = format!("roundtable {ROLE} {name}");
         let create = |flags| {
             let flags = flags | co::CREATE::DETACHED_PROCESS | co::CREATE::NEW_PROCESS_GROUP;
             let start = &mut STARTUPINFO::default();
@@ -143,12 +145,14 @@ pub(super) fn run_launcher(args: &[OsString]) -> Option<ExitCode> {
 }
 
 fn launch(pipe: &OsStr) -> io::Result<ExitCode> {
-    let (mut starter, mut line) = (File::options().read(true).write(true).open(pipe)?, String::new());
+    let mut starter = File::options().read(true).write(true).open(pipe)?;
+    let mut line = String::new();
     starter.write_all(&[0])?;
     BufReader::new(&starter).read_line(&mut line)?;
     let Order { program, arguments, variables, log } = serde_json::from_str(&line)?;
     let log = File::options().append(true).share_mode(co::FILE_SHARE::READ.raw()).open(log)?;
-    let (mut command, (mut reports, input)) = (Command::new(program), io::pipe()?);
+    let mut command = Command::new(program);
+    let (mut reports, input) = io::pipe()?;
     for (name, value) in variables {
         match value {
             Some(value) => command.env(name, value),

@@ -76,7 +76,8 @@ impl Running {
         if start.has_lock {
             warn_once_of_store(start);
         }
-        let (job, (pipe, name)) = (killing_job()?, pipe_to_helper()?);
+        let job = killing_job()?;
+        let (pipe, name) = pipe_to_helper()?;
         let mut gate = Command::new(std::env::current_exe()?);
         prepare(gate.args([gate::ROLE, &name, format_word(start.is_json)]).args(start.words));
         let mut gate = tokio::process::Command::from(gate).spawn()?;
@@ -85,7 +86,8 @@ impl Running {
             drop(gate.start_kill());
             return Err(without_job(error));
         }
-        let ((told, deadlines), (report, reported)) = (watch::channel(None), watch::channel(None));
+        let (told, deadlines) = watch::channel(None);
+        let (report, reported) = watch::channel(None);
         Ok(Self {
             job,
             gate,

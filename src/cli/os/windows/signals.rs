@@ -65,7 +65,8 @@ impl Signals {
                 ignores_hangup: false,
             })
         };
-        let (ours, unread) = (listen()?, listen()?);
+        let ours = listen()?;
+        let unread = listen()?;
         lock(&RECORD).get_or_insert(Record { unread, last: None, is_news: false });
         Ok(ours)
     }

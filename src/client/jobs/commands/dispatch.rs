@@ -122,7 +122,8 @@ impl<'a> Dispatch<'a> {
         let mut offered_at = start;
         self.ask_for_placement();
         loop {
-            let (linked, now) = (linked_workers(client, &self.placement), client.now());
+            let linked = linked_workers(client, &self.placement);
+            let now = client.now();
             if now.since(start) >= LATE_OFFER_LIMIT {
                 self.queue.await_offers(&[]);
             }
@@ -178,8 +179,9 @@ impl<'a> Dispatch<'a> {
     }
 
     fn ask_for_capacity(&mut self, node: NodeId) {
-        let (client, placement, name) =
-            (self.job.client.clone(), Arc::clone(&self.placement), self.job.name.clone());
+        let client = self.job.client.clone();
+        let placement = Arc::clone(&self.placement);
+        let name = self.job.name.clone();
         self.asked.spawn(boxed(async move {
             let program = ProgramRef::Named { name: name.clone(), version: None };
             let capacity = coordinator::capacity(&client, &placement, node, program).await;
@@ -188,8 +190,11 @@ impl<'a> Dispatch<'a> {
     }
 
     fn attempt(&mut self, node: NodeId, caller: Callers, task: Task) {
-        let (client, swarm) = (self.job.client.clone(), self.placement.swarm());
-        let (name, record, cells) = (self.job.name.clone(), task.record.clone(), Some(self.input.cells));
+        let client = self.job.client.clone();
+        let swarm = self.placement.swarm();
+        let name = self.job.name.clone();
+        let record = task.record.clone();
+        let cells = Some(self.input.cells);
         let call =
             CommandCall { job: self.journal.job, name, record, cells, limits: self.job.limits, caller };
         self.asked.spawn(boxed(async move {

@@ -39,9 +39,13 @@ impl CommandInput {
     /// If the file can't be created or written.
     pub async fn copy(format: Format, mut pieces: mpsc::Receiver<Vec<u8>>) -> io::Result<Self> {
         let file = Arc::new(private::unnamed_file()?);
-        let (mut records, mut bytes, mut checksum, mut extents) = (0, 0, Sha256::new(), Vec::new());
+        let mut records = 0;
+        let mut bytes = 0;
+        let mut checksum = Sha256::new();
+        let mut extents = Vec::new();
         while let Some(piece) = pieces.recv().await {
-            let (file, start) = (Arc::clone(&file), bytes);
+            let file = Arc::clone(&file);
+            let start = bytes;
             extents.push((start, piece.len()));
             records += format.records(&piece).count() as u64;
             bytes += piece.len() as u64;
@@ -49,7 +53,8 @@ impl CommandInput {
             spawn_blocking(move || FileAt(&file, start).write_all(&piece)).await??;
         }
         let blocks = stream::iter(extents).then(move |(start, length)| {
-            let (file, mut piece) = (Arc::clone(&file), vec![0; length]);
+            let file = Arc::clone(&file);
+            let mut piece = vec![0; length];
             async move {
                 let read =
                     spawn_blocking(move || FileAt(&file, start).read_exact(&mut piece).map(|()| piece));
@@ -61,7 +66,8 @@ impl CommandInput {
     }
 
     pub(in crate::jobs) fn of_dataset(transfer: Arc<BlockTransfer>, manifest: Manifest) -> Self {
-        let (records, bytes) = (manifest.records(), manifest.bytes());
+        let records = manifest.records();
+        let bytes = manifest.bytes();
         let Manifest { id: dataset, format, blocks } = manifest;
         let checksum = Sha256::new_with_prefix(codec::encode(&blocks));
         let blocks = stream::iter(blocks).then(move |info| {

@@ -176,7 +176,8 @@ impl Journal {
             RecordState::Missing => Ok(None),
             RecordState::Skipped | RecordState::Output { bytes: 0, .. } => Ok(Some(Vec::new())),
             RecordState::Output { start, bytes } => {
-                let (file, mut output) = (Arc::clone(&self.file), vec![0; bytes as usize]);
+                let file = Arc::clone(&self.file);
+                let mut output = vec![0; bytes as usize];
                 spawn_blocking(move || FileAt(&file, start).read_exact(&mut output).map(|()| Some(output)))
                     .await?
             }
@@ -214,7 +215,8 @@ impl Journal {
         }
         let json = serde_json::to_string(&entry)? + "\n";
         let bytes = [checksum(json.as_bytes(), output).as_bytes(), json.as_bytes(), output, b"\n"].concat();
-        let (file, start) = (Arc::clone(&self.file), self.index.borrow().end);
+        let file = Arc::clone(&self.file);
+        let start = self.index.borrow().end;
         let end = start + bytes.len() as u64;
         spawn_blocking(move || FileAt(&file, start).write_all(&bytes)).await??;
         self.index.send_modify(|index| index.add(entry, end));

@@ -161,7 +161,8 @@ impl Queue {
     /// Returns the members that rest from now on, because the record had failed there.
     pub(super) fn succeeded(&mut self, node: NodeId, task: &Task) -> Vec<NodeId> {
         let member = self.ended(node, task);
-        (member.standing, member.failures_in_a_row) = (Standing::Sound, 0);
+        member.standing = Standing::Sound;
+        member.failures_in_a_row = 0;
         // A record that began before a failure says nothing about it: the machine may have broken in between.
         let bad: Vec<_> = member.in_doubt.extract_if(.., |failed| failed.since < task.since).collect();
         self.failed.extend(bad);
@@ -204,13 +205,15 @@ impl Queue {
     /// Gives a member no records for a moment. It may come back with another offer.
     pub(super) fn pause(&mut self, node: NodeId, now: Timestamp) {
         let member = self.member(node);
-        (member.offer, member.ask_at) = (None, now + REST);
+        member.offer = None;
+        member.ask_at = now + REST;
     }
 
     /// Gives a member no more records.
     pub(super) fn exclude(&mut self, node: NodeId) {
         let member = self.member(node);
-        (member.offer, member.ask_at) = (None, Timestamp::NEVER);
+        member.offer = None;
+        member.ask_at = Timestamp::NEVER;
     }
 
     /// Takes a waiting record, which will not run.

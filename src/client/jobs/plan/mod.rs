@@ -514,7 +514,8 @@ fn part(blocks: Vec<InputRef>, placement: &Placement) -> Part<Vec<InputRef>> {
 /// Cuts the blocks of one node into tasks.
 fn cut(blocks: Vec<InputRef>, sizes: Sizes) -> Vec<Vec<InputRef>> {
     let mut tasks: Vec<Vec<InputRef>> = Vec::new();
-    let (mut bytes, mut table) = (0, 0);
+    let mut bytes = 0;
+    let mut table = 0;
     for block in blocks {
         let length = u64::from(block.info.length).min(MAX_BLOCK_BYTES as u64);
         let memory = u64::from(block.info.records) * RECORD_BYTES;
@@ -528,7 +529,8 @@ fn cut(blocks: Vec<InputRef>, sizes: Sizes) -> Vec<Vec<InputRef>> {
             }
             _ => {
                 tasks.push(vec![block]);
-                (bytes, table) = (0, 0);
+                bytes = 0;
+                table = 0;
             }
         }
         bytes += length;

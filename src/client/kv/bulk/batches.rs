@@ -145,14 +145,16 @@ impl Batches {
         rest: &mut impl Iterator<Item = (PartitionRef, &'w J::Write)>,
     ) {
         let room = lock(&self.window).bytes();
-        let (mut partitions, mut bytes) = (BTreeMap::<_, Vec<_>>::new(), 0);
+        let mut partitions = BTreeMap::<_, Vec<_>>::new();
+        let mut bytes = 0;
         while bytes < room
             && let Some((partition, write)) = rest.next()
         {
             bytes += write.bytes();
             partitions.entry(partition).or_default().push(write);
         }
-        let (start, count) = (lock(&self.window).begin(self.client.now()), partitions.len());
+        let start = lock(&self.window).begin(self.client.now());
+        let count = partitions.len();
         let each = partitions.iter().map(|(partition, writes)| self.write_to(job, *partition, writes, count));
         let dropped: usize = join_all(ALL_AT_ONCE, each).await.into_iter().sum();
         if let Some(slowest) = partitions.keys().map(|partition| self.lone_time(*partition)).max() {
@@ -237,8 +239,10 @@ impl Batches {
 /// continues another stays right behind that in its partition, and nothing passes the two: a job that fails between them
 /// then learns of it.
 async fn in_turns<'w, W: BulkWrite>(view: &Map, writes: &'w [W]) -> Vec<(PartitionRef, &'w W)> {
-    let (mut counts, mut partitions) = (HashMap::with_capacity(writes.len()), BTreeMap::new());
-    let (mut ranked, mut yielder) = (Vec::with_capacity(writes.len()), Yielder::default());
+    let mut counts = HashMap::with_capacity(writes.len());
+    let mut partitions = BTreeMap::new();
+    let mut ranked = Vec::with_capacity(writes.len());
+    let mut yielder = Yielder::default();
     for (at, write) in writes.iter().enumerate() {
         let partition = view.partition_of(&write.key().name);
         let stays = writes[at..].iter().take(2).any(W::continues);
@@ -262,7 +266,8 @@ fn most_keys(lone_time: Duration, partitions: usize) -> usize {
 
 /// How many of these writes share an entry: those of different keys, up to the limits of a batch.
 fn batch_length(writes: &[&impl BulkWrite], most_keys: usize) -> usize {
-    let (mut keys, mut bytes) = (HashSet::with_capacity(writes.len().min(most_keys)), 0);
+    let mut keys = HashSet::with_capacity(writes.len().min(most_keys));
+    let mut bytes = 0;
     let fitting = writes.iter().take(most_keys).take_while(|write| {
         bytes += write.bytes();
         !write.continues() && bytes <= MAX_IMPORTED_BYTES && keys.insert(write.key())
@@ -279,7 +284,8 @@ fn transaction(batch: &[&impl BulkWrite]) -> Operation {
 
 /// A plain put or delete where there is one: a leader lets that queue up at a contended key, and refuses a transaction.
 fn lone_operation(write: &impl BulkWrite) -> Operation {
-    let (key, is_plain) = (&write.key().name, write.key().is_plain() && write.condition().is_none());
+    let key = &write.key().name;
+    let is_plain = write.key().is_plain() && write.condition().is_none();
     match write.change() {
         Change::Put { value, ttl_ms, token: None } if is_plain => {
             Operation::Put { key: key.clone(), value: value.clone(), ttl_ms: *ttl_ms }

@@ -107,7 +107,8 @@ pub(super) fn put_in_rounds(
     ttl_ms: Option<u64>,
 ) -> Boxed<'_, Result<u64, BulkError>> {
     boxed(async move {
-        let (batches, tally) = (Batches::new(&client), KeyTally::default());
+        let batches = Batches::new(&client);
+        let tally = KeyTally::default();
         while !tally.has_failed() {
             let (round, refusal) = next_round(pairs, ttl_ms);
             batches.write_round(&tally, &round).await;
@@ -126,7 +127,8 @@ fn next_round(
     pairs: &mut dyn Iterator<Item = Pair>,
     ttl_ms: Option<u64>,
 ) -> (Vec<KeyWrite>, Option<(Vec<u8>, Error)>) {
-    let (mut round, mut bytes) = (Vec::new(), 0);
+    let mut round = Vec::new();
+    let mut bytes = 0;
     while round.len() < MAX_ROUND_WRITES
         && bytes < MAX_ROUND_BYTES
         && let Some(pair) = pairs.next()

@@ -53,7 +53,8 @@ async fn delete_in_rounds(
     // A prefix has the limits of a key, so an empty one is refused.
     Query::Get { key: prefix.clone() }.check()?;
     let lister = Lister::new(client, prefix, false, ListBudget::default()).within(PAGE_LIMITS);
-    let (batches, mut deletes) = (Batches::new(client), Vec::new());
+    let batches = Batches::new(client);
+    let mut deletes = Vec::new();
     let mut open: Vec<_> = client.known_view().await?.partitions().map(|it| (it, Rest::default())).collect();
     let mut count = open.len();
     while !(open.is_empty() && deletes.is_empty() || tally.has_failed()) {
@@ -63,7 +64,8 @@ async fn delete_in_rounds(
         let (pages, ()) =
             join(try_join_all(CONCURRENT_PAGES, lists), batches.write_slice(tally, &mut waiting)).await;
         progress(tally.done());
-        let (written, left) = (deletes.len() - waiting.len(), waiting.len());
+        let written = deletes.len() - waiting.len();
+        let left = waiting.len();
         deletes.drain(..written);
         for (partition, page) in pages?.into_iter().flatten() {
             let delete = |(key, _)| (partition, (Key::from(key), Change::Delete { token: None }));

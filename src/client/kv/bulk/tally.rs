@@ -63,7 +63,8 @@ pub fn keep_failure<F>(kept: &mut Option<F>, failure: F, may_be_applied: bool) {
 
 impl fmt::Display for BulkError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (done, keys) = (self.done, if self.done == 1 { "key" } else { "keys" });
+        let done = self.done;
+        let keys = if self.done == 1 { "key" } else { "keys" };
         let others =
             if self.may_have_done_more() { "others may be changed too" } else { "no other is changed" };
         write!(f, "stopped after {done} {keys}, and {others}: ")?;

@@ -164,7 +164,8 @@ impl CachedKeys {
 
     /// Learns from a leader's answer how often a key changes.
     pub(super) fn note_read(&mut self, key: &Key, entry: Option<&Entry>) {
-        let (version, fits) = (entry.map_or(Version(0), |entry| entry.version), self.fits(key, entry));
+        let version = entry.map_or(Version(0), |entry| entry.version);
+        let fits = self.fits(key, entry);
         let known = self.known.entry(KeyFingerprint::of(key)).or_default();
         let has_copy = matches!(known.holding, Holding::Copy(_));
         if !fits {
@@ -222,7 +223,8 @@ impl CachedKeys {
         self.last_read += 1;
         let before = known.holding.replace(Holding::Asking(self.last_read), &mut self.copied_bytes);
         let Holding::Copy(mut copy) = before else { return None };
-        (copy.read, known.version) = (self.last_read, None);
+        copy.read = self.last_read;
+        known.version = None;
         Some(copy)
     }
 

@@ -57,7 +57,8 @@ impl NodeRenewals {
         let is_slow = answered.since(self.sent_at) > SLOW_RENEWAL;
         self.slow_in_a_row = if is_slow { self.slow_in_a_row.saturating_add(1) } else { 0 };
         if self.slow_in_a_row >= BACK_OFF.0 {
-            (self.paid_until, self.backs_off_until) = (answered, answered + BACK_OFF.1);
+            self.paid_until = answered;
+            self.backs_off_until = answered + BACK_OFF.1;
         }
     }
 }
@@ -117,7 +118,8 @@ impl CacheLeases {
         let renewals = self.nodes.get_mut(&node)?;
         let is_paid = now < renewals.paid_until;
         if !is_paid && now >= renewals.awaited_until && renewals.next.confirmed.is_none() {
-            (renewals.are_running, renewals.next.waits) = (false, false);
+            renewals.are_running = false;
+            renewals.next.waits = false;
             return None;
         }
         let is_wanted =
@@ -132,8 +134,8 @@ impl CacheLeases {
     /// Takes the answer to the last request. A lease counts from before that was sent: the answer may have taken any time.
     pub(super) fn note_renewed(&mut self, node: NodeId, renewed: &CacheRenewed, now: Timestamp) {
         let Some(renewals) = self.nodes.get_mut(&node) else { return };
-        (renewals.next.confirmed, renewals.next.waits) =
-            (renewed.recalls.last().map(|last| last.number), true);
+        renewals.next.confirmed = renewed.recalls.last().map(|last| last.number);
+        renewals.next.waits = true;
         renewals.note_latency(now);
         let from = if planted(Mutation::LeaseCountedFromAnswer) { now } else { renewals.sent_at };
         let lasting: VecMap<_, _> = renewed

@@ -139,7 +139,8 @@ impl<'a> OwnPut<'a> {
             let mut cache = lock(cache);
             (cache.holder, cache.keys.take_copy(key)?)
         };
-        let (key, value) = (std::mem::take(key), std::mem::take(value));
+        let key = std::mem::take(key);
+        let value = std::mem::take(value);
         *operation = Operation::PutCached { key, value: value.clone(), holder, read: copy.read };
         Some(Self { cache, copy, value })
     }
@@ -254,7 +255,8 @@ impl Client {
 /// Keeps one request at a node until the last lease there has lapsed.
 fn renew_while_read(client: Arc<ClientState>, cache: SharedCache, node: NodeId) -> Boxed<'static, ()> {
     boxed(async move {
-        let (rpc, holder) = (&client.router.rpc, lock(&cache).holder);
+        let rpc = &client.router.rpc;
+        let holder = lock(&cache).holder;
         loop {
             let Some(renewal) = lock(&cache).leases.next_renewal(node, client.now()) else { return };
             let renewal = Box::new(CacheRenewal { holder, ..renewal });

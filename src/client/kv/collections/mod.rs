@@ -211,7 +211,8 @@ impl KeyHandle {
 
     /// Runs an action that only reads. `None`: the key has expired, or changed since the entry that was `seen`.
     async fn read(&self, seen: Option<&AnyEntry>, action: Action<'_>) -> Result<Option<Returned>, KeyError> {
-        let (version, each) = (seen.map(|entry| entry.version), vec![Edits::of(self.kind, action)]);
+        let version = seen.map(|entry| entry.version);
+        let each = vec![Edits::of(self.kind, action)];
         let tried = self.client.try_edits(self.key.clone(), version, Edits::default(), each).await;
         tried.map_err(|error| self.failed(error))?.pop().map(|edited| self.returned(edited)).transpose()
     }
@@ -258,7 +259,8 @@ impl KeyHandle {
         let rest = |skip| Action::Range { span, reverse: false, skip, limit: u64::MAX };
         if self.attempt.is_some() {
             // The attempt reads each page at the same version.
-            let (mut all, mut skip) = (Vec::new(), 0);
+            let mut all = Vec::new();
+            let mut skip = 0;
             loop {
                 let page = self.run(rest(skip)).await?;
                 all.extend(page.strings);
@@ -270,7 +272,8 @@ impl KeyHandle {
             return Ok(strings);
         }
         while let Some(seen) = self.entry().await? {
-            let (mut all, mut skip) = (Vec::new(), 0);
+            let mut all = Vec::new();
+            let mut skip = 0;
             while let Some(page) = self.read(Some(&seen), rest(skip)).await? {
                 all.extend(page.strings);
                 let Some(count) = page.number else { return Ok(all) };

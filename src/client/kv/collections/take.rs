@@ -107,7 +107,8 @@ struct ListWait<'a> {
 
 impl Drop for ListWait<'_> {
     fn drop(&mut self) {
-        let (key, position) = (self.list.key.clone(), self.position);
+        let key = self.list.key.clone();
+        let position = self.position;
         self.list
             .client
             .clean_up(async move |client| drop(client.wait_for_elements(key, None, position).await));

@@ -180,11 +180,12 @@ impl Lister {
         if planted(Mutation::ListingIgnoresTime) {
             return self.request_page(&self.client, partition, rest, size).await;
         }
-        let (start, mut client) =
-            (lock(&self.progress).window.begin(self.client.now()), self.client.for_bulk());
+        let start = lock(&self.progress).window.begin(self.client.now());
+        let mut client = self.client.for_bulk();
         loop {
             let result = self.request_page(&client, partition, rest, size).await;
-            let (mut progress, now) = (lock(&self.progress), client.now());
+            let mut progress = lock(&self.progress);
+            let now = client.now();
             let left = (progress.last_page_at + self.client.deadline()).since(now);
             match result {
                 Ok(page) => {
@@ -211,7 +212,9 @@ impl Lister {
         if self.meets_released.load(Ordering::Relaxed) {
             return self.page_of_released(client, partition, rest, size).await;
         }
-        let (prefix, after, with_values) = (self.prefix.clone(), rest.after.clone(), self.with_values);
+        let prefix = self.prefix.clone();
+        let after = rest.after.clone();
+        let with_values = self.with_values;
         let (entries, next) =
             match client.read_at(partition, Query::List { prefix, after, size, with_values }).await {
                 Ok(Answer::Listed { entries, next }) => (entries, next),
@@ -273,7 +276,8 @@ impl Client {
     ) -> Result<map::Page<Entry>, Error> {
         let read =
             |answer| if let Answer::Page { entries, more } = answer { Some((entries, more)) } else { None };
-        let (client, mut after) = (self.of_all_kinds(), after.to_vec());
+        let client = self.of_all_kinds();
+        let mut after = after.to_vec();
         loop {
             let query = Query::Scan { prefix: prefix.to_vec(), after: after.clone(), limit };
             let (mut entries, more) = client.read_page(partition, &after, &query, read).await?;

@@ -159,7 +159,8 @@ impl Merge {
         parts.reverse();
         let mut room = self.reserve(&mut parts).await;
         let sizes = self.sizes(&parts, room.bytes());
-        let (lister, last) = (&self.lister, &self.last);
+        let lister = &self.lister;
+        let last = &self.last;
         let fetches = parts.into_iter().zip(sizes).map(|(part, size)| refill(lister, part, size, last));
         self.parts = try_join_all(CONCURRENT_PAGES, fetches).await?.into_iter().flatten().collect();
         let held = self.parts.iter().map(Part::held_bytes).sum();
@@ -187,13 +188,15 @@ impl Merge {
         let keys = (self.left - 1).saturating_mul(2).max(1);
         let open = parts.iter().filter(|part| part.rest.is_some()).count();
         // The last quarter is for a partition that has many keys in a row, as with a common tag.
-        let (key_share, byte_share) = (keys / open, bytes / 4 * 3 / open);
+        let key_share = keys / open;
+        let byte_share = bytes / 4 * 3 / open;
         let mut free_keys = keys.saturating_sub(parts.iter().map(|part| part.held.len()).sum());
         let mut free_bytes = bytes.saturating_sub(parts.iter().map(Part::held_bytes).sum());
         let awaited = Some(parts[0].partition).filter(|_| parts[0].rest.as_ref().is_some_and(Rest::is_asked));
         let is_in_a_row = awaited.is_some() && std::mem::replace(&mut self.awaited, awaited) == awaited;
         let size = |(rank, part): (usize, &Part)| {
-            let (rest, held_bytes) = (part.rest.as_ref()?, part.held_bytes());
+            let rest = part.rest.as_ref()?;
+            let held_bytes = part.held_bytes();
             let (entries, page) = if !rest.is_asked() {
                 (key_share.max(1), if key_share == 0 { byte_share.min(SMALL_PAGE_BYTES) } else { byte_share })
             } else if rank == 0 && is_in_a_row {
@@ -205,8 +208,8 @@ impl Merge {
             };
             let fits = entries <= free_keys && page <= free_bytes;
             (fits || rank == 0 || !rest.is_asked()).then(|| {
-                (free_keys, free_bytes) =
-                    (free_keys.saturating_sub(entries), free_bytes.saturating_sub(page));
+                free_keys = free_keys.saturating_sub(entries);
+                free_bytes = free_bytes.saturating_sub(page);
                 PageSize::new(entries, page)
             })
         };

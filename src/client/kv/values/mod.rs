@@ -106,7 +106,8 @@ impl<T: 'static> Values<T> {
     /// As [`Client::scan`]. A value that is not of this type is an error for its key, and the stream goes on. It ends after
     /// a [`KeyErrorKind::Store`]. Cancelling a wait for the next item loses none.
     pub fn scan(&self, prefix: impl AsRef<[u8]>) -> BoxStream<'static, Result<(Vec<u8>, T), KeyError>> {
-        let (values, prefix) = (self.clone(), prefix.as_ref().to_vec());
+        let values = self.clone();
+        let prefix = prefix.as_ref().to_vec();
         let entries = self.client.list_keys(&prefix, ListOptions::default()).map(move |found| {
             let (key, entry) = found.map_err(|error| KeyError::new(&prefix, error))?;
             values.decode(&key, entry).map(|value| (key, value))

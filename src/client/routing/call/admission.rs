@@ -127,13 +127,15 @@ impl<'a> Call<'a> {
         node: NodeId,
         partition: PartitionRef,
     ) -> Result<SendPermit<'a>, NextStep> {
-        let (router, id) = (&self.client.router, partition.span.id());
+        let router = &self.client.router;
+        let id = partition.span.id();
         let leader = router.leader(id);
         let operation = self.action.operation().expect("only writes are queued");
         let mut demand = Demand::new(self.options.caller.into(), id, operation);
         // A retry goes first: later writes to its partition may be waiting for its number to be settled.
         demand.is_high_priority |= self.options.holds_keys || self.in_flight.is_some();
-        let (latest, transfer) = (self.began + MAX_DEADLINE, allowance(demand.cost()));
+        let latest = self.began + MAX_DEADLINE;
+        let transfer = allowance(demand.cost());
         let until = if self.bulk.is_some() { latest } else { self.retries.deadline };
         let limit = until.since(self.client.now());
         let lanes = &self.client.lanes;

@@ -64,13 +64,15 @@ impl Packed {
     }
 
     fn append(&mut self, bytes: &[u8], ends: impl Iterator<Item = u32>) -> Result<(), BadBatch> {
-        let (kept, start) = (self.ends.len(), self.bytes.len());
+        let kept = self.ends.len();
+        let start = self.bytes.len();
         if start + bytes.len() > MAX_OUTPUT_BATCH_BYTES {
             return Err(BadBatch::TooLong);
         }
         // The limit above fits into 32 bits.
         let start = u32::try_from(start).map_err(|_| BadBatch::TooLong)?;
-        let (mut last, mut is_ascending) = (0, true);
+        let mut last = 0;
+        let mut is_ascending = true;
         self.ends.extend(ends.map(|end| {
             is_ascending &= last <= end;
             last = end;
@@ -267,7 +269,8 @@ impl Groups {
     pub(super) fn push_copies(&mut self, value: &[u8], copies: u32) -> Result<(), BatchFull> {
         let Some(count) = self.counts.last_mut().filter(|_| copies > 0) else { return Ok(()) };
         let Packed { bytes, ends } = &mut self.strings;
-        let (start, end) = (bytes.len(), bytes.len() + value.len() * copies as usize);
+        let start = bytes.len();
+        let end = bytes.len() + value.len() * copies as usize;
         let (Ok(first), Ok(length), ..=MAX_OUTPUT_BATCH_BYTES) =
             (u32::try_from(start), u32::try_from(value.len()), end)
         else {

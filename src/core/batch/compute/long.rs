@@ -61,7 +61,8 @@ impl<'a> LongGroup<'a> {
 
     /// The error for a program that cannot reduce such a group. Reads the whole group to report its length.
     pub fn too_long(&mut self) -> ProgramError {
-        let (mut piece, mut bytes) = (Groups::default(), self.key.len() as u64);
+        let mut piece = Groups::default();
+        let mut bytes = self.key.len() as u64;
         while self.next_piece(&mut piece) {
             bytes += (piece.bytes().len() - self.key.len()) as u64;
         }

@@ -272,7 +272,8 @@ impl<'a> Iterator for AllValues<'a> {
                         *at = 0;
                         return None;
                     }
-                    (*piece, *at) = (Arc::new(more), 0);
+                    *piece = Arc::new(more);
+                    *at = 0;
                 }
                 *at += 1;
                 Some(Value(Bytes::In { piece: Arc::clone(piece), at: *at - 1 }))

@@ -86,7 +86,8 @@ fn words(record: &[u8], out: &mut PairSink<'_>) {
         return record.split(|byte| matches!(byte, b' ' | b'\t'..=b'\r')).for_each(count);
     }
     // Bytes that are not UTF-8 belong to their word.
-    let (mut start, mut offset) = (0, 0);
+    let mut start = 0;
+    let mut offset = 0;
     for chunk in record.utf8_chunks() {
         for (at, space) in chunk.valid().match_indices(char::is_whitespace) {
             count(&record[start..offset + at]);
@@ -279,7 +280,8 @@ impl Instance for Topping {
     }
 
     fn reduce_long(&mut self, group: &mut LongGroup<'_>) -> Result<(), ProgramError> {
-        let (mut best, mut piece): (Vec<Vec<u8>>, _) = (Vec::new(), Groups::default());
+        let mut best: Vec<Vec<u8>> = Vec::new();
+        let mut piece = Groups::default();
         while group.next_piece(&mut piece) {
             let more = piece.iter().flat_map(|(_, values)| values);
             best = self

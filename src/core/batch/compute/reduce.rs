@@ -178,7 +178,8 @@ impl Reducer<'_> {
     ) -> Result<(), TaskError> {
         self.reduce()?;
         let key = mem::take(&mut self.key);
-        let (mut collected, mut next) = (mem::take(&mut self.values), 0);
+        let mut collected = mem::take(&mut self.values);
+        let mut next = 0;
         let Self { instance, go_on, output, record, .. } = self;
         let mut pull = |piece: &mut Groups| {
             go_on()?;
@@ -191,7 +192,8 @@ impl Reducer<'_> {
                     collected.get(next - 1).1
                 } else {
                     // Frees the collected values.
-                    (collected, next) = (Pairs::default(), 0);
+                    collected = Pairs::default();
+                    next = 0;
                     let Some(value) = merge.next_value_of(&key).map_err(source_error)? else { break };
                     consumed.add_pair(&key, value);
                     value

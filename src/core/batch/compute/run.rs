@@ -45,7 +45,8 @@ impl<W: Write> RunWriter<W> {
         let range = range as usize;
         debug_assert!(self.range <= range && range < self.run.parts.len());
         if range != self.range {
-            (self.range, self.last) = (range, None);
+            self.range = range;
+            self.last = None;
         }
         self.head.clear();
         let is_same = self.last.as_deref() == Some(key);
@@ -128,7 +129,8 @@ pub(super) enum CursorError<E> {
 
 impl<S> PartCursor<S> {
     pub(super) fn new(source: S) -> Self {
-        let (buffer, key) = (Vec::new(), Vec::new());
+        let buffer = Vec::new();
+        let key = Vec::new();
         Self { source, buffer, at: 0, key, has_key: false, value: 0..0, prefix: 0 }
     }
 
@@ -172,7 +174,8 @@ impl<E, S: Iterator<Item = Result<Bytes, E>>> PartCursor<S> {
         let rest = &self.buffer[self.at..];
         let Some((key_length, first)) = length(rest) else { return Ok(false) };
         let Some((value_length, second)) = length(&rest[first..]) else { return Ok(false) };
-        let (head, key_bytes) = (first + second, key_length.saturating_sub(1));
+        let head = first + second;
+        let key_bytes = key_length.saturating_sub(1);
         if key_bytes + value_length > MAX_PAIR_BYTES || (key_length == 0 && !self.has_key) {
             return Err(CursorError::NoRun);
         }

@@ -169,8 +169,10 @@ impl Table {
     /// The packed forms of the keys and values of some pairs. First reads the index and the heads of all of them, so that the
     /// processor waits for memory once, and not for each pair.
     pub(super) fn look_ahead(&self, pairs: &Pairs, some: Range<usize>) -> [[PackedString; 2]; AHEAD] {
-        let (mut packed, mut slots) = ([[PackedString::default(); 2]; AHEAD], [0; AHEAD]);
-        let (bytes, (ends, _)) = (pairs.bytes(), pairs.ends().as_chunks::<2>());
+        let mut packed = [[PackedString::default(); 2]; AHEAD];
+        let mut slots = [0; AHEAD];
+        let bytes = pairs.bytes();
+        let (ends, _) = pairs.ends().as_chunks::<2>();
         let mut start = some.start.checked_sub(1).map_or(0, |before| ends[before][1] as usize);
         for ((ends, packed), slot) in ends[some].iter().zip(&mut packed).zip(&mut slots) {
             let [key, value] = ends.map(|end| end as usize);
@@ -224,7 +226,8 @@ impl Table {
         if (self.groups.len() + 1) * 2 > self.index.len() {
             self.grow();
         }
-        let (at, key_length) = (number(self.keys.len()), number(key.len()));
+        let at = number(self.keys.len());
+        let key_length = number(key.len());
         self.keys.extend_from_slice(key);
         self.groups.push(KeyGroup { key: at, key_length, kept: EMPTY, late: EMPTY });
         self.heads.push(Head { packed, repeats: 0 });
@@ -290,12 +293,14 @@ impl Table {
 
     /// Lets the program combine the values of each group that has new ones and more than one in total.
     pub(super) fn combine(&mut self, instance: &mut dyn Instance) -> Result<(), ProgramError> {
-        let (mut late, mut touched) = (mem::take(&mut self.late), mem::take(&mut self.touched));
+        let mut late = mem::take(&mut self.late);
+        let mut touched = mem::take(&mut self.touched);
         self.batch.clear();
         self.batched.clear();
         for at in touched.drain(..) {
             let group = &mut self.groups[at as usize];
-            let (kept, new) = (mem::replace(&mut group.kept, EMPTY), mem::replace(&mut group.late, EMPTY));
+            let kept = mem::replace(&mut group.kept, EMPTY);
+            let new = mem::replace(&mut group.late, EMPTY);
             if kept.first == NONE && new.first == new.last && self.heads[at as usize].repeats == 0 {
                 self.kept.push(&mut group.kept, late.get(new.first).0);
                 continue;
@@ -305,7 +310,8 @@ impl Table {
         self.combine_batch(instance)?;
         // Reuse their allocations.
         late.0.clear();
-        (self.late, self.touched) = (late, touched);
+        self.late = late;
+        self.touched = touched;
         if self.garbage > self.combine_bytes.max(self.kept.0.len() / 2) {
             self.compact();
         }
@@ -392,7 +398,8 @@ impl Table {
             }
         }
         batched.clear();
-        (self.combined, self.batched) = (combined, batched);
+        self.combined = combined;
+        self.batched = batched;
         Ok(())
     }
 

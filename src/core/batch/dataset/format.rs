@@ -38,7 +38,10 @@ impl Format {
                 let at = searched.at + at;
                 searched.at = at + 1;
                 match bytes[at] {
-                    b'"' if searched.quoted => (searched.quoted, searched.closed) = (false, at + 1),
+                    b'"' if searched.quoted => {
+                        searched.quoted = false;
+                        searched.closed = at + 1;
+                    }
                     b'"' => {
                         searched.quoted = searched.any_quote_opens
                             || at == searched.closed

@@ -203,7 +203,8 @@ pub(crate) fn first_cell(text: &[u8], separator: u8) -> (Cow<'_, [u8]>, usize) {
         let end = memchr(separator, text).unwrap_or(text.len());
         return (Cow::Borrowed(&text[..end]), end);
     }
-    let (mut cell, mut from) = (Vec::new(), 1);
+    let mut cell = Vec::new();
+    let mut from = 1;
     loop {
         let quote = memchr(b'"', &text[from..]).map_or(text.len(), |at| from + at);
         let after = text.get(quote + 1..).unwrap_or_default();
@@ -239,7 +240,8 @@ impl FromStr for Key {
             Ok(number) if number > 0 && text.bytes().all(|byte| byte.is_ascii_digit()) => Ok(number),
             _ => Err(wrong()),
         };
-        let (first, last) = (number(first)?, number(last)?);
+        let first = number(first)?;
+        let last = number(last)?;
         match bytes {
             _ if last < first => Err(wrong()),
             true => Ok(Self::Bytes { first, last }),

@@ -156,7 +156,8 @@ impl<E, S: Iterator<Item = Result<Bytes, E>>> Merge<S> {
     }
 
     fn sift_down(&mut self, at: usize) {
-        let (cursors, order) = (&self.cursors, self.order);
+        let cursors = &self.cursors;
+        let order = self.order;
         sift_down(&mut self.heap, at, |one, other| {
             cursors[one as usize].is_before(&cursors[other as usize], order)
         });
@@ -166,7 +167,8 @@ impl<E, S: Iterator<Item = Result<Bytes, E>>> Merge<S> {
 /// Restores the heap order after the item at `at` has changed, if it may only be too close to the front.
 pub(crate) fn sift_down(heap: &mut [u32], mut at: usize, is_before: impl Fn(u32, u32) -> bool) {
     loop {
-        let (left, right) = (2 * at + 1, 2 * at + 2);
+        let left = 2 * at + 1;
+        let right = 2 * at + 2;
         let mut least = at;
         for child in [left, right] {
             if child < heap.len() && is_before(heap[child], heap[least]) {
@@ -183,7 +185,8 @@ pub(crate) fn sift_down(heap: &mut [u32], mut at: usize, is_before: impl Fn(u32,
 
 impl<S> RunCursor<S> {
     fn new(source: S) -> Self {
-        let (buffer, key) = (Vec::new(), Vec::new());
+        let buffer = Vec::new();
+        let key = Vec::new();
         Self { source, buffer, at: 0, start: 0, position: Position::default(), prefix: 0, key }
     }
 
@@ -232,7 +235,8 @@ impl<E, S: Iterator<Item = Result<Bytes, E>>> RunCursor<S> {
                         // The key is a part of the record.
                         made.extend_from_slice(order.key_of(format, self.record(), &mut Vec::new()));
                     }
-                    (self.prefix, self.key) = (prefix, made);
+                    self.prefix = prefix;
+                    self.key = made;
                     return Ok(true);
                 }
             }

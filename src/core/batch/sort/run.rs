@@ -151,7 +151,9 @@ pub fn sort_records<'a>(
     let mut range = 0;
     let mut last: Option<u32> = None;
     for item in items.chunks(TOUCHED_AT_ONCE).flat_map(|items| table.touch(items)) {
-        let (key, record, position) = (table.key(item.at), table.record(item.at), table.position(item.at));
+        let key = table.key(item.at);
+        let record = table.record(item.at);
+        let position = table.position(item.at);
         if order.unique && last.is_some_and(|last| table.key(last) == key) {
             run.dropped.add(record);
             continue;
@@ -191,7 +193,9 @@ fn collect<'a>(
             let at = u32::try_from(table.positions.len()).map_err(io::Error::other)?;
             let start = bytes.as_ptr() as usize - base;
             let number = |number: usize| u32::try_from(number).map_err(io::Error::other);
-            let (start, length, record) = (number(start)?, number(bytes.len())?, number(record)?);
+            let start = number(start)?;
+            let length = number(bytes.len())?;
+            let record = number(record)?;
             table.positions.push(RecordPosition { block, start, length, record });
             let key = table.order.key_of(format, bytes, &mut made);
             items.push(Item { prefix: table.order.prefix(key), at });

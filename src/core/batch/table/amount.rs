@@ -33,7 +33,9 @@ pub(super) fn currency_name(currency: char) -> String {
 
 impl<'a> Amount<'a> {
     pub(super) fn of(cell: &'a [u8]) -> Option<Self> {
-        let (mut amount, mut text, mut has_sign) = (Self::default(), cell.trim_ascii(), false);
+        let mut amount = Self::default();
+        let mut text = cell.trim_ascii();
+        let mut has_sign = false;
         // Signs stand inside or outside of the currency: `-$5`, `$(5)`, `5- €`.
         while !(text.first()?.is_ascii_digit() && text.last()?.is_ascii_digit()) {
             let sign = match text {
@@ -54,11 +56,14 @@ impl<'a> Amount<'a> {
             if amount.currency.is_none()
                 && let Some((currency, without)) = without_currency(text)
             {
-                (amount.currency, rest) = (Some(currency), without);
+                amount.currency = Some(currency);
+                rest = without;
             } else if let Some(sign) = sign.filter(|_| !has_sign) {
-                ((amount.is_negative, rest), has_sign) = (sign, true);
+                (amount.is_negative, rest) = sign;
+                has_sign = true;
             } else if let Some(without) = text.strip_suffix(b"%").filter(|_| !amount.is_percent) {
-                (amount.is_percent, rest) = (true, without);
+                amount.is_percent = true;
+                rest = without;
             } else {
                 break;
             }
@@ -79,7 +84,8 @@ impl<'a> Amount<'a> {
     /// What stands before and after this decimal mark, if the cell is a number with it.
     pub(super) fn with(&self, mark: u8) -> Option<(&'a [u8], &'a [u8])> {
         let at = self.mantissa.iter().position(|byte| *byte == mark).unwrap_or(self.mantissa.len());
-        let (whole, fraction) = (&self.mantissa[..at], self.mantissa.get(at + 1..).unwrap_or_default());
+        let whole = &self.mantissa[..at];
+        let fraction = self.mantissa.get(at + 1..).unwrap_or_default();
         let is_whole = match digits(whole) {
             (first, []) => !first.is_empty() || !fraction.is_empty(),
             (first @ [b'1'..=b'9', ..], [between @ (b'.' | b',' | b' ' | b'\'' | b'_'), rest @ ..]) => {

@@ -114,8 +114,10 @@ impl Converter {
         let cut = self.begin(&mut rows, encoding).ok()?;
         rows.sample(cut).try_for_each(|row| self.convert(row, &mut Vec::new())).ok()?;
         self.check(cut.syntax).ok()?;
-        let (top_bytes, end) = (mark_bytes? + rows.offset(), self.form.as_ref()?.end);
-        let (parts, columns) = (self.parts.clone(), self.columns);
+        let top_bytes = mark_bytes? + rows.offset();
+        let end = self.form.as_ref()?.end;
+        let parts = self.parts.clone();
+        let columns = self.columns;
         let keying = Keying { cut, top_bytes, parts, columns, stable, unique, reverse, end, format };
         // Datasets are cut at line feeds.
         (keying.is_sound()
@@ -151,7 +153,8 @@ impl Converter {
         let cut = self.begin(&mut rows, encoding)?;
         let is_as_read = self.format() == Format::Lines && self.reading.is_plain() && cut.end != LineEnd::Cr;
         let mut records = Vec::with_capacity(2 * READ_BYTES);
-        let (needs_cells, mut is_noted) = (self.purpose != Purpose::Rows || !self.by.is_empty(), false);
+        let needs_cells = self.purpose != Purpose::Rows || !self.by.is_empty();
+        let mut is_noted = false;
         loop {
             if is_as_read && self.has_seen_all() {
                 records.extend_from_slice(rows.plain_lines(cut.end));
@@ -262,7 +265,8 @@ impl Converter {
             Source::new(Box::new(source)).map(|rows| (rows, Encoding::Plain, Some(0)))
         } else {
             Reader::new(source).and_then(|text| {
-                let (encoding, mark_bytes) = (text.encoding(), text.mark_bytes());
+                let encoding = text.encoding();
+                let mark_bytes = text.mark_bytes();
                 let rows = Source::new(Box::new(text))?;
                 let is_table = self.reading.kind.is_table() || !self.named_tabs(&rows).is_empty();
                 match (encoding == Encoding::Plain)
@@ -309,7 +313,8 @@ impl Converter {
             top.extend(rows.next(cut)?.map(|row| row.bytes.to_vec()));
         }
         let (above, width) = self.find_header(rows, cut)?;
-        let (mut names, was_ascii) = (Vec::new(), !self.charset.exceeds_ascii);
+        let mut names = Vec::new();
+        let was_ascii = !self.charset.exceeds_ascii;
         for _ in 0..above {
             let Some(row) = rows.next(cut)? else { break };
             names = row.cells().map(|name| name.to_vec()).collect();
@@ -338,7 +343,8 @@ impl Converter {
             }
         } else {
             self.parts = self.parts(&names, is_table, width).inspect_err(|_| self.note_unreadable())?;
-            (self.names, self.form) = (names, Some(Form { syntax, end, encoding, top }));
+            self.names = names;
+            self.form = Some(Form { syntax, end, encoding, top });
         }
         self.columns = (above > 0).then_some(self.names.len());
         if is_table || self.makes_keys() {
@@ -379,7 +385,8 @@ impl Converter {
             self.parts.iter().filter(|part| part.compare.is_text() || part.compare == Compare::General);
         for column in as_text.filter_map(Part::column).chain(self.parts.is_empty().then_some(0)) {
             if let Some(date) = layout::unsorted_date(sample, column) {
-                let (number, date) = (column + 1, shown(&date));
+                let number = column + 1;
+                let date = shown(&date);
                 self.notes.push(format!(
                     "dates such as {date} are sorted as text: `--by {number}:d` sorts them by time"
                 ));
@@ -442,11 +449,13 @@ impl Converter {
     /// The number of rows up to and with the header, and that of columns.
     fn find_header(&mut self, rows: &Source<'_>, cut: Cut) -> Result<(usize, usize), String> {
         let sample: Vec<Row<'_>> = rows.sample(cut).take(SAMPLED_ROWS).collect();
-        let (mut has_header, width) = (self.reading.has_header, layout::width(&sample));
+        let mut has_header = self.reading.has_header;
+        let width = layout::width(&sample);
         if !cut.syntax.is_table() {
             return Ok((usize::from(has_header), width));
         }
-        let (at, is_named) = (layout::header(&sample, &self.named()), !self.named().is_empty());
+        let at = layout::header(&sample, &self.named());
+        let is_named = !self.named().is_empty();
         let Some(&row @ Row { line, .. }) = sample.get(at) else {
             return Ok((usize::from(has_header), width));
         };
@@ -499,13 +508,15 @@ impl Converter {
             && memchr_iter(separator, row.bytes).count() >= columns
             && row.extent() > columns
         {
-            (self.columns, self.wide) = (None, Some(row.line));
+            self.columns = None;
+            self.wide = Some(row.line);
         }
         if row.syntax.is_table() {
             self.charset.look_at(row);
         }
         self.rows += 1;
-        let (start, format) = (out.len(), self.format());
+        let start = out.len();
+        let format = self.format();
         if format == Format::Records {
             out.extend_from_slice(&[0; 4]);
         }

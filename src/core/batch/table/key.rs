@@ -303,7 +303,8 @@ impl Part {
 
     /// Appends this part of a row's key.
     pub(super) fn write(&mut self, row: Row<'_>, key: &mut Vec<u8>) -> Result<(), String> {
-        let (start, is_table) = (key.len(), row.syntax.is_table());
+        let start = key.len();
+        let is_table = row.syntax.is_table();
         self.cells(row, |part, at, cell| {
             if at > 0 {
                 key.extend_from_slice(&NEXT_CELL);
@@ -371,7 +372,8 @@ pub(super) fn length(record: &[u8], inverted: &[bool]) -> Option<usize> {
 /// Appends a row of a table so that neither its separator nor its quotes decide between rows with equal keys: its text
 /// with commas and without quotes, a 0, and the distances between the quotes.
 pub(super) fn pack(row: &[u8], separator: u8, record: &mut Vec<u8>, distances: &mut Vec<u8>) {
-    let (start, mut from) = (record.len(), 0);
+    let start = record.len();
+    let mut from = 0;
     distances.clear();
     for at in memchr_iter(b'"', row) {
         record.extend_from_slice(&row[from..at]);
@@ -391,7 +393,8 @@ pub(super) fn pack(row: &[u8], separator: u8, record: &mut Vec<u8>, distances: &
 
 /// Appends the row that was [packed](pack).
 pub(super) fn unpack(packed: &[u8], separator: u8, row: &mut Vec<u8>) -> Option<()> {
-    let (start, end) = (row.len(), memrchr(0, packed)?);
+    let start = row.len();
+    let end = memrchr(0, packed)?;
     let mut text = &packed[..end];
     for distance in &packed[end + 1..] {
         row.extend_from_slice(text.split_off(..usize::from(distance - 1))?);

@@ -81,7 +81,8 @@ impl Keying {
         (room, record_bytes): (&mut u64, u64),
         tally: &mut Tally,
     ) -> Option<Vec<u8>> {
-        let (mut converter, mut records) = (self.converter(position), Vec::with_capacity(2 * block.len()));
+        let mut converter = self.converter(position);
+        let mut records = Vec::with_capacity(2 * block.len());
         let mut rows = self.cut.rows(self.below_top(position, block)?, true, 1);
         for row in &mut rows {
             let before = records.len();
@@ -100,9 +101,13 @@ impl Keying {
     /// Samples at most `count` rows of a block, evenly spaced. `None`: as [`convert`](Self::convert).
     pub fn sample(&self, (position, block): (u32, &[u8]), count: usize) -> Option<Vec<Sample>> {
         let text = self.below_top(position, block)?;
-        let (mut converter, step) = (self.converter(position), text.len().div_ceil(count.max(1)).max(1));
-        let (mut rows, mut samples, mut record) = (self.cut.rows(text, true, 1), Vec::new(), Vec::new());
-        let (restorer, mut passed) = (self.restorer(), 0);
+        let mut converter = self.converter(position);
+        let step = text.len().div_ceil(count.max(1)).max(1);
+        let mut rows = self.cut.rows(text, true, 1);
+        let mut samples = Vec::new();
+        let mut record = Vec::new();
+        let restorer = self.restorer();
+        let mut passed = 0;
         for number in 0.. {
             let Some(row) = rows.next() else { break };
             // The row in the middle of each step.
@@ -139,7 +144,8 @@ impl Keying {
     fn converter(&self, position: u32) -> Converter {
         let mut converter = Converter::new(Reading::default(), self.purpose(), Vec::new());
         converter.parts.clone_from(&self.parts);
-        (converter.columns, converter.rows) = (self.columns, u64::from(position) << 32);
+        converter.columns = self.columns;
+        converter.rows = u64::from(position) << 32;
         converter
     }
 

@@ -91,7 +91,8 @@ pub(super) fn quotes_are_text(rows: &Rows<impl Read>) -> bool {
         let all = Cut { syntax, end: LineEnd::Cr }.rows(rows.lines_ahead(), true, 1);
         all.filter(|row| !row.bytes.is_empty()).collect::<Vec<_>>()
     };
-    let (lines, quoted) = (read(Syntax::Tabs), read(Syntax::Table(b'\t')));
+    let lines = read(Syntax::Tabs);
+    let quoted = read(Syntax::Table(b'\t'));
     let Some(width) = lines.first().map(|line| line.cells().count()) else { return false };
     let fit = |rows: &[Row<'_>], width| rows.iter().all(|row| row.cells().count() == width);
     let has_one_line_per_row =
@@ -176,7 +177,8 @@ impl Stands {
         }
         let digits =
             |bytes: &mut dyn Iterator<Item = &u8>| bytes.take_while(|byte| byte.is_ascii_digit()).count();
-        let (before, after) = (digits(&mut row[..at].iter().rev()), digits(&mut row[at + 1..].iter()));
+        let before = digits(&mut row[..at].iter().rev());
+        let after = digits(&mut row[at + 1..].iter());
         // Of several commas in a number, the last has three digits after it, and the others two or three.
         let follows_one = row[..at - before].ends_with(b",") && is_digit((at - before).checked_sub(2));
         let is_followed = row.get(at + after + 1) == Some(&b',') && is_digit(Some(at + after + 2));
@@ -206,7 +208,8 @@ impl Fit {
 
     /// Whether this comma is as likely as the separator that fits best.
     fn is_as_likely_as(&self, best: Self) -> bool {
-        let (ours, theirs) = ((self.score, self.width), (best.score, best.width));
+        let ours = (self.score, self.width);
+        let theirs = (best.score, best.width);
         match (best.separator, self.stands) {
             (b';', Stands::Alone) => self.score == best.score,
             // Names such as `Lee, Ann` are usual between semicolons.

@@ -112,7 +112,8 @@ pub(super) fn is_number(cell: &[u8]) -> bool {
 
 /// The decimal mark of a column, if it has only numbers and shows the mark. `192.168.100.200` shows none.
 pub(super) fn mark_of(cells: &[Cow<'_, [u8]>]) -> Option<u8> {
-    let (mut notation, mut number) = (Notation::default(), Number::default());
+    let mut notation = Notation::default();
+    let mut number = Number::default();
     let are_numbers = cells.iter().all(|cell| notation.read(cell, 0, &mut number) == Ok(true));
     notation.mark.filter(|mark| are_numbers && cells.iter().any(|cell| cell.contains(mark)))
 }
@@ -212,7 +213,8 @@ impl Notation {
                 let is_point = comma.is_none() || point.is_some_and(|(_, fraction)| !fraction.is_empty());
                 let (used, read) = if is_point { (b'.', point) } else { (b',', comma) };
                 if let Some(mark) = mark {
-                    let (cell, mark) = (shown(cell), char::from(mark));
+                    let cell = shown(cell);
+                    let mark = char::from(mark);
                     return Err(format!(
                         "{cell} is not a number with the decimal mark `{mark}` of its column"
                     ));
@@ -234,7 +236,8 @@ impl Notation {
         if let Some(currency) = amount.currency
             && let Some(other) = self.currency.replace(currency).filter(|other| *other != currency)
         {
-            let (cell, other) = (shown(cell), currency_name(other));
+            let cell = shown(cell);
+            let other = currency_name(other);
             return Err(format!("{cell} cannot be compared with the amounts in {other} above it"));
         }
         let exponent = amount.exponent.unwrap_or_default() - if amount.is_percent { 2 } else { 0 };

@@ -120,7 +120,8 @@ impl<'a> Iterator for RowsOf<'a> {
     fn next(&mut self) -> Option<Row<'a>> {
         let found = self.cut.first(self.rest, self.is_all).ok()??;
         let row = Row { bytes: &self.rest[found.content], line: self.line, syntax: self.cut.syntax };
-        (self.rest, self.line) = (&self.rest[found.bytes..], self.line + found.lines);
+        self.rest = &self.rest[found.bytes..];
+        self.line += found.lines;
         Some(row)
     }
 }
@@ -170,7 +171,8 @@ impl<R: Read> Rows<R> {
                 cut.first(self.ahead(), self.has_ended).map_err(|why| format!("line {line}: {why}"))?;
             if let Some(found) = found {
                 let start = self.at;
-                (self.at, self.line) = (start + found.bytes, line + found.lines);
+                self.at = start + found.bytes;
+                self.line = line + found.lines;
                 return Ok(Some(Row {
                     bytes: &self.buffer[start..][found.content],
                     line,
@@ -264,7 +266,8 @@ fn table_row(
     or_end: u8,
     is_all: bool,
 ) -> Result<(Option<usize>, u64), &'static str> {
-    let (mut from, mut lines) = (0, 1);
+    let mut from = 0;
+    let mut lines = 1;
     // The line in which the open quote is.
     let mut opened = None;
     while let Some(found) = memchr3(b'"', b'\n', or_end, &bytes[from..]) {

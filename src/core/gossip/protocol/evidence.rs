@@ -88,7 +88,8 @@ impl Membership {
     /// Suspects a member, which is dead unless it refutes that by `deadline`. A running suspicion is never extended.
     pub(super) fn suspect(&mut self, node: NodeId, deadline: Timestamp, now: Timestamp) {
         let Some(member) = self.foca.iter_members().find(|member| member.id().node == node) else { return };
-        let (identity, refutation) = (member.id().clone(), member.incarnation());
+        let identity = member.id().clone();
+        let refutation = member.incarnation();
         let incarnation = identity.incarnation;
         let deadline = match self.suspected.get(&node) {
             Some(running) if running.incarnation == incarnation && running.refutation == refutation => {

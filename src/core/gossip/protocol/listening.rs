@@ -27,13 +27,15 @@ impl Membership {
     /// Begins to listen, with the weight 0. Call it before the first link.
     pub fn listen(&mut self, now: Timestamp) {
         debug_assert!(self.links.is_empty(), "no member has heard of this node");
-        (self.listening, self.accuses_from) = (Some(Listening::default()), Timestamp::NEVER);
+        self.listening = Some(Listening::default());
+        self.accuses_from = Timestamp::NEVER;
         self.begin_with(0, now);
     }
 
     /// Stops listening, and becomes a member of this weight.
     pub fn announce(&mut self, weight: u32, now: Timestamp) {
-        (self.listening, self.accuses_from) = (None, now);
+        self.listening = None;
+        self.accuses_from = now;
         self.suspect_at.clear();
         self.begin_with(weight, now);
         for node in self.links.clone() {

@@ -440,7 +440,8 @@ impl Membership {
     /// Checks a SWIM packet, and gives it to foca without the updates that this node doesn't take on trust.
     fn handle_packet(&mut self, from: NodeId, bytes: &[u8], now: Timestamp) -> Result<(), MembershipError> {
         let mut packet = Packet::decode(bytes)?;
-        let (claimed, named) = (packet.header.src.node, packet.named());
+        let claimed = packet.header.src.node;
+        let named = packet.named();
         if claimed != from {
             return Err(MembershipError::NotTheSender { claimed, from });
         }

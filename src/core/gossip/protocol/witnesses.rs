@@ -85,7 +85,8 @@ impl Membership {
     fn unreached_members(&mut self, now: Timestamp) -> Vec<NodeId> {
         let unlinked: Vec<NodeId> = self.others_present().filter(|node| !self.links.contains(node)).collect();
         self.suspect_at.retain(|node, _| unlinked.contains(node));
-        let (mut unreached, mut is_due) = (Vec::new(), false);
+        let mut unreached = Vec::new();
+        let mut is_due = false;
         for node in unlinked {
             let left = self.suspect_at.entry(node).or_insert(now + LINK_LIMIT).since(now);
             // A link that has just broken is evidence, and a witness may not have noticed the end of its own yet.

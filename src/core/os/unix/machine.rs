@@ -147,7 +147,8 @@ impl Machine {
     /// Where large temporary files belong, and whether that is in memory. If the usual directory is in memory,
     /// `/var/tmp` is better.
     pub fn temporary_directory(&self) -> (PathBuf, bool) {
-        let (usual, large) = (std::env::temp_dir(), PathBuf::from("/var/tmp"));
+        let usual = std::env::temp_dir();
+        let large = PathBuf::from("/var/tmp");
         let is_chosen = std::env::var_os("TMPDIR").is_some();
         if self.is_in_memory(&usual) && !is_chosen && large.is_dir() && !self.is_in_memory(&large) {
             return (large, false);

@@ -56,7 +56,8 @@ pub fn create_unnamed(options: &mut OpenOptions, path: &Path) -> io::Result<File
 pub fn check_durable(path: &Path) -> io::Result<()> {
     let path = std::path::absolute(path)?;
     let existing = path.ancestors().find(|above| above.exists()).unwrap_or(&path);
-    let (volume, mut kind) = (volume_of(existing)?, String::new());
+    let volume = volume_of(existing)?;
+    let mut kind = String::new();
     winsafe::GetVolumeInformation(Some(&volume), None, None, None, None, Some(&mut kind)).map_err(into_io)?;
     check_file_system(&volume, &kind)
 }

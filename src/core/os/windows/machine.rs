@@ -25,7 +25,8 @@ fn micros(ticks: u64, ticks_per_second: u64) -> u64 {
 
 /// The id that the system gave this machine, if any. A copy of its image has the same.
 pub fn machine_id() -> Option<String> {
-    let (key, name) = (Some(r"SOFTWARE\Microsoft\Cryptography"), Some("MachineGuid"));
+    let key = Some(r"SOFTWARE\Microsoft\Cryptography");
+    let name = Some("MachineGuid");
     // A program of 32 bits would see another key.
     match HKEY::LOCAL_MACHINE.RegGetValue(key, name, co::RRF::RT_REG_SZ | co::RRF::SUBKEY_WOW6464KEY) {
         Ok(RegistryValue::Sz(id)) => Some(id),

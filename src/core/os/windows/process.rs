@@ -20,7 +20,9 @@ pub fn stop_signals() -> io::Result<impl Stream<Item = ()> + Unpin> {
     /// A key ends the process again once it has no listener, so these stay.
     static CAUGHT: OnceLock<(CtrlC, CtrlBreak)> = OnceLock::new();
     drop(CAUGHT.set((ctrl_c()?, ctrl_break()?)));
-    let (mut interrupt, mut stop, mut shutdown) = (ctrl_c()?, ctrl_break()?, ctrl_shutdown()?);
+    let mut interrupt = ctrl_c()?;
+    let mut stop = ctrl_break()?;
+    let mut shutdown = ctrl_shutdown()?;
     let keys = stream::select(
         stream::poll_fn(move |cx| interrupt.poll_recv(cx)),
         stream::poll_fn(move |cx| stop.poll_recv(cx)),

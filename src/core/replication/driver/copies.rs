@@ -69,7 +69,8 @@ impl Driver {
             Some(_) => self.group(partition)?.last,
             None => self.damaged.get(&partition)?.status.last,
         };
-        let (depth, has_half) = (state.depth(), state.half().is_some());
+        let depth = state.depth();
+        let has_half = state.half().is_some();
         Some(ReplicaCopy { partition, depth, has_half, generation: state.generation(), last: (term, index) })
     }
 

@@ -94,11 +94,14 @@ impl Driver {
 
     /// Takes the next step in each split.
     pub(super) fn pursue_splits(&mut self) {
-        let (mut keys, mut room) = (KEYS_AT_A_TIME, self.cx.memory.limit_for_splits());
-        let (mut is_open, mut is_urgent) = (false, false);
+        let mut keys = KEYS_AT_A_TIME;
+        let mut room = self.cx.memory.limit_for_splits();
+        let mut is_open = false;
+        let mut is_urgent = false;
         for partition in self.groups.keys().collect::<Vec<_>>() {
             let Some(state) = self.state(partition) else { continue };
-            let (depth, bytes) = (state.depth(), self.cx.memory.state_of(partition));
+            let depth = state.depth();
+            let bytes = self.cx.memory.state_of(partition);
             if let Some(half) = state.half() {
                 is_open = true;
                 self.forget_half(partition, depth, half.index());

@@ -553,7 +553,8 @@ impl Driver {
             return;
         }
         for message in messages {
-            let (partition, superseded) = (message.partition, self.superseded_by(&message));
+            let partition = message.partition;
+            let superseded = self.superseded_by(&message);
             self.receive_one(from, message);
             if let Some((replica, state)) = superseded
                 && self.replica_of(partition) != Some(replica)

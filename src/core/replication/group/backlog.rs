@@ -29,7 +29,8 @@ impl Followers {
     /// Ends the probing of a replica that has accepted an append up to `index`. Raft does that by itself only
     /// if the index is higher than the one it knew.
     pub(super) fn end_probing(&self, from: ReplicaId, index: u64, raw: &mut RawRaft) {
-        let (lacks, is_full) = (index < raw.raft.raft_log.last_index(), self.has_full_disk(from));
+        let lacks = index < raw.raft.raft_log.last_index();
+        let is_full = self.has_full_disk(from);
         let Some(progress) = raw.raft.mut_prs().get_mut(from.0) else { return };
         if progress.state != ProgressState::Probe || progress.next_idx != index + 1 || !lacks || is_full {
             return;
@@ -50,7 +51,8 @@ impl Followers {
         if !self.any_throttled() {
             return;
         }
-        let (log, committed) = (raw.store(), raw.raft.raft_log.committed);
+        let log = raw.store();
+        let committed = raw.raft.raft_log.committed;
         let entry_bytes = log.bytes().checked_div(log.len()).unwrap_or(1) as u64;
         let window = (WINDOW_BYTES / entry_bytes).clamp(1, WINDOW_ENTRIES);
         let appends = usize::try_from(window * entry_bytes / MAX_APPEND_BYTES).unwrap_or(1).max(1);

@@ -98,7 +98,8 @@ impl Group {
     pub(super) fn pass_caches(&mut self, write: ClientWrite, cx: &mut GroupContext) -> Option<ClientWrite> {
         let waits = !cx.caches.is_empty() && !write.invalidate(self.partition, cx);
         let Some(lead) = self.lead.as_mut().filter(|_| waits) else { return Some(write) };
-        let (writes, bytes) = (&mut lead.waits.writes, write.bytes());
+        let writes = &mut lead.waits.writes;
+        let bytes = write.bytes();
         let held: usize = writes.iter().map(|(_, bytes)| bytes).sum();
         if writes.len() < MAX_WAITING && held + bytes <= MAX_UNCOMMITTED_BYTES {
             writes.push((write, bytes));

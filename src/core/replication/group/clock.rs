@@ -57,7 +57,8 @@ impl LeaderClock {
         state: PartitionTime,
         cx: &GroupContext,
     ) -> (PartitionTime, Duration) {
-        let (now, half_beat) = (cx.now, cx.config.heartbeat / 2);
+        let now = cx.now;
+        let half_beat = cx.config.heartbeat / 2;
         let step = now.since(self.counted);
         let counted = if step > SUSPENDED {
             step
@@ -125,7 +126,10 @@ impl ReportedTime {
             RaftKind::Append | RaftKind::Heartbeat | RaftKind::TimeoutNow if term == message.term => {
                 message.reject_hint = time.0;
             }
-            RaftKind::VoteResponse => (message.log_term, message.reject_hint) = (term, time.0),
+            RaftKind::VoteResponse => {
+                message.log_term = term;
+                message.reject_hint = time.0;
+            }
             _ => {}
         }
     }
@@ -138,7 +142,8 @@ impl Group {
     /// no quorum, it cannot learn that clients renew their leases; but its timestamps may still reach the others, and
     /// would end those leases under the next leader.
     pub(super) fn stamp(&mut self, cx: &GroupContext) -> Option<PartitionTime> {
-        let (now, half_beat) = (cx.now, cx.config.heartbeat / 2);
+        let now = cx.now;
+        let half_beat = cx.config.heartbeat / 2;
         let quorum_until =
             self.followers().heard_by_quorum(self.lead.as_ref()?.since, now - half_beat, &self.replicas)?
                 + half_beat * QUORUM_HALF_BEATS;

@@ -107,7 +107,8 @@ impl CommittedEntries {
         cx: &mut GroupContext,
     ) -> bool {
         if self.may_wait() {
-            let (first, slice_us) = (&mut self.first, cx.slicer.config.slice_us);
+            let first = &mut self.first;
+            let slice_us = cx.slicer.config.slice_us;
             let work = machine.work(command, slice_us);
             let mut is_ready =
                 mem::take(&mut first.is_admitted) || cx.slicer.take(work.micros, self.is_backlog, cx.now);
@@ -115,11 +116,12 @@ impl CommittedEntries {
                 && work.expires_ahead
                 && let Some(keys) = machine.expire_ahead(command.time, slice_us)
             {
-                (first.expired, is_ready) = (Some(first.expired.unwrap_or(0) + keys), false);
+                first.expired = Some(first.expired.unwrap_or(0) + keys);
+                is_ready = false;
             }
             if is_ready && work.precomputes && first.results.is_none() {
-                (first.results, is_ready) =
-                    (Some(cx.slicer.spawn(machine.precompute(&command.operation))), false);
+                first.results = Some(cx.slicer.spawn(machine.precompute(&command.operation)));
+                is_ready = false;
             }
             if !is_ready {
                 self.wait_for_slice(work.micros, partition, cx);

@@ -156,7 +156,8 @@ impl Group {
             self.advance(cx);
             let counted_at = self.last_index() + self.proposals.queued() as u64;
             if let Some(lead) = &mut self.lead {
-                (lead.dates.counted_at, lead.dates.off_ms) = (counted_at, off_ms);
+                lead.dates.counted_at = counted_at;
+                lead.dates.off_ms = off_ms;
             }
         }
     }
@@ -179,7 +180,8 @@ impl Group {
         let agreed =
             self.replicas.agreed_dates(cx).filter(|(_, unpassed)| may_propose && clock_floor(*unpassed) > 0);
         let (Some((_, unpassed)), Some(lead)) = (agreed, &mut self.lead) else { return };
-        let (epoch_ms, dates) = (unpassed.saturating_sub(lead.clock.stamp().0), &mut lead.dates);
+        let epoch_ms = unpassed.saturating_sub(lead.clock.stamp().0);
+        let dates = &mut lead.dates;
         let noted = dates.epoch_ms.unwrap_or(0);
         let is_earlier = epoch_ms + MAX_DRIFT_MS < noted;
         dates.earlier_since = is_earlier.then(|| dates.earlier_since.unwrap_or(cx.now));
@@ -222,7 +224,8 @@ impl Group {
         if self.enqueue(None, None, Operation::SetDate { epoch_ms, off_ms }, cx).is_ok()
             && let Some(lead) = &mut self.lead
         {
-            (lead.dates.epoch_ms, lead.dates.stood) = (Some(epoch_ms), Duration::ZERO);
+            lead.dates.epoch_ms = Some(epoch_ms);
+            lead.dates.stood = Duration::ZERO;
         }
     }
 }

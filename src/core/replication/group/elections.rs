@@ -84,7 +84,8 @@ impl ElectionState {
     }
 
     pub(super) fn end_campaigns(&mut self) {
-        (self.campaign_at, self.campaigns) = (None, 0);
+        self.campaign_at = None;
+        self.campaigns = 0;
         self.vote_wait = VoteWait::default();
     }
 

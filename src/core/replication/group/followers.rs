@@ -151,11 +151,13 @@ impl Followers {
     pub(super) fn watch_catching_up(&mut self, raw: &RawRaft, replicas: &Replicas, cx: &GroupContext) {
         let caught_up: Vec<_> =
             self.catching_up().filter(|id| self.is_caught_up(*id, raw, replicas, cx)).collect();
-        let (progress, now) = (raw.raft.prs(), cx.now);
+        let progress = raw.raft.prs();
+        let now = cx.now;
         self.catching_up.retain(|id, (before, rose_at)| {
             let matched = progress.get(id.0).map_or(0, |known| known.matched);
             if matched > *before {
-                (*before, *rose_at) = (matched, now);
+                *before = matched;
+                *rose_at = now;
             }
             !caught_up.contains(id) && now.since(*rose_at) < ABANDON_AFTER
         });

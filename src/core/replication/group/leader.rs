@@ -65,7 +65,8 @@ pub(super) struct LeaderState {
 
 impl LeaderState {
     pub(super) fn new(raw: &RawRaft, now: Timestamp, time: PartitionTime) -> Self {
-        let (term, splitting) = (raw.raft.term, SplitProgress::inherited(raw));
+        let term = raw.raft.term;
+        let splitting = SplitProgress::inherited(raw);
         Self { term, splitting, since: now, clock: LeaderClock::new(time, now), ..Self::default() }
     }
 

@@ -169,7 +169,8 @@ impl Group {
 
     /// Handles a change of role or term.
     pub(super) fn follow_role(&mut self, cx: &mut GroupContext) {
-        let (term, role) = (self.raw.raft.term, self.raw.raft.state);
+        let term = self.raw.raft.term;
+        let role = self.raw.raft.state;
         if (term, role) == self.seen && (role == StateRole::Leader) == self.lead.is_some() {
             return;
         }
@@ -217,7 +218,8 @@ impl Group {
         let applied = log.applied().0.min(self.raw.raft.raft_log.applied);
         let over = |entries: usize, bytes: usize| log.len() > entries || log.bytes() > bytes;
         let share = (self.machine.bytes() / LOG_SHARE).max(LOG_BYTES_MIN);
-        let (entries, bytes) = (config.log_entries, config.log_bytes.min(share));
+        let entries = config.log_entries;
+        let bytes = config.log_bytes.min(share);
         if !over(entries, bytes) {
             return;
         }

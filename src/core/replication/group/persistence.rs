@@ -97,7 +97,8 @@ impl Persistence {
         };
         readability.forget_from(first);
         if cx.config.durable {
-            let (partition, replica) = (self.partition, self.id);
+            let partition = self.partition;
+            let replica = self.id;
             let copies = entries.iter().map(convert::from_proto_entry).collect();
             cx.persist(Write::Append { partition, replica, first, entries: copies });
             self.persist_hard_state(state, cx);
@@ -177,7 +178,8 @@ impl Persistence {
         let (index, term) = raw.store().applied();
         let header = state_header(replicas.voting(), replicas.roster());
         let state = StoredSnapshot { index, term, header, data: machine.snapshot() };
-        let (partition, replica) = (self.partition, self.id);
+        let partition = self.partition;
+        let replica = self.id;
         cx.persist(Write::State { partition, replica, replaces_log, state });
     }
 
@@ -191,7 +193,9 @@ impl Persistence {
         cx: &mut GroupContext,
     ) -> u64 {
         let id = cx.next_id();
-        let (partition, replica, header) = (self.partition, self.id, state_header(voting, roster));
+        let partition = self.partition;
+        let replica = self.id;
+        let header = state_header(voting, roster);
         cx.save(LargeSnapshot { id, partition, replica, index, term, header, state: state.freeze() });
         id
     }
@@ -199,7 +203,8 @@ impl Persistence {
     /// Lets the next batch refer to a snapshot that is on the disk.
     pub(super) fn refer_to(&mut self, id: u64, replaces_log: bool, cx: &mut GroupContext) {
         self.discard_saving(cx);
-        let (partition, replica) = (self.partition, self.id);
+        let partition = self.partition;
+        let replica = self.id;
         cx.persist(Write::Saved { partition, replica, replaces_log, id });
     }
 }
@@ -219,7 +224,8 @@ impl Group {
     /// It takes the index of the last pass, whose entries go to the disk first. Raft's own may be ahead of those, and an
     /// index beyond the log reads as damage.
     pub(in crate::replication) fn save_commit(&mut self, cx: &mut GroupContext) {
-        let (commit, written) = (self.raw.store().hard_state().commit, self.persistence.written);
+        let commit = self.raw.store().hard_state().commit;
+        let written = self.persistence.written;
         if commit > written.commit && !planted(Mutation::CommitSavedWithEntries) {
             self.persistence.persist_hard_state(HardState { commit, ..written }, cx);
         }
@@ -246,7 +252,9 @@ impl Group {
         }
         let entries: Vec<_> = self.raw.store().unapplied().map(convert::from_proto_entry).collect();
         if !entries.is_empty() {
-            let (partition, replica, first) = (self.partition, self.id, self.applied() + 1);
+            let partition = self.partition;
+            let replica = self.id;
+            let first = self.applied() + 1;
             cx.persist(Write::Append { partition, replica, first, entries });
         }
     }

@@ -414,7 +414,8 @@ impl Group {
     pub(super) fn apply(&mut self, entries: Vec<eraftpb::Entry>, cx: &mut GroupContext) {
         self.committed.extend(entries);
         while let Some(entry) = self.committed.take_next(self.partition, cx) {
-            let (index, term) = (entry.index, entry.term);
+            let index = entry.index;
+            let term = entry.term;
             if self.readability.unreadable.is_some_and(|unreadable| index >= unreadable) {
                 continue;
             }

@@ -212,7 +212,8 @@ impl Group {
 
     /// Cancels a wait. If it was for the keys of a prefix, returns the answer that says how far none has changed.
     pub(in crate::replication) fn cancel(&mut self, request: u64) -> Option<Answer> {
-        let (index, lead) = (self.applied(), self.lead.as_mut()?);
+        let index = self.applied();
+        let lead = self.lead.as_mut()?;
         let is_quiet =
             lead.waits.change_waits.iter().any(|wait| wait.request == request && wait.is_quiet_prefix());
         lead.waits.cancel(request);
@@ -280,7 +281,8 @@ impl Group {
     /// so that an entry that waits for a time slice doesn't block the next renewal. Returns whether it started a new
     /// round.
     pub(super) fn finish_round(&mut self, cx: &mut GroupContext) -> bool {
-        let (applied, waits) = (self.applied(), self.awaits_time_off(cx.now));
+        let applied = self.applied();
+        let waits = self.awaits_time_off(cx.now);
         let has_lease = self.holds_leader_lease(cx.now);
         let Some(lead) = self.lead.as_mut().filter(|_| !waits) else { return false };
         let confirmed = lead.waits.round.as_ref().and_then(|round| round.confirmed);

@@ -195,7 +195,9 @@ impl RecentChanges {
         applied: u64,
         machine: &StateMachine,
     ) -> (u64, Vec<(KeyBytes, Option<Entry>)>) {
-        let (mut changes, mut bytes, mut last) = (Vec::new(), 0, after);
+        let mut changes = Vec::new();
+        let mut bytes = 0;
+        let mut last = after;
         let later = self.by_index.range((Bound::Excluded((after, Vec::new())), Bound::Unbounded));
         for (index, key) in later.filter(|(index, key)| *index > after && key.starts_with(prefix)) {
             // The keys of one index belong together: the next request begins after it.

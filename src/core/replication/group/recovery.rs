@@ -140,7 +140,8 @@ impl DamagedReplica {
 
     /// As [`Group::freshest_state`].
     pub(in crate::replication) fn freshest_state(&self) -> Option<StateMachine> {
-        let (stored, mut machine) = (self.stored.state.as_ref()?, self.machine()?.clone());
+        let stored = self.stored.state.as_ref()?;
+        let mut machine = self.machine()?.clone();
         let applied = machine.applied().max(stored.index);
         let later = usable_entries(&self.stored, stored).skip(usize::try_from(applied - stored.index).ok()?);
         apply_all(&mut machine, applied, later.take_while(|entry| !is_split(&entry.data)));

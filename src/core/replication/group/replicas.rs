@@ -76,7 +76,8 @@ impl Replicas {
     /// Takes the configuration of a snapshot.
     pub(super) fn adopt(&mut self, roster: Roster, voting: VoterConfig, cx: &GroupContext) {
         self.node_hints.retain(|id, _| !roster.replicas.contains_key(id));
-        (self.roster, self.voting) = (roster, voting);
+        self.roster = roster;
+        self.voting = voting;
         self.relink(cx);
     }
 
@@ -249,8 +250,11 @@ impl Replicas {
         what.extend_from_slice(&entry.term.to_be_bytes());
         cx.observed.applied.push((self.partition, entry.index, what));
         if is_config && self.roster.config == entry.index {
-            let (voters, outgoing) = (self.voting.voters.clone(), self.voting.outgoing.clone());
-            let (partition, term, index) = (self.partition, entry.term, entry.index);
+            let voters = self.voting.voters.clone();
+            let outgoing = self.voting.outgoing.clone();
+            let partition = self.partition;
+            let term = entry.term;
+            let index = entry.index;
             let config = super::super::AppliedConfig { partition, term, index, voters, outgoing };
             cx.observed.configs.push(config);
         }

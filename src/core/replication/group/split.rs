@@ -92,7 +92,8 @@ impl Group {
     pub(super) fn has_split(&mut self, cx: &mut GroupContext) {
         self.refuse_waiting(Refusal::NotLeader { leader: None }, cx);
         if let Some(lead) = &mut self.lead {
-            (lead.recent, lead.splitting.drains_since) = (None, None);
+            lead.recent = None;
+            lead.splitting.drains_since = None;
             lead.log_readers = LogReaders::default();
         }
         self.offer_child(cx);
@@ -105,7 +106,8 @@ impl Group {
         else {
             return;
         };
-        let (index, term) = (half.index(), half.term);
+        let index = half.index();
+        let term = half.term;
         let mut roster = self.replicas.roster().clone();
         roster.config = index;
         let hard_state = convert::to_proto_hard_state(HardState { term, vote: 0, commit: index });
@@ -113,7 +115,8 @@ impl Group {
         if let Ok(mut group) =
             Self::make(child.id(), self.id, log, roster, self.replicas.voting().clone(), cx)
         {
-            (group.machine, group.initialised) = (half.state.clone(), true);
+            group.machine = half.state.clone();
+            group.initialised = true;
             cx.children.push(group);
         }
     }
@@ -170,7 +173,8 @@ impl Group {
         if !self.agree(Growth::towards(self.machine.depth() + 1), is_live, cx) || !is_idle {
             return;
         }
-        let (now, term) = (cx.now, self.raw.raft.term);
+        let now = cx.now;
+        let term = self.raw.raft.term;
         let is_free =
             self.machine.undecided().next().is_none() || planted(Mutation::SplitIgnoresTransactions);
         let Some(lead) = &mut self.lead else { return };

@@ -142,7 +142,8 @@ impl SnapshotTransfers {
         let Some(node) = node else {
             return self.end_outgoing(to, SnapshotStatus::Failure, raw, cx);
         };
-        let (limit, bytes) = (cx.memory.limit_for_copies(), machine.bytes());
+        let limit = cx.memory.limit_for_copies();
+        let bytes = machine.bytes();
         if !cx.outgoing.has_capacity(bytes, snapshot::MAX_OUTGOING, limit) {
             return raw.report_snapshot(to.0, SnapshotStatus::Failure);
         }
@@ -201,7 +202,8 @@ impl SnapshotTransfers {
             SnapshotState::TooLarge => {
                 // Reported once per leadership.
                 if followers.is_some_and(|followers| followers.note_too_large(from, cx.now)) {
-                    let (partition, bytes) = (replicas.partition(), machine.bytes());
+                    let partition = replicas.partition();
+                    let bytes = machine.bytes();
                     cx.outputs.push_back(Output::TooLarge { partition, node, bytes });
                 }
                 self.end_outgoing(from, SnapshotStatus::Failure, raw, cx);

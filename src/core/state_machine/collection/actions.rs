@@ -20,7 +20,8 @@ impl Collection {
     /// Runs actions until one fails, and returns the result of the first. The result of a read has at most `most`
     /// bytes, or one element.
     pub fn run_all(&mut self, edits: &Edits, most: usize) -> Edited {
-        let (mut first, mut has_changed) = (None, false);
+        let mut first = None;
+        let mut has_changed = false;
         for (kind, action) in edits.iter() {
             let change = self.run(kind, action, most);
             let goes_on = change.is_ok();
@@ -184,7 +185,8 @@ impl Collection {
                     let rank = if rank < 0 { end + rank } else { rank };
                     u64::try_from(rank.saturating_add(more)).map_or(0, size).min(len)
                 };
-                let (from, until) = (within(first, 0), within(last, 1));
+                let from = within(first, 0);
+                let until = within(last, 1);
                 match (from < until, reverse) {
                     (false, _) => 0..0,
                     (true, false) => from..until,
@@ -267,7 +269,9 @@ impl Collection {
             u64::from(order(if self.index.is_some() { Score::split(entry).1 } else { entry }).0)
         };
         let from = by_name.partition_point(|entry| position(entry) < cursor);
-        let (mut found, mut bytes, mut last) = (Vec::new(), 0, cursor);
+        let mut found = Vec::new();
+        let mut bytes = 0;
+        let mut last = cursor;
         for entry in by_name.range(from..by_name.len(), false) {
             let record =
                 if self.index.is_some() { self.records.get(self.rank_by_index(entry)) } else { Some(entry) };
@@ -356,7 +360,8 @@ impl Collection {
         if id < next {
             return Err(Fault::IdTooLow);
         }
-        (self.head.last, self.head.added) = (id, self.head.added.saturating_add(1));
+        self.head.last = id;
+        self.head.added = self.head.added.saturating_add(1);
         let id = id.to_be_bytes();
         self.records.splice(self.len()..self.len(), &joined([[&id, fields].concat()]));
         Ok((Returned { number: None, strings: joined([id]) }, true))

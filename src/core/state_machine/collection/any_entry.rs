@@ -39,7 +39,8 @@ fn open(entry: &Entry) -> Option<(Kind, Option<u64>, &[u8])> {
 
 impl From<Entry> for AnyEntry {
     fn from(entry: Entry) -> Self {
-        let (version, ttl_ms) = (entry.version, entry.ttl_ms);
+        let version = entry.version;
+        let ttl_ms = entry.ttl_ms;
         match open(&entry) {
             Some((kind, length, value)) => Self { kind, value: value.to_vec(), length, version, ttl_ms },
             None => Self { kind: entry.kind.into(), value: entry.value, length: None, version, ttl_ms },

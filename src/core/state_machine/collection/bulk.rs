@@ -57,14 +57,18 @@ impl Collection {
             .filter_map(|(element, at)| self.record_of(element, || Score(first + at)));
         let records: Vec<_> = records.collect();
         let names = sorted(records.iter().map(|record| self.name(record)));
-        let (mut in_records, mut in_index, mut added, mut written) =
-            (Splices::default(), Splices::default(), Vec::new(), 0);
+        let mut in_records = Splices::default();
+        let mut in_index = Splices::default();
+        let mut added = Vec::new();
+        let mut written = 0;
         for (same, Located { position, old }) in self.locate(&names)? {
             let mut now = old.map(|(_, record)| record);
             let mut earliest = now;
             for record in same.iter().map(|(_, at)| &records[*at][..]) {
                 if when.allows(now, record) && now != Some(record) {
-                    (now, earliest, written) = (Some(record), earliest.or(Some(record)), written + 1);
+                    now = Some(record);
+                    earliest = earliest.or(Some(record));
+                    written += 1;
                 }
             }
             let Some((now, earliest)) =
@@ -103,7 +107,8 @@ impl Collection {
     /// one.
     pub(super) fn delete_many(&mut self, names: &[u8]) -> Option<usize> {
         self.build_index();
-        let (mut in_records, mut in_index) = (Splices::default(), Splices::default());
+        let mut in_records = Splices::default();
+        let mut in_index = Splices::default();
         for (_, Located { position, old }) in self.locate(&sorted(strings(names)))? {
             if let Some((rank, _)) = old {
                 in_records.push(rank, true, None);
@@ -171,7 +176,8 @@ impl Collection {
         let name_in = |entry: &'a [u8]| if self.index.is_some() { Score::split(entry).1 } else { entry };
         let by_name = self.index.as_ref().unwrap_or(&self.records);
         let positions = by_name.partition_points(&groups, |entry, same| order(name_in(entry)) < same[0].0);
-        let (mut located, mut entries) = (Vec::with_capacity(groups.len()), Vec::new());
+        let mut located = Vec::with_capacity(groups.len());
+        let mut entries = Vec::new();
         for (same, (position, found)) in groups.iter().zip(positions) {
             let [entry, again] = found.map(|entry| entry.filter(|entry| name_in(entry) == same[0].0.1));
             if again.is_some() {

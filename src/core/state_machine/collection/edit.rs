@@ -59,15 +59,20 @@ impl Edits {
 
     /// Cuts between the actions, so that each chunk has at most so many bytes and named elements, or one action.
     pub(in crate::state_machine) fn chunks(&self, bytes: usize, named: usize) -> Vec<Self> {
-        let (mut chunks, mut rest) = (Vec::new(), &self.0[..]);
-        let (mut start, mut end, mut count) = (0, 0, 0);
+        let mut chunks = Vec::new();
+        let mut rest = &self.0[..];
+        let mut start = 0;
+        let mut end = 0;
+        let mut count = 0;
         while let Some((_, action)) = next(&mut rest) {
             let after = self.0.len() - rest.len();
             if end > start && (after - start > bytes || count + action.named() > named) {
                 chunks.push(Self(self.0[start..end].to_vec()));
-                (start, count) = (end, 0);
+                start = end;
+                count = 0;
             }
-            (end, count) = (after, count + action.named());
+            end = after;
+            count += action.named();
         }
         chunks.push(Self(self.0[start..].to_vec()));
         chunks

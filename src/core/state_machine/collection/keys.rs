@@ -127,7 +127,8 @@ impl StateMachine {
         }
         let mut collection = self.collection(key);
         collection.run_all(before, MAX_RESULT_BYTES);
-        let (mut all, mut bytes) = (Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut bytes = 0;
         for edits in each {
             let edited = collection.run_all(edits, MAX_RESULT_BYTES);
             bytes += edited.bytes();

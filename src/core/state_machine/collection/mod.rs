@@ -120,7 +120,8 @@ impl Collection {
     /// Whether its flat form has at most so many bytes.
     pub fn fits(&self, bytes: usize) -> bool {
         // A record of a hash has a number, and a length of 1 or 5 bytes. Only records above 255 bytes need 5.
-        let (all, len) = (self.records.bytes(), self.len());
+        let all = self.records.bytes();
+        let len = self.len();
         match self.kind {
             Kind::Hash if all - len * (Score::BYTES + 1) <= bytes => true,
             Kind::Hash if all.saturating_sub(len * (Score::BYTES + 1) + all / 64) > bytes => false,
@@ -165,7 +166,8 @@ impl Collection {
         if self.kind == Kind::String {
             return;
         }
-        let (mut strings, mut new) = (strings(flat), Vec::with_capacity(flat.len()));
+        let mut strings = strings(flat);
+        let mut new = Vec::with_capacity(flat.len());
         if self.kind == Kind::Stream && self.is_absent() {
             self.head = strings.next().and_then(Head::decode).unwrap_or_default();
         }
@@ -293,7 +295,8 @@ impl Collection {
             if ranks.len() > self.len() / REBUILT {
                 // Entries are in the order of their records, too.
                 let bound = |rank| self.records.get(rank).map(|record| self.entry(record));
-                let (from, until) = (bound(ranks.start), bound(ranks.end));
+                let from = bound(ranks.start);
+                let until = bound(ranks.end);
                 let stays = |entry: &&[u8]| {
                     Some(*entry) < from.as_deref() || until.as_deref().is_some_and(|it| it <= *entry)
                 };

@@ -138,7 +138,9 @@ impl Precomputed {
 impl StateMachine {
     /// The computations of the operation that is applied next, as a function for any thread.
     pub(crate) fn precompute(&self, operation: &Operation) -> impl FnOnce() -> Precomputed + Send + use<> {
-        let (mut edits, mut flats, level) = (Vec::new(), Vec::new(), self.level);
+        let mut edits = Vec::new();
+        let mut flats = Vec::new();
+        let level = self.level;
         for (key, computation) in self.computations(operation) {
             let actions = match computation {
                 Computation::Run(all) => all.clone(),
@@ -156,7 +158,8 @@ impl StateMachine {
                 .map(|slot| (slot.version, slot.kind, slot.value.to_vec(), slot.large.cloned()));
             edits.push((key.clone(), old, actions));
         }
-        let (keys, fences) = (self.keys.len(), self.flushed_fences(operation));
+        let keys = self.keys.len();
+        let fences = self.flushed_fences(operation);
         let claims = self.split_claims(operation);
         move || {
             let claims = claims.map(|compute| Box::new(compute()));

@@ -94,7 +94,8 @@ impl Sequence {
         let next_leaf = move || {
             let next = if reverse { ranks.clone().next_back() } else { ranks.clone().next() }?;
             let (leaf, held) = self.leaf(next);
-            let (from, to) = (ranks.start.max(held.start), ranks.end.min(held.end));
+            let from = ranks.start.max(held.start);
+            let to = ranks.end.min(held.end);
             let mut part: Vec<_> = strings(leaf).skip(from - held.start).take(to - from).collect();
             if reverse {
                 part.reverse();
@@ -113,7 +114,8 @@ impl Sequence {
 
     /// The rank of the first string for which `before` is false. All strings for which it is true must come first.
     pub(super) fn partition_point(&self, before: impl Fn(&[u8]) -> bool) -> usize {
-        let (mut node, mut rank) = (self, 0);
+        let mut node = self;
+        let mut rank = 0;
         loop {
             match &node.node {
                 TreeNode::Leaf(leaf) => {
@@ -136,8 +138,9 @@ impl Sequence {
         keys: &[K],
         before: impl Fn(&'a [u8], &K) -> bool,
     ) -> Vec<(usize, [Option<&'a [u8]>; 2])> {
-        let (mut points, mut held, mut open) =
-            (Vec::with_capacity(keys.len()), Vec::new(), vec![(self, 0, keys)]);
+        let mut points = Vec::with_capacity(keys.len());
+        let mut held = Vec::new();
+        let mut open = vec![(self, 0, keys)];
         while let Some((node, first, mut keys)) = open.pop() {
             match &node.node {
                 TreeNode::Leaf(leaf) => {
@@ -157,7 +160,8 @@ impl Sequence {
                     while let Some(last) = keys.last() {
                         let begins_before =
                             |child: &'a Self, key: &K| child.get(0).is_some_and(|string| before(string, key));
-                        let (mut at, mut end) = (0, children.len());
+                        let mut at = 0;
+                        let mut end = children.len();
                         while at + 1 < end {
                             let middle = usize::midpoint(at, end);
                             (at, end) = if begins_before(&children[middle], last) {
@@ -195,26 +199,30 @@ impl Sequence {
         }
         let new = match self.node {
             TreeNode::Leaf(leaf) => {
-                let (mut bytes, mut rest, mut len) =
-                    (Vec::with_capacity(2 * leaf.len()), &leaf[..], self.len);
+                let mut bytes = Vec::with_capacity(2 * leaf.len());
+                let mut rest = &leaf[..];
+                let mut len = self.len;
                 for (ranks, new) in each {
                     let (kept, later) = rest.split_at(strings_at(rest, ranks.start - first));
                     bytes.extend_from_slice(kept);
                     bytes.extend_from_slice(new);
-                    (rest, first) = (&later[strings_at(later, ranks.len())..], ranks.end);
+                    rest = &later[strings_at(later, ranks.len())..];
+                    first = ranks.end;
                     len = len - ranks.len() + strings(new).count();
                 }
                 bytes.extend_from_slice(rest);
                 Self::leaves(&bytes, len)
             }
             TreeNode::Branch(children) => {
-                let (mut new, last) = (Vec::with_capacity(children.len()), first + self.len);
+                let mut new = Vec::with_capacity(children.len());
+                let last = first + self.len;
                 for child in Arc::unwrap_or_clone(children) {
                     let end = first + child.len;
                     let (own, later) =
                         each.split_at(each.partition_point(|(ranks, _)| ranks.start < end || end == last));
                     child.spliced_each(first, own, &mut new);
-                    (each, first) = (later, end);
+                    each = later;
+                    first = end;
                 }
                 new.dedup_by(|right, left| left.merged(right).map(|both| *left = both).is_some());
                 Self::branches(new)
@@ -276,7 +284,8 @@ impl Sequence {
 
     /// One node for two neighbours, if it is at most half full.
     fn merged(&self, right: &Self) -> Option<Self> {
-        let (len, bytes) = (self.len + right.len, self.bytes + right.bytes);
+        let len = self.len + right.len;
+        let bytes = self.bytes + right.bytes;
         let node = match (&self.node, &right.node) {
             (TreeNode::Leaf(left), TreeNode::Leaf(right))
                 if len <= LEAF_STRINGS / 2 && bytes <= LEAF_BYTES / 2 =>
@@ -303,10 +312,12 @@ impl Sequence {
                 if next > LEAF_BYTES {
                     break;
                 }
-                (count, bytes) = (count + 1, next);
+                count += 1;
+                bytes = next;
             }
             leaves.push(Self { len: count, bytes, node: TreeNode::Leaf(rest[..bytes].into()) });
-            (rest, len) = (&rest[bytes..], len - count);
+            rest = &rest[bytes..];
+            len -= count;
         }
         leaves
     }
@@ -329,13 +340,15 @@ impl Sequence {
 
     /// The leaf that has a rank, or else the last one, with the ranks of its strings.
     fn leaf(&self, rank: usize) -> (&[u8], Range<usize>) {
-        let (mut node, mut first) = (self, 0);
+        let mut node = self;
+        let mut first = 0;
         loop {
             match &node.node {
                 TreeNode::Leaf(leaf) => return (leaf, first..first + node.len),
                 TreeNode::Branch(children) => {
                     let (at, before) = locate(children, rank - first);
-                    (node, first) = (&children[at], first + before);
+                    node = &children[at];
+                    first += before;
                 }
             }
         }
@@ -344,7 +357,8 @@ impl Sequence {
 
 /// The child that has a rank, or else the last one, and the number of strings before it.
 fn locate(children: &[Sequence], rank: usize) -> (usize, usize) {
-    let (mut at, mut before) = (0, 0);
+    let mut at = 0;
+    let mut before = 0;
     while at + 1 < children.len() && before + children[at].len <= rank {
         before += children[at].len;
         at += 1;

@@ -216,7 +216,8 @@ impl Chunks {
         let right = Chunk::with_heads(chunk.items.split_off(cut), chunk.heads.split_off(cut), chunk.shared);
         *chunk = Chunk::with_heads(mem::take(&mut chunk.items), mem::take(&mut chunk.heads), chunk.shared);
         // The shortest beginning of the first key that is above all keys before it.
-        let (last, first) = (chunk.items[cut - 1].key(), right.items[0].key());
+        let last = chunk.items[cut - 1].key();
+        let first = right.items[0].key();
         let first = first[..=common(last, first)].into();
         self.add_edge(at + 1, first, Arc::new(right));
         for part in [at + 1, at] {

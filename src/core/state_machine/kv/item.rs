@@ -83,7 +83,8 @@ impl PackedItem {
         let (expiry, rest) = optional(HAS_EXPIRY, rest);
         let (token, rest) = optional(HAS_TOKEN, rest);
         let (key, value) = rest.split_at_checked((length >> FLAG_BITS) as usize).unwrap_or((rest, &[]));
-        let (expiry, token) = (expiry.map(PartitionTime), token.map(FencingToken));
+        let expiry = expiry.map(PartitionTime);
+        let token = token.map(FencingToken);
         let kind =
             Kind::ALL.get((length as usize % (1 << FLAG_BITS)) >> KIND_SHIFT).copied().unwrap_or_default();
         (key, KeySlot { value, large, kind, version: Version(version), expiry, token })

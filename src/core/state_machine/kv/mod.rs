@@ -174,7 +174,8 @@ impl KeyMap {
 
     pub(super) fn check_invariants(&self, is_suspended: impl Fn(&[u8]) -> bool) -> Checked {
         self.items.check_invariants()?;
-        let (mut bytes, mut due) = (0, Vec::new());
+        let mut bytes = 0;
+        let mut due = Vec::new();
         for (key, slot) in self.iter() {
             bytes += key.len() + slot.bytes();
             due.extend(slot.expiry.filter(|_| !is_suspended(key)).map(|expiry| (expiry, key)));

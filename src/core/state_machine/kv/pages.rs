@@ -32,7 +32,9 @@ impl KeyMap {
     ) -> Page {
         let beginning = after.is_empty() || after < prefix;
         let rest = self.items.range(if beginning { prefix } else { after }, beginning).map(PackedItem::parts);
-        let (mut entries, mut bytes, mut room) = (Vec::new(), 0, size.bytes);
+        let mut entries = Vec::new();
+        let mut bytes = 0;
+        let mut room = size.bytes;
         for (key, slot) in
             rest.take_while(|(key, _)| key.starts_with(prefix) && until.is_none_or(|end| *key < end))
         {
@@ -45,7 +47,8 @@ impl KeyMap {
                 return (entries, Some((KeyBytes::from(key), needed)));
             }
             let entry = slot.entry(true, now);
-            (bytes, room) = (bytes + key.len() + entry.value.len(), room - needed);
+            bytes = bytes + key.len() + entry.value.len();
+            room -= needed;
             entries.push((KeyBytes::from(key), entry));
         }
         (entries, until.map(|key| (KeyBytes::from(key), 0)))
@@ -61,7 +64,8 @@ impl KeyMap {
     ) -> Answer {
         let limit =
             limit.min(MAX_SCAN_ENTRIES) as usize * self.items.chunks_with(prefix).div_ceil(CHUNKS_PER_PAGE);
-        let (mut keys, mut bytes) = (Vec::new(), 0);
+        let mut keys = Vec::new();
+        let mut bytes = 0;
         for (checksum, item) in self.items.by_checksum(prefix, from) {
             let (key, slot) = item.parts();
             if kind.is_some_and(|kind| kind != slot.kind) {

@@ -114,7 +114,8 @@ impl Restoring {
         }
         check(&self.state, self.keys_dropped, &counts)?;
         if let Some(half) = self.half {
-            let (term, state) = (half.0, half.1.finish()?);
+            let term = half.0;
+            let state = half.1.finish()?;
             if state.depth != self.state.depth || state.depth == 0 {
                 return Err(malformed("snapshot has a half of another split"));
             }
@@ -141,7 +142,8 @@ impl Restoring {
             match records.split_first() {
                 None => return Ok(0),
                 Some((format @ FORMAT..=FORMAT_WITH_XXH3, rest)) => {
-                    (self.format, records) = (*format, rest);
+                    self.format = *format;
+                    records = rest;
                 }
                 Some(_) => return Err(malformed("unknown snapshot format")),
             }

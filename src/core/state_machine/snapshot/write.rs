@@ -297,7 +297,11 @@ fn others(state: &StateMachine, level: Level) -> Vec<u8> {
     }
     for (claim, entry) in state.locks.iter() {
         let ClaimEntry { name, mode, lease_ms, expiry, note, arrival, token, queue_lease } = entry;
-        let (mode, lease_ms, expiry, arrival, token) = (*mode, *lease_ms, *expiry, *arrival, *token);
+        let mode = *mode;
+        let lease_ms = *lease_ms;
+        let expiry = *expiry;
+        let arrival = *arrival;
+        let token = *token;
         let claim = *claim;
         let packed = (queue_lease.is_some() || lease_ms == LEASE_IN_NOTE)
             .then(|| encode(&(lease_ms, queue_lease, note)));
@@ -312,7 +316,8 @@ fn others(state: &StateMachine, level: Level) -> Vec<u8> {
         for (sequence, reply) in &session.answers {
             // An export needs only know that the write was applied.
             let is_newer = !level.has_collections() && matches!(reply, Reply::Edited(_));
-            let (sequence, reply) = (*sequence, if is_newer { Reply::Advanced } else { reply.clone() });
+            let sequence = *sequence;
+            let reply = if is_newer { Reply::Advanced } else { reply.clone() };
             push(&mut out, &Record::Answer { sequence, reply });
         }
     }
@@ -321,11 +326,14 @@ fn others(state: &StateMachine, level: Level) -> Vec<u8> {
         push(&mut out, &Record::Dataset { name, version, manifest: &manifest });
     }
     if has_transactions(state) {
-        let (prepared, decisions) = (state.key_locks.len() as u64, state.decisions.len() as u64);
+        let prepared = state.key_locks.len() as u64;
+        let decisions = state.decisions.len() as u64;
         push(&mut out, &Record::Transactions { generation: state.generation, prepared, decisions });
     }
     for (id, Prepared { lock, pieces, results, commits, .. }) in state.key_locks.iter() {
-        let (id, lock, results) = (*id, *lock, results.clone());
+        let id = *id;
+        let lock = *lock;
+        let results = results.clone();
         push(&mut out, &Record::Prepared { id, lock, part: &encode(&*pieces[0]), results });
         if let Some(commits) = commits.filter(|_| !planted(Mutation::SnapshotLacksDecision)) {
             push(&mut out, &Record::Decided { id, commits });

@@ -194,7 +194,8 @@ impl Decisions {
         let before = record.bytes();
         let DecisionRecord::Committed { version, open, .. } = record else { return };
         open.retain(|(partition, _)| *partition != participant);
-        let (version, is_settled) = (*version, open.is_empty());
+        let version = *version;
+        let is_settled = open.is_empty();
         self.bytes = self.bytes - before + record.bytes();
         if is_settled {
             self.open.remove(&(version, *id));

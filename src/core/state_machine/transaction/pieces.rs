@@ -32,7 +32,8 @@ impl Part {
         let named = self.changes.iter().map(|(_, change)| change.named()).sum::<usize>();
         let most =
             (self.bytes().div_ceil(count).min(PIECE.0), (self.len() + named).div_ceil(count).min(PIECE.1));
-        let (mut pieces, mut used) = (Vec::<Self>::new(), (0, 0));
+        let mut pieces = Vec::<Self>::new();
+        let mut used = (0, 0);
         let mut add = |mut item: Self, named: usize, is_continued: bool| {
             let size = (item.bytes(), 1 + named);
             used = (used.0 + size.0, used.1 + size.1);
@@ -163,7 +164,8 @@ impl StateMachine {
     pub(in crate::state_machine) fn finish_piece(&mut self, id: &TransactionId) {
         let Some(Prepared { commits: Some(commits), pieces, .. }) = self.key_locks.get(id) else { return };
         if *commits {
-            let (piece, fence) = (Arc::clone(&pieces[0]), pieces.back().and_then(|last| last.fence()));
+            let piece = Arc::clone(&pieces[0]);
+            let fence = pieces.back().and_then(|last| last.fence());
             self.change(&piece, fence, self.latest());
         }
         self.key_locks.release_piece(id, |key, is_free| {

@@ -284,7 +284,8 @@ impl StateMachine {
                     let (before, rest) = old.split_at(old.len().min(*at as usize));
                     let after = rest.get(*removed as usize..).unwrap_or_default();
                     let value = [before, inserted, after].concat();
-                    let (kind, expiry) = (slot.kind, slot.expiry);
+                    let kind = slot.kind;
+                    let expiry = slot.expiry;
                     self.insert(key, KeySlot { kind, expiry, ..KeySlot::new(&value, version) });
                 }
                 Change::Edit { edits, sets_ttl, ttl_ms } => {

@@ -29,7 +29,8 @@ impl RuntimeDirs {
     /// `given` is `XDG_RUNTIME_DIR`; `is_foreign`: it belongs to another user.
     fn of(user: u32, given: Option<&Path>, is_foreign: bool, temporary: &Path) -> Self {
         let session = Path::new(SESSIONS).join(user.to_string());
-        let (in_session, name) = (session.join("roundtable"), format!("roundtable-{user}"));
+        let in_session = session.join("roundtable");
+        let name = format!("roundtable-{user}");
         let (own, mut others) = match given {
             Some(given) if given == session => (vec![in_session, temporary.join(&name)], Vec::new()),
             Some(given) if !is_foreign && given.parent() != session.parent() => {

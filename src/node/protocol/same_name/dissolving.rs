@@ -88,7 +88,8 @@ impl Core {
             self.holds_data();
         }
         let Stage::Serving(swarm) = &self.stage else { return };
-        let (ours, partitions) = (swarm.id(), swarm.base());
+        let ours = swarm.id();
+        let partitions = swarm.base();
         if !self.empty && !their_empty {
             self.stay_apart(ours, theirs, now);
         }
@@ -112,7 +113,8 @@ impl Core {
         if now.since(*self.same_name.sealed_since.get_or_insert(now)) >= SEAL_TIMEOUT
             && self.same_name.next_attempt <= now
         {
-            let (from, partitions) = (swarm.id(), swarm.base());
+            let from = swarm.id();
+            let partitions = swarm.base();
             self.same_name.next_attempt = now + ATTEMPT_TIMEOUT;
             let attempt = self.rng.random();
             let purpose = SealPurpose::Break;

@@ -155,7 +155,8 @@ impl SwarmSearch {
 
     /// The swarm exists, though it refuses this node.
     pub(in crate::protocol) fn never_create(&mut self) {
-        (self.may_create, self.expected) = (false, None);
+        self.may_create = false;
+        self.expected = None;
     }
 
     /// A node accepted this node's connection. Its link follows, or [`not_linked`](Self::not_linked).

@@ -42,7 +42,8 @@ impl DiskState {
 
     fn set(&mut self, full: bool, stalled: bool, driver: &mut Driver, outputs: &mut VecDeque<Output>) {
         let hung = self.hangs();
-        (self.full, self.stalled) = (full, stalled);
+        self.full = full;
+        self.stalled = stalled;
         driver.set_full(full || stalled);
         if self.hangs() != hung {
             let event = if hung { NodeEvent::StorageAnswers } else { NodeEvent::StorageHangs };

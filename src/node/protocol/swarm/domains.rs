@@ -22,7 +22,8 @@ impl ReplicaPlacement {
         members: &KnownMembers,
         peers: &Peers,
     ) -> Option<Vec<NodeId>> {
-        let (hosts, on_ring) = (self.hosts(), self.ring().members());
+        let hosts = self.hosts();
+        let on_ring = self.ring().members();
         let may_return =
             |node: &NodeId| members.is_away(*node, peers) && hosts.get(node).is_some_and(|host| host.durable);
         // The nodes of a dead domain leave the ring one by one, so those still on it don't count.

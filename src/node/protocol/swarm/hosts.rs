@@ -39,7 +39,8 @@ impl KnownHosts {
     }
 
     fn resume(&mut self, others: Hosts, names: Vec<(NodeId, NodeName)>) {
-        (self.of, self.names) = (others, names.into_iter().collect());
+        self.of = others;
+        self.names = names.into_iter().collect();
     }
 
     pub(super) fn check_invariants(&self) -> Checked {

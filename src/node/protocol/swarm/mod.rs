@@ -242,7 +242,8 @@ impl JoinedSwarm {
         now: Timestamp,
     ) {
         for member in &members {
-            let (node, addresses) = (member.node, member.addresses.clone());
+            let node = member.node;
+            let addresses = member.addresses.clone();
             self.outputs.push_back(Output::Keep { node, addresses });
         }
         self.brake.note_restart(now);

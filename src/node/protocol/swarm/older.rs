@@ -65,7 +65,8 @@ impl JoinedSwarm {
         let is_split = self.driver.span_of(named.id()).is_some_and(|known| known.depth() > named.depth());
         let half = named.halves().into_iter().flatten().find(holds_all).filter(|_| is_split);
         let span = half.unwrap_or(named);
-        (*swarm, *partition) = (self.id.at_depth(span.depth()), span.id());
+        *swarm = self.id.at_depth(span.depth());
+        *partition = span.id();
         let Request::Write { origin, operation, .. } = request else { return Translation::Ask };
         *origin = apart(*origin, named);
         let id_of =

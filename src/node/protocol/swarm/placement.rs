@@ -345,7 +345,8 @@ impl JoinedSwarm {
         let expiries = self.dead_holders().map(|member| self.expiry_of(member));
         self.placement.next_expiry = expiries.filter(|at| now < *at).min().unwrap_or(Timestamp::NEVER);
         self.placement.reconcile_soon(self.placement.next_expiry);
-        let (partitions, replicas) = (self.layout.division().count(), self.members.policy().replicas());
+        let partitions = self.layout.division().count();
+        let replicas = self.members.policy().replicas();
         if self.placement.members != members
             || self.placement.hosts != hosts
             || (self.placement.replicas, self.placement.level) != (replicas, self.level())
@@ -353,8 +354,10 @@ impl JoinedSwarm {
         {
             self.placement.ring =
                 Ring::shared(self.level(), members.clone(), hosts.clone(), partitions, replicas.get());
-            (self.placement.replicas, self.placement.level) = (replicas, self.level());
-            (self.placement.members, self.placement.hosts) = (members, hosts);
+            self.placement.replicas = replicas;
+            self.placement.level = self.level();
+            self.placement.members = members;
+            self.placement.hosts = hosts;
             self.placement.built_at = now;
             self.placement.settle(now);
             let weight = self.members.get(self.me).map_or(0, |member| member.weight);

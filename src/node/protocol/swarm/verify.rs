@@ -78,7 +78,9 @@ impl Verifier {
     pub(super) fn begin_round(&mut self, driver: &Driver, now: Timestamp) {
         self.next_round = now + ROUND_INTERVAL;
         self.silent.clear();
-        (self.waiting, self.equal, self.current) = (driver.replicas().collect(), Vec::new(), None);
+        self.waiting = driver.replicas().collect();
+        self.equal = Vec::new();
+        self.current = None;
     }
 
     /// A round needs no deadline of its own: a node with replicas wakes for each heartbeat.

@@ -106,7 +106,9 @@ impl JoinedSwarm {
             member.weight > 0
                 && (member.state.is_present() || self.placement.ring().members().contains(&member.node))
         });
-        let (mut on_disks, mut in_memory, mut awaited) = (0, 0, 0);
+        let mut on_disks = 0;
+        let mut in_memory = 0;
+        let mut awaited = 0;
         for member in holders {
             let told = self.hosts.others().get(&member.node).map(|host| host.durable);
             match told.or_else(|| *undecided.asked.get(&member.node)?) {

@@ -91,7 +91,8 @@ impl Repair {
         let Some(view) = self.view().await else { return };
         if self.blocks.store().swarm() != Some(view.swarm) {
             *known = Known::default();
-            let (store, swarm) = (Arc::clone(self.blocks.store()), view.swarm);
+            let store = Arc::clone(self.blocks.store());
+            let swarm = view.swarm;
             let entered = spawn_blocking(move || store.enter(swarm)).await;
             if let Ok(Err(error)) = entered {
                 roundtable_core::log::warn!(%error, "cannot read the stored blocks");
@@ -164,7 +165,8 @@ impl Repair {
             let dataset = known.datasets.entry(id).or_insert(fresh);
             let is_new = dataset.count != numbers.len();
             if is_new {
-                (dataset.count, dataset.since) = (numbers.len(), now);
+                dataset.count = numbers.len();
+                dataset.since = now;
             }
             let Ok(found) = self.client.dataset(name.clone()).info().await else {
                 is_complete = false;
@@ -266,7 +268,8 @@ impl Repair {
         is_sealed: bool,
         held: &BTreeMap<NodeId, BTreeSet<BlockId>>,
     ) -> bool {
-        let (swarm, replicas) = (placement.swarm(), placement.replicas(block));
+        let swarm = placement.swarm();
+        let replicas = placement.replicas(block);
         let has = |node: &NodeId| held.get(node).is_some_and(|blocks| blocks.contains(&block));
         let is_replica = replicas.contains(&self.me);
         let is_handed_over = placement.draining().iter().any(|node| *node == self.me || has(node));

@@ -77,7 +77,8 @@ impl Backlog {
     /// Removes as much as fits one answer.
     pub(super) fn take_answer(&mut self) -> Self {
         let lost = std::iter::from_fn(|| self.lost.pop_first()).take(MAX_TOPICS).collect();
-        let (mut answer, mut bytes) = (Self { lost, ..Self::default() }, 0);
+        let mut answer = Self { lost, ..Self::default() };
+        let mut bytes = 0;
         while answer.messages.len() < MAX_RECEIVED
             && bytes < MAX_ANSWER_BYTES
             && let Some((revision, shared)) = self.messages.pop_front()

@@ -34,7 +34,8 @@ impl History {
     pub(super) fn check_limits(&mut self, now: Instant) {
         let is_old = self.first_at.is_some_and(|first| first + MAILBOX_TTL <= now);
         if is_old || self.messages.weight() > MAX_WEIGHT || self.readers > MAX_READERS {
-            (self.messages, self.is_forgotten) = (Backlog::default(), true);
+            self.messages = Backlog::default();
+            self.is_forgotten = true;
         }
     }
 

@@ -130,7 +130,8 @@ impl Mailboxes {
     }
 
     fn begin(&self, request: ChannelRequest) -> Result<Response, Waiting> {
-        let (mut table, now) = (lock(&self.table), Instant::now());
+        let mut table = lock(&self.table);
+        let now = Instant::now();
         table.sweep(now);
         if let ChannelRequest::Fetch(fetch) | ChannelRequest::FetchFromStart { fetch, .. } = &request
             && let Some(error) = fetch.topics.iter().find_map(|(topic, _)| check(topic).err())
@@ -431,7 +432,9 @@ impl Mailbox {
 
     fn note_request(&mut self, number: u64, timeout_ms: u32, now: Instant) {
         let wait = Duration::from_millis(timeout_ms.min(MAX_WAIT_MS).into());
-        (self.number, self.asked, self.waiter) = (number, (now, wait), None);
+        self.number = number;
+        self.asked = (now, wait);
+        self.waiter = None;
     }
 
     fn put(&mut self, message: Arc<SharedMessage>) {

@@ -163,7 +163,8 @@ impl Invitations {
         let invitation = self.by_id.get_mut(&id).filter(is_tried).ok_or(Denial::NoInvitation)?;
         invitation.step += 1;
         if let Some(words) = right {
-            let (host, words) = (host.name.clone(), words.join(" "));
+            let host = host.name.clone();
+            let words = words.join(" ");
             invitation.stage = Stage::Ended(InvitationState::Used { host, words });
             return Ok(invitation.ticket.clone());
         }

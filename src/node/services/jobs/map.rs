@@ -113,7 +113,8 @@ impl MapPart {
         let mapped = opened.ended.run_until_cancelled(mapping).await.unwrap_or(Err(WorkError::Ended));
         let (file, Mapped { run, records, pairs: made }, fetched) = mapped?;
         service.keep(self.job, self.task, file)?;
-        let (parts, pairs) = (run.parts, run.pairs);
+        let parts = run.parts;
+        let pairs = run.pairs;
         Ok(match failures.map(|failures| std::mem::take(&mut lock(&failures).records)) {
             Some(failed) => WorkResponse::MappedSlices { parts, pairs, records, made, fetched, failed },
             None => WorkResponse::Mapped { parts, pairs, records, made, fetched },
@@ -158,7 +159,8 @@ async fn map_slices(
     let blocks = blocks_of(&slices);
     check(&blocks)?;
     let (found, fetched) = service.fetch(&blocks).await?;
-    let (runs, program) = (Arc::clone(&service.runs), Arc::new(program));
+    let runs = Arc::clone(&service.runs);
+    let program = Arc::new(program);
     let map = move || {
         let records = slices.iter().map(|slice| u64::from(slice.records)).sum();
         let instance = Box::new(SmallCalls::start(Arc::clone(&program), records, failures.clone())?);
@@ -196,7 +198,8 @@ async fn send_records(
     entries: Vec<(Vec<u8>, Entry)>,
     pages: &mpsc::Sender<Vec<Vec<u8>>>,
 ) -> Result<(), SendError<Vec<Vec<u8>>>> {
-    let (mut records, mut bytes) = (Vec::new(), 0);
+    let mut records = Vec::new();
+    let mut bytes = 0;
     for (key, entry) in entries {
         let record = [&key, &b"\t"[..], &readable(&entry.into())].concat();
         bytes += record.len();

@@ -227,7 +227,8 @@ impl Service {
         };
         let local = spawn_blocking(read).await.map_err(|_| WorkError::Ended)?;
         let mut transfer: Option<Arc<BlockTransfer>> = None;
-        let (mut found, mut fetched) = (Vec::with_capacity(requested.len()), 0);
+        let mut found = Vec::with_capacity(requested.len());
+        let mut fetched = 0;
         for (requested, local) in requested.iter().zip(local) {
             let bytes = if let Some(bytes) = local {
                 bytes

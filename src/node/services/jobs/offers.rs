@@ -83,7 +83,8 @@ impl Offers {
 
 /// Describes the offer with this name, or all.
 pub(super) async fn list(service: &Service, name: Option<String>) -> Result<WorkResponse, WorkError> {
-    let (programs, slots) = (Arc::clone(&service.programs), service.command_slots);
+    let programs = Arc::clone(&service.programs);
+    let slots = service.command_slots;
     let busy = slots - u32::try_from(service.commands.available_permits()).unwrap_or(slots);
     let describe = move |Offer { name, callers, launcher }: Offer| OfferedCommand {
         name,
@@ -115,7 +116,8 @@ pub(super) async fn execute(
     slot_wait: Duration,
 ) -> Result<WorkResponse, WorkError> {
     let offer = service.programs.offers.find(&call.name).ok_or(WorkError::NoProgram)?;
-    let (job, limit_ms) = (call.job, call.limits.time_ms);
+    let job = call.job;
+    let limit_ms = call.limits.time_ms;
     if (offer.callers, call.caller) == (Callers::Admins, Callers::Writers) {
         return Err(WorkError::Refused("the command needs admin rights".to_owned()));
     } else if limit_ms > MAX_COMMAND_TIME_MS {
@@ -136,7 +138,8 @@ pub(super) async fn execute(
         slot = service.commands.acquire() => slot,
         () = tokio::time::sleep(slot_wait) => return Ok(WorkResponse::Busy),
     };
-    let (start, stop) = (service.client.now(), CancellationToken::new());
+    let start = service.client.now();
+    let stop = CancellationToken::new();
     let launcher = service.runs.launcher(job, offer)?;
     let mut running = launcher.execute(call, stop.clone());
     let late = WorkError::Program { site: Site::Start, error: ProgramError::OutOfTime { limit_ms } };

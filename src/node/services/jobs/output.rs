@@ -35,7 +35,8 @@ pub(super) async fn write(
         if number.is_multiple_of(RANGE_BLOCKS) {
             return Err(WorkError::Limit);
         }
-        let (transfer, name) = (Arc::clone(&transfer), Arc::clone(&name));
+        let transfer = Arc::clone(&transfer);
+        let name = Arc::clone(&name);
         under_way.spawn(boxed(async move { transfer.write(id, &name, block).await }));
         while under_way.len() >= MAX_UNDER_WAY {
             kept.extend(take(&mut under_way).await.map_err(not_written)?);

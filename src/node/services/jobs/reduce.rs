@@ -53,7 +53,9 @@ impl ReduceRange {
         let reducing = move |take: &mut dyn FnMut(&[u8]) -> Result<(), TaskError>| {
             let go_on = program.go_on();
             let about = program.about();
-            let (instance, mut records, mut encoded) = (program.start()?, 0u64, Vec::new());
+            let instance = program.start()?;
+            let mut records = 0u64;
+            let mut encoded = Vec::new();
             let pairs = reduce(instance, about, sources, &go_on, &mut |record| {
                 check_record(format, record, &mut encoded)?;
                 records += 1;

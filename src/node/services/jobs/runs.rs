@@ -221,7 +221,8 @@ impl RunFile {
 
     /// Sets the parts of the written run, and the space reserved for it.
     pub(super) fn complete(&mut self, parts: Vec<RunPart>, reserved: Reserved) {
-        (self.parts, self.reserved) = (parts, reserved);
+        self.parts = parts;
+        self.reserved = reserved;
     }
 }
 

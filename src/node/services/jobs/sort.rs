@@ -84,7 +84,8 @@ impl SortBlocks {
                 Ok((file, WorkResponse::Sorted { parts, input, dropped, fetched }))
             }
             Sorted::Rows(keying) => {
-                let (mut room, mut tally) = (memory::of_keyed(&stored), Box::<Tally>::default());
+                let mut room = memory::of_keyed(&stored);
+                let mut tally = Box::<Tally>::default();
                 for (position, bytes) in &mut found {
                     let records =
                         keying.convert((*position, bytes), (&mut room, memory::RECORD_BYTES), &mut tally);

@@ -205,7 +205,8 @@ impl ShardQueues {
             return Err(Refusal::BadRequest(format!("the name of a pool has at most {MAX_KEY_BYTES} bytes")));
         }
         // A copy, which keeps no received frame alive.
-        let (address, now) = ((Bytes::copy_from_slice(pool), member), Instant::now());
+        let address = (Bytes::copy_from_slice(pool), member);
+        let now = Instant::now();
         let mut queues = lock(&self.queues);
         if self.is_closed.load(Ordering::Relaxed) {
             return Err(Refusal::NotServing);
@@ -225,8 +226,10 @@ impl ShardQueues {
             return Err(CallResult::Invalid("the key or the body exceeds its limit".to_owned()));
         }
         let room = |bytes| take_room(&self.room, bytes).ok_or(CallResult::Busy);
-        let (until_answered, until_fetched) = (room(CALL_BYTES)?, room(call.key.len() + call.body.len())?);
-        let (id, now) = (call.id, Instant::now());
+        let until_answered = room(CALL_BYTES)?;
+        let until_fetched = room(call.key.len() + call.body.len())?;
+        let id = call.id;
+        let now = Instant::now();
         let deadline = now + Duration::from_millis(call.timeout_ms.into()).min(MAX_DEADLINE);
         let mut result = lock(&queue).push(Unfetched { call, deadline, _room: until_fetched }, now)?;
         let open = OpenCall { queue, id, _room: until_answered };
@@ -295,7 +298,8 @@ impl Queue {
 
     /// Ends the fetch before, and returns the number of a new one that waits until `until`.
     fn begin_fetch(&mut self, until: Instant) -> (u64, Arc<Notify>) {
-        (self.fetch, self.until) = (self.fetch + 1, until + QUEUE_TTL);
+        self.fetch += 1;
+        self.until = until + QUEUE_TTL;
         self.news.notify_waiters();
         (self.fetch, Arc::clone(&self.news))
     }
@@ -305,7 +309,8 @@ impl Queue {
         if self.is_closed || fetch != self.fetch {
             return None;
         }
-        let (mut calls, mut bytes) = (Vec::new(), 0);
+        let mut calls = Vec::new();
+        let mut bytes = 0;
         while calls.len() < MAX_SHARD_CALLS
             && bytes < BATCH_BYTES
             && let Some(Unfetched { call, deadline, .. }) = self.unfetched.pop_front()

@@ -49,7 +49,8 @@ impl<'a, B: Body<Data = Bytes, Error: std::fmt::Display> + Unpin> Upload<'a, B> 
         // A body in chunks doesn't say its length.
         let announced = self.body.size_hint().exact().map(|it| usize::try_from(it).unwrap_or(usize::MAX));
         let most = announced.unwrap_or(limit);
-        let (mut bytes, mut length) = (Vec::new(), 0);
+        let mut bytes = Vec::new();
+        let mut length = 0;
         let mut deadline = Instant::now() + BODY_TIMEOUT;
         while let Some(data) = self.next(deadline).await? {
             length += data.len();

@@ -68,7 +68,8 @@ fn subscribe(session: &mut Session, arguments: Arguments, kind: TopicKind) -> Pl
 }
 
 fn unsubscribe(session: &mut Session, arguments: Arguments, kind: TopicKind) -> Planned {
-    let (subscriber, mut answers) = (session.subscriber.as_ref(), Vec::new());
+    let subscriber = session.subscriber.as_ref();
+    let mut answers = Vec::new();
     let all = subscriber.filter(|_| arguments.words.len() == 0).map(|subscriber| subscriber.names(kind));
     for name in all.map_or(arguments.words, Vec::into_iter) {
         subscriber.inspect(|subscriber| subscriber.remove(kind, &name));
@@ -77,7 +78,8 @@ fn unsubscribe(session: &mut Session, arguments: Arguments, kind: TopicKind) -> 
     if answers.is_empty() {
         answers.push(changed(arguments.command, kind, Reply::Nil, session.subscriptions()));
     }
-    let (has_listened, reply) = (subscriber.is_some(), Reply::Several(answers));
+    let has_listened = subscriber.is_some();
+    let reply = Reply::Several(answers);
     session.subscriber.take_if(|subscriber| subscriber.counts() == [0; 3]);
     if has_listened { Ok(Plan::Subscribed { events: false, reply }) } else { answer(reply) }
 }

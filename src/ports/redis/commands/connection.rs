@@ -67,7 +67,8 @@ fn log_in(session: &mut Session, user: &[u8], password: &[u8]) -> Result<(), Rep
 }
 
 fn auth(session: &mut Session, mut arguments: Arguments) -> Planned {
-    let (first, second) = (arguments.word(), arguments.words.next());
+    let first = arguments.word();
+    let second = arguments.words.next();
     if arguments.words.next().is_some() {
         return Err(Reply::syntax_error());
     }
@@ -146,7 +147,8 @@ fn client(session: &mut Session, mut arguments: Arguments) -> Planned {
             Reply::OK
         }
         (b"setinfo", 2) => {
-            let (what, value) = (arguments.word(), arguments.word());
+            let what = arguments.word();
+            let value = arguments.word();
             match what.to_ascii_lowercase().as_slice() {
                 b"lib-name" => session.library[0] = checked_name(value, "lib-name")?,
                 b"lib-ver" => session.library[1] = checked_name(value, "lib-ver")?,

@@ -80,7 +80,8 @@ fn invalid_time(arguments: &Arguments) -> Reply {
 
 /// `EXPIRE key time [NX | XX] [GT | LT]`, and the same in other units.
 fn expire(mut arguments: Arguments) -> Planned {
-    let (key, number) = (arguments.key(), arguments.word());
+    let key = arguments.key();
+    let number = arguments.word();
     let mut given = [false; 4];
     for word in arguments.words.by_ref() {
         let option = [b"nx", b"xx", b"gt", b"lt"].iter().position(|it| word.eq_ignore_ascii_case(*it));

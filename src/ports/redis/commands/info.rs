@@ -17,7 +17,9 @@ pub(super) fn info(session: &mut Session, arguments: Arguments) -> Planned {
     let is_named = |name: &str| wanted.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
     let wants =
         |name: &str| wanted.is_empty() || [name, "default", "all", "everything"].into_iter().any(is_named);
-    let (text, memory, keyspace) = (own_sections(session, wants), wants("memory"), wants("keyspace"));
+    let text = own_sections(session, wants);
+    let memory = wants("memory");
+    let keyspace = wants("keyspace");
     if memory || keyspace {
         return Ok(Plan::Server(ServerCommand::Info { text, memory, keyspace }));
     }
@@ -34,7 +36,8 @@ fn own_sections(session: &Session, wants: impl Fn(&str) -> bool) -> String {
             lines.push("\r\n".to_owned());
         }
     };
-    let (shared, counters) = (&session.shared, &session.shared.counters);
+    let shared = &session.shared;
+    let counters = &session.shared.counters;
     let uptime = session.now.since(shared.started).as_secs();
     section(
         "Server",

@@ -55,7 +55,8 @@ fn kind(mut arguments: Arguments) -> Planned {
 
 /// `RENAME` and `RENAMENX`.
 fn rename(mut arguments: Arguments) -> Planned {
-    let (mut keys, replaces) = (vec![arguments.key(), arguments.key()], arguments.command == "rename");
+    let mut keys = vec![arguments.key(), arguments.key()];
+    let replaces = arguments.command == "rename";
     keys.dedup();
     Ok(Plan::Update(Update::several(keys, move |slots| {
         if !slots[0].exists() {
@@ -67,7 +68,9 @@ fn rename(mut arguments: Arguments) -> Planned {
 
 /// `COPY key key [DB database] [REPLACE]` and `MOVE key database`.
 fn copy(mut arguments: Arguments) -> Planned {
-    let (from, moves, mut replaces) = (arguments.key(), arguments.command == "move", false);
+    let from = arguments.key();
+    let moves = arguments.command == "move";
+    let mut replaces = false;
     let mut to = if moves { database(&arguments.word())?.key(from.name.clone()) } else { arguments.key() };
     while let Some(option) = arguments.option() {
         match option.as_slice() {
@@ -95,8 +98,10 @@ fn transfer(slots: &mut [Slot], replaces: bool, moves: bool) -> Result<Reply, Re
 fn scan(mut arguments: Arguments) -> Planned {
     let cursor = std::str::from_utf8(&arguments.word()).ok().and_then(|cursor| cursor.parse().ok());
     let cursor: u64 = cursor.ok_or_else(|| Reply::error("invalid cursor"))?;
-    let (database, (count, pattern, kind)) = (arguments.database, arguments.scan_options()?);
-    let (pattern, kind) = (pattern.unwrap_or_else(|| b"*".to_vec()), kind.map(|kind| Kind::named(&kind)));
+    let database = arguments.database;
+    let (count, pattern, kind) = arguments.scan_options()?;
+    let pattern = pattern.unwrap_or_else(|| b"*".to_vec());
+    let kind = kind.map(|kind| Kind::named(&kind));
     if kind == Some(None) {
         // There are no values of this type.
         return Ok(Plan::Answer(Reply::Array(vec![Reply::bulk("0"), Reply::Array(Vec::new())])));

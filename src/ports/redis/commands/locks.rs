@@ -35,7 +35,8 @@ const MAX_WAIT: Duration = Duration::from_secs(60 * 60);
 /// `RT.LOCK name owner [EX seconds | PX milliseconds] [WAIT milliseconds]`
 fn take(session: &mut Session, mut arguments: Arguments) -> Planned {
     let (name, claim) = named_claim(&mut arguments)?;
-    let (mut lease, mut wait) = (DEFAULT_LEASE, Duration::ZERO);
+    let mut lease = DEFAULT_LEASE;
+    let mut wait = Duration::ZERO;
     while let Some(option) = arguments.option() {
         if option == b"wait" {
             let ms = integer(&arguments.value()?).and_then(|ms| u64::try_from(ms).ok());
@@ -73,7 +74,8 @@ fn release(_: &mut Session, mut arguments: Arguments) -> Planned {
 
 /// Reads a lock's name and its owner.
 fn named_claim(arguments: &mut Arguments) -> Result<(Vec<u8>, Claim), Reply> {
-    let (name, owner) = (arguments.word(), arguments.word());
+    let name = arguments.word();
+    let owner = arguments.word();
     // This is probably an unset variable in a script, and all its runs would share the lock.
     if owner.is_empty() {
         return Err(Reply::error("the owner is empty"));
@@ -91,14 +93,18 @@ fn fencing_token(word: &[u8]) -> Option<FencingToken> {
 fn holding(mut arguments: Arguments) -> Planned {
     // After an error, the rest of the transaction would run unprotected. So a word that is no token counts as 0, which no
     // lock issues.
-    let (name, token) = (arguments.word(), fencing_token(&arguments.word()).unwrap_or_default());
+    let name = arguments.word();
+    let token = fencing_token(&arguments.word()).unwrap_or_default();
     Ok(Plan::Holding(LockGrant { name, token }.into(), None))
 }
 
 /// `RT.SET key value TOKEN token [HOLDING name] [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds]`
 fn set(mut arguments: Arguments) -> Planned {
-    let (key, value) = (arguments.key(), arguments.word());
-    let (mut token, mut lock, mut lives) = (None, None, None);
+    let key = arguments.key();
+    let value = arguments.word();
+    let mut token = None;
+    let mut lock = None;
+    let mut lives = None;
     while let Some(option) = arguments.option() {
         let is_new = if option == b"token" {
             token.replace(fencing_token(&arguments.value()?).ok_or_else(not_an_integer)?).is_none()
@@ -112,7 +118,8 @@ fn set(mut arguments: Arguments) -> Planned {
             return Err(Reply::syntax_error());
         }
     }
-    let (token, lives) = (token.ok_or_else(Reply::syntax_error)?, lives.unwrap_or(Life::Forever));
+    let token = token.ok_or_else(Reply::syntax_error)?;
+    let lives = lives.unwrap_or(Life::Forever);
     let fence = lock.is_none().then_some(token);
     let update = Update::one(key, move |slot| {
         lives.put(slot, value.clone());

@@ -76,7 +76,8 @@ pub(super) struct Command {
 impl Command {
     /// Whether it can have this many words.
     fn takes(&self, words: usize) -> bool {
-        let (given, expected) = (i64::try_from(words).unwrap_or(i64::MAX), i64::from(self.words));
+        let given = i64::try_from(words).unwrap_or(i64::MAX);
+        let expected = i64::from(self.words);
         given == expected || (expected < 0 && given >= -expected)
     }
 }
@@ -354,7 +355,8 @@ impl Arguments {
 
     /// The error for a subcommand that is not `known`, or has another number of arguments.
     fn wrong_subcommand(&self, word: &[u8], known: &[&str]) -> Reply {
-        let (command, word) = (self.command, shown(word));
+        let command = self.command;
+        let word = shown(word);
         match known.iter().find(|known| known.eq_ignore_ascii_case(&word)) {
             Some(known) => wrong_number(&format!("{command}|{known}")),
             None => {
@@ -370,7 +372,9 @@ impl Arguments {
 
     /// Reads `[MATCH pattern] [COUNT count]`, and for `SCAN` also `[TYPE type]`.
     fn scan_options(mut self) -> Result<ScanOptions, Reply> {
-        let (mut count, mut pattern, mut kind) = (10, None, None);
+        let mut count = 10;
+        let mut pattern = None;
+        let mut kind = None;
         while let Some(option) = self.option() {
             match option.as_slice() {
                 b"count" => match integer(&self.value()?).ok_or_else(not_an_integer)? {

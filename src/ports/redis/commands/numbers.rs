@@ -27,13 +27,15 @@ fn add(key: Key, by: i64) -> Plan {
 }
 
 fn subtract(mut arguments: Arguments) -> Planned {
-    let (key, by) = (arguments.key(), arguments.number()?);
+    let key = arguments.key();
+    let by = arguments.number()?;
     let by = by.checked_neg().ok_or_else(|| Reply::error("decrement would overflow"))?;
     Ok(add(key, by))
 }
 
 fn add_decimal(mut arguments: Arguments) -> Planned {
-    let (key, by) = (arguments.key(), arguments.word());
+    let key = arguments.key();
+    let by = arguments.word();
     Ok(Plan::one(key, move |slot| {
         let value = slot.string()?.map_or(Some(Number::ZERO), Number::read);
         let (value, by) = value.zip(Number::read(&by)).ok_or_else(not_a_float)?;
@@ -80,7 +82,8 @@ impl Number {
     pub(super) fn plus(self, other: Self) -> Option<String> {
         let exact = self.exact.zip(other.exact).and_then(|(one, other)| one.checked_add(other));
         if let Some(sum) = exact {
-            let (sign, sum) = (if sum < 0 { "-" } else { "" }, sum.unsigned_abs());
+            let sign = if sum < 0 { "-" } else { "" };
+            let sum = sum.unsigned_abs();
             let unit = 10_u128.pow(PLACES);
             let text = format!("{sign}{}.{:017}", sum / unit, sum % unit);
             return Some(text.trim_end_matches('0').trim_end_matches('.').to_owned());

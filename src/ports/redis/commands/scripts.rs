@@ -37,7 +37,8 @@ fn check_feature() -> Result<(), Reply> {
 /// `EVAL script numkeys [key ...] [arg ...]`, and the same with the hash of a script.
 fn eval(session: &mut Session, mut arguments: Arguments) -> Planned {
     check_feature()?;
-    let (text, count) = (arguments.word(), arguments.number()?);
+    let text = arguments.word();
+    let count = arguments.number()?;
     let count = usize::try_from(count).map_err(|_| Reply::error("Number of keys can't be negative"))?;
     if count > arguments.words.len() {
         return Err(Reply::error("Number of keys can't be greater than number of args"));
@@ -49,8 +50,10 @@ fn eval(session: &mut Session, mut arguments: Arguments) -> Planned {
         (script.hash, OnceLock::from(script))
     };
     let Arguments { command, mut words, database, .. } = arguments;
-    let (keys, arguments) = (words.by_ref().take(count).collect(), words.collect());
-    let (is_read_only, seed) = (command.ends_with("_ro"), rand::random());
+    let keys = words.by_ref().take(count).collect();
+    let arguments = words.collect();
+    let is_read_only = command.ends_with("_ro");
+    let seed = rand::random();
     let invocation = Invocation { database, hash, script, keys, arguments, is_read_only, seed };
     Ok(Plan::Script(invocation, session.shared.clone()))
 }

@@ -85,7 +85,8 @@ fn config(session: &mut Session, mut arguments: Arguments) -> Planned {
 
 /// `CONFIG SET notify-keyspace-events flags` concerns the clients of this server.
 fn set_config(session: &mut Session, mut arguments: Arguments) -> Planned {
-    let (name, value) = (arguments.word(), arguments.word());
+    let name = arguments.word();
+    let value = arguments.word();
     if !name.eq_ignore_ascii_case(NOTIFY.as_bytes()) || arguments.words.len() > 0 {
         let name = String::from_utf8_lossy(&name).into_owned();
         return Err(Reply::error(format!("Unknown option or number of arguments for CONFIG SET - '{name}'")));
@@ -137,12 +138,14 @@ fn command(_: &mut Session, mut arguments: Arguments) -> Planned {
 }
 
 fn time(_: &mut Session, arguments: Arguments) -> Planned {
-    let (seconds, micros) = (arguments.now_us / 1_000_000, arguments.now_us % 1_000_000);
+    let seconds = arguments.now_us / 1_000_000;
+    let micros = arguments.now_us % 1_000_000;
     answer(Reply::Array(vec![Reply::bulk(seconds.to_string()), Reply::bulk(micros.to_string())]))
 }
 
 fn wait(_: &mut Session, mut arguments: Arguments) -> Planned {
-    let (_replicas, timeout) = (arguments.number()?, arguments.number()?);
+    let _replicas = arguments.number()?;
+    let timeout = arguments.number()?;
     if timeout < 0 {
         return Err(Reply::error("timeout is negative"));
     }

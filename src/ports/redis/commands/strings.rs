@@ -75,8 +75,10 @@ impl SetCondition {
 
 /// `SET` and `GETSET`.
 fn set(mut arguments: Arguments) -> Planned {
-    let (key, value) = (arguments.key(), arguments.word());
-    let (mut condition, mut lives) = (SetCondition::Always, None);
+    let key = arguments.key();
+    let value = arguments.word();
+    let mut condition = SetCondition::Always;
+    let mut lives = None;
     let mut returns_old = arguments.command == "getset";
     while let Some(option) = arguments.option() {
         if option == b"get" {
@@ -183,7 +185,8 @@ fn set_many(mut arguments: Arguments) -> Planned {
 }
 
 fn append(mut arguments: Arguments) -> Planned {
-    let (key, end) = (arguments.key(), arguments.word());
+    let key = arguments.key();
+    let end = arguments.word();
     Ok(Plan::one(key, move |slot| write_at(slot, None, &end)))
 }
 
@@ -207,7 +210,9 @@ fn length(key: Key) -> Plan {
 }
 
 fn range(mut arguments: Arguments) -> Planned {
-    let (key, first, last) = (arguments.key(), arguments.number()?, arguments.number()?);
+    let key = arguments.key();
+    let first = arguments.number()?;
+    let last = arguments.number()?;
     Ok(Plan::read(key, move |slot| Ok(Reply::bulk(slice(slot.string()?.unwrap_or_default(), first, last)))))
 }
 
@@ -218,13 +223,16 @@ fn slice(value: &[u8], first: i64, last: i64) -> &[u8] {
         return &[];
     }
     let position = |at: i64| if at < 0 { at.saturating_add(length).max(0) } else { at.min(length) };
-    let (first, end) = (position(first), position(last).saturating_add(1).min(length));
+    let first = position(first);
+    let end = position(last).saturating_add(1).min(length);
     let at = |position| usize::try_from(position).unwrap_or_default();
     value.get(at(first)..at(end)).unwrap_or_default()
 }
 
 fn set_range(mut arguments: Arguments) -> Planned {
-    let (key, offset, part) = (arguments.key(), arguments.number()?, arguments.word());
+    let key = arguments.key();
+    let offset = arguments.number()?;
+    let part = arguments.word();
     let Ok(offset) = usize::try_from(offset) else { return Err(Reply::error("offset is out of range")) };
     Ok(if part.is_empty() {
         length(key)

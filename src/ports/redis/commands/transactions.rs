@@ -38,8 +38,9 @@ fn exec(session: &mut Session, arguments: Arguments) -> Planned {
         return Err(Reply::Error("EXECABORT Transaction discarded because of previous errors.".to_owned()));
     }
     let Queue { commands, memory, .. } = queue;
-    let (before, now_us, most_bytes) =
-        (session.selected, arguments.now_us, memory.bytes() + MAX_STAGED_BYTES);
+    let before = session.selected;
+    let now_us = arguments.now_us;
+    let most_bytes = memory.bytes() + MAX_STAGED_BYTES;
     let steps = Vec::with_capacity(commands.len());
     plan_more(
         session,
@@ -61,7 +62,8 @@ pub(in crate::redis) fn plan_more(session: &mut Session, mut planning: Planning)
         return answer(Reply::Nil);
     }
     let Planning { steps, watched, before, memory, .. } = planning;
-    let (after, has_run) = (replace(&mut session.selected, before), Arc::default());
+    let after = replace(&mut session.selected, before);
+    let has_run = Arc::default();
     if after != before {
         session.selecting = Some((after, Arc::clone(&has_run)));
         session.describe();

@@ -43,11 +43,13 @@ fn extra_time(keys: usize, bytes: usize) -> Duration {
 impl PipelineStore<'_> {
     /// Runs the commands, changes the keys and publishes. None of the memory that this takes stays counted.
     pub(super) async fn execute(&self, transaction: &Arc<RedisTransaction>, engine: &mut Engine) -> Executed {
-        let (before, due) = (self.memory.bytes(), self.due());
+        let before = self.memory.bytes();
+        let due = self.due();
         if let Some(outputs) = self.execute_unread(transaction, engine).await? {
             return Ok(Some(outputs));
         }
-        let (start, mut attempts) = (self.client.now(), 0);
+        let start = self.client.now();
+        let mut attempts = 0;
         let attempt = |_| {
             attempts += 1;
             if attempts == 2 && self.due().since(due) >= LARGE {
@@ -129,7 +131,8 @@ impl ExecAttempt<'_> {
 
     /// Runs the commands to their end, and fetches what they need.
     async fn effects(&self) -> Result<CommandEffects, ExecFailure> {
-        let (mut known, mut late_runs) = (AttemptState::default(), 0);
+        let mut known = AttemptState::default();
+        let mut late_runs = 0;
         known.read = self.fetch(Missing { keys: self.declared_keys(), steps: Vec::new() }, 0).await?;
         loop {
             match self.run_commands(&mut known).await? {
@@ -177,7 +180,8 @@ impl ExecAttempt<'_> {
     /// Asks the leader for the results of the steps that commands want to run on a remote collection. Changes nothing.
     async fn try_steps(&self, (key, mut remote): (Key, Remote)) -> Result<(), ExecFailure> {
         let store = self.store;
-        let (_under_way, mut all) = (store.reads.begin(&store.shared.reads).await, 0);
+        let _under_way = store.reads.begin(&store.shared.reads).await;
+        let mut all = 0;
         loop {
             let (before, each) = remote.question();
             let is_lone = each.len() == 1;
@@ -223,9 +227,11 @@ impl ExecAttempt<'_> {
                 sleep(client.deadline()).await;
             }
         };
-        let (transaction, server, mut lent) =
-            (Arc::clone(transaction), Arc::clone(store.shared), take(known));
-        let (read, (connection, questions)) = (lent.read.len(), mpsc::channel(1));
+        let transaction = Arc::clone(transaction);
+        let server = Arc::clone(store.shared);
+        let mut lent = take(known);
+        let read = lent.read.len();
+        let (connection, questions) = mpsc::channel(1);
         let half_time = self.began + store.client.deadline() / 2;
         let run = store.shared.scripts.threads.run(expired, move |interpreter, stop| {
             let is_slow = &|| Clock.now() > half_time;

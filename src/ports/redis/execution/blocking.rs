@@ -82,10 +82,12 @@ impl PipelineStore<'_> {
         };
         // The leader sees such a command take the element, so it needs no notice that the client has left.
         let is_single = update.single.is_some();
-        let (plan, mut gone) = (Arc::new(Plan::Update(update)), pin!(gone));
+        let plan = Arc::new(Plan::Update(update));
+        let mut gone = pin!(gone);
         // With one key, queue before trying, which is fair to earlier clients. With several, try first: the element
         // must come from the first key that has one, not from the first leader to answer.
-        let (mut runs, mut is_late) = (queues.wants.len() > 1, false);
+        let mut runs = queues.wants.len() > 1;
+        let mut is_late = false;
         loop {
             if let Some(error) = (&mut gone).now_or_never() {
                 return Err(error);
@@ -188,7 +190,8 @@ impl Drop for QueuePositions<'_> {
         let Some(runtime) = tokio::runtime::Handle::try_current().ok().filter(|_| self.is_known) else {
             return;
         };
-        let (client, position) = (self.client.with_deadline(LEAVE_TIMEOUT), self.position);
+        let client = self.client.with_deadline(LEAVE_TIMEOUT);
+        let position = self.position;
         let keys = std::mem::take(&mut self.wants).into_iter().map(|(key, _)| key);
         drop(runtime.spawn(boxed(async move {
             join_all(ALL_AT_ONCE, keys.map(|key| client.wait_for_elements(key, None, position))).await;

@@ -143,7 +143,9 @@ impl PipelineStore<'_> {
         if is_hash && self.is_older() {
             return Ok(None);
         }
-        let (client, key, edits) = (self.client()?, key.clone(), single.edits.clone());
+        let client = self.client()?;
+        let key = key.clone();
+        let edits = single.edits.clone();
         let edited = if changes {
             let pops = |(_, it)| {
                 matches!(it, Action::Take { count: 2.., .. } | Action::TakeRandom { count: 2.., .. })

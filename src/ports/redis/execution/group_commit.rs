@@ -128,7 +128,8 @@ impl PipelineStore<'_> {
         let lease = if self.client.is_contended(PIPELINES) { self.lease_pipelines().await } else { None };
         let hasty = PipelineStore::new(&self.client()?.with_quorum_wait(Duration::ZERO), self.shared);
         let mut engine = hasty.engine(PIPELINE_ATTEMPTS)?.with_lease_timeout(self.lease_timeout());
-        let (began, (all, others)) = (self.client.now(), head.merge(own, self.client.rights()));
+        let began = self.client.now();
+        let (all, others) = head.merge(own, self.client.rights());
         let result = hasty.execute(&all, &mut engine).await;
         // Stay contended: without the lease, the next pipelines would conflict again.
         if engine.has_lost() || (lease.is_some() && !others.is_empty()) {

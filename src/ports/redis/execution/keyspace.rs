@@ -132,7 +132,8 @@ impl PipelineStore<'_> {
             };
             client.read_at(part, query).await
         };
-        let (mut all, mut end) = (Vec::new(), None);
+        let mut all = Vec::new();
+        let mut end = None;
         for answer in partition.in_parts(read).await? {
             match answer {
                 Answer::Keys { keys, next } if next.is_none_or(|next| next > from) => {
@@ -158,7 +159,8 @@ impl PipelineStore<'_> {
     ) -> Result<(Vec<Vec<u8>>, u64), Error> {
         let view = self.client()?.known_view().await?;
         let begin = ScanCursor { depth: view.division().depth(), ..ScanCursor::default() };
-        let (mut keys, at) = (Vec::new(), if cursor == 0 { Some(begin) } else { ScanCursor::of(cursor) });
+        let mut keys = Vec::new();
+        let at = if cursor == 0 { Some(begin) } else { ScanCursor::of(cursor) };
         let Some(mut at) = at else { return Ok((keys, 0)) };
         if at.depth > begin.depth && at.depth > self.client()?.map().await?.growth.target() {
             // No member has issued this cursor.
@@ -200,7 +202,9 @@ impl PipelineStore<'_> {
     ) -> Result<Vec<Vec<u8>>, Error> {
         let prefix = glob::literal_prefix(pattern);
         let bytes = |name: &Vec<u8>| size_of::<Reply>() + name.len();
-        let (mut found, mut after, mut listing) = (Vec::new(), Vec::new(), None);
+        let mut found = Vec::new();
+        let mut after = Vec::new();
+        let mut listing = None;
         loop {
             let query = Query::Names { database, prefix: prefix.to_vec(), after: after.clone(), listing };
             let names: Vec<_> = match self.client()?.read_at(partition, query).await {
@@ -210,7 +214,8 @@ impl PipelineStore<'_> {
                 }
                 Ok(Answer::NoListing) => {
                     self.give_back(take(&mut found).iter().map(bytes).sum());
-                    (after, listing) = (Vec::new(), None);
+                    after = Vec::new();
+                    listing = None;
                     continue;
                 }
                 Ok(_) => return Err(unexpected()),

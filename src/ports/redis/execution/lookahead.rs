@@ -46,7 +46,8 @@ impl Lookahead {
 
     /// From now on, commands wait again for what they lack.
     pub(super) fn reset(&mut self) {
-        (self.trips, self.left) = (0, None);
+        self.trips = 0;
+        self.left = None;
     }
 
     /// Begins the script at this step of the transaction. Returns its time.
@@ -63,7 +64,8 @@ impl Lookahead {
         if self.trips >= min_trips {
             let facts = facts();
             self.misses += u32::from(self.facts > 0 && facts < self.facts + 4 * min_trips);
-            (self.facts, self.left) = (facts, Some(facts * GUESSES_PER_FACT));
+            self.facts = facts;
+            self.left = Some(facts * GUESSES_PER_FACT);
         }
     }
 

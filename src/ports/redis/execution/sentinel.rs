@@ -72,7 +72,8 @@ impl PipelineStore<'_> {
 }
 
 fn described(name: &str, address: SocketAddr, flags: &str, counts: &[(&'static str, usize)]) -> Reply {
-    let (ip, port) = (ip_of(address), address.port().to_string());
+    let ip = ip_of(address);
+    let port = address.port().to_string();
     let fields = [("name", name.to_owned()), ("ip", ip), ("port", port), ("flags", flags.to_owned())];
     let fields = fields.into_iter().chain(counts.iter().map(|(name, count)| (*name, count.to_string())));
     Reply::fields(fields.map(|(name, value)| (name, Reply::bulk(value))))

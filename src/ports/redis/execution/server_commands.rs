@@ -89,7 +89,8 @@ impl PipelineStore<'_> {
     async fn info(&self, text: String, memory: bool, keyspace: bool) -> String {
         let data = async { if memory { self.data_memory().await } else { None } };
         let sizes = async { if keyspace { self.sizes().await.ok() } else { None } };
-        let ((data, sizes), mut lines) = (tokio::join!(data, sizes), vec![text]);
+        let (data, sizes) = tokio::join!(data, sizes);
+        let mut lines = vec![text];
         if memory {
             lines.push("# Memory\r\n".to_owned());
             for (name, bytes) in

@@ -53,7 +53,8 @@ impl<'a> PipelineStore<'a> {
     /// takes, and those after it in a pipeline if it fails.
     pub(in crate::redis) fn new(client: &Client, shared: &'a Arc<ServerState>) -> Self {
         let until = AtomicU64::new((client.now() + client.deadline()).as_micros());
-        let (client, memory) = (client.of_all_kinds().telling_unfinished(), shared.budget.share());
+        let client = client.of_all_kinds().telling_unfinished();
+        let memory = shared.budget.share();
         Self { client, until, waits_for_quorums: true.into(), shared, memory, reads: Reads::of_pipeline() }
     }
 
@@ -105,7 +106,9 @@ impl<'a> PipelineStore<'a> {
     }
 
     async fn read_batches(&self, keys: Vec<Key>) -> Result<Read, Error> {
-        let (mut read, mut rest, mut yielder) = (Read::new(), Vec::new(), Yielder::default());
+        let mut read = Read::new();
+        let mut rest = Vec::new();
+        let mut yielder = Yielder::default();
         for keys in keys.chunks(MAX_TRANSACTION_KEYS) {
             // Values are charged to the budget only when they arrive, so reserve memory for a large batch first.
             let room = self.shared.budget.share();
@@ -141,7 +144,8 @@ impl<'a> PipelineStore<'a> {
     pub(super) async fn read_one(&self, key: &Key, may_cache: bool) -> Result<Option<AnyEntry>, Error> {
         let _under_way = self.reads.begin(&self.shared.reads).await;
         loop {
-            let (client, is_older) = (self.client()?, key.is_plain() && self.is_older());
+            let client = self.client()?;
+            let is_older = key.is_plain() && self.is_older();
             let answer = if is_older {
                 client.read(Query::Get { key: key.name.clone() }).await
             } else if may_cache {

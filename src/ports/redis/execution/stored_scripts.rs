@@ -155,7 +155,8 @@ impl PipelineStore<'_> {
         let scripts = &self.shared.scripts;
         match command {
             ScriptCommand::Load(script) => {
-                let (checked, expired) = (Arc::clone(script), sleep(self.client()?.deadline()));
+                let checked = Arc::clone(script);
+                let expired = sleep(self.client()?.deadline());
                 let check = scripts.threads.run(expired, move |interpreter, _| interpreter.check(&checked));
                 if let Err(refusal) = check.await.map_err(ExecFailure::Interrupted)? {
                     scripts.forget(script.hash);

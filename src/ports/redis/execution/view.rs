@@ -144,8 +144,8 @@ impl KeysView<'_> {
         known: &mut AttemptState,
         thread: Option<Thread<'_>>,
     ) -> Result<CommandEffects, Unfinished> {
-        let (AttemptState { read, lookahead }, work_left) =
-            (take(known), thread.is_none().then_some(QUICK_WORK));
+        let AttemptState { read, lookahead } = take(known);
+        let work_left = thread.is_none().then_some(QUICK_WORK);
         // Commands name their keys, so their first run only collects those: each would cost a round trip.
         let may_ask = !read.is_empty() || transaction.scripts().next().is_some();
         let connection = thread.as_ref().filter(|_| may_ask).map(|thread| thread.connection);
@@ -370,7 +370,8 @@ impl KeysView<'_> {
             let name = words.first()?;
             // The first `TIME` rereads the clock, to be later than the reads so far. Then time stops, as in Redis.
             if !self.has_seen_time && name.eq_ignore_ascii_case(b"time") {
-                (self.has_seen_time, now_us) = (true, server.unix_us());
+                self.has_seen_time = true;
+                now_us = server.unix_us();
             }
             let shape = (crc32c::crc32c(name), words.len());
             match plan(words, now_us) {

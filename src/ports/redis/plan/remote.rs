@@ -72,7 +72,8 @@ impl Remote {
 
     /// The steps that have changed it so far.
     pub(super) fn changes(&self) -> Edits {
-        let (tried, mut all) = (lock(&self.tried), Edits::default());
+        let tried = lock(&self.tried);
+        let mut all = Edits::default();
         tried[..self.used].iter().filter(|step| step.1.has_changed).for_each(|step| all.append(&step.0));
         all
     }
@@ -132,6 +133,7 @@ impl Remote {
 pub(super) fn next_page(edits: &Edits, page: &Returned) -> Option<Edits> {
     let count = page.number?.unsigned_abs();
     let (kind, Action::Range { span, reverse, skip, limit }) = edits.iter().next()? else { return None };
-    let (skip, limit) = (skip.saturating_add(count), limit.saturating_sub(count));
+    let skip = skip.saturating_add(count);
+    let limit = limit.saturating_sub(count);
     Some(Edits::of(kind, Action::Range { span, reverse, skip, limit }))
 }

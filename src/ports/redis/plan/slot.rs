@@ -125,13 +125,17 @@ impl Slot {
     }
 
     fn set(&mut self, kind: Kind, value: Option<Vec<u8>>) {
-        (self.kind, self.value, self.local, self.is_replaced) = (kind, value, None, true);
+        self.kind = kind;
+        self.value = value;
+        self.local = None;
+        self.is_replaced = true;
     }
 
     /// Sets the value to a string, and the time to live.
     pub(in crate::redis) fn put(&mut self, value: Vec<u8>, ttl_ms: Option<u64>) {
         self.set(Kind::String, Some(value));
-        (self.ttl_ms, self.change) = (ttl_ms, Some(Changed::Both));
+        self.ttl_ms = ttl_ms;
+        self.change = Some(Changed::Both);
     }
 
     /// Sets the value to a string, and keeps the time to live.
@@ -205,7 +209,8 @@ impl Slot {
             from.value.clone()
         };
         self.set(kind, value);
-        (self.ttl_ms, self.change) = (from.ttl_ms(), Some(Changed::Both));
+        self.ttl_ms = from.ttl_ms();
+        self.change = Some(Changed::Both);
         Ok(true)
     }
 
@@ -218,7 +223,8 @@ impl Slot {
 
     pub(in crate::redis) fn delete(&mut self) {
         self.set(Kind::String, None);
-        (self.ttl_ms, self.change) = (None, Some(Changed::Both));
+        self.ttl_ms = None;
+        self.change = Some(Changed::Both);
     }
 
     /// Whether it holds a collection that only its leader has.
@@ -239,7 +245,10 @@ impl Slot {
 
     /// The part of a transaction that changes the key as its commands did. `None`: nothing changed.
     pub(in crate::redis) fn into_change(self) -> Option<Change> {
-        let (change, kind, ttl_ms, token) = (self.change?, self.kind, self.ttl_ms, self.token);
+        let change = self.change?;
+        let kind = self.kind;
+        let ttl_ms = self.ttl_ms;
+        let token = self.token;
         let Some(value) = self.value else {
             // If the commit requires the key to be absent, there is nothing to delete.
             let was_absent = self.as_read == Some(Condition::Absent) && self.was_read.get();
@@ -284,9 +293,11 @@ pub(in crate::redis) fn memory_of(elements: &[u8]) -> usize {
 fn splice(before: &[u8], after: &[u8]) -> Change {
     let same = |pair: &(&u8, &u8)| pair.0 == pair.1;
     let at = before.iter().zip(after).take_while(same).count();
-    let (removed, inserted) = (&before[at..], &after[at..]);
+    let removed = &before[at..];
+    let inserted = &after[at..];
     let end = removed.iter().rev().zip(inserted.iter().rev()).take_while(same).count();
-    let (removed, inserted) = (removed.len() - end, inserted[..inserted.len() - end].to_vec());
+    let removed = removed.len() - end;
+    let inserted = inserted[..inserted.len() - end].to_vec();
     // No value is longer than a megabyte.
     let short = |length| u32::try_from(length).unwrap_or(u32::MAX);
     Change::Splice { at: short(at), removed: short(removed), inserted }

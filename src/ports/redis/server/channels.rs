@@ -209,8 +209,8 @@ impl Channels {
         let mut listeners = lock(&self.listeners);
         let mut slow = Vec::new();
         // Add `FREE_BYTES`, so that the whole message is charged: thousands may wait for one client.
-        let (memory, bytes) =
-            (Arc::new(self.budget.share()), FREE_BYTES + message.channel.len() + message.message.len());
+        let memory = Arc::new(self.budget.share());
+        let bytes = FREE_BYTES + message.channel.len() + message.message.len();
         let has_memory = memory.try_resize(bytes);
         memory.resize(bytes);
         for (pattern, clients) in listeners.fitting(message) {
@@ -219,7 +219,8 @@ impl Channels {
             for (id, client) in
                 clients.filter(|(_, client)| may(pattern.map_or(&message.channel, |it| it), client))
             {
-                let (pattern, message) = (pattern.cloned(), message.clone());
+                let pattern = pattern.cloned();
+                let message = message.clone();
                 if !client.send(Delivery { pattern, message, _memory: Arc::clone(&memory) }, has_memory) {
                     slow.push(*id);
                 }

@@ -103,7 +103,8 @@ impl QueueHead {
         own: &Arc<RedisTransaction>,
         rights: &Rights,
     ) -> (Arc<RedisTransaction>, Vec<QueuedCommit>) {
-        let (mut others, mut steps) = (Vec::new(), 0);
+        let mut others = Vec::new();
+        let mut steps = 0;
         if let Some(Queue { waiting: queue, .. }) = lock(&self.0.0).get_mut(&self.1) {
             while steps < MAX_STEPS && queue.front().is_some_and(|next| next.rights == *rights) {
                 steps += queue[0].transaction.steps.len();

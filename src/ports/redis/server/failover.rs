@@ -230,7 +230,9 @@ pub(in crate::redis) fn reachable(
         let ips = addresses.filter_map(|address| address.split('/').nth(2)?.parse::<IpAddr>().ok());
         ips.filter(|ip| !ip.is_loopback()).collect()
     };
-    let (theirs, ours, local) = (ips(node), ips(view.node), local.to_canonical());
+    let theirs = ips(node);
+    let ours = ips(view.node);
+    let local = local.to_canonical();
     let is_beside = local.is_loopback() && theirs.iter().all(|ip| ours.contains(ip));
     let ip = match port.ip() {
         ip if ip.is_loopback() => is_beside.then_some(ip)?,

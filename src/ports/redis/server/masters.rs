@@ -34,7 +34,8 @@ impl Masters {
     pub(super) async fn healthy(&self, client: &Client, members: Vec<NodeId>) -> Starts {
         let (starts, until) = &mut *self.0.lock().await;
         if *until <= client.now() {
-            let (client, known) = (&client.with_deadline(STATUS_TIMEOUT), &*starts);
+            let client = &client.with_deadline(STATUS_TIMEOUT);
+            let known = &*starts;
             let start = |node: NodeId| async move {
                 let Ok(status) = client.status(node).await else { return Some((node, *known.get(&node)?)) };
                 let start = i128::from(client.now().as_micros()) - i128::from(status.uptime_ms) * 1000;
@@ -42,7 +43,8 @@ impl Masters {
                 (!status.leaving && has_quorum(&status)?).then_some((node, start))
             };
             let found = join_all(ALL_AT_ONCE, members.into_iter().map(start)).await;
-            (*starts, *until) = (found.into_iter().flatten().collect(), client.now() + FRESH);
+            *starts = found.into_iter().flatten().collect();
+            *until = client.now() + FRESH;
         }
         starts.clone()
     }

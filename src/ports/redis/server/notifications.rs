@@ -156,7 +156,8 @@ async fn follow(
     tell: &impl Fn(&Key, KeyEvent),
     gap: &impl Fn(),
 ) -> Option<[PartitionRef; 2]> {
-    let (mut position, mut older_until) = (None, client.now());
+    let mut position = None;
+    let mut older_until = client.now();
     loop {
         let is_older = client.now() < older_until;
         let watch =

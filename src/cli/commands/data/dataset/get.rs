@@ -42,7 +42,8 @@ impl Command for Get {
         let took = start.elapsed();
         output.answer(
             || {
-                let (records, bytes) = (counted(summary.records, "record"), units::bytes(summary.bytes));
+                let records = counted(summary.records, "record");
+                let bytes = units::bytes(summary.bytes);
                 format!("{records}, {bytes} in {}", units::duration(took))
             },
             || timed_json(&summary, took),

@@ -54,8 +54,10 @@ impl Command for Put {
         let took = start.elapsed();
         output.answer(
             || {
-                let (records, bytes) = (counted(summary.records, "record"), units::bytes(summary.bytes));
-                let (blocks, took) = (counted(summary.blocks, "block"), units::duration(took));
+                let records = counted(summary.records, "record");
+                let bytes = units::bytes(summary.bytes);
+                let blocks = counted(summary.blocks, "block");
+                let took = units::duration(took);
                 format!("{records}, {bytes} in {blocks}, in {took}")
             },
             || timed_json(&summary, took),

@@ -53,7 +53,8 @@ pub(super) async fn output(
 
 /// A random name for a file. It has as much of the end of `rest` as fits, since the ending tells the format.
 fn new_name(kind: &str, separator: char, rest: &OsStr) -> String {
-    let (start, rest) = (format!("{kind}-{:08x}{separator}", rand::random::<u32>()), rest.to_string_lossy());
+    let start = format!("{kind}-{:08x}{separator}", rand::random::<u32>());
+    let rest = rest.to_string_lossy();
     let excess = (start.len() + rest.len()).saturating_sub(MAX_NAME_BYTES);
     start + &rest[rest.ceil_char_boundary(excess)..]
 }
@@ -62,8 +63,8 @@ fn new_name(kind: &str, separator: char, rest: &OsStr) -> String {
 async fn copy_input(file: &Path) -> Result<(), Failure> {
     let path = hidden_beside(file, INPUT_COPY);
     // The input may be private.
-    let (mut input, mut copy) =
-        (tokio::fs::File::open(file).await?, UserFile::create(&path, Readers::Owner).await?);
+    let mut input = tokio::fs::File::open(file).await?;
+    let mut copy = UserFile::create(&path, Readers::Owner).await?;
     interruptible(tokio::io::copy(&mut input, &mut copy.file))
         .await?
         .map_err(|error| copy.failure(&error))?;
@@ -105,7 +106,8 @@ pub(super) async fn save(
         }
         Err(failure) => format!("their list was not saved: {}", failure.message),
     };
-    let (failed, all) = (units::count(summary.failed.len() as u64), counted(summary.input_records, "record"));
+    let failed = units::count(summary.failed.len() as u64);
+    let all = counted(summary.input_records, "record");
     let code = if summary.failed.is_empty() { Code::Failed } else { Code::RecordsFailed };
     Err(Failure::new(
         code,

@@ -23,14 +23,15 @@ impl Command for Offers {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
         names::learn(&session.client).await;
-        let (mut offers, mut unknown) = (Vec::new(), Vec::new());
+        let mut offers = Vec::new();
+        let mut unknown = Vec::new();
         for (node, told) in offered_commands(&session.client).await? {
             unknown.extend(told.is_none().then_some(node));
             offers.extend(told.into_iter().flatten().map(|offer| (offer, node)));
         }
         offers.sort_by_cached_key(|(offer, node)| (offer.name.clone(), view::name(*node)));
-        let (mut table, mut rows) =
-            (Table::new(&["COMMAND", "NODE", "BUSY", "RIGHTS", "VERSION"]), Vec::new());
+        let mut table = Table::new(&["COMMAND", "NODE", "BUSY", "RIGHTS", "VERSION"]);
+        let mut rows = Vec::new();
         for (offer, node) in offers {
             let rights = if offer.callers == Callers::Admins { "admin" } else { "write" };
             let version = offer.version.map(|version| format!("{version:08x}"));

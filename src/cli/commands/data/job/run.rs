@@ -133,7 +133,8 @@ impl Program {
         let failed = |text: String| Failure::other(format!("not run: the program {} {text}", file.display()));
         let opened = File::open(file).map_err(|error| failed(format!("cannot be read: {error}")))?;
         // One byte more than allowed shows that the file is too long.
-        let (mut component, limit) = (Vec::new(), MAX_COMPONENT_BYTES as u64);
+        let mut component = Vec::new();
+        let limit = MAX_COMPONENT_BYTES as u64;
         let read = opened.take(limit + 1).read_to_end(&mut component);
         read.map_err(|error| failed(format!("cannot be read: {error}")))?;
         if !component.starts_with(b"\0asm") {
@@ -195,7 +196,8 @@ impl Command for Run {
         let command = if self.keys.is_some() { None } else { job.command().await? };
         let format = self.table.reading(&inputs, &[], command.is_some())?.kind.format();
         let (summary, converter) = if let Some(job) = command {
-            let (options, output_as) = (&self.command, self.output_records);
+            let options = &self.command;
+            let output_as = self.output_records;
             let command = CommandRun { job, client, inputs: &inputs, options, to: &to, output_as, output };
             Box::pin(command.run(&target.swarm, &self.table)).await?
         } else if self.command != CommandOptions::default() {
@@ -207,7 +209,8 @@ impl Command for Run {
             let compute = async |temporary: &Temporary| {
                 // The input has replicas: a job may take hours.
                 let mut staged = Staged::new(client, temporary, false, passage, &to).await?;
-                let (mut summary, converter) = (self.compute(job, &staged).await?, staged.converter.take());
+                let mut summary = self.compute(job, &staged).await?;
+                let converter = staged.converter.take();
                 let to = failed::output(&to, &inputs, !summary.failed.is_empty()).await?;
                 summary.output = staged.fetch(&to).await?.map(|(output, _)| output).or(summary.output);
                 Ok::<_, Failure>((summary, converter))
@@ -268,7 +271,8 @@ impl Run {
 
     /// The job with its input and output.
     fn described(&self, job: Job, Staged { from, into, restorer, .. }: &Staged<'_>) -> Job {
-        let (job, from) = (job.output(into.clone()), from.clone());
+        let job = job.output(into.clone());
+        let from = from.clone();
         let job = if self.keys.is_some() { job.keys(from) } else { job.input(from) };
         let format = restorer.as_ref().map(|restorer| restorer.formats().0);
         format.or(self.output_records).into_iter().fold(job, Job::format)
@@ -324,7 +328,8 @@ fn text(summary: &JobSummary, start: Instant) -> String {
     let JobSummary { input_records, records, tasks, local, again, second_attempts, moved_bytes, .. } =
         summary;
     let mut parts = if summary.is_command {
-        let (all, nodes) = (counted(*input_records, "record"), counted(summary.members.len(), "node"));
+        let all = counted(*input_records, "record");
+        let nodes = counted(summary.members.len(), "node");
         vec![format!("{all} on {nodes}, {} of output", counted(*records, "line"))]
     } else {
         vec![

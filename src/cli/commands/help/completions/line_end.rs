@@ -73,13 +73,15 @@ impl<'a> LineEnd<'a> {
             }
         }
 
-        let (mut before, mut rest) = ("", typed);
+        let mut before = "";
+        let mut rest = typed;
         let fits = if let Some(option) = option {
             Fits::Value(option)
         } else if !only_positionals && typed.starts_with('-') {
             match typed.split_once('=') {
                 Some((name, value)) => {
-                    (before, rest) = (&typed[..=name.len()], value);
+                    before = &typed[..=name.len()];
+                    rest = value;
                     option_named(command, name).map_or(Fits::Nothing, Fits::Value)
                 }
                 None => Fits::Options(command),

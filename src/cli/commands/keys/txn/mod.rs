@@ -123,7 +123,9 @@ fn as_text(steps: &[Step], committed: &Committed) -> String {
 fn parse(input: impl Read + Send) -> Result<Vec<Step>, String> {
     let mut reader =
         Reader::new(input).map_err(|error| format!("standard input: {error}; nothing was changed"))?;
-    let (mut steps, mut bytes, mut number) = (Vec::new(), 0, 1_u64);
+    let mut steps = Vec::new();
+    let mut bytes = 0;
+    let mut number = 1_u64;
     let wrong = |number, mistake: String| format!("line {number}: {mistake}; nothing was changed");
     while let Some(line) = reader.line(MAX_PART_BYTES).map_err(|error| wrong(number, error.to_string()))? {
         bytes += line.len() + 1;
@@ -160,7 +162,8 @@ fn parse(input: impl Read + Send) -> Result<Vec<Step>, String> {
 /// # Errors
 /// The number of parts before the mistake, and a sentence that names it.
 fn split_at_carriage_returns(line: &str) -> Result<Vec<Option<Step>>, (u64, String)> {
-    let (mut parts, mut rest) = (Vec::new(), Some(line));
+    let mut parts = Vec::new();
+    let mut rest = Some(line);
     while let Some(text) = rest {
         let (step, after) = first_step(text).map_err(|mistake| (parts.len() as u64, mistake))?;
         parts.push(step);
@@ -171,7 +174,8 @@ fn split_at_carriage_returns(line: &str) -> Result<Vec<Option<Step>>, (u64, Stri
 
 /// Reads a line with CR as white space: a script has put the last cell of a table with CRLF into it.
 fn as_one_step(line: &str) -> Option<Step> {
-    let (mut all, mut rest) = (Vec::new(), Some(line));
+    let mut all = Vec::new();
+    let mut rest = Some(line);
     while let Some(text) = rest {
         let (words, after) = words::split(text).ok()?;
         all.extend(words);
@@ -222,7 +226,8 @@ fn step(words: &[String], line: &str) -> Result<Step, String> {
 }
 
 fn put_options(mut options: &[&str]) -> Result<(Option<Duration>, Option<FencingToken>), String> {
-    let (mut ttl, mut token) = (None, None);
+    let mut ttl = None;
+    let mut token = None;
     while let [name, value, rest @ ..] = options {
         match *name {
             "--ttl" => ttl = Some(parse_positive_duration(value)?),

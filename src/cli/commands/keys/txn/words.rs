@@ -27,13 +27,15 @@ struct Word {
 /// # Errors
 /// A sentence that names the mistake.
 pub(super) fn split(text: &str) -> Result<(Vec<String>, &str), String> {
-    let (mut words, mut rest) = (Vec::new(), text);
+    let mut words = Vec::new();
+    let mut rest = text;
     loop {
         rest = rest.trim_start_matches(|c: char| c.is_whitespace() && c != '\r');
         if rest.is_empty() || rest.starts_with('\r') {
             return Ok((words, rest));
         }
-        let (mut word, mut chars) = (Word::default(), rest.chars());
+        let mut word = Word::default();
+        let mut chars = rest.chars();
         let read = word.read(&mut chars);
         if word.has_escape && !word.has_plain_backslash {
             return Err(format!(

@@ -66,7 +66,8 @@ struct Inputs<'a> {
 }
 
 pub(super) async fn run(watch: &Watched, session: &Session, output: Output) -> Result<(), Failure> {
-    let (news, mut steps) = (News::default(), Steps::new(watch, session));
+    let news = News::default();
+    let mut steps = Steps::new(watch, session);
     let follow = async {
         loop {
             for change in steps.next().await? {
@@ -81,7 +82,8 @@ pub(super) async fn run(watch: &Watched, session: &Session, output: Output) -> R
 impl Reader for News {
     fn begin(&self) {
         let mut seen = self.seen.borrow_mut();
-        (seen.written, seen.is_behind) = (seen.changes, false);
+        seen.written = seen.changes;
+        seen.is_behind = false;
     }
 
     fn note_key(&self, name: &[u8]) {

@@ -111,10 +111,12 @@ impl Command for Watch {
         if !watch.command.is_empty() {
             return command::run(&watch, &session, output).await;
         }
-        let (mut steps, mut left) = (Steps::new(&watch, &session), watch.most);
+        let mut steps = Steps::new(&watch, &session);
+        let mut left = watch.most;
         let watch = Arc::new(watch);
         while left > 0 {
-            let (watch, changes) = (Arc::clone(&watch), steps.next().await?);
+            let watch = Arc::clone(&watch);
+            let changes = steps.next().await?;
             // A reader that pauses must not stop the requests that are under way.
             let printed = spawn_blocking(move || watch.print_some(changes, left, output)).await;
             left -= printed.map_err(|error| Failure::other(error.to_string()))??;
@@ -153,7 +155,8 @@ impl Steps {
 impl Watched {
     /// Prints at most so many lines. Returns their number.
     fn print_some(&self, changes: Vec<KeyChange>, most: usize, output: Output) -> Result<usize, Failure> {
-        let (mut lines, mut changes) = (0, changes.into_iter());
+        let mut lines = 0;
+        let mut changes = changes.into_iter();
         while lines < most
             && let Some(change) = changes.next()
         {

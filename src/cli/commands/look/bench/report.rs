@@ -137,7 +137,8 @@ impl Report {
         }
         if plan.mix == Mix::Lock {
             let (fewest, most) = self.cycles;
-            let (fewest, most) = (units::count(fewest), units::count(most));
+            let fewest = units::count(fewest);
+            let most = units::count(most);
             let ratio = self.unevenness();
             let _ =
                 write!(text, "\nfairness  {fewest} to {most} cycles in each lane ({ratio:.2} times as many)");

@@ -143,13 +143,15 @@ async fn read(
     client: &Client,
     target: &Target,
 ) -> Result<(Checkup, SwarmReading), Error> {
-    let (view, secret) = (named_view(client).await?, connection.secret());
+    let view = named_view(client).await?;
+    let secret = connection.secret();
     let dials = view.holders().take(MAX_DIALLED).map(|member| async {
         let ticket = Ticket::of_node(&view.name, Some(view.swarm), secret.as_ref(), &member.addresses);
         (member.node, dial(member, ticket, target).await)
     });
     let dialled = join_all(MAX_DIALLED, dials).await;
-    let (here, interfaces) = (connection.local_nodes().to_vec(), Interfaces::read());
+    let here = connection.local_nodes().to_vec();
+    let interfaces = Interfaces::read();
     let checkup = checkup(client, view.clone(), &here).await;
     let statuses = [&checkup.statuses[..], &checkup.without_data].concat();
     let elsewhere = view.members.iter().filter(|member| !here.contains(&member.node));
@@ -233,7 +235,8 @@ fn links(SwarmReading { view, statuses, here, misleading, .. }: &SwarmReading) -
             "on another machine, `roundtable login` and then `roundtable doctor` check the way to this one";
         return Finding::note("links", "no node on another machine to check with", fix);
     }
-    let (mut apart, mut is_misled) = (Vec::new(), false);
+    let mut apart = Vec::new();
+    let mut is_misled = false;
     for our in ours {
         let is_needed = status(our.node).map(|status| needs_link(view, status));
         let needed =

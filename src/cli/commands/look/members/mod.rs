@@ -210,7 +210,8 @@ fn problems_text(problems: &[Problem]) -> String {
 
 /// The partitions that the swarm should grow to, if it has more members with data than half its partitions.
 fn due_partitions(view: &SwarmView) -> Option<u32> {
-    let (mut enough, holders) = (view.partitions, view.holders().count());
+    let mut enough = view.partitions;
+    let holders = view.holders().count();
     while (enough as usize) < 2 * holders && 2 * enough <= MAX_PARTITIONS {
         enough *= 2;
     }

@@ -26,7 +26,8 @@ const MAX_NAMED: usize = 16;
 /// Keeps the file at `path` if it is a backup of another swarm than `ours`, and says so.
 pub(super) async fn keep_if_of_other_swarm(path: &Path, ours: SwarmId) -> Result<(), Failure> {
     let Some(header) = header_of(path).await.filter(|header| header.swarm != ours) else { return Ok(()) };
-    let (shown, name) = (path.display(), visible(header.name.as_bytes()));
+    let shown = path.display();
+    let name = visible(header.name.as_bytes());
     let theirs = format!("a backup of another swarm, `{name}` {}", header.swarm);
     let kept = keep(path).map_err(|error| {
         Failure::other(format!(
@@ -82,7 +83,8 @@ fn hidden_copies(directory: &Path) -> Vec<(u64, PathBuf)> {
 
 /// Gives the file a hidden name, and returns that. It needs no room on the disk.
 fn keep(path: &Path) -> io::Result<PathBuf> {
-    let (latest, largest) = (hidden_beside(path, LATEST), hidden_beside(path, LARGEST));
+    let latest = hidden_beside(path, LATEST);
+    let largest = hidden_beside(path, LARGEST);
     let length = |path| fs::symlink_metadata(path).ok().map(|found| found.len());
     if length(&latest) > length(&largest) {
         rename(&latest, &largest)?;

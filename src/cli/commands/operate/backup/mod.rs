@@ -122,9 +122,11 @@ impl Command for Backup {
             ..
         } = &summary;
         let text = || {
-            let (keys, bytes) = (counted(*keys, "key"), units::bytes(*bytes));
+            let keys = counted(*keys, "key");
+            let bytes = units::bytes(*bytes);
             let took = units::duration(took);
-            let (mut with, without) = (with_datasets(*datasets, *scripts), without(&summary));
+            let mut with = with_datasets(*datasets, *scripts);
+            let without = without(&summary);
             if summary.tickets > 0 {
                 with = format!("{with}, {}", counted(summary.tickets, "ticket"));
             }
@@ -196,7 +198,8 @@ impl Backup {
         let progress = |progress: BackupProgress| {
             bar.set_length(u64::from(progress.of));
             bar.set_position(u64::from(progress.partitions));
-            let (keys, bytes) = (counted(progress.keys, "key"), units::bytes(progress.bytes));
+            let keys = counted(progress.keys, "key");
+            let bytes = units::bytes(progress.bytes);
             bar.set_message(format!("{keys}, {bytes}"));
         };
         let mut file: &mut (dyn AsyncWrite + Unpin + Send) =
@@ -221,7 +224,8 @@ pub(crate) fn warn_if_stale(is_stale: bool, missing: &[PartitionId]) {
         );
     }
     if !missing.is_empty() {
-        let (count, numbers) = (counted(missing.len(), "partition"), units::ranges(missing));
+        let count = counted(missing.len(), "partition");
+        let numbers = units::ranges(missing);
         note(&format!(
             "roundtable: it lacks the keys of {count} of which no copy was within reach: {numbers}"
         ));

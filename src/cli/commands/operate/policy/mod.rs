@@ -40,8 +40,10 @@ async fn apply(
 ) -> Result<Vec<NodeStatus>, Failure> {
     client.ask(view.node, ChangePolicy { swarm: view.swarm, change }).await?;
     let followed = async {
-        let (mut last_note, mut noted_at) = (String::new(), Instant::now());
-        let (mut fewest, mut stalled_since) = (usize::MAX, Instant::now());
+        let mut last_note = String::new();
+        let mut noted_at = Instant::now();
+        let mut fewest = usize::MAX;
+        let mut stalled_since = Instant::now();
         loop {
             sleep(LOOK_INTERVAL).await;
             let view = client.view().await.map_err(|error| {
@@ -62,7 +64,8 @@ async fn apply(
             let holdup = Holdup::find(&view, &statuses, &open, change);
             let text = format!("waiting for {}: {holdup}", units::partitions(open.len()));
             if open.len() < fewest || holdup == Holdup::Copying {
-                (fewest, stalled_since) = (open.len(), Instant::now());
+                fewest = open.len();
+                stalled_since = Instant::now();
             } else if stalled_since.elapsed() >= STALL_LIMIT {
                 let code = if holdup == Holdup::NoQuorum { Code::NoQuorum } else { Code::Failed };
                 let message = format!("gave up {text}; the members then complete the change by themselves");
@@ -70,7 +73,8 @@ async fn apply(
             }
             if text != last_note && noted_at.elapsed() >= NOTE_INTERVAL {
                 note(&text);
-                (last_note, noted_at) = (text, Instant::now());
+                last_note = text;
+                noted_at = Instant::now();
             }
         }
     };

@@ -53,7 +53,8 @@ impl Command for Replicas {
         };
         // After a restart, the ring lacks the members that are not back yet. They still have their replicas.
         let holders = view.members.iter().filter(|member| member.on_ring || member.since_ms.is_none());
-        let (count, nodes) = (count.get(), holders.count());
+        let count = count.get();
+        let nodes = holders.count();
         let lack =
             if nodes < count { format!(" once it has {count} nodes; it has {nodes}") } else { String::new() };
         output.answer(
@@ -114,7 +115,8 @@ pub(crate) async fn note_other_count(node: &Node, told: Option<ReplicaCount>) {
     if let Ok(count) = replica_count(&node.client().erased(), node.id()).await
         && count != told
     {
-        let (count, told) = (count.get(), told.get());
+        let count = count.get();
+        let told = told.get();
         note(&format!(
             "--replicas counts only for a new swarm: this one keeps {count}; `roundtable replicas {told}` changes that"
         ));

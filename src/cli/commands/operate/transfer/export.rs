@@ -173,7 +173,8 @@ impl Command for Export {
 /// Prints nothing until an export into a file is of one moment.
 async fn print_atomic(client: &Client, prefix: &[u8], lines: &mut Lines) -> Result<(), Failure> {
     let export = |reader: Client| async move {
-        let (file, keys) = (spool()?, Cell::new(0));
+        let file = spool()?;
+        let keys = Cell::new(0);
         match export_to(&file, &reader, prefix, |_| keys.set(keys.get() + 1)).await {
             // A large collection may have changed: then the check fails, and the export begins again.
             Err(failure) if failure.code == Code::Failed => Ok(Err(failure)),
@@ -311,14 +312,16 @@ async fn large(
         })
     };
     let head = if kind == Kind::Stream { ask(Action::Head).await?.strings } else { Vec::new() };
-    let (head, mut skip) = (strings(&head).next().and_then(Head::decode), 0);
+    let head = strings(&head).next().and_then(Head::decode);
+    let mut skip = 0;
     while skip < length {
         // The most elements that `import` of release 0.1.1 adds at once, less one for a stream's head.
         let limit = MAX_NAMED as u64 - 1;
         let page = ask(Action::Range { span: Span::ALL, reverse: false, skip, limit }).await?.strings;
         let next = skip + strings(&page).count().max(1) as u64;
         let value = &if kind == Kind::Hash { strings(&page).flatten().copied().collect() } else { page };
-        let (head, ttl_ms) = (head.filter(|_| next >= length), ttl_ms.filter(|_| skip == 0));
+        let head = head.filter(|_| next >= length);
+        let ttl_ms = ttl_ms.filter(|_| skip == 0);
         print(Shown { kind, value, head, ttl_ms, continues: skip > 0 })?;
         skip = next;
     }

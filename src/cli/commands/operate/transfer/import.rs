@@ -67,7 +67,8 @@ impl Command for Import {
 
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
-        let (if_absent, timeout) = (self.if_absent, target.timeout);
+        let if_absent = self.if_absent;
+        let timeout = target.timeout;
         let opened = spawn_blocking(move || self.open(timeout)).await.map_err(io::Error::from)?;
         let (queue, total) = opened.map_err(|why| Failure::other(format!("not imported: {why}")))?;
         let writer = ImportWriter::new(&session.client, if_absent, counting("imported", total));

@@ -134,7 +134,8 @@ pub(super) fn line(key: &Key, shown: Shown<'_>) -> serde_json::Result<String> {
 }
 
 fn encoded(key: &Key, shown: Shown<'_>, value_encoding: BytesEncoding) -> serde_json::Result<String> {
-    let (key_encoding, text) = (BytesEncoding::of([&key.name[..]]), |bytes| value_encoding.encode(bytes));
+    let key_encoding = BytesEncoding::of([&key.name[..]]);
+    let text = |bytes| value_encoding.encode(bytes);
     let mut line = RecordJson {
         key: key_encoding.encode(&key.name),
         database: (!key.is_plain()).then_some(key.database),
@@ -240,7 +241,8 @@ fn elements(kind: Kind, items: Vec<String>, encoding: BytesEncoding) -> Result<V
             _ => format!("a {} needs at least one item", kind.name()),
         });
     }
-    let (mut items, mut elements) = (items.into_iter(), Vec::new());
+    let mut items = items.into_iter();
+    let mut elements = Vec::new();
     while let Some(item) = items.next() {
         let item = encoding.decode("an item", item)?;
         elements.push(match if has_pairs { items.next() } else { None } {

@@ -72,7 +72,9 @@ pub(super) struct OtherStores {
 
 impl OtherStores {
     pub(super) fn consul_key(&mut self, found: ConsulKey, sink: Sink<'_>) -> Result<(), String> {
-        let (key, flags, scope) = (found.key.into(), found.flags, (found.partition, found.namespace));
+        let key = found.key.into();
+        let flags = found.flags;
+        let scope = (found.partition, found.namespace);
         if *self.scope.get_or_insert_with(|| scope.clone()) != scope {
             let why = "it has another namespace or partition than the first key, and their names may collide";
             return sink(SourceItem::LeftOut(key, why.to_owned()));

@@ -51,9 +51,10 @@ impl ImportQueue {
     pub(super) fn of(
         source: impl FnOnce(Sink<'_>) -> Result<(), String> + Send + 'static,
     ) -> io::Result<Self> {
-        let ((sender, items), room) =
-            (mpsc::channel(MAX_ROUND_WRITES), Arc::new(Semaphore::new(MAX_ROUND_BYTES)));
-        let (queue, runtime) = (Self { items, room: Arc::clone(&room) }, tokio::runtime::Handle::current());
+        let (sender, items) = mpsc::channel(MAX_ROUND_WRITES);
+        let room = Arc::new(Semaphore::new(MAX_ROUND_BYTES));
+        let queue = Self { items, room: Arc::clone(&room) };
+        let runtime = tokio::runtime::Handle::current();
         std::thread::Builder::new().name("import".to_owned()).spawn(move || {
             let end = source(&mut |found| {
                 let at_once = room.try_acquire_many(found.bytes());
@@ -69,7 +70,9 @@ impl ImportQueue {
 
     /// Waits for the source. Returns all that it has found since the last call, and how it has ended, if it has.
     pub(super) async fn take(&mut self) -> (Vec<SourceItem>, Option<Result<(), String>>) {
-        let (mut queued, mut all, mut end) = (Vec::new(), Vec::new(), None);
+        let mut queued = Vec::new();
+        let mut all = Vec::new();
+        let mut end = None;
         if self.items.recv_many(&mut queued, MAX_ROUND_WRITES).await == 0 {
             end = Some(Err("the reader of the input has crashed".to_owned()));
         }

@@ -73,7 +73,8 @@ impl Record {
         if self.key.check().is_err() {
             return Err(format!("a key needs 1 to {MAX_KEY_BYTES} bytes"));
         }
-        let (ttl_ms, expires) = (self.ttl_ms, self.ttl_ms.is_some());
+        let ttl_ms = self.ttl_ms;
+        let expires = self.ttl_ms.is_some();
         if self.kind == Kind::String {
             let value = self.elements.pop().unwrap_or_default();
             if value.len() > MAX_VALUE_BYTES {
@@ -109,7 +110,8 @@ impl Record {
         if self.kind != Kind::Stream {
             return Ok(());
         }
-        let (least, ids) = (head_of(&self.elements), self.elements.iter().map(|entry| split_id(entry).0));
+        let least = head_of(&self.elements);
+        let ids = self.elements.iter().map(|entry| split_id(entry).0);
         let head = self.head.unwrap_or(least);
         if head.last < least.last
             || head.added < least.added

@@ -29,7 +29,8 @@ pub(super) async fn print(
     let mut file = open(path).await?;
     let mut reader = verified(&mut file).await.map_err(|error| unreadable(path, &error))?;
     warn_if_stale(reader.contents().method == BackupMethod::Stale, &reader.contents().missing);
-    let (mut pieces, mut elsewhere) = (Vec::new(), 0_u64);
+    let mut pieces = Vec::new();
+    let mut elsewhere = 0_u64;
     while let Some(keys) = reader.next_keys(prefix).await.map_err(|error| unreadable(path, &error))? {
         for item in keys.imports() {
             if item.whole_key().is_some_and(|key| databases.contains(&key.database)) {
@@ -79,7 +80,8 @@ pub(super) async fn summarize(path: &Path, prefix: &[u8], output: Output) -> Res
     let unreadable = |error| unreadable(path, &error);
     let mut file = open(path).await?;
     let mut reader = verified(&mut file).await.map_err(unreadable)?;
-    let (mut databases, mut kinds) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
+    let mut databases = BTreeMap::<_, u64>::new();
+    let mut kinds = BTreeMap::<_, u64>::new();
     while let Some(keys) = reader.next_keys(prefix).await.map_err(unreadable)? {
         for item in keys.imports() {
             let (database, kind) = match item {
@@ -94,9 +96,10 @@ pub(super) async fn summarize(path: &Path, prefix: &[u8], output: Output) -> Res
         }
     }
     let scripts = reader.count_datasets(SCRIPT_PREFIX.as_bytes()).await.map_err(unreadable)?;
-    let (keys, datasets) = (kinds.values().sum::<u64>(), reader.index.datasets.len() as u64 - scripts);
-    let (header, BackupContents { taken_ms: taken, method, missing, .. }) =
-        (reader.header(), reader.contents().clone());
+    let keys = kinds.values().sum::<u64>();
+    let datasets = reader.index.datasets.len() as u64 - scripts;
+    let header = reader.header();
+    let BackupContents { taken_ms: taken, method, missing, .. } = reader.contents().clone();
     let text = || {
         let mut lines = vec![
             format!("a sound backup of the swarm `{}` {}", visible(header.name.as_bytes()), header.swarm),

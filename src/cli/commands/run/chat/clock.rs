@@ -19,7 +19,8 @@ pub(super) fn ago(ms: u64) -> Option<String> {
 fn shown(at_ms: u64, now_ms: u64, zone: Option<FixedOffset>) -> Option<String> {
     let offset = zone.or(FixedOffset::east_opt(0))?;
     let local = |ms: u64| Some(DateTime::from_timestamp_millis(ms.try_into().ok()?)?.with_timezone(&offset));
-    let (at, now) = (local(at_ms)?, local(now_ms)?);
+    let at = local(at_ms)?;
+    let now = local(now_ms)?;
     let is_today = at.date_naive() == now.date_naive();
     let day = if is_today { String::new() } else { format!("{} {} ", at.weekday(), at.day()) };
     Some(format!("{day}{:02}:{:02}{}", at.hour(), at.minute(), if zone.is_some() { "" } else { " UTC" }))

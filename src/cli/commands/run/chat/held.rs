@@ -24,7 +24,8 @@ pub(super) struct Held {
 
 impl Held {
     pub(super) fn new(screen: Screen) -> Self {
-        let (guards, wanted) = (VecMap::new(), VecMap::new());
+        let guards = VecMap::new();
+        let wanted = VecMap::new();
         Self { screen, guards, wanted, waits: JoinSet::new(), reports: JoinSet::new() }
     }
 
@@ -52,7 +53,8 @@ impl Held {
                 Ok(answer)
             }
             Err(LockError::NotAcquired { .. }) if is_person => {
-                let (lock, wanted) = (lock(), name.clone());
+                let lock = lock();
+                let wanted = name.clone();
                 let wait = self.waits.spawn(async move { (wanted, lock.acquire().await) });
                 let answer = format!("`{name}` is taken: you wait for it, and can go on; /unlock gives up");
                 self.wanted.insert(name, wait);
@@ -114,7 +116,8 @@ impl Held {
     /// Keeps a guard, shows `news` of it, and later reports its loss.
     fn keep(&mut self, name: String, guard: LockGuard, news: Option<String>) {
         while self.reports.try_join_next().is_some() {}
-        let (lost, screen) = (guard.lost(), self.screen.clone());
+        let lost = guard.lost();
+        let screen = self.screen.clone();
         let loss = format!("you have lost the lock `{name}`");
         // A closed screen ends the chat elsewhere.
         let report = self.reports.spawn(boxed(async move {

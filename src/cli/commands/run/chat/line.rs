@@ -310,7 +310,8 @@ fn legacy(name: &str, words: &[&str]) -> Option<Result<ChatInput, String>> {
             } else {
                 version(expected).map(WriteCondition::Version)
             };
-            let (key, value) = (key.to_owned(), value.to_owned());
+            let key = key.to_owned();
+            let value = value.to_owned();
             Some(condition.map(|condition| ChatInput::Put {
                 key,
                 value,
@@ -329,7 +330,8 @@ fn legacy(name: &str, words: &[&str]) -> Option<Result<ChatInput, String>> {
 
 /// The value is all between the key and the options, as it was typed. Only a single word loses its quotes.
 fn put(key: String, mut words: &[Word<'_>]) -> Result<ChatInput, String> {
-    let (mut condition, mut ttl) = (None, None);
+    let mut condition = None;
+    let mut ttl = None;
     loop {
         words = match words {
             [rest @ .., last] if !rest.is_empty() && last.typed == "--if-absent" && condition.is_none() => {

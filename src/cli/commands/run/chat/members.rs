@@ -79,7 +79,8 @@ fn changes(before: &SwarmView, now: &SwarmView, details: &MemberDetails) -> Vec<
     let standings = |view: &SwarmView| -> VecMap<NodeId, &'static str> {
         view.members.iter().map(|member| (member.node, standing(member))).collect()
     };
-    let (old, new) = (standings(before), standings(now));
+    let old = standings(before);
+    let new = standings(now);
     let alive = alive(now);
     let changed = new.iter().filter(|(node, standing)| {
         let was = old.get(node).copied();

@@ -153,7 +153,8 @@ impl Visit {
         tasks.spawn(boxed(greet(room.clone(), people, setting.screen.clone())));
         tasks.spawn(boxed(members::follow(session.client.clone(), view, setting.screen.clone())));
         tasks.spawn(boxed(stay(room.clone(), nick_receiver, setting.from)));
-        let (outdated, screen) = (session.outdated_secret(), setting.screen.clone());
+        let outdated = session.outdated_secret();
+        let screen = setting.screen.clone();
         // A closed screen ends the chat elsewhere.
         tasks.spawn(boxed(async move { drop(screen.show(&outdated.await.text()).await) }));
         Ok(Self { room, shown, said: 0, nick, tasks })
@@ -197,7 +198,9 @@ impl Talk {
 
     /// Executes lines until the user leaves. A script fails at its end if one of its lines has.
     async fn follow(&mut self, input: &mut Input, commands: &[&str]) -> Result<(), Failure> {
-        let (mut first_failure, mut failures, mut changes) = (None, 0_u64, false);
+        let mut first_failure = None;
+        let mut failures = 0_u64;
+        let mut changes = false;
         let is_typed = self.setting.screen.is_typed_at();
         let parse = |text: &str| if is_typed { line::parse_typed(text, commands) } else { line::parse(text) };
         for number in 1_u64.. {
@@ -252,7 +255,8 @@ impl Talk {
         Ok(Some(match line {
             ChatInput::Empty | ChatInput::Quit => return Ok(None),
             ChatInput::Say(text) => {
-                let (nick, from) = (self.setting.nick.clone(), self.setting.from);
+                let nick = self.setting.nick.clone();
+                let from = self.setting.from;
                 let message = room::ChatMessage { nick, text, from, age_ms: None };
                 self.visit.say(&message).await.map_err(not_sent)?;
                 return Ok(None);

@@ -233,7 +233,8 @@ impl Listener {
             if let Some((number, line)) = self.waiting.pop_front() {
                 return Ok(Heard::Message(number, line));
             }
-            let (client, key) = (&self.room.client, self.room.key("head"));
+            let client = &self.room.client;
+            let key = self.room.key("head");
             let head = match client.wait_for_change(key.clone(), self.version).await {
                 Ok(Some(head)) => Some(head),
                 // At its deadline, a wait doesn't tell a counter that is unchanged from one that is gone. And a failover

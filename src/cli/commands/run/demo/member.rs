@@ -67,7 +67,8 @@ impl Member {
 
 /// Runs a node until standard input ends.
 pub(super) async fn run(target: &Target) -> Result<(), Failure> {
-    let (mut input, mut nothing) = (tokio::io::stdin(), tokio::io::sink());
+    let mut input = tokio::io::stdin();
+    let mut nothing = tokio::io::sink();
     tokio::select! {
         ended = tokio::io::copy(&mut input, &mut nothing) => Ok(ended.map(drop)?),
         failed = serve(target) => failed,

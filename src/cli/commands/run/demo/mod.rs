@@ -121,7 +121,8 @@ impl Demo {
         write_line(&format!("\n{}", output.bold("Start")))?;
         start(self.nodes, target, members).await?;
         let sessions = (connect(target).await?, connect(target).await?);
-        let (first, second) = (with_max_deadline(&sessions.0), with_max_deadline(&sessions.1));
+        let first = with_max_deadline(&sessions.0);
+        let second = with_max_deadline(&sessions.1);
         copied(&first).await?;
         write_line("  every key is on 3 nodes now, so any one node may crash")?;
 

@@ -44,7 +44,8 @@ pub(super) fn risk(words: &[String]) -> Risk {
     // After a wrapper's option, the word may be that option's value.
     let is_command = command == 0 || !words[command - 1].starts_with('-') || words[command - 1] == "--";
     let risk_at = |at: usize| {
-        let (word, arguments) = (words[at], &words[at + 1..]);
+        let word = words[at];
+        let arguments = &words[at + 1..];
         let risk = match INTERPRETERS.iter().find(|(names, _)| is_one_of(word, names)) {
             Some((_, code)) => of_interpreter(code, is_one_of(word, &AWKS), arguments),
             None if is_one_of(word, &SHELLS) => of_shell(arguments),
@@ -62,14 +63,18 @@ pub(super) fn risk(words: &[String]) -> Risk {
 }
 
 fn of_shell(arguments: &[&str]) -> Risk {
-    let (mut values, mut after_long_option) = (0, false);
+    let mut values = 0;
+    let mut after_long_option = false;
     for (at, word) in arguments.iter().enumerate().take_while(|(_, word)| !is_record(word) && !is_input(word))
     {
         match word.strip_prefix(['-', '+']) {
             Some(long) if long.starts_with('-') => after_long_option = long != "-" && !long.contains('='),
             // With `-s`, the script is standard input.
             Some(letters) if letters.contains('s') => break,
-            Some(letters) => (values, after_long_option) = (letters.matches(['o', 'O']).count(), false),
+            Some(letters) => {
+                values = letters.matches(['o', 'O']).count();
+                after_long_option = false;
+            }
             None if values > 0 => values -= 1,
             None if after_long_option && arguments[at..].iter().any(|it| it.starts_with('-')) => {
                 return of_shell(&arguments[at + 1..]).min(Risk::Unclear);
@@ -82,7 +87,9 @@ fn of_shell(arguments: &[&str]) -> Risk {
 
 /// `code` has the letters of the options that take code.
 fn of_interpreter(code: &str, is_awk: bool, arguments: &[&str]) -> Risk {
-    let (mut sure, mut has_script, mut before) = (Risk::Certain, false, "");
+    let mut sure = Risk::Certain;
+    let mut has_script = false;
+    let mut before = "";
     for word in arguments {
         if *word == "--" && has_script {
             return Risk::None;
@@ -112,7 +119,8 @@ fn of_interpreter(code: &str, is_awk: bool, arguments: &[&str]) -> Risk {
             Some(option) => {
                 let is_like_script =
                     word.contains(['.', '/', '{']) && !word.contains('=') || matches!(option, "f" | "m");
-                (sure, has_script) = (Risk::Unclear, has_script || is_like_script);
+                sure = Risk::Unclear;
+                has_script = has_script || is_like_script;
             }
             // Further words are for the script.
             None => return Risk::None,

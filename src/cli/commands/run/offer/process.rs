@@ -62,7 +62,8 @@ impl Processes {
         limit: u64,
         stop: CancellationToken,
     ) -> CommandEnd {
-        let (processes, copy) = (self.clone(), record.clone());
+        let processes = self.clone();
+        let copy = record.clone();
         let started = stop.run_until_cancelled(spawn_blocking(move || processes.start(&copy, cells))).await;
         let command = match started.and_then(Result::ok).unwrap_or(Err(WorkError::Ended)) {
             Ok(started) => started,

@@ -79,7 +79,8 @@ impl Install {
         let old = service.record()?;
         let plan = self.plan(old.as_ref(), target)?;
         let old_text = old.as_ref().map(|_| fs::read_to_string(&service.unit)).transpose()?;
-        let (begins, own_binary) = (plan.begins, std::env::current_exe()?);
+        let begins = plan.begins;
+        let own_binary = std::env::current_exe()?;
         // Cargo marks the directories that `cargo clean` removes.
         let is_copied = own_binary.ancestors().any(|directory| directory.join("CACHEDIR.TAG").exists());
         let binary = if is_copied { service.directory.join("roundtable") } else { own_binary.clone() };
@@ -141,7 +142,9 @@ impl Install {
         } else {
             ""
         };
-        let (unit, log, state) = (&service.unit, &service.log(), super::state(is_ready));
+        let unit = &service.unit;
+        let log = &service.log();
+        let state = super::state(is_ready);
         Ok(output.answer(
             || {
                 format!(
@@ -237,7 +240,8 @@ impl Plan {
 
     /// Checks that the service goes on as the same node, in the same swarm.
     fn check_amendment(&mut self, asked: &StartPlan) -> Result<(), Failure> {
-        let (record, directory) = (&mut self.record, &self.up.data_dir);
+        let record = &mut self.record;
+        let directory = &self.up.data_dir;
         let moves = record.directory != *directory || (directory.is_none() && !self.up.in_memory);
         if let Some(why) = record.obstacle().filter(|_| !moves || record.end.is_some()) {
             return Err(refusal(why));

@@ -217,7 +217,8 @@ impl NodeService {
 
     async fn status(&self, target: &Target, output: Output) -> Result<(), Failure> {
         let record = self.record()?.ok_or_else(|| self.not_installed())?;
-        let (runs, obstacle) = (self.control("is-active").is_ok(), record.obstacle());
+        let runs = self.control("is-active").is_ok();
+        let obstacle = record.obstacle();
         let is_ready = runs && obstacle.is_none() && is_in_swarm(&record);
         let health = self.status_line().filter(|_| obstacle.is_none());
         let (problems, verdict) = if is_ready {
@@ -233,7 +234,8 @@ impl NodeService {
             None if runs => state(is_ready).to_owned(),
             None => format!("the node doesn't run. `{}` starts it.", record.command("restart")),
         };
-        let (swarm, log) = (record.swarm.map(|id| id.to_string()), self.log());
+        let swarm = record.swarm.map(|id| id.to_string());
+        let log = self.log();
         let lines = [
             ("verdict", verdict.as_ref().map(MayStop::text)),
             ("reported", health.clone()),

@@ -90,8 +90,8 @@ fn joined(record: &Record) -> Vec<Hidden<String>> {
 
 /// Whether an address or a name that the service joins leads to this machine.
 pub(super) async fn joins_this_machine(record: &Record) -> bool {
-    let (interfaces, (_tickets, addresses)) =
-        (Interfaces::read(), split(&joined(record)).unwrap_or_default());
+    let interfaces = Interfaces::read();
+    let (_tickets, addresses) = split(&joined(record)).unwrap_or_default();
     for address in addresses.iter().filter_map(|text| canonical(text).ok()) {
         if let Ok(Ok(mut found)) = timeout(ANSWER_LIMIT, lookup_host(plain_address(&address))).await
             && found.any(|it| interfaces.is_inward(&it.to_string()))

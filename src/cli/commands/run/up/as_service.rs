@@ -132,7 +132,8 @@ pub(super) async fn register_outside_tmp(node: &Node, target: &Target) {
     else {
         return;
     };
-    let (id, mut copy) = (node.id().to_string(), None::<Registered>);
+    let id = node.id().to_string();
+    let mut copy = None::<Registered>;
     loop {
         // After a failure, the next round tries again.
         match (usual.nodes(node.swarm_name()).into_iter().find(|it| it.node == id), &mut copy) {

@@ -36,7 +36,8 @@ impl Up {
         target: &Target,
         output: Output,
     ) -> Result<StartPlan, Failure> {
-        let (join, secret) = (given(&self.join)?, secret(target)?);
+        let join = given(&self.join)?;
+        let secret = secret(target)?;
         let mut facts = Facts { starter, meant, join, secret, ..Facts::default() };
         self.check_before_code(&StartPlan::as_asked(self, &facts)?, target)?;
         facts.is_by_code = has_code(&facts.join);
@@ -56,7 +57,8 @@ impl Up {
                 return Err(Failure::new(Code::Usage, EXPECTS_STRANGERS));
             }
             let join = others.choose(&target.swarm, output).await?;
-            (facts.is_by_code, facts.is_alone) = (!join.is_empty(), join.is_empty());
+            facts.is_by_code = !join.is_empty();
+            facts.is_alone = join.is_empty();
             facts.join.extend(join);
         }
         StartPlan::of(self, &facts)
@@ -87,7 +89,8 @@ impl Up {
     /// Whether the node will be the first one of a new swarm with a secret that no other machine knows.
     fn begins_alone(&self, plan: &StartPlan, target: &Target) -> Result<bool, Failure> {
         let may_create = !plan.only_joins && plan.join.is_empty() && self.backup.restore.is_none();
-        let (directory, swarm) = (target.runtime_dir.as_deref(), &target.swarm);
+        let directory = target.runtime_dir.as_deref();
+        let swarm = &target.swarm;
         Ok(may_create
             && plan.lan
             && !plan.open
@@ -117,8 +120,8 @@ fn note_earlier_joins(target: &Target) {
 
 impl StartPlan {
     async fn look_at(&self, service: Record, target: &Target) -> Result<Neighbour, Failure> {
-        let (own_swarm, has_usable_data) =
-            (self.swarm_of_own_data(target)?, service.directory.is_some() && service.obstacle().is_none());
+        let own_swarm = self.swarm_of_own_data(target)?;
+        let has_usable_data = service.directory.is_some() && service.obstacle().is_none();
         let mut neighbour = Neighbour { service, own_swarm, has_usable_data, down: None };
         if self.needs_node_of(&neighbour) {
             neighbour.down = neighbour.service.wait_for_node(target.timeout).await.err();
@@ -147,8 +150,10 @@ impl StartPlan {
 
     /// Which of the default directories the node may use.
     pub(super) fn request(&self, target: &Target) -> DirectoryRequest {
-        let (join, tickets) = (self.join.clone(), &self.tickets);
-        let (directory, swarm) = (target.runtime_dir.as_deref(), &target.swarm);
+        let join = self.join.clone();
+        let tickets = &self.tickets;
+        let directory = target.runtime_dir.as_deref();
+        let swarm = &target.swarm;
         let (running, running_in) = if join.is_empty() {
             (running_here(directory, swarm), swarms_here(directory, swarm))
         } else {

@@ -79,7 +79,8 @@ impl Given {
 
     /// The words of an option, if it was given. Paths become absolute.
     fn words(&self, option: &Arg) -> io::Result<Vec<OsString>> {
-        let (Hidden(matches), id) = (&self.0, option.get_id().as_str());
+        let Hidden(matches) = &self.0;
+        let id = option.get_id().as_str();
         let is_given = matches.ids().any(|known| known == id)
             && matches.value_source(id) != Some(ValueSource::DefaultValue);
         let Some(long) = option.get_long().filter(|_| is_given) else { return Ok(Vec::new()) };

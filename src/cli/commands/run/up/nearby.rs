@@ -125,7 +125,9 @@ impl OtherSwarms {
         if !address.contains("/tcp/") || self.asked.len() >= MAX_SWARMS {
             return false;
         }
-        let (name, address, event) = (name.to_owned(), address.clone(), event.clone());
+        let name = name.to_owned();
+        let address = address.clone();
+        let event = event.clone();
         let asked = async move {
             let mut found = swarm_at(&address, &name).await;
             if found.is_none() {

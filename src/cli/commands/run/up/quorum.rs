@@ -26,7 +26,8 @@ pub(crate) async fn cure(node: &Node) -> Cure {
     let client = node.client().erased();
     let Ok(view) = named_view(&client).await else { return Cure::default() };
     let checkup = Checkup::look(&client, view, Purpose::Quorum).await;
-    let (loss, view) = (checkup.quorum_loss(), &checkup.view);
+    let loss = checkup.quorum_loss();
+    let view = &checkup.view;
     let absent = loss.missing();
     let returning = absent.iter().filter(|node| loss.may_start(**node)).count();
     Cure {

@@ -284,7 +284,8 @@ fn introduce(node: &Node, storage: &Storage, output: Output) -> io::Result<()> {
             format!("node {} listens on {}{}", node.id(), plain.join(", "), kept.unwrap_or_default())
         },
         || {
-            let (node, data_dir) = (node.id().to_string(), storage.path());
+            let node = node.id().to_string();
+            let data_dir = storage.path();
             EventJson::Started { node, addresses: &addresses, data_dir }.json()
         },
     )

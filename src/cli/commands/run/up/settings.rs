@@ -161,7 +161,8 @@ impl NodeRun<'_> {
 
     /// Saves the settings of a node that answers Redis and HTTP clients at these addresses.
     pub(super) fn save_settings(&self, started: &Started, serves: [Option<SocketAddr>; 2], target: &Target) {
-        let (Started { node, share, last, others, .. }, home) = (started, started.home.as_deref());
+        let Started { node, share, last, others, .. } = started;
+        let home = started.home.as_deref();
         if last.weight == Some(0) && share.weight != Some(0) {
             note(&format!(
                 "WARNING: this node had the weight 0, and now takes data and votes, so the swarm may need it. To \

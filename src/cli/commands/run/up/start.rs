@@ -68,8 +68,8 @@ pub(super) async fn run_node(
     wait_for_addresses(&up.listen).await;
     // Open the ports first: that may fail, and an invitation's code can be used only once.
     let ports = up.open_ports(service.as_ref(), target).await?;
-    let (starter, mut others) =
-        (service.as_ref().map_or(Starter::User, OwnService::starter), OtherSwarms::new(service.is_some()));
+    let starter = service.as_ref().map_or(Starter::User, OwnService::starter);
+    let mut others = OtherSwarms::new(service.is_some());
     let plan = &up.plan(starter, meant, &mut others, target, output).await?;
     plan.note.as_deref().inspect(|text| note(text));
     let backup = up.backup.id(plan, target).await?;
@@ -91,7 +91,8 @@ pub(super) async fn run_node(
     let mut ports = run.settle_ports(ports, &started).await?;
     up.backup.restore(&started.node, restores_anew, target, &mut signals, output).await?;
     loop {
-        let (id, share) = (started.node.id(), started.share.clone());
+        let id = started.node.id();
+        let share = started.share.clone();
         if run.serve((started, storage.clone()), ports, &mut others, &mut signals, target, output).await?
             == Ending::Asked
         {
@@ -99,8 +100,8 @@ pub(super) async fn run_node(
         }
         let directory = storage.path().ok_or_else(|| Failure::other(REMOVED))?;
         note("joining as a new node");
-        let (last, opened) =
-            (SavedSettings::read(directory), up.open_ports(run.service.as_ref(), target).await?);
+        let last = SavedSettings::read(directory);
+        let opened = up.open_ports(run.service.as_ref(), target).await?;
         started = Started { last, ..run.start_at(run.builder(target), Some(directory), share).await? };
         if started.node.id() == id {
             return Err(Failure::other(

@@ -45,7 +45,8 @@ impl Storage {
 
     /// What to do without a quorum; `None` if no node is missing. The steps that lose nothing come first.
     pub(super) fn advice(&self, cure: &Cure) -> Option<String> {
-        let (to_start, which) = (cure.to_start, cure.text.as_ref()?);
+        let to_start = cure.to_start;
+        let which = cure.text.as_ref()?;
         if to_start == 0 || *self == Self::Memory {
             return Some(format!("no quorum: {which}"));
         }

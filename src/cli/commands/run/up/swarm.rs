@@ -24,7 +24,8 @@ const REGISTER_POLL: Duration = Duration::from_millis(5);
 impl Up {
     /// Chooses the node's swarm, and aims advice at it.
     pub(super) fn choose_swarm(&self, target: &Target) -> Result<MeantSwarm, Failure> {
-        let (known, state) = (target.known(), state::directory());
+        let known = target.known();
+        let state = state::directory();
         let meant = MeantSwarm::of(
             &known,
             target.given_swarm(),
@@ -74,7 +75,8 @@ impl NodeRun<'_> {
 
 /// Waits until the registration of a member shows its swarm. Commands find the node only from then on.
 async fn registered(node: &Node, target: &Target) {
-    let (id, until) = (node.id().to_string(), Instant::now() + REGISTER_LIMIT);
+    let id = node.id().to_string();
+    let until = Instant::now() + REGISTER_LIMIT;
     let Ok(rendezvous) = Rendezvous::open(target.runtime_dir.clone()) else { return };
     let is_behind = || {
         let nodes = rendezvous.nodes(node.swarm_name());

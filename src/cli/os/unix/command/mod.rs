@@ -127,7 +127,10 @@ impl Supervised {
             return;
         }
         let kill_at = Arc::clone(self.kill_at.insert(Arc::new(deadline.into())));
-        let (family, gone, group, note) = (self.family.clone(), self.gone.clone(), self.group, self.note);
+        let family = self.family.clone();
+        let gone = self.gone.clone();
+        let group = self.group;
+        let note = self.note;
         // A search of all processes would stall the thread that renews leases and serves keys.
         let ending = std::thread::Builder::new().spawn(move || {
             end(family, group, || *lock(&kill_at), note);

@@ -65,7 +65,9 @@ impl OfferedRun {
         stop: &CancellationToken,
     ) -> io::Result<ExitStatus> {
         let Self(mut command) = self;
-        let (group, stdin, child) = (command.group, command.child.stdin.take(), &mut command.child);
+        let group = command.group;
+        let stdin = command.child.stdin.take();
+        let child = &mut command.child;
         let (stdout, stderr) =
             child.stdout.take().zip(child.stderr.take()).ok_or(io::ErrorKind::BrokenPipe)?;
         let own_input = stdin.as_ref().and_then(|pipe| Some(rustix::fs::fstat(pipe).ok()?.st_ino));
@@ -77,7 +79,8 @@ impl OfferedRun {
             }
             std::future::pending::<()>().await;
         };
-        let (exited, printed) = (CancellationToken::new(), CancellationToken::new());
+        let exited = CancellationToken::new();
+        let printed = CancellationToken::new();
         let printing = async {
             if stdout.take(limit + 1).read_to_end(output).await? as u64 > limit {
                 stop.cancel();

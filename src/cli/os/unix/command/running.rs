@@ -56,7 +56,8 @@ impl Running {
     pub(crate) fn start(start: &Start<'_>, prepare: impl FnOnce(&mut Command)) -> io::Result<Self> {
         let changes = unix::signal(SignalKind::child())?;
         let watchdog = Watchdog::new(start.grace, terminal::own_group());
-        let (mark, mut marks) = (watchdog.new_mark()?, std::env::var_os(MARKS).unwrap_or_default());
+        let mark = watchdog.new_mark()?;
+        let mut marks = std::env::var_os(MARKS).unwrap_or_default();
         marks.push(format!("/{mark}"));
         let mut gate = helper(GATE)?;
         gate.arg(getpid().to_string()).arg(format_word(start.is_json)).args(start.words).env(MARKS, marks);
@@ -69,7 +70,8 @@ impl Running {
             command.include_daemons();
         }
         let wants_terminal = start.has_lock && start.has_input && io::stdin().is_terminal();
-        let (stops, phase) = (Stops::default(), Phase::Starting);
+        let stops = Stops::default();
+        let phase = Phase::Starting;
         let mut running = Self { command, changes, stops, phase, wants_terminal, reaps: adopts };
         if wants_terminal && pipeline::exists() {
             running.stops.catch(Signal::TTIN);

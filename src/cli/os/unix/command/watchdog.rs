@@ -120,7 +120,8 @@ pub(super) fn run(args: &[OsString]) -> Option<ExitCode> {
     let [_, role, prefix, grace, caller] = args else { return None };
     // A short mark would be found in any environment.
     let prefix = prefix.to_str().filter(|prefix| role == ROLE && prefix.len() == marks::HALF)?;
-    let (grace, caller) = (Duration::from_micros(grace.to_str()?.parse().ok()?), parse_pid(caller.to_str()?));
+    let grace = Duration::from_micros(grace.to_str()?.parse().ok()?);
+    let caller = parse_pid(caller.to_str()?);
     let mut commands = Commands { prefix, grace, caller, ..Commands::default() };
     let (sender, lines) = mpsc::sync_channel(MAX_WAITING_LINES);
     std::thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|it| sender.send(it)));
@@ -164,7 +165,8 @@ impl Commands<'_> {
     /// Takes in a line of [`Watchdog::tell`].
     fn note(&mut self, line: &str) -> Option<()> {
         let mut words = line.split(' ');
-        let (mark, group) = (Vec::from(words.next()?), parse_pid(words.next()?).filter(|it| !it.is_init())?);
+        let mark = Vec::from(words.next()?);
+        let group = parse_pid(words.next()?).filter(|it| !it.is_init())?;
         let mut time = || words.next()?.parse().ok().map(Timestamp::from_micros);
         if let (Some(terminate), Some(kill)) = (time(), time()) {
             self.running.insert(mark, (group, Deadlines { terminate, kill }));
@@ -195,7 +197,8 @@ impl Commands<'_> {
             // Only a lock sets a time for SIGKILL, and its command has the watchdog to itself.
             ends_daemons |= due.kill != Timestamp::NEVER;
             self.ended_groups.push(group);
-            (kill_at, self.search_at) = (kill_at.min(due.kill), now);
+            kill_at = kill_at.min(due.kill);
+            self.search_at = now;
         }
         // The id of a group that has ended may soon belong to others.
         self.ended_groups.retain(|group| test_kill_process_group(*group).is_ok());

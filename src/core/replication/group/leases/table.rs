@@ -223,7 +223,8 @@ impl LeaseTable {
             && lease.is_long()
             && own.keys.covers(&lease.keys)
         {
-            (own.duration, own.until) = (lease.duration, Some(now + lease.duration));
+            own.duration = lease.duration;
+            own.until = Some(now + lease.duration);
             return Ok(own.request.replace(request));
         }
         self.replace(earlier, lease)
@@ -242,7 +243,9 @@ impl LeaseTable {
     ) -> Result<Option<u64>, TableFull> {
         let earlier = self.find(holder, Some(key));
         let rank = earlier.map_or_else(|| self.last_rank().max(unix_us), |at| self.leases[at].rank);
-        let (kind, keys, request) = (KeyLeaseKind::SingleKey, KeySet::of_single_key(key), Some(request));
+        let kind = KeyLeaseKind::SingleKey;
+        let keys = KeySet::of_single_key(key);
+        let request = Some(request);
         self.replace(
             earlier,
             KeyLease { rank, holder, kind, keys, duration: SINGLE_KEY_LEASE, request, until: None, after: 0 },
@@ -405,7 +408,8 @@ impl LeaseTable {
 
     /// Lets exactly those key leases run that conflict with no older lease or held write.
     fn begin_leases(&mut self, proposed: u64, now: Timestamp) {
-        let (mut taken, mut writes) = (KeySet::default(), self.held.iter().peekable());
+        let mut taken = KeySet::default();
+        let mut writes = self.held.iter().peekable();
         self.leases.retain_mut(|lease| {
             while let Some(held) = writes.next_if(|held| held.rank < lease.rank) {
                 taken.add(&held.keys);
@@ -413,7 +417,8 @@ impl LeaseTable {
             if taken.conflicts_with(&lease.keys) {
                 lease.until = None;
             } else if lease.until.is_none() {
-                (lease.until, lease.after) = (Some(now + lease.duration), proposed);
+                lease.until = Some(now + lease.duration);
+                lease.after = proposed;
             }
             // A holder learns that its key lease was taken away when its write is refused.
             let stays = lease.until.is_some() || lease.request.is_some();

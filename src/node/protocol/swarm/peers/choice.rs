@@ -47,7 +47,8 @@ impl Peers {
 
     /// Why this node should lead rather than another voter.
     pub(super) fn handicap(&self, node: NodeId, voters: &[NodeId]) -> Option<Handicap> {
-        let (ours, theirs) = (self.reach(self.me, voters), self.reach(node, voters));
+        let ours = self.reach(self.me, voters);
+        let theirs = self.reach(node, voters);
         let is_far = self.samples(node) >= FEW_SAMPLES
             && u32::from(theirs.distance_ms) > u32::from(ours.distance_ms) * 3 / 2 + u32::from(FAR_MS);
         match (ours.is_unsteady, theirs.is_unsteady) {
@@ -63,7 +64,8 @@ impl Peers {
     }
 
     fn is_much_better(&self, node: NodeId, voters: &[NodeId]) -> bool {
-        let (ours, theirs) = (self.reach(self.me, voters), self.reach(node, voters));
+        let ours = self.reach(self.me, voters);
+        let theirs = self.reach(node, voters);
         // An older binary answers no pings, so its links only seem flawless.
         let linked = voters.iter().filter(|voter| self.is_linked(**voter));
         let samples = linked.map(|voter| self.samples(*voter)).min().unwrap_or(0);

@@ -304,7 +304,8 @@ impl Peers {
 
     fn is_ping_due(&self, node: NodeId, now: Timestamp) -> bool {
         let Some(link) = self.link(node) else { return false };
-        let (trips, since) = (&link.round_trips, now.since(link.pinged_at));
+        let trips = &link.round_trips;
+        let since = now.since(link.pinged_at);
         let Some(interval) = self.replica_nodes.get(&node) else {
             return trips.count() < FEW_SAMPLES || since >= RARE_PINGS;
         };
@@ -326,7 +327,8 @@ impl Peers {
         if !ping.is_answer {
             return self.send(from, sent, true, now);
         }
-        let (took, is_busy) = (now.since(sent), ping.is_busy || now < self.busy_until);
+        let took = now.since(sent);
+        let is_busy = ping.is_busy || now < self.busy_until;
         let delay = took.saturating_sub(link.round_trips.shortest().unwrap_or(took));
         link.round_trips.note(took, is_busy);
         link.base_round_trip.note(took, is_busy);
@@ -382,7 +384,8 @@ impl Peers {
     }
 
     fn send(&mut self, to: NodeId, sent: Timestamp, is_answer: bool, now: Timestamp) {
-        let (sent_us, is_busy) = (sent.as_micros(), now < self.busy_until);
+        let sent_us = sent.as_micros();
+        let is_busy = now < self.busy_until;
         let poor_links = self.poor_links.clone();
         self.unsent.push((to, Ping { sent_us, is_answer, is_busy, poor_links }));
     }

@@ -140,7 +140,8 @@ pub(super) struct BaseRoundTrip {
 impl BaseRoundTrip {
     pub(super) fn note(&mut self, took: Duration, is_busy: bool) {
         let [older, last] = self.previous;
-        let (shortest, longest) = (took.min(last).min(older), took.max(last).max(older));
+        let shortest = took.min(last).min(older);
+        let longest = took.max(last).max(older);
         if !is_busy || took < self.base || longest <= shortest + shortest / 8 {
             self.base = took;
         }

@@ -48,7 +48,8 @@ fn combine(mut arguments: Arguments) -> Planned {
     let kind = if name.starts_with('z') { Kind::SortedSet } else { Kind::Set };
     let destination = name.ends_with("store").then(|| arguments.key());
     let mut keys = keys(&mut arguments)?;
-    let (sources, stores) = (keys.len(), destination.is_some());
+    let sources = keys.len();
+    let stores = destination.is_some();
     let options = options(arguments, sources)?;
     keys.extend(destination);
     let update = several(keys, move |slots, at| {
@@ -94,7 +95,8 @@ fn keys(arguments: &mut Arguments) -> Result<Vec<Key>, Reply> {
 
 fn options(mut arguments: Arguments, keys: usize) -> Result<Options, Reply> {
     let name = arguments.command;
-    let (counts, has_weights) = (name.ends_with("card"), !name.ends_with("card") && !name.contains("diff"));
+    let counts = name.ends_with("card");
+    let has_weights = !name.ends_with("card") && !name.contains("diff");
     let mut options =
         Options { weights: vec![1.0; keys], aggregate: |a, b| a + b, with_scores: false, limit: u64::MAX };
     while let Some(option) = arguments.option() {
@@ -145,7 +147,8 @@ fn combined(
         Ok(Source { at: *at, kind, weight: *weight, length })
     };
     let mut sources = of_all(at.iter().zip(&options.weights).map(source))?;
-    let (is_union, is_difference) = (name.contains("union"), name.contains("diff"));
+    let is_union = name.contains("union");
+    let is_difference = name.contains("diff");
     if !is_difference {
         sources.sort_by_key(|source| source.length);
     }

@@ -57,7 +57,8 @@ fn values(mut arguments: Arguments) -> Planned {
 }
 
 fn add_decimal(mut arguments: Arguments) -> Planned {
-    let (key, field) = (arguments.key(), arguments.word());
+    let key = arguments.key();
+    let field = arguments.word();
     let by = Number::read(&arguments.word()).ok_or_else(not_a_float)?;
     if !by.is_finite() {
         return Err(Reply::error("value is NaN or Infinity"));

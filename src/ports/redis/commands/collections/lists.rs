@@ -28,11 +28,13 @@ pub(in crate::redis::commands) const COMMANDS: &[Command] = &[
     write("brpoplpush", 4, (1, 2, 1), move_one),
     read("llen", 2, ONE_KEY, |it| length(it, List)),
     read("lrange", 4, ONE_KEY, |mut it| {
-        let (key, span) = (it.key(), Span::Ranks(it.number()?, it.number()?));
+        let key = it.key();
+        let span = Span::Ranks(it.number()?, it.number()?);
         one(key, List, Action::range(span), |all| Reply::Array(bulks(&all.strings)))
     }),
     read("lindex", 3, ONE_KEY, |mut it| {
-        let (key, rank) = (it.key(), it.number()?);
+        let key = it.key();
+        let rank = it.number()?;
         one(key, List, Action::range(Span::Ranks(rank, rank)), first_bulk)
     }),
     read("lpos", -3, ONE_KEY, positions),
@@ -40,16 +42,20 @@ pub(in crate::redis::commands) const COMMANDS: &[Command] = &[
         one(it.key(), List, Action::Replace { rank: it.number()?, element: &it.word() }, |_| Reply::OK)
     }),
     write("linsert", 5, ONE_KEY, |mut it| {
-        let (key, after) = (it.key(), is_second(&it.word(), [b"before", b"after"])?);
+        let key = it.key();
+        let after = is_second(&it.word(), [b"before", b"after"])?;
         counting(key, List, Action::Insert { after, pivot: &it.word(), element: &it.word() })
     }),
     write("lrem", 4, ONE_KEY, |mut it| {
-        let (key, count) = (it.key(), signed(&it.word())?);
-        let (element, limit) = (&it.word(), or_all(count.unsigned_abs()));
+        let key = it.key();
+        let count = signed(&it.word())?;
+        let element = &it.word();
+        let limit = or_all(count.unsigned_abs());
         counting(key, List, Action::RemoveEqual { element, reverse: count < 0, limit })
     }),
     write("ltrim", 4, ONE_KEY, |mut it| {
-        let (key, span) = (it.key(), Span::Ranks(it.number()?, it.number()?));
+        let key = it.key();
+        let span = Span::Ranks(it.number()?, it.number()?);
         Ok(Plan::Update(
             Update::edit(key, List, Edits::of(List, Action::Keep(span)), |_| Reply::OK).by_number(),
         ))
@@ -64,7 +70,8 @@ pub(super) fn or_all(limit: u64) -> u64 {
 }
 
 fn push(mut arguments: Arguments) -> Planned {
-    let (key, front) = (arguments.key(), arguments.command.starts_with('l'));
+    let key = arguments.key();
+    let front = arguments.command.starts_with('l');
     let elements = &if front { joined(arguments.words.rev()) } else { joined(arguments.words) };
     counting(key, List, Action::Push { elements, front, creates: !arguments.command.ends_with('x') })
 }
@@ -73,7 +80,8 @@ fn pop(mut arguments: Arguments) -> Planned {
     if arguments.words.len() > 2 {
         return Err(wrong_number(arguments.command));
     }
-    let (key, count) = (arguments.key(), count_of_pop(&mut arguments)?);
+    let key = arguments.key();
+    let count = count_of_pop(&mut arguments)?;
     let action = Action::Take { reverse: arguments.command == "rpop", count: count.unwrap_or(1) };
     one(key, List, action, move |taken| match (count, taken.number) {
         (None, _) => first_bulk(taken),
@@ -119,8 +127,11 @@ fn move_one(mut arguments: Arguments) -> Planned {
 
 /// `LPOS key element [RANK rank] [COUNT count] [MAXLEN length]`
 fn positions(mut arguments: Arguments) -> Planned {
-    let (key, element) = (arguments.key(), &arguments.word());
-    let (mut rank, mut count, mut within) = (1, None, 0);
+    let key = arguments.key();
+    let element = &arguments.word();
+    let mut rank = 1;
+    let mut count = None;
+    let mut within = 0;
     while let Some(option) = arguments.option() {
         let value = arguments.value()?;
         match option.as_slice() {
@@ -136,7 +147,9 @@ fn positions(mut arguments: Arguments) -> Planned {
             _ => return Err(Reply::syntax_error()),
         }
     }
-    let (skip, limit, within) = (rank.unsigned_abs() - 1, count.map_or(1, or_all), or_all(within));
+    let skip = rank.unsigned_abs() - 1;
+    let limit = count.map_or(1, or_all);
+    let within = or_all(within);
     one(key, List, Action::Positions { element, reverse: rank < 0, skip, limit, within }, move |found| {
         let ranks = strings(&found.strings).filter_map(|rank| rank.try_into().ok());
         let mut ranks = ranks.map(|rank| Reply::count(u64::from_be_bytes(rank)));

@@ -54,7 +54,8 @@ fn several(
     keys: Vec<Key>,
     run: impl Fn(&mut [Slot], &[usize]) -> Result<Reply, Reply> + Send + Sync + 'static,
 ) -> Update {
-    let (mut distinct, mut known) = (Vec::new(), BTreeMap::new());
+    let mut distinct = Vec::new();
+    let mut known = BTreeMap::new();
     let position = |key: Key| {
         *known.entry(key).or_insert_with_key(|key| {
             distinct.push(key.clone());
@@ -161,7 +162,8 @@ fn count_of_pop(arguments: &mut Arguments) -> Result<Option<u64>, Reply> {
 
 /// Parses a count whose sign is a flag. Refuses `i64::MIN`, which has no absolute value.
 fn signed(word: &[u8]) -> Result<i64, Reply> {
-    let (number, most) = (integer(word).ok_or_else(not_an_integer)?, i64::MAX);
+    let number = integer(word).ok_or_else(not_an_integer)?;
+    let most = i64::MAX;
     if number == i64::MIN {
         return Err(Reply::error(format!("value is out of range, value must between -{most} and {most}")));
     }
@@ -170,7 +172,8 @@ fn signed(word: &[u8]) -> Result<i64, Reply> {
 
 /// `... key [count [option]]`: some elements by chance. A negative count allows the same one again.
 fn random(mut arguments: Arguments, kind: Kind, option: &[u8]) -> Planned {
-    let (key, seed) = (arguments.key(), rand::random());
+    let key = arguments.key();
+    let seed = rand::random();
     let Some(count) = arguments.words.next() else {
         let action = Action::Random { seed, count: 1, repeats: false, with_values: false };
         return one(key, kind, action, move |it| {
@@ -192,7 +195,8 @@ fn random(mut arguments: Arguments, kind: Kind, option: &[u8]) -> Planned {
 
 /// `... key cursor [MATCH pattern] [COUNT count]`
 fn scan(mut arguments: Arguments, kind: Kind) -> Planned {
-    let (key, cursor) = (arguments.key(), arguments.word());
+    let key = arguments.key();
+    let cursor = arguments.word();
     let digits = str::from_utf8(cursor.strip_prefix(b"-").unwrap_or(&cursor)).ok();
     let cursor =
         digits.and_then(|digits| digits.parse().ok()).ok_or_else(|| Reply::error("invalid cursor"))?;

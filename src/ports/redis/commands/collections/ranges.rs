@@ -41,7 +41,8 @@ fn with_span<T>(
         let (min, max) = integer(min).zip(integer(max)).ok_or_else(not_an_integer)?;
         return then(Span::Ranks(min, max));
     }
-    let (from, until) = (bound(by, min, false)?, bound(by, max, true)?);
+    let from = bound(by, min, false)?;
+    let until = bound(by, max, true)?;
     then(from.as_deref().map_or(Span::NONE, |from| Span::Between {
         from,
         until: until.as_deref(),
@@ -82,13 +83,19 @@ fn remove(mut arguments: Arguments, by: By) -> Planned {
 /// their order in their names.
 fn range(mut arguments: Arguments, named: Option<By>, mut reverse: bool) -> Planned {
     let destination = (arguments.command == "zrangestore").then(|| arguments.key());
-    let (key, mut min, mut max) = (arguments.key(), arguments.word(), arguments.word());
-    let (mut by, mut with_scores, mut offset, mut count) = (named, false, 0, -1);
+    let key = arguments.key();
+    let mut min = arguments.word();
+    let mut max = arguments.word();
+    let mut by = named;
+    let mut with_scores = false;
+    let mut offset = 0;
+    let mut count = -1;
     while let Some(option) = arguments.option() {
         match option.as_slice() {
             b"withscores" if destination.is_none() => with_scores = true,
             b"limit" if arguments.words.len() >= 2 => {
-                (offset, count) = (arguments.number()?, arguments.number()?);
+                offset = arguments.number()?;
+                count = arguments.number()?;
             }
             b"rev" if named.is_none() && !reverse => reverse = true,
             b"byscore" if by.is_none() => by = Some(By::Score),

@@ -30,14 +30,16 @@ fn pop(mut arguments: Arguments) -> Planned {
     if arguments.words.len() > 2 {
         return Err(Reply::syntax_error());
     }
-    let (key, count) = (arguments.key(), count_of_pop(&mut arguments)?);
+    let key = arguments.key();
+    let count = count_of_pop(&mut arguments)?;
     one(key, Set, Action::TakeRandom { seed: rand::random(), count: count.unwrap_or(1) }, move |taken| {
         if count.is_some() { Reply::Set(bulks(&taken.strings)) } else { first_bulk(taken) }
     })
 }
 
 fn move_one(mut arguments: Arguments) -> Planned {
-    let (keys, member) = (vec![arguments.key(), arguments.key()], joined(arguments.words));
+    let keys = vec![arguments.key(), arguments.key()];
+    let member = joined(arguments.words);
     Ok(Plan::Update(several(keys, move |slots, at| {
         if !slots[at[0]].holds(Set)? {
             return Ok(Reply::Integer(0));

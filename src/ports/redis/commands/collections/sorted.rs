@@ -44,12 +44,14 @@ fn first_score(returned: &Returned) -> Reply {
 /// `ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]`
 fn add(mut arguments: Arguments) -> Planned {
     const OPTIONS: [&[u8]; 6] = [b"nx", b"xx", b"gt", b"lt", b"ch", b"incr"];
-    let (key, mut given) = (arguments.key(), [false; 6]);
+    let key = arguments.key();
+    let mut given = [false; 6];
     let mut words = arguments.words.as_slice();
     while let [word, rest @ ..] = words
         && let Some(option) = OPTIONS.iter().position(|option| option.eq_ignore_ascii_case(word))
     {
-        (given[option], words) = (true, rest);
+        given[option] = true;
+        words = rest;
     }
     let [new, old, higher, lower, counts_changes, increments] = given;
     if words.is_empty() || !words.len().is_multiple_of(2) {
@@ -82,7 +84,9 @@ fn add_score(key: Key, by: &[u8], name: &[u8], when: When) -> Planned {
 
 /// `ZRANK key member [WITHSCORE]`
 fn rank(mut arguments: Arguments) -> Planned {
-    let (key, name, option) = (arguments.key(), &arguments.word(), arguments.option());
+    let key = arguments.key();
+    let name = &arguments.word();
+    let option = arguments.option();
     arguments.end()?;
     if option.as_ref().is_some_and(|option| option != b"withscore") {
         return Err(Reply::syntax_error());
@@ -100,7 +104,8 @@ fn pop(mut arguments: Arguments) -> Planned {
     if arguments.words.len() > 2 {
         return Err(Reply::syntax_error());
     }
-    let (key, count) = (arguments.key(), count_of_pop(&mut arguments)?);
+    let key = arguments.key();
+    let count = count_of_pop(&mut arguments)?;
     let action = Action::Take { reverse: arguments.command == "zpopmax", count: count.unwrap_or(1) };
     one(key, SortedSet, action, move |taken| {
         if count.is_some() {

@@ -45,7 +45,8 @@ fn entries(elements: &[u8]) -> Reply {
 
 /// Reads the entries from one id to another, which is included.
 fn between(first: u128, last: u128, reverse: bool, limit: u64) -> Edits {
-    let (from, until) = (first.to_be_bytes(), last.checked_add(1).map(u128::to_be_bytes));
+    let from = first.to_be_bytes();
+    let until = last.checked_add(1).map(u128::to_be_bytes);
     let span = Span::Between { from: &from, until: until.as_ref().map(|until| &until[..]), by_name: false };
     Edits::of(Stream, Action::Range { span, reverse, skip: 0, limit })
 }
@@ -53,7 +54,10 @@ fn between(first: u128, last: u128, reverse: bool, limit: u64) -> Edits {
 /// Reads `[NOMKSTREAM] [MAXLEN | MINID [= | ~] threshold] [LIMIT count]`. Returns what trims the stream, and whether it may
 /// be created. With `~` it trims exactly, too.
 fn trimming(arguments: &mut Arguments) -> Result<(Option<Edits>, bool), Reply> {
-    let (mut threshold, mut is_rough, mut limit, mut creates) = (None, false, None, true);
+    let mut threshold = None;
+    let mut is_rough = false;
+    let mut limit = None;
+    let mut creates = true;
     while let [option, _, ..] = arguments.words.as_slice() {
         let option = option.to_ascii_lowercase();
         match option.as_slice() {
@@ -108,7 +112,8 @@ fn not_negative(word: &[u8], option: &str) -> Result<i64, Reply> {
 }
 
 fn add(mut arguments: Arguments) -> Planned {
-    let (key, (trims, creates)) = (arguments.key(), trimming(&mut arguments)?);
+    let key = arguments.key();
+    let (trims, creates) = trimming(&mut arguments)?;
     let word = arguments.word();
     let new = match word.strip_suffix(b"-*").and_then(|ms| str::from_utf8(ms).ok()?.parse().ok()) {
         Some(ms) => NewId::Within(ms),
@@ -129,15 +134,18 @@ fn add(mut arguments: Arguments) -> Planned {
 }
 
 fn trim(mut arguments: Arguments) -> Planned {
-    let (key, (edits, _)) = (arguments.key(), trimming(&mut arguments)?);
+    let key = arguments.key();
+    let (edits, _) = trimming(&mut arguments)?;
     let edits = edits.filter(|_| arguments.words.len() == 0).ok_or_else(Reply::syntax_error)?;
     Ok(Plan::Update(Update::edit(key, Stream, edits, super::number).by_number()))
 }
 
 /// `XSETID key id [ENTRIESADDED count] [MAXDELETEDID id]`
 fn set_id(mut arguments: Arguments) -> Planned {
-    let (key, last) = (arguments.key(), id(&arguments.word(), 0)?);
-    let (mut added, mut deleted) = (None, None);
+    let key = arguments.key();
+    let last = id(&arguments.word(), 0)?;
+    let mut added = None;
+    let mut deleted = None;
     while let Some(option) = arguments.option() {
         match option.as_slice() {
             b"entriesadded" => {
@@ -173,10 +181,14 @@ fn end(word: &[u8], is_last: bool) -> Result<u128, Reply> {
 
 /// `XRANGE key first last [COUNT count]`
 fn range(mut arguments: Arguments) -> Planned {
-    let (key, one, other) = (arguments.key(), arguments.word(), arguments.word());
+    let key = arguments.key();
+    let one = arguments.word();
+    let other = arguments.word();
     let reverse = arguments.command == "xrevrange";
     let (first, last) = if reverse { (other, one) } else { (one, other) };
-    let (first, last, mut limit) = (end(&first, false)?, end(&last, true)?, u64::MAX);
+    let first = end(&first, false)?;
+    let last = end(&last, true)?;
+    let mut limit = u64::MAX;
     while let Some(option) = arguments.option() {
         if option != b"count" || arguments.words.len() == 0 {
             return Err(Reply::syntax_error());
@@ -190,7 +202,8 @@ fn range(mut arguments: Arguments) -> Planned {
 
 /// `XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]`
 fn read_after(mut arguments: Arguments) -> Planned {
-    let (mut limit, mut timeout) = (u64::MAX, None);
+    let mut limit = u64::MAX;
+    let mut timeout = None;
     loop {
         match arguments.option().filter(|_| arguments.words.len() > 0).as_deref() {
             Some(b"count") => limit = or_all(arguments.number()?.try_into().unwrap_or(0)),
@@ -257,9 +270,12 @@ fn describe(slot: &mut Slot) -> Result<Reply, Reply> {
     }
     let head = slot.run(Stream, Action::Head);
     let [first, last] = [false, true].map(|reverse| slot.edit(Stream, &between(0, u128::MAX, reverse, 1)));
-    let (returned, first, last) = (head?, first?.strings, last?.strings);
+    let returned = head?;
+    let first = first?.strings;
+    let last = last?.strings;
     let head = strings(&returned.strings).next().and_then(Head::decode).unwrap_or_default();
-    let (first, last) = (strings(&first).next(), strings(&last).next());
+    let first = strings(&first).next();
+    let last = strings(&last).next();
     Ok(Reply::fields([
         ("length", super::number(returned)),
         ("last-generated-id", Reply::bulk(id_text(head.last))),

@@ -162,10 +162,14 @@ impl Encoder<'_> {
 
 /// The length of a sequence. `None`: the table is none.
 fn length(table: &Table) -> Result<Option<i64>, String> {
-    let (mut longest, mut items) = (0, 0);
+    let mut longest = 0;
+    let mut items = 0;
     for entry in table.pairs::<Value, Value>() {
         match entry.map_err(|error| text_of(&error))? {
-            (Value::Integer(number @ 1..), _) => (longest, items) = (longest.max(number), items + 1),
+            (Value::Integer(number @ 1..), _) => {
+                longest = longest.max(number);
+                items += 1;
+            }
             _ => return Ok(None),
         }
     }

@@ -357,7 +357,8 @@ fn define<A: FromLuaMulti, R: IntoLuaMulti>(
         check_stop(lua)?;
         function(lua, arguments).map_err(|why| {
             let location = lua.inspect_stack(1, |caller| {
-                let (source, line) = (caller.source().short_src, caller.current_line());
+                let source = caller.source().short_src;
+                let line = caller.current_line();
                 source.zip(line).map(|(source, line)| format!("{source}:{line}: "))
             });
             mlua::Error::runtime(location.flatten().unwrap_or_default() + &why)

@@ -119,7 +119,9 @@ fn write(lua: &Lua, text: &mut Vec<u8>, value: &Value, depth: usize) -> Result<(
 fn write_table(lua: &Lua, text: &mut Vec<u8>, table: &Table, depth: usize) -> Result<(), String> {
     let fail = |error: mlua::Error| text_of(&error);
     check_stop(lua).map_err(fail)?;
-    let (mut length, mut longest, mut has_other_keys) = (0_usize, 0, false);
+    let mut length = 0_usize;
+    let mut longest = 0;
+    let mut has_other_keys = false;
     for entry in table.pairs::<Value, Value>() {
         match entry.map_err(fail)? {
             (Value::Integer(number @ 1..), _) => longest = longest.max(number),
@@ -245,7 +247,8 @@ impl<'a> Reader<'a> {
     fn map(&mut self, length: usize, depth: usize) -> Result<Value, String> {
         let table = self.table(length, depth)?;
         for _ in 0..length {
-            let (key, value) = (self.value(depth + 1)?, self.value(depth + 1)?);
+            let key = self.value(depth + 1)?;
+            let value = self.value(depth + 1)?;
             table.raw_set(key, value).map_err(|_| "Bad data format in input.")?;
         }
         Ok(Value::Table(table))

@@ -121,7 +121,10 @@ impl Matcher<'_> {
             self.spend(1)?;
             match self.step(at, item)? {
                 Next::Ended(end) => break end,
-                Next::Go(next, rest) => (at, item) = (next, rest),
+                Next::Go(next, rest) => {
+                    at = next;
+                    item = rest;
+                }
             }
         };
         self.depth -= 1;

@@ -15,7 +15,8 @@ pub(super) fn library(lua: &Lua, control: &Rc<Control>) -> mlua::Result<Table> {
     let table = lua.create_table()?;
     let known = Rc::clone(control);
     let find = move |lua: &Lua, (text, pattern, from, plain): (LuaString, LuaString, Option<f64>, Value)| {
-        let (text, pattern) = (text.as_bytes(), pattern.as_bytes());
+        let text = text.as_bytes();
+        let pattern = pattern.as_bytes();
         let from = position(from, text.len());
         let is_plain = !matches!(plain, Value::Nil | Value::Boolean(false));
         let found = if is_plain || !pattern.iter().any(|byte| SPECIAL.contains(byte)) {
@@ -104,7 +105,9 @@ impl Control {
     ) -> Result<(Vec<u8>, usize), String> {
         let anchored = pattern.strip_prefix(b"^");
         let pattern = anchored.unwrap_or(pattern);
-        let (mut result, mut from, mut count) = (Vec::new(), 0, 0);
+        let mut result = Vec::new();
+        let mut from = 0;
+        let mut count = 0;
         #[expect(clippy::cast_precision_loss, reason = "no text has as many matches")]
         while (count as f64) < most
             && from <= text.len()
@@ -188,7 +191,8 @@ fn position(from: Option<f64>, length: usize) -> usize {
 
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is limited afterwards")]
 fn repeat(lua: &Lua, (text, count): (LuaString, f64)) -> Result<Value, String> {
-    let (text, count) = (text.as_bytes(), count.max(0.0));
+    let text = text.as_bytes();
+    let count = count.max(0.0);
     let count = if text.is_empty() { 0 } else { count as usize };
     fits(lua, text.len().saturating_mul(count))?;
     string(lua, &text.repeat(count))

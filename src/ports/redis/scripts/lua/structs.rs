@@ -118,7 +118,9 @@ impl<'a> Format<'a> {
 
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "numbers are cut as in C")]
 fn pack(lua: &Lua, format: &[u8], values: MultiValue) -> Result<Vec<u8>, String> {
-    let (mut format, mut values, mut bytes) = (Format::new(format), (2..).zip(values), Vec::new());
+    let mut format = Format::new(format);
+    let mut values = (2..).zip(values);
+    let mut bytes = Vec::new();
     while let Some((field, length, start)) = format.next(bytes.len())? {
         fits(lua, start + length)?;
         bytes.resize(start, 0);
@@ -158,7 +160,8 @@ fn pack(lua: &Lua, format: &[u8], values: MultiValue) -> Result<Vec<u8>, String>
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "numbers are cut as in C")]
 #[expect(clippy::cast_precision_loss, reason = "all numbers of Lua are floating-point numbers")]
 fn unpack(lua: &Lua, format: &[u8], bytes: &[u8], mut at: usize) -> Result<MultiValue, String> {
-    let (mut format, mut values) = (Format::new(format), MultiValue::new());
+    let mut format = Format::new(format);
+    let mut values = MultiValue::new();
     let string = |text: &[u8]| lua.create_string(text).map(Value::String).map_err(|error| text_of(&error));
     while let Some((field, mut length, start)) = format.next(at)? {
         let too_short = "bad argument #2 to 'unpack' (data string too short)";
@@ -197,7 +200,8 @@ fn unpack(lua: &Lua, format: &[u8], bytes: &[u8], mut at: usize) -> Result<Multi
 }
 
 fn size(format: &[u8]) -> Result<usize, String> {
-    let (mut format, mut at) = (Format::new(format), 0);
+    let mut format = Format::new(format);
+    let mut at = 0;
     while let Some((field, length, start)) = format.next(at)? {
         if field == Field::Terminated || (field, length) == (Field::Text, 0) {
             return Err("bad argument #1 to 'size' (options 'c0' - 's' have undefined sizes)".to_owned());

@@ -119,7 +119,8 @@ pub(super) fn value(lua: &Lua, reply: &Reply, protocol: Protocol) -> mlua::Resul
         Reply::Map(entries) | Reply::Pairs(entries) | Reply::Keyed(entries) => {
             let table = lua.create_table()?;
             for (number, (key, entry)) in (0_i64..).zip(entries) {
-                let (key, entry) = (value(lua, key, protocol)?, value(lua, entry, protocol)?);
+                let key = value(lua, key, protocol)?;
+                let entry = value(lua, entry, protocol)?;
                 if is_new {
                     table.raw_set(key, entry)?;
                 } else {

@@ -82,7 +82,8 @@ impl Journals {
         let none = "not resumed: no unfinished job in this directory has this command and this input; to run all \
                     records, leave out --resume";
         let path = self.all().into_iter().next().ok_or_else(|| Failure::new(Code::Conflict, none))?;
-        let (file, subject) = (path.clone(), self.subject.clone());
+        let file = path.clone();
+        let subject = self.subject.clone();
         let opened = async { spawn_blocking(move || Journal::resume(&file, &subject)).await? }.await;
         let failure =
             |error| Failure::new(Code::Conflict, format!("not resumed: {}: {error}", path.display()));

@@ -97,7 +97,8 @@ impl CommandRun<'_> {
             drop(journal.sync().await);
         }
         let summary = ended.map_err(|mut failure| {
-            let (results, failures) = (journal.results(), journal.failures());
+            let results = journal.results();
+let failures = journal.failures();
             failure.message = format!(
                 "{}\n{} of {} ran to the end, and {} failed; the results are in {}: to go on, run the job again with --resume",
                 cause(&failure),
@@ -167,7 +168,8 @@ impl CommandRun<'_> {
         bar: &ProgressBar,
     ) -> Result<(JobSummary, Option<(Destination, DatasetSummary)>), Failure> {
         names::learn(self.client).await;
-        let (records, resumed) = (input.records, journal.results());
+        let records = input.records;
+        let resumed = journal.results();
         let (notices, mut told) = mpsc::channel(WAITING_NOTICES);
         let mut progress = |progress| show(bar, &progress, resumed);
         // If the job fails, the two others still write what they have got.
@@ -175,7 +177,8 @@ impl CommandRun<'_> {
         let writing = results::write(self, journal, records, joiner, bar);
         let telling = async {
             while let Some(notice) = told.recv().await {
-                let (line, bar) = (shown(&notice, self.output), bar.clone());
+                let line = shown(&notice, self.output);
+                let bar = bar.clone();
                 // A slow reader must not stall the links.
                 drop(spawn_blocking(move || bar.suspend(|| write_error_line(&line))).await);
             }
@@ -212,7 +215,8 @@ fn show(bar: &ProgressBar, progress: &JobProgress, resumed: u64) {
     let count = |records: u64| u32::try_from(records).unwrap_or(u32::MAX);
     let each = bar.elapsed().checked_div(count((done as u64).saturating_sub(resumed)));
     let left = each.map(|each| format!(", {} left", HumanDuration(each * count((all - done) as u64))));
-    let (all, left) = (counted(all, "record"), left.unwrap_or_default());
+    let all = counted(all, "record");
+    let left = left.unwrap_or_default();
     bar.set_message(format!("{done} of {all}, {failed} failed, {again} repeated{left}"));
 }
 

@@ -34,7 +34,8 @@ pub(super) async fn write(
     let to = failed::output(to, inputs, journal.results() < records as u64).await?;
     let (mut destination, mut encoder) = to.open_output(client, joiner.format, Encoding::Plain).await?;
     let is_terminal = to == Location::Pipe && std::io::stdout().is_terminal();
-    let (mut lines, mut bytes) = (0, 0);
+    let mut lines = 0;
+    let mut bytes = 0;
     for record in 0..records {
         let Some(output) = journal.output(record).await.map_err(unreadable)? else { return Ok(None) };
         let output = joiner.next(output)?;

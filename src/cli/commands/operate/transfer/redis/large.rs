@@ -45,7 +45,8 @@ impl DatabaseCopy<'_> {
                 "what was copied of {} is deleted again",
                 named(&pages.key)
             )))?;
-            let (key, change) = (pages.key, Change::Delete { token: None });
+            let key = pages.key;
+            let change = Change::Delete { token: None };
             self.give(SourceItem::Write(ImportWrite {
                 key,
                 change,
@@ -120,7 +121,8 @@ impl DatabaseCopy<'_> {
     fn page(&mut self, pages: &mut CollectionPages) -> io::Result<PageOutcome> {
         pages.ask(self.link)?;
         self.link.send("PTTL", &[&pages.key.name])?;
-        let (page, ttl) = (pages.receive(self.link)?, RedisTtl(self.link.receive()?.number()?));
+        let page = pages.receive(self.link)?;
+        let ttl = RedisTtl(self.link.receive()?.number()?);
         Ok(match page {
             _ if ttl.is_gone() => PageOutcome::Gone,
             PageOutcome::Elements(record) => PageOutcome::Elements(Record { ttl_ms: ttl.ms(), ..record }),

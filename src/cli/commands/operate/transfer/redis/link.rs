@@ -200,7 +200,8 @@ fn reply(input: &mut impl BufRead, bytes: &mut usize, nesting: u8) -> io::Result
 /// The first byte of a line, and the rest without its end.
 fn line(input: &mut impl BufRead) -> io::Result<(u8, Vec<u8>)> {
     // Most lines are short, and have arrived. The capacity is for the string that may follow.
-    let (mut mark, mut rest) = ([0], Vec::with_capacity(SHORT_BYTES));
+    let mut mark = [0];
+    let mut rest = Vec::with_capacity(SHORT_BYTES);
     let arrived = match input.fill_buf() {
         Err(error) if error.kind() == io::ErrorKind::Interrupted => &[][..],
         other => other?,

@@ -60,7 +60,9 @@ impl CollectionPages {
 
     /// Asks for the next page.
     pub(super) fn ask(&self, link: &mut RedisLink) -> io::Result<()> {
-        let (name, from, count) = (&self.key.name[..], &self.from[..], self.count.to_string());
+        let name = &self.key.name[..];
+        let from = &self.from[..];
+        let count = self.count.to_string();
         let scan = [name, from, b"COUNT", count.as_bytes()];
         match self.kind {
             Kind::Hash => link.send("HSCAN", &scan),
@@ -86,7 +88,8 @@ impl CollectionPages {
             return Ok(PageOutcome::Gone);
         }
         if reply == ServerReply::TooLarge || info == ServerReply::TooLarge {
-            (self.count, self.most) = (self.count / 2, self.count / 2);
+            self.count /= 2;
+            self.most = self.count;
             return Ok(if self.count == 0 { PageOutcome::TooLarge } else { PageOutcome::Again });
         }
         let (elements, is_open) = self.elements(reply)?;

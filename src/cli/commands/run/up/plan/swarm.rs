@@ -74,7 +74,8 @@ impl MeantSwarm {
         }
         let followed = known.current().filter(|current| given.is_none() && purpose.follows(current, known));
         let swarm = followed.or(named).cloned().unwrap_or_else(|| Swarm::named(text));
-        let (is_by_id, current) = (named.is_some_and(|it| it.name != text), known.current().cloned());
+        let is_by_id = named.is_some_and(|it| it.name != text);
+        let current = known.current().cloned();
         let up = match purpose {
             Purpose::Node { up, .. } if up.join.is_empty() => up,
             _ => return Ok(Self { swarm, is_by_id, current, ..Self::default() }),
