@@ -59,7 +59,7 @@ impl QuorumLoss<'_> {
         if replicas.any(|replica| !replica.has_quorum && !replica.voters.is_empty()) {
             return self.statuses.iter().flat_map(voters).collect();
         }
-        let dead = self.members.iter().filter(|it| it.holds_data() && it.state == MemberState::Dead);
+        let dead = self.members.iter().filter(|it| it.is_dead_with_data());
         dead.map(|member| member.node).collect()
     }
 

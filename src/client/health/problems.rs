@@ -245,7 +245,7 @@ impl Checkup {
         let members = &self.view.members;
         let dead: Vec<_> = members
             .iter()
-            .filter(|member| member.state == MemberState::Dead && member.holds_data())
+            .filter(|member| member.is_dead_with_data())
             .collect();
         let text = first_few(dead.iter().map(|member| missing_text(member.node, members))).join(", ");
         let first = name(dead.first()?.node);

@@ -9,8 +9,7 @@ use super::{Checkup, Purpose};
 use crate::handle::Client;
 use crate::report::names::named_view;
 use roundtable_core::backoff::Backoff;
-use roundtable_core::gossip::MemberState;
-use roundtable_core::wire::SwarmView;
+use roundtable_core::wire::{MemberView, SwarmView};
 
 /// First pause between two checks of a [`MayStopWatch`]; doubles up to [`MAX_PAUSE`] while nothing changes.
 const MIN_PAUSE: Duration = Duration::from_secs(2);
@@ -41,7 +40,7 @@ struct Report {
 impl Report {
     fn new(verdict: MayStop, view: &SwarmView) -> Self {
         let lacks_members = matches!(verdict, MayStop::Needed(Obstacle::NoQuorum(_)))
-            && view.members.iter().any(|member| member.holds_data() && member.state == MemberState::Dead);
+            && view.members.iter().any(MemberView::is_dead_with_data);
         Self { verdict, lacks_members }
     }
 
@@ -110,6 +109,7 @@ fn next_check(mut backoff: Backoff) -> (Instant, Backoff) {
 #[tokio::test(start_paused = true)]
 async fn without_an_event_a_change_is_reported_within_a_minute_but_only_if_it_lasts() {
     use crate::report::testing::{client_of, node, replica, status, view};
+    use roundtable_core::gossip::MemberState;
     use roundtable_core::wire::{NodeStatus, PartitionStatus, StorageStatus};
 
     let start = Instant::now();

@@ -304,8 +304,7 @@ impl Router {
         let mut members: Vec<_> = view.holders().filter(is_unlinked).collect();
         if members.is_empty() && self.rpc.home().is_none() {
             // The node that has sent the view may be cut off from the others, while this client is not.
-            let is_dead = |member: &&MemberView| member.holds_data() && member.state == MemberState::Dead;
-            members = view.members.iter().filter(is_dead).filter(is_unlinked).collect();
+            members = view.members.iter().filter(|it| it.is_dead_with_data()).filter(is_unlinked).collect();
         }
         let chosen: Vec<_> = members.sample(&mut lock(&self.rng), count).collect();
         for member in chosen {

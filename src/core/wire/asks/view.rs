@@ -73,6 +73,12 @@ impl MemberView {
     pub fn holds_data(&self) -> bool {
         self.weight > 0
     }
+
+    /// Whether it is dead, and takes a share of the data.
+    #[doc(hidden)]
+    pub fn is_dead_with_data(&self) -> bool {
+        self.state == MemberState::Dead && self.holds_data()
+    }
 }
 
 impl SwarmView {
