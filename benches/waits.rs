@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use roundtable::Connection;
-use roundtable_client::client;
 use tokio::io::{copy, sink, stdin};
 use tokio::time::{Instant, sleep};
 
@@ -56,8 +55,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
 /// Repeats a request. Returns the longest time that it took, in milliseconds.
 async fn longest<T>(
     ended: &Cell<bool>,
-    mut request: impl AsyncFnMut() -> Result<T, client::Error>,
-) -> Result<u128, client::Error> {
+    mut request: impl AsyncFnMut() -> Result<T, roundtable::Error>,
+) -> Result<u128, roundtable::Error> {
     let mut longest = Duration::ZERO;
     while !ended.get() {
         let began = Instant::now();

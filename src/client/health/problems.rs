@@ -243,10 +243,7 @@ impl Checkup {
     /// A member without data may end at any time.
     fn dead(&self, verdict: &MayStop) -> Option<Problem> {
         let members = &self.view.members;
-        let dead: Vec<_> = members
-            .iter()
-            .filter(|member| member.is_dead_with_data())
-            .collect();
+        let dead: Vec<_> = members.iter().filter(|member| member.is_dead_with_data()).collect();
         let text = first_few(dead.iter().map(|member| missing_text(member.node, members))).join(", ");
         let first = name(dead.first()?.node);
         let (which, removed) = if dead.len() > 1 { ("one", "NAME") } else { ("it", first.as_str()) };

@@ -6,7 +6,7 @@
 //! repeated on other nodes.
 //!
 //! **Method.** The [`coordinator`](super::coordinator) assigns the tasks ([`map_reduce`](super::map_reduce)) to nodes.
-//! [`compute`](roundtable_core::compute) explains programs, and how pairs get from `map` to `reduce`.
+//! [`compute`](roundtable_core::batch::compute) explains programs, and how pairs get from `map` to `reduce`.
 
 use std::collections::BTreeSet;
 use std::fmt;

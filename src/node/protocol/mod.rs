@@ -86,7 +86,7 @@ pub(super) struct CoreConfig {
     pub(super) ticket: Hidden<String>,
     /// Whether the node keeps its data across a restart.
     pub(super) durable: bool,
-    /// Snapshots of more bytes are written beside the batches: [`DriverConfig::batch_snapshot_bytes`].
+    /// Snapshots of more bytes are written beside the batches: [`DriverConfig::batch_snapshot_bytes`](roundtable_core::replication::DriverConfig::batch_snapshot_bytes).
     pub(super) batch_snapshot_bytes: usize,
     /// The node's incarnation as a member: higher than any before a restart.
     pub(super) incarnation: u64,

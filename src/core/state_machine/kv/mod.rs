@@ -2,7 +2,7 @@
 //!
 //! - [`Databases`]: one such map for each database;
 //! - [`Chunks`]: the keys in order; clones share them;
-//! - [`PackedItem`](item::Item): a key with its value and metadata;
+//! - [`PackedItem`](item::PackedItem): a key with its value and metadata;
 //! - [`SplitCopies`]: copies of the keys, for a split;
 //! - [`pages`]: the keys page by page.
 

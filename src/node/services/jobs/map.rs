@@ -1,6 +1,6 @@
 //! Maps a part of the input with a program, into a run.
 //!
-//! [`compute`](roundtable_core::compute) contains the pure part. The program runs in a thread for computing, once a processor is
+//! [`compute`](roundtable_core::batch::compute) contains the pure part. The program runs in a thread for computing, once a processor is
 //! free. Between batches that thread checks whether the caller still waits for the result.
 
 use std::fs::File;

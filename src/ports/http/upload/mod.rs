@@ -1,4 +1,4 @@
-//! Reads the bodies of requests, within a [budget](budget) of memory that all of them share.
+//! Reads the bodies of requests, within a [`budget`] of memory that all of them share.
 //!
 //! The first [`OWN_BYTES`] of a body need no room, so small requests never wait. A client may give up while its body waits
 //! for room, and then write the key again. Its FIN is behind the rest of the body, so a request that has waited reads
