@@ -109,7 +109,6 @@ fn next_check(mut backoff: Backoff) -> (Instant, Backoff) {
 #[tokio::test(start_paused = true)]
 async fn without_an_event_a_change_is_reported_within_a_minute_but_only_if_it_lasts() {
     use crate::report::testing::{client_of, node, replica, status, view};
-    use roundtable_core::gossip::MemberState;
     use roundtable_core::wire::{NodeStatus, PartitionStatus, StorageStatus};
 
     let start = Instant::now();
@@ -145,7 +144,7 @@ async fn without_an_event_a_change_is_reported_within_a_minute_but_only_if_it_la
 fn an_outage_is_reported_once_even_if_the_last_check_saw_an_election() {
     let mut view = crate::report::testing::view(3);
     let election = Report::new(MayStop::Needed(Obstacle::NoQuorum(1)), &view);
-    view.members[2].state = MemberState::Dead;
+    view.members[2].state = roundtable_core::gossip::MemberState::Dead;
     let outage = Report::new(MayStop::Needed(Obstacle::NoQuorum(2)), &view);
     assert!(outage.is_news_after(&election));
     assert!(!outage.is_news_after(&outage) && !election.is_news_after(&outage));

@@ -154,7 +154,7 @@ async fn an_invalid_program_runs_on_no_node() {
     assert!(matches!(error, JobError::NoProgram { .. }), "{error}");
 }
 
-/// Writes a component as [`Client::upload`](roundtable::client::Client::upload) does, but unchecked; under the name of
+/// Writes a component as [`Client::upload`](roundtable::Client::upload) does, but unchecked; under the name of
 /// the component `named`, if that is given.
 async fn put_program<R: Rpc>(
     client: &roundtable::Client<R>,
