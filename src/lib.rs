@@ -63,8 +63,8 @@
 //!
 //! # A service registry
 //!
-//! Each server registers a key, which goes when the server does, and comes back after a long pause. A mirror follows these
-//! keys through any outage.
+//! Each server registers a key, which disappears when the server dies. If the server was only paused, it registers the
+//! key again. A mirror follows these keys through any outage.
 //!
 //! ```
 //! async fn registry(client: roundtable::Client) -> Result<(), roundtable::KeyError> {
@@ -188,8 +188,8 @@
 //!
 //! # Windows
 //!
-//! The library works on Windows as on Linux and macOS, and one swarm may have nodes of all three. [`docs::deployment`]
-//! says what differs.
+//! The library is written for Linux, macOS and Windows, and one swarm may have nodes of all three. [`docs::windows`]
+//! says what differs there, and [`docs::testing`] what is tested on each system.
 //!
 //! # What stays stable
 //!

@@ -26,6 +26,7 @@ pub struct Address<const PORT: u16> {
 
 impl<const PORT: u16> Address<PORT> {
     /// Whether only this machine can reach it.
+    #[doc(hidden)]
     pub fn is_loopback(&self) -> bool {
         self.ip.is_loopback()
     }
@@ -34,6 +35,7 @@ impl<const PORT: u16> Address<PORT> {
     ///
     /// # Errors
     /// If no port is free, or the address can't be bound.
+    #[doc(hidden)]
     pub async fn listen(&self) -> io::Result<(TcpListener, SocketAddr)> {
         let ports = match self.port {
             Some(port) => port..=port,

@@ -1,17 +1,19 @@
-//! The network: transports bytes between processes with the same swarm name and secret. Only this crate uses libp2p.
-//! It knows nothing about creating swarms, about membership or about the meaning of the bytes.
+//! The network: transports bytes between processes with the same swarm name and secret. Only this crate uses libp2p. It
+//! doesn't interpret the bytes, or decide who is a member. Only [`rendezvous`] has a rule about swarms: which node of a
+//! machine may create one.
 //!
 //! **Guarantees.** A process has at most one link with a node. For each node, calls of [`Inbound::link_up`] and
 //! [`Inbound::link_down`] alternate strictly, and requests and messages arrive only in between. The messages of a link
-//! arrive in order, or the link goes down; only the entries of a node's logs may be overtaken (`bulk`).
+//! arrive in order, or the link goes down; only entries of Raft's logs may be overtaken (`link::bulk`).
 //! A call ends within its timeout: with its response, with
 //! [`CallError::NotSent`] (it did not reach a handler) or with [`CallError::Lost`] (it may have). A target of
 //! [`keep`](Net::keep) or [`dial`](Net::dial) is dialled whenever it is not linked, without a time limit.
 //!
-//! **Method.** One task owns the libp2p swarm, and only dials, listens and reports. Each connection has two substreams
-//! with their own tasks (`link`), so no data passes through the swarm task. A connection is accepted in three steps:
+//! **Method.** One task owns libp2p's `Swarm`, and only dials, listens and reports. Each connection has two substreams
+//! with their own tasks (`link`), so no data passes through that first task. A connection is accepted in three steps:
 //! the Noise handshake over a hash of name and secret (`identity`), a mutual proof (`auth`), and one link per node
-//! (`registry`). Which node to dial and when is a pure function of time (`book`): libp2p doesn't reconnect by itself.
+//! (`link::registry`). Which node to dial and when is a pure function of time (`discovery::book`): libp2p doesn't
+//! reconnect by itself.
 //!
 //! **Don't depend on this crate.** It promises nothing. Use `roundtable` or `roundtable-client`.
 

@@ -65,7 +65,7 @@ impl<'a> NodeCall<'a> {
                 return Err(self.retries.failure(Error::Revoked));
             }
             if self.is_too_late() {
-                return Err(self.retries.give_up(router));
+                return Err(self.retries.give_up(router.own.replacement_error()));
             }
             let delay = self.retries.next_delay(router, self.remaining());
             tokio::time::sleep(delay).await;

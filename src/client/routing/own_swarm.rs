@@ -1,15 +1,17 @@
 //! Decides whether a client follows another swarm of the same name that responds in the place of its own.
 //!
-//! **Problem.** After the loss of a durable swarm, an empty one starts at the same addresses, to take a backup. A
-//! client that used it would find its keys absent, get lower fencing tokens, and make `restore` refuse the swarm. The
-//! swarm of a drill, of a test or of another user may respond there too, while the client's own swarm only restarts.
+//! **Problem.** After the loss of a durable swarm, an empty one starts at the same addresses, so that a backup can be
+//! restored into it. A client that used it would find its keys absent, get lower fencing tokens, and make `restore`
+//! refuse the swarm. The swarm of a rehearsed restore, of a test or of another user may respond there too, while the
+//! client's own swarm only restarts.
 //!
-//! **Rules.** A client's *own* swarm is that of its latest view. A running process changes its swarm or its secret only on
-//! these facts. Each move of a client is logged as a warning.
+//! **Rules.** A client's *own* swarm is that of its latest view. A running process changes its swarm or its secret only
+//! on these facts. The table also has the rules of other files, so that they stand in one place. Each move of a client
+//! is logged as a warning.
 //!
 //! | process | what it does | on which fact | file |
 //! |---|---|---|---|
-//! | any client | follows another swarm | a member with data has moved there, which it does only when its empty swarm dissolves | this one |
+//! | any client | follows another swarm | a member with data has moved there, which it does only when its own swarm is empty, and so dissolves | this one |
 //! | any client | follows another swarm | both swarms are in memory, so the loss of all keys is an ordinary restart | this one |
 //! | a client within a node | follows its node | the node holds data in the other swarm, or that is a restored copy | this one |
 //! | a client without a node | follows a restored copy | the copy responds at an address that the client knew, its restore has ended, and no member with data has responded to a new dial for 5 s | this one, `silence_check.rs` |
@@ -21,7 +23,8 @@
 //! | a member | joins another swarm | its own is empty and dissolves, or all other members have left | `node/protocol/same_name/mod.rs` |
 //! | a watch, a waiter for a lock, `register` without a command, `serve` | ends, to be started with a new secret | nodes that pass the handshake refuse its secret for a whole `--timeout` | `cli/connect/void_secret.rs` |
 //!
-//! A restored swarm below level 6 has no lock delay. There the client notes when it has lost its swarm: see `locks::older`.
+//! A restored swarm grants no lock at first, so that earlier leases can end: its *lock delay*. A swarm below
+//! [level](roundtable_core::level) 6 has none. There the client notes when it has lost its swarm: see `locks::older`.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

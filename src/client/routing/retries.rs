@@ -46,9 +46,10 @@ impl Retries {
         if self.maybe_applied { Error::Unknown } else { refusal }
     }
 
-    /// The error to report when the time for retries is over.
-    pub(super) fn give_up(&self, router: &Router) -> Error {
-        self.failure(router.own.replacement_error().unwrap_or_else(|| self.last_error.clone()))
+    /// The error to report when the time for retries is over. If another swarm has replaced the client's own, the
+    /// `replacement_error` says so.
+    pub(super) fn give_up(&self, replacement_error: Option<Error>) -> Error {
+        self.failure(replacement_error.unwrap_or_else(|| self.last_error.clone()))
     }
 
     /// How long to sleep before the next attempt: the backoff less a random part, and no more than is `remaining`.

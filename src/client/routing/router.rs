@@ -138,8 +138,9 @@ enum Relation {
 pub(crate) struct Tried {
     /// The nodes that it has asked in this round. They are forgotten when the call backs off.
     pub(crate) in_round: BTreeSet<NodeId>,
-    /// The nodes that did not respond at all. They are asked again only if no other node is left.
-    pub(crate) silent: BTreeSet<NodeId>,
+    /// The nodes that were unreachable, did not respond, or were not serving. They are asked again only if no other
+    /// node is left.
+    pub(crate) avoided: BTreeSet<NodeId>,
     /// Whether the call has backed off before.
     pub(crate) has_backed_off: bool,
 }
@@ -383,7 +384,7 @@ impl Router {
         let leader = self.leader(partition);
         if let Some(leader) = leader.filter(|leader| self.rpc.is_linked(*leader))
             && !tried.in_round.contains(&leader)
-            && !tried.silent.contains(&leader)
+            && !tried.avoided.contains(&leader)
         {
             return NextNode::Node(leader);
         }
@@ -407,7 +408,7 @@ impl Router {
         let mut pool: Vec<NodeId> =
             linked.into_iter().filter(|node| !tried.in_round.contains(node)).collect();
         prefer(&mut pool, |node| is_member(view, node));
-        prefer(&mut pool, |node| !tried.silent.contains(&node));
+        prefer(&mut pool, |node| !tried.avoided.contains(&node));
         if !tried.has_backed_off {
             // A node that leads any partition is a good choice: the swarm keeps the lead away from unsteady and far
             // nodes.

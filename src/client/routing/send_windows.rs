@@ -29,9 +29,9 @@ const TARGET: Duration = Duration::from_millis(250);
 /// The queueing delay that a window for bulk writes aims for. Other clients' writes wait behind those, so it is just
 /// enough to keep a node busy.
 const BULK_TARGET: Duration = Duration::from_millis(2);
-/// The limit of a bulk window, in bytes, if a *lone write*, one that waits behind no other, takes 1 ms. The limit grows
-/// with the cube of that time, because it must change steeply. Up to 6 ms, two short batches keep a node busy, so the
-/// window stays at its minimum. From 12 ms on, the node needs many, and this is hardly a limit.
+/// A bulk window holds at most this many bytes times t³. Here t is the time in milliseconds of a *lone write*, one that
+/// waits behind no other. The cube keeps the window at its minimum up to 6 ms, where two short batches keep a node
+/// busy, and makes it hardly a limit from 12 ms on.
 const BULK_BYTES_AT_ONE_MS: usize = 640;
 /// The most writes in flight to one node: three quarters of the requests that a link takes.
 const MAX_WRITES: usize = 3072;

@@ -1,11 +1,12 @@
-//! Keeps the view of a client without a node current, also while it sends nothing.
+//! Keeps a standalone client's view current, also while it sends nothing. A client within a node gets its views from
+//! that.
 //!
 //! **Problem.** A node forwards requests, so nothing tells its client of new members. When that node fails, the client knows
 //! no other address.
 //!
-//! **Method.** A client that knows few members long-polls its node, which responds when the members change. A client
-//! that knows enough asks for a view now and then, and when it loses its node. The interval grows with the swarm as the
-//! view does, so the cost for each client stays the same.
+//! **Method.** A client that knows few members long-polls the node that sent its view, which responds when the members
+//! change. A client that knows enough asks for a view now and then, and when it loses its link with that node. The
+//! interval grows with the swarm as the view does, so the cost for each client stays the same.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -120,7 +120,7 @@ pub enum Rejection {
 /// Why the list was not changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ListError {
-    /// The ticket is that of the members, now or before a rotation.
+    /// The ticket is that of the members, or would have their rights.
     #[error(
         "all members have the same ticket: `roundtable ticket` prints it, `roundtable secret rotate` replaces it"
     )]

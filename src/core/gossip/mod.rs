@@ -21,9 +21,8 @@
 //! - *Neighbours* (`sparse`). In a large swarm, a member gossips with a few others, and watches only their links. If
 //!   two neighbours cannot dial each other, members that reach them take their place (`witnesses`).
 //! - *Incarnations* (`identity`). Members gossip a node's id and incarnation, with its addresses, its weight, and
-//!   whether it is draining or has left. A member that changes any of that takes a new incarnation, and the highest one
-//!   wins. So does a member that refutes its death. **Incarnations may increase at any time; use [`NodeId`] as the
-//!   key.**
+//!   whether it is draining or has left. A member takes a new incarnation when it changes any of that, or refutes its
+//!   death. The highest one wins. **Incarnations may increase at any time; use [`NodeId`] as the key.**
 //! - *Leaving*. SWIM only has "down". A member that leaves takes a last incarnation, marked as left, and declares that
 //!   one down.
 //! - *Validation*. A node refuses a message that names another sender, has another version or exceeds a limit. It
@@ -97,7 +96,7 @@ pub struct Member {
     pub node: NodeId,
     /// The version of its data. It increases when the member changes its data or refutes its death.
     pub incarnation: u64,
-    /// The multiaddresses on which it listens. At most [`MAX_ADDRESSES`] of [`MAX_ADDRESS_BYTES`].
+    /// The multiaddresses at which others can reach it. At most [`MAX_ADDRESSES`] of [`MAX_ADDRESS_BYTES`].
     pub addresses: Vec<String>,
     /// Its share of the ring, relative to the others. With 0, it holds no data.
     pub weight: u32,
@@ -114,7 +113,8 @@ pub struct Member {
 pub struct Me {
     /// This node.
     pub node: NodeId,
-    /// The multiaddresses on which it listens. Those beyond [`MAX_ADDRESSES`] or [`MAX_ADDRESS_BYTES`] are dropped.
+    /// The multiaddresses at which others can reach it. Those beyond [`MAX_ADDRESSES`] or [`MAX_ADDRESS_BYTES`] are
+    /// dropped.
     pub addresses: Vec<String>,
     /// Its share of the ring, relative to the others.
     pub weight: u32,
@@ -157,7 +157,7 @@ pub struct MembershipConfig {
     /// after about 1.5 intervals on average.
     pub probe_period: Duration,
     /// How long to wait for a probe's response before asking other members to probe. Well above the longest usual round
-    /// trip, and below `probe_period`. A member whose link broke also becomes suspect after this time.
+    /// trip, and below `probe_period`. In a small swarm, a member whose link broke also becomes suspect after this time.
     pub probe_rtt: Duration,
     /// How long a suspect member may refute the suspicion before it is declared dead. Long enough for a message to
     /// reach it and for the response to come back on a busy machine.

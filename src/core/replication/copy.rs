@@ -11,7 +11,7 @@ use crate::ring::Span;
 pub struct ReplicaCopy {
     /// The replica's partition.
     pub partition: PartitionId,
-    /// How often the partition has been split.
+    /// How many times the partition has been split.
     pub depth: u8,
     /// Whether it still has the upper half of its last split.
     pub has_half: bool,

@@ -10,8 +10,8 @@
 //! calls [`Driver::saved`](super::Driver::saved), and the driver emits a [`Write::Saved`], which refers to it. Without
 //! that write, a restart forgets the snapshot.
 //!
-//! [`Stored::apply`] is the only definition of that result: for the store that reads its files and for the simulated
-//! disk alike.
+//! [`Stored::apply`] alone defines what a sequence of writes leaves stored: for the store that reads its files, and for
+//! the simulated disk.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,7 +1,7 @@
-//! A map and a set of partitions, in the order of their numbers.
+//! A map and a set of partitions, in the order of their ids.
 //!
-//! The driver looks up a group some twenty times for each write. The numbers are small and dense, so a position in a
-//! list saves the search in a tree. Insert only partitions of the swarm: the memory grows with the highest number.
+//! The driver looks up a group some twenty times for each write. The ids are small and dense, so a position in a
+//! list saves the search in a tree. Insert only partitions of the swarm: the memory grows with the highest id.
 
 use crate::id::PartitionId;
 

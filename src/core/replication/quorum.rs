@@ -3,8 +3,9 @@
 //! While its voters change, a group is *joint*: it needs a majority of the old voters, and one of the new (Ongaro,
 //! *Consensus*, 4.3). One majority of all of them is not enough.
 //!
-//! A status has only two lists, of voters and of learners. A node that gains or loses its vote is in both. The voters
-//! begin with those that gain it, and end with those that lose it. The leader that proposed the change stands between.
+//! The status that a node reports for a partition has only two lists, of voters and of learners. They encode a joint
+//! group like this: a node that gains or loses its vote is in both lists. The voters begin with those that gain it, and
+//! end with those that lose it. The leader that proposed the change is listed between the two kinds.
 
 use crate::id::NodeId;
 use crate::mutation::{Mutation, planted};

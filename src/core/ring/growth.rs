@@ -76,7 +76,7 @@ impl Division {
             .then_some(Self { depth, ..self })
     }
 
-    /// How often the partitions have been doubled.
+    /// How many times the partitions have been doubled.
     pub fn depth(self) -> u8 {
         self.depth
     }
@@ -142,12 +142,12 @@ impl Span {
         self.division
     }
 
-    /// How often the ring's partitions were doubled to give this one.
+    /// How many times the ring's partitions were doubled to give this one.
     pub fn depth(self) -> u8 {
         self.division.depth
     }
 
-    /// Its place on the ring among the partitions of its depth.
+    /// Its place on the ring among the partitions of its depth. Despite its type, this is not its [id](Self::id).
     pub fn number(self) -> PartitionId {
         PartitionId(self.start >> (MAX_DEPTH - u32::from(self.depth())))
     }

@@ -1,4 +1,5 @@
-//! Assigns partitions to members: a pure function of the set of members.
+//! Divides the keys into *partitions* by their hash, and assigns those to members: a pure function of the set of
+//! members.
 //!
 //! Every node computes the ring from the members that it knows; nodes that know the same members compute the same ring
 //! without exchanging a message. The ring never decides what a partition *accepts*, the partition's Raft group does: an

@@ -28,9 +28,9 @@
 //! members are swapped along a shortest augmenting path, as in maximum bipartite matching; it exists whenever any
 //! assignment within the bounds does. For replica sets one always does: no capacity exceeds P and together they are at
 //! least N x P. For owners too if no member's share is capped at P: m members whose sets contain all replicas of k
-//! partitions have capacity for N x k replicas, so, as ceil(N x) <= N ceil(x), to own k of them (Hall's condition).
-//! With weights so unequal that a share is capped, the tests have found no exception; if there is one, the least loaded
-//! replica relative to its bound owns one partition more.
+//! partitions have capacity for N x k replicas, so, as ceil(N x s) <= N x ceil(s) for any share s, to own k of them
+//! (Hall's condition). With weights so unequal that a share is capped, the tests have found no exception; if there is
+//! one, the least loaded replica relative to its bound owns one partition more.
 //!
 //! **Cost.** A node computes the ring at each change of the members, so not all n x P pairs are listed: only the
 //! [`NEAREST`] members of each partition, and twice as many for partitions that these cannot fill. The result is the
@@ -44,7 +44,7 @@ use super::position::{PartitionCount, RingPosition};
 use super::spread::{Spread, WHOLE};
 use crate::id::NodeId;
 
-/// Virtual nodes of a member. Measured with 4 to 20 members: 8 cause up to half as many moves again; more than 32 gain
+/// Virtual nodes of a member. Measured with 4 to 20 members: 8 cause up to 50 % more moves; more than 32 gain
 /// nothing, and each costs a hash per ring.
 const VIRTUAL_NODES: u32 = 32;
 
@@ -245,8 +245,8 @@ struct Assignment<'a> {
 }
 
 impl<'a> Assignment<'a> {
-    /// Gives each partition `width` of its preferences, without giving any member more than its bound. `preferences`
-    /// must be complete.
+    /// Gives each partition `width` of its preferences, within the bounds of the members if that is possible: see
+    /// [`Self::exceed`]. `preferences` must be complete.
     fn solve(
         preferences: &'a [Vec<Preference>],
         width: usize,

@@ -35,8 +35,8 @@ impl RingPosition {
         &self.0
     }
 
-    /// The 64 most significant bits. Distances compare only these: of at most about 100,000 positions of a ring, two
-    /// share them with a probability below 10^-9, and then the node id breaks the tie.
+    /// The 64 most significant bits. Distances compare only these: of the 100,000 positions of 3,000 members, two share
+    /// them with a probability below 10^-9, and then the node id breaks the tie.
     pub(crate) fn position(self) -> u64 {
         let (most_significant, _) = self.0.split_first_chunk().unwrap_or((&[0; 8], &[]));
         u64::from_be_bytes(*most_significant)
@@ -60,7 +60,7 @@ impl fmt::Debug for RingPosition {
 pub struct PartitionCount(pub(super) u32);
 
 impl PartitionCount {
-    /// A ring of `count` partitions.
+    /// Checks a number of partitions.
     ///
     /// # Errors
     /// If `count` is 0 or above [`MAX_PARTITIONS`].
@@ -76,9 +76,9 @@ impl PartitionCount {
         self.0
     }
 
-    /// The partition whose arc contains `token`.
-    pub fn partition_of(self, token: RingPosition) -> PartitionId {
-        let scaled = (u128::from(token.position()) * u128::from(self.0)) >> 64;
+    /// The partition whose arc contains `position`.
+    pub fn partition_of(self, position: RingPosition) -> PartitionId {
+        let scaled = (u128::from(position.position()) * u128::from(self.0)) >> 64;
         // Invariant: scaled < P <= 4096, because position < 2^64.
         PartitionId(u32::try_from(scaled).unwrap_or(self.0 - 1))
     }

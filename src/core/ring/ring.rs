@@ -17,7 +17,8 @@ pub const DEFAULT_REPLICAS: usize = 3;
 /// Lowest weight. Weights are relative: a member of weight 2 holds twice as much as one of weight 1.
 pub const MIN_WEIGHT: u32 = 1;
 
-/// Highest weight. Higher values count as this one, and 0 counts as 1.
+/// Highest weight. Higher values count as this one. Callers leave out members of weight 0, which hold no data; one that
+/// is passed anyway counts as 1.
 pub const MAX_WEIGHT: u32 = 65_536;
 
 /// Assigns partitions to members. Immutable, cheap to clone, equal for equal members.
@@ -31,6 +32,9 @@ pub const MAX_WEIGHT: u32 = 65_536;
 ///
 /// A member cannot hold a partition twice. So the share of a member that is much heavier than the others is capped at
 /// P, and the lighter ones share the rest by their weights.
+///
+/// In a ring of [`Ring::spread`], the failure domains decide a member's share, which may be up to twice its weighted
+/// one. Their rule outranks the bounds.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Ring(Arc<Inner>);
 

@@ -7,9 +7,9 @@
 //!
 //! With five replicas, two may be lost with one zone. So there, two per zone comes before one per machine.
 //!
-//! **Two zones.** One of them must hold the majority of a partition. From level 6, the zone with less weight gets only
-//! a minority of each partition, so that it may fail. And within a zone, machines get as few replicas as possible.
-//! Zones of equal weight follow the rules above.
+//! **Two zones.** One of them must hold the majority of a partition. From [level](crate::level) 6 of the swarm's
+//! protocol, the zone with less weight gets only a minority of each partition, so that it may fail. And within a zone,
+//! machines get as few replicas as possible. Zones of equal weight follow the rules above.
 //!
 //! Nodes of different releases must compute the same ring. So these rules are fixed: the rule for two zones by level 6,
 //! and all others by level 2.

@@ -69,7 +69,7 @@ pub enum Target<'a> {
 pub enum KeyWrite<'a> {
     /// It gets this value, and this time to live.
     Set { value: &'a [u8], ttl_ms: Option<u64> },
-    /// Its number is increased.
+    /// An integer is added to its number.
     Increment,
     /// It gets this time to live.
     Expire { ttl_ms: Option<u64> },

@@ -126,7 +126,7 @@ pub(crate) fn send_query(also_by_ipv6: bool) {
 /// The addresses of nodes on the local network, as multicast DNS finds them. The stream doesn't end.
 ///
 /// # Errors
-/// If the system reports no network interfaces.
+/// If the thread of multicast DNS can't start, or can't watch the network interfaces.
 pub fn nearby() -> io::Result<BoxStream<'static, String>> {
     Ok(discovered(QUERY_INTERVAL)?.map(|(_, address)| address).boxed())
 }
@@ -134,7 +134,7 @@ pub fn nearby() -> io::Result<BoxStream<'static, String>> {
 /// As [`nearby`], with the node id that each response claims.
 ///
 /// # Errors
-/// If the system reports no network interfaces.
+/// If the thread of multicast DNS can't start, or can't watch the network interfaces.
 pub fn discovered(query_interval: Duration) -> io::Result<BoxStream<'static, (Option<NodeId>, String)>> {
     // This instance gets no addresses, so it announces nothing.
     let start = || {

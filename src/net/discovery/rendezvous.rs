@@ -102,14 +102,14 @@ pub struct Registration {
     /// that it has the secret from.
     #[serde(default)]
     pub is_secret_made_up: bool,
-    /// Whether the node is in the swarm.
+    /// How far the node has got in finding or creating its swarm.
     #[serde(default)]
     pub stage: RegisteredStage,
     /// Whether it was told to join its swarm, at this start or an earlier one.
     #[serde(default)]
     pub is_invited: bool,
-    /// Whether it has the weight 0, or is an application's node in memory. `up` doesn't choose its swarm by such a
-    /// node.
+    /// Whether it has the weight 0, or is an application's node in memory. `up` ignores such a node when it chooses a
+    /// swarm to join.
     #[serde(default)]
     pub is_transient: bool,
     /// Whether it keeps data in a directory. Nodes up to 0.1.9 don't say so.
@@ -144,7 +144,8 @@ pub enum RegisteredStage {
     Creating,
     /// It is a member of this swarm.
     Member(SwarmId),
-    /// It speaks protocol 6, and so writes no stage. It may have a swarm: no second one is created beside it.
+    /// It is of the preview release, which speaks version 6 of the wire protocol and writes no stage. It may have a
+    /// swarm: no second one is created beside it.
     #[default]
     Protocol6,
 }
@@ -225,8 +226,8 @@ pub fn secret_giver(others: &[Registration]) -> Option<&Registration> {
     others.iter().find(|node| node.secret.is_some() || node.stage != RegisteredStage::Looking)
 }
 
-/// The member whose secret a waiting node takes in place of its own: the first of a swarm on disk. A swarm in memory may
-/// be that of a test, and would end with all writes. `None`: there is none, or its swarm is open.
+/// The member whose secret a waiting node takes in place of its own: the first of a swarm on disk. A swarm in memory is
+/// skipped: it may belong to a test, and its data is lost when it ends. `None`: there is none, or its swarm is open.
 pub fn later_secret_giver<'a>(us: &Registration, others: &'a [Registration]) -> Option<&'a Registration> {
     later_members(us, others)
         .find(|member| member.is_of_swarm_on_disk())

@@ -44,20 +44,22 @@ impl Start {
         plan: Plan,
         resources: &Resources,
     ) -> Result<Node, StartError> {
-        let Directory { data, identity, swarm } = directory;
+        // `data` stays in its parameter, which is dropped after `plan`. So a start that fails removes its registration
+        // before it unlocks the directory for another process.
+        let Directory { identity, swarm, .. } = directory;
         let me = identity.node_id();
         let (services, assignments) =
             Services::new(self.block_store(&resources.machine, resources.shares.blocks));
         let (inlet, inbox) = inlet(services, resources.memory_limit);
         inlet.services.invitations.set_swarm(&swarm, self.swarm_id());
-        inlet.restoring.begin(self.history.missing_backup, data.as_ref().map(Data::directory));
+        inlet.restoring.begin(self.history.missing_backup, directory.data.as_ref().map(Data::directory));
 
         let config = self.net_config(identity, &swarm, &plan, &inlet, resources.memory_limit);
         let (net, net_events) = self.start_net(config, &inlet).await?;
         self.reach_out(&net, &plan.reach, &plan.seeds)?;
         let listening = net.listen_addresses();
         let announced = net.announced_addresses();
-        if let Some(data) = &data {
+        if let Some(data) = &directory.data {
             self.save_options(data, &plan.reach, &listening)?;
         }
 
@@ -78,7 +80,7 @@ impl Start {
         let rpc = inlet.rpc(net);
         let signals = Arc::new(signals(&core));
         let runtime = Runtime::new(core, swarm.clone(), inbox, rpc.clone(), net_events, Arc::clone(&signals))
-            .with_data(data);
+            .with_data(directory.data);
         let memory = self.options.job_memory.unwrap_or(resources.shares.jobs);
         let node = Node::assemble(Parts {
             rpc,

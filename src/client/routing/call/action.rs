@@ -58,8 +58,8 @@ impl Action {
         }
     }
 
-    /// The key that decides the partition, if the target is [`Target::Key`]. `None`: a write has no key, so it is not
-    /// for clients.
+    /// The key that decides the partition, if the target is [`Target::Key`]. `None`: the operation has no key, and
+    /// clients may not send such a write.
     pub(super) fn key(&self) -> Option<&[u8]> {
         match self {
             Self::Read { query, .. } => Some(query.key().unwrap_or_default()),
@@ -89,7 +89,7 @@ impl Action {
 
 /// The role of a call within a long transfer: see [`Client::for_bulk`](crate::Client::for_bulk).
 ///
-/// A write of either kind is always queued, and its time in the queue doesn't count towards its deadline.
+/// A `Batch` or `Restore` write is always queued, and its time in the queue doesn't count towards its deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Bulk {
     /// A read. Once the node has begun to send the response, that may take beyond the deadline.

@@ -6,14 +6,14 @@
 //! **Method.** A write takes one of two lanes:
 //!
 //! - A small write goes *direct*, in its caller's future, if the lane has room and a number at once. Nothing ever waits for
-//!   this lane, so a future that isn't polled can at most send others to the second.
+//!   this lane, so a future that isn't polled can at most push other writes into the queued lane.
 //! - Any other write is *queued* in the send window of its node. It runs in a task, which frees its room and its number as soon
 //!   as the response arrives. A bulk write has a window of its own, with a far shorter queue at the node.
 //!
 //! Both lanes take their numbers from the client's session. So once a write is applied, the partition ignores a delayed
-//! request of an earlier write that was cancelled. Only if that session has no number free, a queued write waits for
-//! one of a *spare* session, which no direct write uses. That protection doesn't hold between the two sessions, just as
-//! it doesn't while an older write is unsettled.
+//! request of an earlier write that was cancelled. If that session has no free number, a queued write waits for one of
+//! a *spare* session, which no direct write uses. A delayed request of one session may then be applied after a write of
+//! the other, as it may while an older write is unsettled.
 
 use std::marker::PhantomData;
 use std::mem::{replace, take};
@@ -52,7 +52,7 @@ pub(crate) struct Lanes {
 
 impl Lanes {
     pub(crate) fn new(clock: Clock, spare_session: SessionId) -> Self {
-        // Each write that waits is in the memory of its caller.
+        // The queued bytes need no limit: the caller holds each waiting write in memory anyway.
         let windows = SendWindows::new(clock, usize::MAX);
         Self {
             direct_bytes: AtomicUsize::new(0),

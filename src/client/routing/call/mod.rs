@@ -1,16 +1,19 @@
 //! Routes one operation to the leader of its partition, and retries it until it has a response or its deadline is over.
 //!
-//! Each *attempt* finds the partition in the client's view, takes the node that the router suggests, and sends the request.
-//! `responses` decides what follows. A *round* tries up to [`MAX_HOPS`] nodes at once, and the call backs off between
-//! rounds. Under load, a write first waits for a permit (`admission`).
+//! Each *attempt* finds the partition in the client's view, takes the node that the router suggests, and sends the
+//! request. `responses` decides what follows. A *round* makes up to [`MAX_HOPS`] attempts in a row, and the call backs
+//! off between rounds. Under load, a write first waits for a permit (`admission`).
 //!
-//! **Rules.** A refused request is retried, and so is one without a response. A write keeps its sequence number, so it is
-//! applied once. Only the deadline ends the retries, or a partition without quorum for longer than a failover takes.
+//! **Rules.** A final refusal, such as for missing rights or a full disk, ends the call. After any other refusal or a
+//! lost response, the call retries until its deadline, or until the partition has lacked a quorum for longer than a
+//! failover takes. A write keeps its sequence number, so it is applied once.
 //!
-//! Every attempt names its swarm, and nodes of other swarms refuse it. If the swarm has dissolved, a write that may
-//! have been applied there ends as unknown; any other goes to the next swarm.
+//! Every attempt names its swarm, and nodes of other swarms refuse it. An empty swarm *dissolves* when its members move
+//! to another one of the same name. A write that may have been applied there ends as unknown; any other goes to the
+//! next swarm.
 //!
-//! A retry goes where the first attempt went, even after a split: only that partition knows its sequence number.
+//! A write is retried in the partition of its first attempt, which alone knows its sequence number. It moves to the
+//! half that has its key only when that partition refuses it as split.
 
 mod action;
 mod admission;
@@ -171,10 +174,10 @@ impl<'a> Call<'a> {
                 return Err(self.retries.failure(Error::Revoked));
             }
             if self.is_without_quorum() || self.remaining().is_zero() {
-                if self.ends_unchanged() {
-                    return Ok(CallOutcome::Unchanged);
-                }
-                return Err(self.retries.give_up(&self.client.router));
+                return match self.client.router.own.replacement_error() {
+                    None if self.is_served_wait() => Ok(CallOutcome::Unchanged),
+                    replacement_error => Err(self.retries.give_up(replacement_error)),
+                };
             }
             self.back_off().await;
         }
@@ -331,8 +334,8 @@ impl<'a> Call<'a> {
     fn request(&self, target: PartitionRef, remaining: Duration) -> (Request, Duration) {
         let (swarm, partition) = target.named();
         let forwarded = false;
-        // `turn` is this client's lease on the key. A retry names none: if an earlier attempt was applied, the leader
-        // knows its reply, even while another client has the lease.
+        // `turn` is this client's lease on the key. A retry after a lost response names none: if the earlier attempt
+        // was applied, the leader knows its reply, even while another client has the lease.
         let turn = if self.retries.maybe_applied { 0 } else { self.options.lease_holder };
         let request = match &self.action {
             Action::Write(operation) => {

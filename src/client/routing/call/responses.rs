@@ -48,7 +48,7 @@ impl Call<'_> {
                 NextStep::OtherNode
             }
             Err(RpcError::Lost(_)) => {
-                self.tried.silent.insert(node);
+                self.tried.avoided.insert(node);
                 self.retries.attempt_timeout = (self.retries.attempt_timeout * 2).min(MAX_DEADLINE);
                 self.note_lost(node, id);
                 NextStep::OtherNode
@@ -209,7 +209,7 @@ impl Call<'_> {
 
     /// Notes that `node` cannot serve the request. The call then prefers other nodes, and requests a new view.
     fn avoid(&mut self, node: NodeId, partition: PartitionId) {
-        self.tried.silent.insert(node);
+        self.tried.avoided.insert(node);
         self.client.router.forget_leader(partition, node);
         self.refresh_view = true;
     }

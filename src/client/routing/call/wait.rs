@@ -130,9 +130,8 @@ impl Call<'_> {
         NextStep::BackOff
     }
 
-    /// Whether the call is a wait that a leader of the client's swarm has served. Its deadline is then no failure.
-    pub(super) fn ends_unchanged(&self) -> bool {
+    /// Whether the call is a wait that a leader has served. Its deadline is then no failure.
+    pub(super) fn is_served_wait(&self) -> bool {
         matches!(&self.action, Action::Wait { state, .. } if state.has_response)
-            && self.client.router.own.replacement_error().is_none()
     }
 }

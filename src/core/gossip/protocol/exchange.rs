@@ -24,7 +24,8 @@ use crate::time::Timestamp;
 /// list equals those of most other nodes.
 pub(super) const MAX_OFFERS: usize = 3;
 
-/// How often a node compares its list with that of a new neighbour, once in each announce period, until they are equal.
+/// How many times a node compares its list with that of a new neighbour, once in each announce period, until they are
+/// equal.
 pub(super) const MAX_COMPARISONS: u8 = 5;
 
 /// The age up to which a departure is spread as gossip. An older one is spread only in exchanges of lists.

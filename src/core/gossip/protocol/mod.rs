@@ -46,7 +46,7 @@ const MAX_PACKET_BYTES: NonZeroUsize = NonZeroUsize::new(16 * 1024).expect("not 
 /// Number of members asked to probe one that did not respond, and number of members that get each round of gossip.
 const FANOUT: NonZeroUsize = NonZeroUsize::new(3).expect("not zero");
 
-/// How often a node repeats a change: enough for a few thousand members.
+/// How many times a node repeats a change: enough for a few thousand members.
 const MAX_TRANSMISSIONS: NonZeroU8 = NonZeroU8::new(12).expect("not zero");
 
 /// The members of the swarm, as this node knows them.
@@ -76,7 +76,7 @@ pub struct Membership {
     suspect_at: BTreeMap<NodeId, Timestamp>,
     /// The members that this node suspects itself.
     suspected: BTreeMap<NodeId, Suspicion>,
-    /// The members whose link has just broken, and whose connections they have refused since.
+    /// For each member whose link has just broken: which nodes its machine has refused since.
     refusals: BTreeMap<NodeId, Refusals>,
     /// foca's timers, in order. The number distinguishes equal times.
     timers: BTreeMap<(Timestamp, u64), Timer<Identity>>,

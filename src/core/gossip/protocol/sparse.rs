@@ -7,8 +7,9 @@
 //! is mutual, a join changes few of its pairs, and any two members are a few steps apart. Neighbours keep a link, whose
 //! heartbeats take the place of probes. Each member passes every change on to its neighbours, once.
 //!
-//! Only a neighbour without a link is accused, so other links may close at any time. A node that runs late accuses no
-//! member for a while: the others have probably closed their links because of its own silence.
+//! A missing link raises a suspicion only for a neighbour, or a member that stands in for one. So other links may close
+//! at any time. A node that runs late accuses no member for a while: the others have probably closed their links
+//! because of its own silence.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -103,7 +104,8 @@ pub fn neighbours(node: NodeId, members: impl Iterator<Item = NodeId>) -> BTreeS
 }
 
 impl Membership {
-    /// Sets the level of the swarm. Gossip may be sparse from level 2.
+    /// Sets the [level](crate::level) of the swarm: the version of the protocol that all members use. Gossip may be
+    /// sparse from level 2.
     pub fn set_level(&mut self, level: Level, now: Timestamp) {
         self.level = level;
         self.choose_neighbours(now);

@@ -9,7 +9,7 @@
 //! In a small swarm, all members are neighbours. SWIM's indirect probes don't help there, because they go to random
 //! members, which may be out of reach too. So a probe of a member without a link counts for nothing.
 //!
-//! These messages belong to level 6.
+//! A node sends these messages only from [level](crate::level) 6 of the swarm's protocol.
 
 use std::time::Duration;
 

@@ -6,15 +6,15 @@
 //! split, the parent keeps the child's first state, its *half*, for a voter that is away. Halves need memory too: near
 //! its limit, a node waits until they are dropped.
 //!
-//! **One child.** A node creates its replica of a child only if it never had one in that generation: an earlier
-//! replica may have voted.
+//! **One child.** A node creates its replica of a child only if it never had one in that *generation*, the time since
+//! the last recovery (`group::recovery`). An earlier replica may have voted.
 //!
 //! **Recovery.** A surviving replica that missed a split also has keys of the child, and that may be their last copy.
 //! So it counts as a damaged replica of the child, too. A recovery takes only its own partition's share of it.
 //!
-//! If no node there knows of the split, the recovered group has all those keys, and takes writes for them. So it retires
-//! the children of the earlier generation, as it retires that generation itself. When it splits, its own child takes
-//! their place. Replica ids tell the generations apart: a child begins with those of its parent.
+//! If no surviving node knows of the split, the recovered group has all those keys, and takes writes for them. So it
+//! retires the children of the earlier generation, as it retires that generation itself. When it splits, its own child
+//! takes their place. Replica ids tell the generations apart: a child begins with those of its parent.
 
 use std::time::Duration;
 

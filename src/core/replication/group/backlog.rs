@@ -1,7 +1,7 @@
-//! Sends a replica the entries that it lacks: once, and after a snapshot a part at a time.
+//! Sends a lagging replica each entry that it lacks only once, and throttles that after a snapshot.
 //!
-//! **Problem.** Raft's usual limit of appends in flight, its *window*, is meant for many short appends. With full ones,
-//! all that was written during a long transfer would arrive at once, and hold up both nodes.
+//! **Problem.** Raft's usual limit of appends in flight, its *window*, is meant for many short appends. With appends of
+//! the maximum size, all that was written during a long transfer would arrive at once, and hold up both nodes.
 //!
 //! **Rule.** The window is narrow from a snapshot on until the backlog fits into it. If the replica falls further
 //! behind that way, it gets the usual window: a complete replica matters more than a short stall.

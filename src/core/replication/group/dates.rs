@@ -6,9 +6,10 @@
 //! it again. A new leader that finds the epoch later than noted takes the difference, the *time off*, from every time
 //! to live, before it serves anything. Voters tell their clocks with their votes, and in response to heartbeats.
 //!
-//! **Rule.** When in doubt, keys live longer. The leader notes a date that a majority has not passed, and counts up to
-//! a date that a majority has reached. So one wrong clock among three deletes
-//! nothing early, whenever it was wrong. Nor does setting all clocks while the partition has a leader.
+//! **Rule.** When in doubt, keys live longer. So the leader underestimates the time off. It counts from a late date,
+//! one that a majority of the clocks has not passed, to an early date, one that a majority has reached. One wrong clock
+//! among three then deletes nothing early, whenever it was wrong. Nothing is deleted early either if all clocks are set
+//! while the partition has a leader.
 
 use std::time::Duration;
 

@@ -9,9 +9,9 @@
 //! that fall silent while their links are up. They use the driver's random numbers, so that the same seed gives the
 //! same run.
 //!
-//! A voter responds only when its vote is on its disk. A candidate that began anew sooner would never be elected beside
-//! a very slow disk. So a candidate waits for the votes that it has asked for, with a backoff that at least doubles
-//! after each failure. After a transfer of leadership it waits for the longest time at once.
+//! A voter responds only when its vote is on its disk. If that disk is very slow, a candidate that restarts its
+//! campaign before the vote arrives never wins. So a candidate waits for the votes that it has asked for, with a
+//! backoff that at least doubles after each failure. After a transfer of leadership it starts with the maximum backoff.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! What a leader knows about the other replicas, beside their progress in Raft.
 //!
 //! **Rule.** A replica is *live* if it has responded recently and its link is up, and *caught up* only if it is live.
-//! An older record could make a dead learner a voter, and a group of two voters with a dead one has no quorum.
+//! Raft's last known progress alone could get a dead learner promoted, and a group of two voters with a dead one has no
+//! quorum.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -4,13 +4,13 @@
 //! leases that the state knows of. A holder that began after the backup may have a longer lease. A process that waits
 //! to take over from it probably asks for the same length.
 //!
-//! **Method.** The leader proposes no request until its lease has passed since the start of the generation. It responds
-//! as if the lock delay lasted. A waiter then finds that it is not in the queue, and asks again, as clients of all
-//! versions do.
+//! **Method.** The leader defers a request for a lock until the time since the recovery or restore is as long as the
+//! lease that the request asks for. It responds as if the lock delay lasted. A waiter then finds that it is not in the
+//! queue, and asks again, as clients of all versions do.
 //!
-//! The state has no field for that start. So the leader keeps it in a session of its own, in the field for the sequence
-//! number below which all writes are settled. Sessions pass to new replicas and to both halves of a split, and end by
-//! themselves.
+//! The state has no field for the time of that event. So the leader keeps it in a session of its own, in the field for
+//! the sequence number below which all writes are settled. Sessions pass to new replicas and to both halves of a split,
+//! and end by themselves.
 
 use std::time::Duration;
 

@@ -7,14 +7,14 @@
 //! **Method.** Nodes tell each other the highest number that they know: issued by a partition, or accepted as a token.
 //! - *A much higher token is refused.* [`MAX_AHEAD`] allows for numbers that were issued since the last message. After
 //!   a recovery, a partition's numbers leap, and others may refuse its tokens for some seconds; clients retry the
-//!   write. A key that was written with so high a token takes any token: that write is from protocol 6, which accepted
-//!   tokens from elsewhere, such as times.
+//!   write. There is one exception. The preview release (protocol 6) accepted any number as a token, such as a
+//!   timestamp, and a key that still has such a token accepts any new one.
 //! - *A grant continues above that number.* So the next holder of a lock can write what earlier tokens have written, no
 //!   matter which lock those were from, or whether they were invented.
 //!
 //! **The range is not used up.** Invented tokens move the numbers by [`MAX_AHEAD`] in each interval between two
 //! messages at most. A client may raise them up to the clock floor (see `recovery`) and [`MAX_RAISE`]: numbers that
-//! are issued normally grow slower than that floor, and the restore of a released binary adds 2^40 to them. A
+//! are issued normally grow slower than that floor, and a restore by an earlier release adds 2^40 to them. A
 //! restore into an empty swarm may go up to the floor of any date, because a clock of the lost swarm may have been ahead.
 
 use super::recovery::{MAX_FLOOR, version_beyond};

@@ -12,9 +12,9 @@
 //!
 //! **These numbers never go back**, even if nothing is left that shows how far they had come. So a new generation
 //! starts at least at the *clock floor*: a number that grows with the wall clock, faster than a partition can use up
-//! terms and versions. If the clock is behind the known numbers, the generation leaps from those. (Only this rests on a
-//! wall clock, and only if nothing else is known. The clocks of nodes may differ by less than the time between two
-//! recoveries.)
+//! terms and versions. If the clock is behind the known numbers, the generation leaps from those. (A recovery depends
+//! on the wall clock only here, and only if nothing else is known. The clocks of nodes must then differ by less than
+//! the time between two recoveries.)
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
