@@ -23,7 +23,7 @@ def rows():
         if not line.startswith("|"):
             return
         cells = [cell.strip(" *") for cell in line.strip("|").split("|")]
-        yield cells[0].replace("`", "").replace("**", ""), cells[1], cells[4]
+        yield cells[0].replace("`", "").replace("**", ""), cells[1], cells[3]
 
 
 def draw(systems):

@@ -111,7 +111,7 @@ mod tests {
         let table = include_str!("comparison.md").split("| 64 clients |").nth(1).unwrap();
         let rows = table.split("\n\n").next().unwrap().lines().skip(2);
         for row in rows.map(|row| row.split('|').map(str::trim).collect::<Vec<_>>()) {
-            for number in [row[2], row[5]] {
+            for number in [row[2], row[4]] {
                 assert!(include_str!("speed.svg").contains(&format!(">{number}<")), "{}: {number}", row[1]);
             }
         }
