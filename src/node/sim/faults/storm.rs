@@ -596,8 +596,10 @@ fn may_be_lost(world: &mut World, node: NodeId) -> bool {
         };
         let left = leader.voters.iter().filter(|voter| !gone.contains(voter)).count();
         let is_in = leader.voters.contains(&node);
-        // A learner may be promoted before its loss is noticed, beside a voter that is lost already.
-        let is_second = leader.learners.contains(&node) && left < leader.voters.len();
-        (settled || !is_in) && !is_second && !leader.changing && left > leader.voters.len() / 2
+        // A learner may be promoted before its loss is noticed. The group then needs it if a voter is lost already, or if
+        // it becomes one of two voters.
+        let would_be_needed = left < leader.voters.len() || leader.voters.len() == 1;
+        let is_needed_learner = leader.learners.contains(&node) && would_be_needed;
+        (settled || !is_in) && !is_needed_learner && !leader.changing && left > leader.voters.len() / 2
     })
 }
