@@ -20,7 +20,7 @@ use rand::{Rng, RngExt, SeedableRng};
 
 pub use event::{MemberChange, NodeEvent};
 pub(super) use same_name::{Creation, SealPurpose, Seeds};
-pub(super) use swarm::{MemberNotes, RememberedMember, TakesData};
+pub(super) use swarm::{MemberNotes, RememberedMember, StoredBlocks, TakesData};
 pub(super) use warnings::WarningLimiter;
 
 use member_waits::MemberWaits;
@@ -512,10 +512,10 @@ impl Core {
         }
     }
 
-    /// Sets the number of dataset blocks on this node. A leaving node hands them over first.
-    pub(super) fn note_blocks(&mut self, count: usize) {
+    /// Sets what is known about the dataset blocks on this node. A leaving node hands them over first.
+    pub(super) fn note_blocks(&mut self, blocks: StoredBlocks) {
         if let Stage::Serving(swarm) = &mut self.stage {
-            swarm.note_blocks(count);
+            swarm.note_blocks(blocks);
         }
     }
 

@@ -521,7 +521,7 @@ impl Runtime {
     /// Carries out the core's outputs. An error says why the disk failed.
     fn carry_out(&mut self) -> Result<(), String> {
         let now = self.clock.now();
-        self.core.note_blocks(self.rpc.services.blocks.store().count());
+        self.core.note_blocks(self.rpc.services.blocks.stored());
         self.rpc
             .services
             .blocks

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use super::{PARTITIONS, Scenario, for_seeds, keys, partition_of, read};
 use crate::disk_stalls::STALL_TIMEOUT;
-use crate::protocol::Core;
+use crate::protocol::{Core, NodeEvent, StoredBlocks};
 use crate::sim::world::CallId;
 use crate::sim::world::disk::Remains;
 use roundtable_core::id::{NodeId, PartitionId, SessionId};
 use roundtable_core::seeds::seeds;
 use roundtable_core::state_machine::{Answer, Operation, Origin};
-use roundtable_core::wire::{Consistency, NodeResponse, Recover, Refusal, Request, Response};
+use roundtable_core::wire::{Consistency, Leave, NodeResponse, Recover, Refusal, Request, Response};
 
 impl Scenario {
     /// Restarts the node's process. Meanwhile, its disk loses a part of every replica.
@@ -22,6 +22,37 @@ impl Scenario {
         self.world.restart_in(node, Duration::from_secs(1));
         self.run(Duration::from_secs(2));
     }
+}
+
+#[test]
+fn a_durable_node_leaves_only_when_it_has_counted_no_blocks() {
+    let mut scenario = Scenario::new(1);
+    let nodes = [(); 3].map(|()| scenario.world.start(true, false));
+    scenario.settle();
+    let leaving = nodes[0];
+    let events_with = |scenario: &mut Scenario, blocks| {
+        scenario.world.with(leaving, |core, _| core.note_blocks(blocks));
+        scenario.call(leaving, Leave);
+        scenario.run(Duration::from_secs(10));
+        scenario.world.events[&leaving].clone()
+    };
+    let not_left = NodeEvent::NotLeft { reason: Leave::UNREADABLE_BLOCKS.to_owned() };
+
+    let events = events_with(&mut scenario, StoredBlocks::Unread);
+    assert!(!events.contains(&NodeEvent::Left) && !events.contains(&not_left), "{events:?}");
+    let events = events_with(&mut scenario, StoredBlocks::Unreadable);
+    assert!(!events.contains(&NodeEvent::Left) && events.contains(&not_left), "{events:?}");
+    assert!(!events_with(&mut scenario, StoredBlocks::Counted(1)).contains(&NodeEvent::Left));
+    assert!(events_with(&mut scenario, StoredBlocks::Counted(0)).contains(&NodeEvent::Left));
+}
+
+#[test]
+fn a_node_in_memory_leaves_without_counting_its_blocks() {
+    let mut scenario = Scenario::new(1);
+    let leaving = scenario.swarm(3)[0];
+    scenario.world.with(leaving, |core, _| core.note_blocks(StoredBlocks::Unread));
+    scenario.leave(leaving);
+    assert!(scenario.world.events[&leaving].contains(&NodeEvent::Left));
 }
 
 #[test]

@@ -6,12 +6,15 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures::StreamExt;
-use roundtable::{BlockRefusal, Connection, DatasetError, Format, Node};
+use futures::future::join_all;
+use roundtable::{BlockRefusal, Connection, DatasetError, Error, Format, Node};
 use roundtable_core::batch::dataset::MAX_BLOCK_BYTES;
 
 use crate::fixtures::datasets::{get, lines, put};
 use crate::fixtures::program::Machine;
-use crate::fixtures::swarm::{client_of, machine, on, settled, start, start_settled, until, within};
+use crate::fixtures::swarm::{
+    client_of, eventually, machine, on, settled, start, start_settled, until, within,
+};
 
 /// Interval between checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -196,6 +199,50 @@ async fn a_node_moves_its_blocks_before_it_leaves() {
     drop(other);
     let again = start(on(&machine).data_dir(disks.of(1))).await;
     assert_eq!(within("get", get(&client_of(&again), "words")).await.unwrap(), data);
+}
+
+/// Stores a dataset on three nodes, and stops them at once. Returns node 1, which is back without its copies.
+/// Node 2 stays away, so node 0 has the last copies within reach.
+async fn last_copies_on_a_stopped_node(machine: &Machine, disks: &Disks, data: &[u8]) -> Node {
+    let nodes = start_settled(3, |number| on(machine).data_dir(disks.of(number)).partitions(4)).await;
+    let blocks = put(&client_of(&nodes[0]), "words", data).await.blocks as usize;
+    disks.hold(&[0, 1, 2], 3 * blocks).await;
+    join_all(nodes.iter().map(Node::end)).await;
+    drop(nodes);
+    fs::remove_dir_all(disks.of(1).join("blocks")).unwrap();
+    start(on(machine).data_dir(disks.of(1))).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_node_that_leaves_right_after_its_start_moves_its_blocks() {
+    let (machine, disks) = (machine(), Disks::new());
+    let data = lines(3 << 20, 8);
+    let other = last_copies_on_a_stopped_node(&machine, &disks, &data).await;
+    let leaving = start(on(&machine).data_dir(disks.of(0))).await;
+    within("it leaves", leaving.leave()).await;
+    assert_eq!(disks.blocks(0).len(), 0);
+    assert_eq!(within("get", get(&client_of(&other), "words")).await.unwrap(), data);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_node_that_cannot_read_its_blocks_leaves_only_with_discard() {
+    let (machine, disks) = (machine(), Disks::new());
+    let other = last_copies_on_a_stopped_node(&machine, &disks, &lines(1000, 9)).await;
+    // Unlike a missing permission, a file in place of the directory also stops root.
+    let blocks = disks.of(0).join("blocks");
+    fs::remove_dir_all(&blocks).unwrap();
+    fs::write(&blocks, "").unwrap();
+    let leaving = start(on(&machine).data_dir(disks.of(0))).await;
+    let client = client_of(&other);
+    let is_refused = async || match client.leave(leaving.id()).await {
+        Err(Error::Refused(why)) => why.contains("cannot read its blocks"),
+        _ => false,
+    };
+    eventually("the leave is refused", is_refused).await;
+    client_of(&leaving).leave_and_discard(leaving.id()).await.unwrap();
+    within("it leaves", leaving.left()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

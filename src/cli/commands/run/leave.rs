@@ -20,7 +20,7 @@ use roundtable_client::report::units;
 use roundtable_client::report::view::{missing_text, name};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{MemberView, NodeStatus, SwarmView};
+use roundtable_core::wire::{self, MemberView, NodeStatus, SwarmView};
 
 /// Interval between checks of the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -120,6 +120,11 @@ impl Leave {
         match asked {
             Ok(()) => Ok(true),
             Err(Error::Unknown) => Ok(false),
+            Err(Error::Refused(why)) if why == wire::Leave::UNREADABLE_BLOCKS => {
+                Err(Failure::other(format!(
+                    "not left: {why}; mend the cause, which its log names, or give them up with --discard-data"
+                )))
+            }
             Err(Error::Refused(why)) => Err(Failure::other(format!(
                 "not left: {why}; start another node that can take it over, or delete it with --discard-data"
             ))),

@@ -11,6 +11,13 @@ use crate::wire::Refusal;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leave;
 
+impl Leave {
+    /// The reason of a refusal that no further node would help.
+    #[doc(hidden)]
+    pub const UNREADABLE_BLOCKS: &str =
+        "this node cannot read its blocks of datasets, which may be last copies";
+}
+
 impl Ask for Leave {
     type Answer = ();
     const CHANGES: bool = true;

@@ -8,6 +8,7 @@ use crate::protocol::{NodeEvent, Output};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::StateMachine;
 use roundtable_core::time::Timestamp;
+use roundtable_core::wire::Leave;
 
 /// What a leaving node does with data that no other node takes over. Of several requests to leave, the greatest
 /// counts: a process that ends must not wait because a client asked as well.
@@ -32,6 +33,17 @@ pub(crate) enum LeaveProgress {
     Ended,
 }
 
+/// What a node knows about the dataset blocks that it stores.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StoredBlocks {
+    /// It has not read their directory since its start, so there may be any number.
+    Unread,
+    /// Its last attempt to read their directory failed.
+    Unreadable,
+    /// It stores so many.
+    Counted(usize),
+}
+
 /// Data that no other node can take over.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct StuckData {
@@ -43,6 +55,8 @@ pub(crate) struct StuckData {
     pub(crate) keys: usize,
     /// Blocks of datasets.
     pub(crate) blocks: usize,
+    /// Whether the directory of blocks can't be read. It may have last copies.
+    pub(crate) has_unreadable_blocks: bool,
 }
 
 impl StuckData {
@@ -62,6 +76,9 @@ impl StuckData {
         if self.blocks > 0 {
             parts.push(format!("{} of datasets", plural(self.blocks, "block")));
         }
+        if self.has_unreadable_blocks {
+            parts.push("its unreadable blocks of datasets".to_owned());
+        }
         parts.join(" and ")
     }
 }
@@ -70,6 +87,7 @@ impl fmt::Display for StuckData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = self.what();
         match self.without_quorum {
+            0 if self.has_unreadable_blocks => f.write_str(Leave::UNREADABLE_BLOCKS),
             0 => write!(f, "this node has the only copy of {what}"),
             some => {
                 write!(f, "no quorum in {}, and this node has a copy of {what}", plural(some, "partition"))
@@ -119,6 +137,19 @@ impl JoinedSwarm {
         self.leaving.is_some()
     }
 
+    pub(crate) fn note_blocks(&mut self, blocks: StoredBlocks) {
+        // A node in memory has no blocks from before its start.
+        let is_known = matches!(blocks, StoredBlocks::Counted(_));
+        self.blocks = if is_known || self.durable { blocks } else { StoredBlocks::Counted(0) };
+    }
+
+    fn counted_blocks(&self) -> usize {
+        match self.blocks {
+            StoredBlocks::Counted(count) => count,
+            StoredBlocks::Unread | StoredBlocks::Unreadable => 0,
+        }
+    }
+
     /// What this node holds and no other node can currently take over.
     pub(crate) fn stuck(&self) -> StuckData {
         let has_successor = self.members.has_successor(&self.peers);
@@ -140,14 +171,18 @@ impl JoinedSwarm {
         }
         // If all partitions are empty, no dataset is known, and its blocks are useless.
         if !has_successor && (stuck.partitions > 0 || held == 0) {
-            stuck.blocks = self.blocks;
+            stuck.blocks = self.counted_blocks();
         }
+        stuck.has_unreadable_blocks = self.blocks == StoredBlocks::Unreadable;
         stuck
     }
 
     /// Reports progress. Ends the leave when there is nothing left to hand over, or no node takes it.
     pub(super) fn try_to_go(&mut self, leaving: Leaving, now: Timestamp) -> LeaveProgress {
-        let held = self.replicas_held() + self.blocks;
+        if self.blocks == StoredBlocks::Unread {
+            return LeaveProgress::Member;
+        }
+        let held = self.replicas_held() + self.counted_blocks();
         let others = self.placement.ring().members().iter().any(|node| *node != self.me)
             || self.awaited_since_restart(now).next().is_some();
         // A removed node can't become a member again, so it waits for as long as it takes.

@@ -47,6 +47,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+pub(crate) use leaving::StoredBlocks;
 pub(super) use leaving::{LastCopies, LeaveProgress};
 pub(super) use older::Translation;
 pub(crate) use placement::{MemberNotes, RememberedMember};
@@ -126,8 +127,8 @@ pub(crate) struct JoinedSwarm {
     verifier: Verifier,
     /// `None`: this node has chosen its weight.
     undecided: Option<Undecided>,
-    /// The number of dataset blocks on this node.
-    blocks: usize,
+    /// The dataset blocks on this node.
+    blocks: StoredBlocks,
     /// See `older`.
     older_clients_until: Timestamp,
     warnings: WarningLimiter,
@@ -207,7 +208,7 @@ impl JoinedSwarm {
             start_phase: StartPhase::Joining,
             verifier: Verifier::new(me, id, now),
             undecided: None,
-            blocks: 0,
+            blocks: StoredBlocks::Counted(0),
             older_clients_until: Timestamp::ZERO,
             warnings: WarningLimiter::default(),
             leaving: None,
@@ -300,10 +301,6 @@ impl JoinedSwarm {
     /// A member knows that a partition has issued this version or token.
     pub(crate) fn note_issued(&mut self, highest: Version) {
         self.driver.note_issued(highest);
-    }
-
-    pub(crate) fn note_blocks(&mut self, count: usize) {
-        self.blocks = count;
     }
 
     /// The store needs a snapshot of a partition.

@@ -91,9 +91,9 @@ impl Repair {
         let Some(view) = self.view().await else { return };
         if self.blocks.store().swarm() != Some(view.swarm) {
             *known = Known::default();
-            let store = Arc::clone(self.blocks.store());
+            let blocks = Arc::clone(&self.blocks);
             let swarm = view.swarm;
-            let entered = spawn_blocking(move || store.enter(swarm)).await;
+            let entered = spawn_blocking(move || blocks.enter(swarm)).await;
             if let Ok(Err(error)) = entered {
                 roundtable_core::log::warn!(%error, "cannot read the stored blocks");
                 return;

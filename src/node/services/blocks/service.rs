@@ -12,6 +12,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::task::TaskTracker;
 
 use super::older::Wanted;
+use crate::protocol::StoredBlocks;
 use roundtable_core::batch::dataset::BlockId;
 use roundtable_core::future::{boxed, spawn_blocking};
 use roundtable_core::id::{DatasetId, NodeId, SwarmId};
@@ -33,6 +34,8 @@ const MAX_GIVEN_UP: usize = 1024;
 #[derive(Debug)]
 pub(crate) struct Blocks {
     store: Arc<BlockStore>,
+    /// Whether the last attempt to enter a swarm could read the store's directory; `None` until the first has ended.
+    was_readable: Mutex<Option<bool>>,
     requests: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
     tasks: TaskTracker,
@@ -52,6 +55,7 @@ impl Blocks {
     pub(crate) fn new(store: BlockStore) -> Arc<Self> {
         Arc::new(Self {
             store: Arc::new(store),
+            was_readable: Mutex::default(),
             requests: Arc::new(Semaphore::new(MAX_REQUESTS)),
             bytes: Arc::new(Semaphore::new(MAX_REQUEST_BYTES)),
             tasks: TaskTracker::new(),
@@ -75,6 +79,22 @@ impl Blocks {
 
     pub(crate) fn store(&self) -> &Arc<BlockStore> {
         &self.store
+    }
+
+    /// Lets the store enter a swarm, and find its blocks. Blocks the thread.
+    pub(super) fn enter(&self, swarm: SwarmId) -> Result<(), BlockError> {
+        let entered = self.store.enter(swarm);
+        *lock(&self.was_readable) = Some(entered.is_ok());
+        entered
+    }
+
+    /// What the node must hand over before it leaves. Doesn't wait for the disk.
+    pub(crate) fn stored(&self) -> StoredBlocks {
+        match *lock(&self.was_readable) {
+            None => StoredBlocks::Unread,
+            Some(false) => StoredBlocks::Unreadable,
+            Some(true) => StoredBlocks::Counted(self.store.count()),
+        }
     }
 
     /// Sets whether the node is leaving and so accepts no more blocks.
