@@ -328,6 +328,7 @@ fn a_node_leaves_with_its_blocks_while_another_is_awaited_after_a_night() {
     lab.kill_all();
     lab.up_all_durable_with(0..4, &FLAGS);
     lab.agreed(LIMIT);
+    within(LIMIT, "each partition serves", || lab.json(0, &["scan", "--count"]));
     lab.assert_keys(0, "key");
     let leaving = (1..4).max_by_key(|node| lab.blocks(*node).len()).unwrap();
     let _leave = lab.start_script(leaving, "leave", r#""$0" leave"#);
