@@ -47,6 +47,17 @@ fn a_durable_node_leaves_only_when_it_has_counted_no_blocks() {
 }
 
 #[test]
+fn a_refusal_for_unreadable_blocks_also_names_the_keys_that_would_be_lost() {
+    let mut scenario = Scenario::new(1);
+    let last = scenario.world.start(true, false);
+    scenario.settle();
+    scenario.put(&[last], "key", "value");
+    scenario.world.with(last, |core, _| core.note_blocks(StoredBlocks::Unreadable));
+    let why = "this node has the only copy of 1 key and its unreadable blocks of datasets";
+    assert_eq!(scenario.call(last, Leave), Some(Response::Refused(Refusal::BadRequest(why.to_owned()))));
+}
+
+#[test]
 fn a_node_in_memory_leaves_without_counting_its_blocks() {
     let mut scenario = Scenario::new(1);
     let leaving = scenario.swarm(3)[0];

@@ -122,7 +122,8 @@ impl Leave {
             Err(Error::Unknown) => Ok(false),
             Err(Error::Refused(why)) if why == wire::Leave::UNREADABLE_BLOCKS => {
                 Err(Failure::other(format!(
-                    "not left: {why}; mend the cause, which its log names, or give them up with --discard-data"
+                    "not left: {why}; its log has the error: mend the folder `blocks` in its data directory, or \
+                     give them up with --discard-data"
                 )))
             }
             Err(Error::Refused(why)) => Err(Failure::other(format!(

@@ -87,7 +87,7 @@ impl fmt::Display for StuckData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = self.what();
         match self.without_quorum {
-            0 if self.has_unreadable_blocks => f.write_str(Leave::UNREADABLE_BLOCKS),
+            0 if self.has_unreadable_blocks && self.partitions == 0 => f.write_str(Leave::UNREADABLE_BLOCKS),
             0 => write!(f, "this node has the only copy of {what}"),
             some => {
                 write!(f, "no quorum in {}, and this node has a copy of {what}", plural(some, "partition"))
