@@ -34,6 +34,12 @@ impl Lab {
         assert_eq!(self.members(0).expect("members").members.len(), self.nodes.len(), "{title}");
     }
 
+    /// Waits until these nodes have the one block of the dataset. The verdict of `members` covers only partitions.
+    fn have_the_block(&self, nodes: &[usize]) {
+        let has_it = |node: &usize| Self::blocks_in(&self.home(*node).join("1")).len() == 1;
+        within(LIMIT, "the block is copied", || nodes.iter().all(has_it).then_some(()));
+    }
+
     fn has_its_data(&self, node: usize, lines: &str) {
         let keys = self.output_of(node, &["scan", "key"]);
         assert_eq!(keys.lines().filter(|line| line.contains("first")).count(), operator::KEYS, "{keys}");
@@ -56,6 +62,7 @@ fn a_machine_and_a_disk_are_replaced_and_three_nodes_become_one_and_three_again(
     lab.writes_and_reads(0, "first");
     let (file, lines) = lab.lines(1);
     lab.output_of(0, &["dataset", "put", "lines", &file]);
+    lab.have_the_block(&[0, 1, 2]);
     lab.refuses(&["remove", "db3"], 1, "stop it first");
 
     lab.kill(2);
@@ -79,6 +86,7 @@ fn a_machine_and_a_disk_are_replaced_and_three_nodes_become_one_and_three_again(
     });
     lab.members_show(0, "any one machine may stop now");
     assert_eq!(lab.heard("created the swarm"), 1);
+    lab.have_the_block(&[1, 3]);
     lab.kill(0);
     assert_eq!(lab.get(3, "later"), "alone");
     lab.has_its_data(3, &lines);
