@@ -27,7 +27,7 @@ impl Scenario {
 #[test]
 fn a_durable_node_leaves_only_when_it_has_counted_no_blocks() {
     let mut scenario = Scenario::new(1);
-    let nodes = [(); 3].map(|()| scenario.world.start(true, false));
+    let nodes = [(); 3].map(|()| scenario.start_durable());
     scenario.settle();
     let leaving = nodes[0];
     let events_with = |scenario: &mut Scenario, blocks| {
@@ -49,7 +49,7 @@ fn a_durable_node_leaves_only_when_it_has_counted_no_blocks() {
 #[test]
 fn a_refusal_for_unreadable_blocks_also_names_the_keys_that_would_be_lost() {
     let mut scenario = Scenario::new(1);
-    let last = scenario.world.start(true, false);
+    let last = scenario.start_durable();
     scenario.settle();
     scenario.put(&[last], "key", "value");
     scenario.world.with(last, |core, _| core.note_blocks(StoredBlocks::Unreadable));
@@ -69,7 +69,7 @@ fn a_node_in_memory_leaves_without_counting_its_blocks() {
 #[test]
 fn a_durable_node_that_stops_keeps_data_that_no_node_takes_over() {
     let mut scenario = Scenario::new(1);
-    let last = scenario.world.start(true, false);
+    let last = scenario.start_durable();
     scenario.settle();
     scenario.put(&[last], "key", "value");
     scenario.world.with(last, Core::leave);
