@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::StreamExt;
 use hyper::body::Incoming;
-use hyper::header::{ALLOW, HeaderValue};
+use hyper::header::{ALLOW, CONTENT_RANGE, HeaderValue};
 use hyper::{Method, Request, StatusCode};
 
 use super::access::{Denied, given_token};
@@ -20,6 +20,7 @@ use roundtable_client::health::{Asked, Checkup, Purpose};
 use roundtable_client::internal::Bearer;
 use roundtable_client::report::members::MemberDetails;
 use roundtable_core::access::Need;
+use roundtable_core::state_machine::MAX_VALUE_BYTES;
 use roundtable_core::wire::{GetLoad, GetVerification, ListPeers, Metrics, Rpc, SwarmState};
 
 /// The description of this interface.
@@ -170,6 +171,9 @@ async fn routed(
         answer.headers_mut().extend(HeaderValue::try_from(known).ok().map(|known| (ALLOW, known)));
         return Ok(answer);
     }
+    if method != Method::GET && head.headers.contains_key(CONTENT_RANGE) {
+        return Err(refuse_partial(body).await);
+    }
     if matches!(resource, Resource::Lock(_)) && !body.is_empty() {
         // `curl -d lease=5m` would get a lock with another lease.
         return Err(Problem::bad_request(
@@ -226,6 +230,15 @@ async fn routed(
         Resource::Lock(name) if method == Method::PUT => locks::renew(client, name, parameters).await,
         Resource::Lock(name) => locks::release(client, name, parameters).await,
     }
+}
+
+/// Refuses a body that is only a part, as of a resumed upload: it would replace the whole value (RFC 9110, section 14.5).
+async fn refuse_partial(body: &mut Upload<'_>) -> Problem {
+    // It is read only so that a client which is still sending can get the refusal.
+    drop(body.read(MAX_VALUE_BYTES).await);
+    Problem::bad_request(
+        "nothing was written: partial uploads are not supported. Send the whole body, without Content-Range.",
+    )
 }
 
 /// The metrics of the member that this server runs in.

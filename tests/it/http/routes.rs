@@ -172,6 +172,24 @@ async fn keys_are_read_and_written_under_the_conditions_of_http() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_part_of_a_body_is_not_taken_for_the_whole() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1)).await;
+    let server = serve(&node).await;
+    assert_eq!(ask(&server, "PUT /v1/kv/file", &[], "head and tail").await.status, 200);
+    let range = "Content-Range: bytes 9-12/13";
+    for request in ["PUT /v1/kv/file", "POST /v1/registrations/file?claim=word"] {
+        let refused = ask(&server, request, &[range], "tail").await;
+        assert_eq!((refused.status, &refused.json()["written"]), (400, &false.into()), "{request}");
+        assert!(refused.body.contains("Content-Range"), "{refused:?}");
+    }
+    // A client that is still sending gets the refusal too.
+    assert_eq!(ask(&server, "PUT /v1/kv/file", &[range], &"x".repeat(1 << 20)).await.status, 400);
+    // A read has no body that the header could describe.
+    assert_eq!(ask(&server, "GET /v1/kv/file", &[range], "").await.body, "head and tail");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn keys_are_listed_page_by_page() {
     let machine = machine();
     let node = start(on(&machine)).await;
