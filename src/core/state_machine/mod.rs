@@ -167,6 +167,9 @@ pub struct StateMachine {
     staged: Collection,
     /// Results that the next command need not compute. Not replicated.
     precomputed: Precomputed,
+    /// The keys of which the current command has changed only the time to live, despite an edit. Not replicated, and
+    /// empty between commands.
+    unedited: Vec<(Key, KeyEvent)>,
     // Invariant: a sealed partition holds no key, lock, dataset or fencing token.
     sealed: Option<Seal>,
 }
@@ -200,11 +203,21 @@ impl StateMachine {
     /// Indexes must grow from call to call. Any command can be applied; the proposer checks its limits
     /// ([`Operation::check`]).
     pub fn apply(&mut self, index: u64, command: Command) -> Reply {
+        self.apply_with_events(index, command).0
+    }
+
+    /// As [`StateMachine::apply`]. Also returns the events that differ from those of [`StateMachine::changed_by`], which
+    /// can't know whether an edit will change any element.
+    pub(crate) fn apply_with_events(
+        &mut self,
+        index: u64,
+        command: Command,
+    ) -> (Reply, Vec<(Key, KeyEvent)>) {
         let offset = self.version_offset;
         let reply = self.apply_with(index, command, |_, operation| operation);
         self.precomputed = Precomputed::default();
         debug_assert!(self.version_offset >= offset);
-        reply
+        (reply, std::mem::take(&mut self.unedited))
     }
 
     fn locks_mut(&mut self) -> &mut LockTable {

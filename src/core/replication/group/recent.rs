@@ -298,10 +298,12 @@ impl LeaderState {
         let before: Vec<_> = keys.map(|(key, event)| (find(&key), key, event)).collect();
         let mut changed: Vec<_> = due.into_iter().map(|key| (key, KeyEvent::Expired)).collect();
         let was_between_pieces = machine.is_between_pieces();
-        let reply = machine.apply(index, command);
+        let (reply, corrected) = machine.apply_with_events(index, command);
+        let corrected: BTreeMap<_, _> = corrected.into_iter().collect();
         for (was, key, event) in before {
             let is = machine.find(&key);
             if is != was {
+                let event = corrected.get(&key).copied().or(event);
                 let event = is.map_or(KeyEvent::Deleted, |(_, kind)| event.unwrap_or(KeyEvent::Set(kind)));
                 changed.push((key, event));
             }

@@ -3,9 +3,11 @@
 use super::sim::{Sim, ms};
 use super::{P, cluster};
 use crate::id::NodeId;
+use crate::level::Level;
 use crate::replication::Outcome;
-use crate::state_machine::logged::Kind;
-use crate::state_machine::{Answer, KeyEvent, Operation, Position, Watch};
+use crate::state_machine::collection::{Action, When};
+use crate::state_machine::logged::{Change, Kind};
+use crate::state_machine::{Answer, Edits, KeyEvent, Operation, Part, Position, Verb, Watch, joined};
 
 /// A request of a watcher, with an id above those of the simulation.
 fn watch(sim: &mut Sim, at: NodeId, after: Option<Position>) -> u64 {
@@ -104,8 +106,12 @@ fn changes_of_other_keys_never_make_a_watcher_list_again() {
 
 /// The next events after a position.
 fn events(sim: &mut Sim, at: NodeId, after: Option<Position>) -> (Position, Vec<(String, KeyEvent)>) {
+    events_of(sim, at, Watch::Events { after })
+}
+
+fn events_of(sim: &mut Sim, at: NodeId, watch: Watch) -> (Position, Vec<(String, KeyEvent)>) {
     let (request, now) = (1 << 32 | sim.outcomes.len() as u64, sim.now);
-    sim.driver(at).wait(P, request, Watch::Events { after }, now);
+    sim.driver(at).wait(P, request, watch, now);
     sim.settle(at);
     sim.run(ms(300));
     match sim.outcomes.get(&request) {
@@ -162,6 +168,40 @@ fn who_listens_is_told_each_change_and_what_it_was() {
     sim.put(leader, P, b"b", b"");
     sim.run(ms(10));
     assert_eq!(events(&mut sim, leader, Some(after)).1, [("b".to_owned(), set)]);
+}
+
+#[test]
+fn an_edit_that_changes_only_the_time_to_live_has_that_event() {
+    let (mut sim, nodes) = cluster(1, 1, 3);
+    let (leader, now) = (nodes[0], sim.now);
+    sim.driver(leader).raise_level(P, Level::TWO, now);
+    sim.run(ms(300));
+    let (mut position, _) = events(&mut sim, leader, None);
+    let add = |members: &[String]| Edits::of(Kind::Set, Action::put(&joined(members)));
+    let members: Vec<_> = (0..2000).map(|number| number.to_string()).collect();
+    let add_field = |value: &str| {
+        let when = When { exists: Some(false), higher: None };
+        let elements = &joined([joined(["field", value])]);
+        Edits::of(Kind::Hash, Action::Put { elements, when, counts_changes: false })
+    };
+    let (added, ttl_ms) = (KeyEvent::Edited(Kind::Set, Verb::Add), Some(60_000));
+    for (key, edits, ttl_ms, expected) in [
+        ("set", add(&members[..1]), ttl_ms, added),
+        ("set", add(&members[..1]), ttl_ms, KeyEvent::Expire),
+        ("set", add(&members[..2]), ttl_ms, added),
+        // The set becomes a large collection.
+        ("set", add(&members), ttl_ms, added),
+        ("set", add(&members), ttl_ms, KeyEvent::Expire),
+        ("set", add(&members[..1]), None, KeyEvent::Persist),
+        ("hash", add_field("first"), ttl_ms, KeyEvent::Set(Kind::Hash)),
+        ("hash", add_field("second"), ttl_ms, KeyEvent::Expire),
+    ] {
+        let changes = vec![(key.into(), Change::Edit { edits, sets_ttl: true, ttl_ms })];
+        propose(&mut sim, leader, Operation::Transact { part: Part { conditions: Vec::new(), changes } });
+        let seen;
+        (position, seen) = events_of(&mut sim, leader, Watch::AllEvents { after: Some(position) });
+        assert_eq!(seen, [(key.to_owned(), expected)]);
+    }
 }
 
 #[test]

@@ -289,9 +289,12 @@ impl StateMachine {
                     self.insert(key, KeySlot { kind, expiry, ..KeySlot::new(&value, version) });
                 }
                 Change::Edit { edits, sets_ttl, ttl_ms } => {
-                    self.edit(key, edits, version);
+                    let has_changed = self.edit(key, edits, version).has_changed;
                     if *sets_ttl {
                         self.expire(key, *ttl_ms, version);
+                        if !has_changed {
+                            self.unedited.push((key.clone(), KeyEvent::of_ttl(*ttl_ms)));
+                        }
                     }
                 }
                 Change::Expire { ttl_ms } => drop(self.expire(key, *ttl_ms, version)),
