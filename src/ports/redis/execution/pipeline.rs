@@ -5,8 +5,8 @@
 //!
 //! **Method.** Neighbouring commands on keys, scripts and `MULTI`s without `WATCH` run as one transaction.
 //! That is only a faster way. If it meets other clients, or one of the commands is refused, nothing has happened, and the
-//! commands run in smaller groups, at last one by one. Scripts and `MULTI`s also run apart after a partition has failed
-//! their group. But all share an unknown outcome, which is never repeated.
+//! commands run in smaller groups, at last one by one. Scripts and `MULTI`s also run apart if a partition of their group
+//! has no quorum. But all share any other outage, and an unknown outcome, which is never repeated.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::redis::failure::ExecFailure;
 use crate::redis::plan::{Plan, RedisTransaction};
 use crate::redis::reply::Reply;
 use crate::redis::scripts::Interrupted;
-use roundtable_client::Outcome;
+use roundtable_client::Error;
 
 /// Fewer commands than this are faster one by one, except a [short group](super::short_group). A group that has failed is cut into this many.
 const MIN_GROUP: usize = 4;
@@ -114,11 +114,7 @@ impl PipelineStore<'_> {
                         answer(answer_of(&plan, &mut replies));
                     }
                 }
-                Err(failure)
-                    if has_transactions
-                        && failure.error().is_none_or(|it| it.outcome() == Outcome::NotApplied) =>
-                {
-                    self.begin_again_after(&failure);
+                Err(failure) if has_transactions && self.prepare_to_run_apart(&failure) => {
                     for part in
                         group.chunk_by(|one, next| !is_transaction(one) && !is_transaction(next)).rev()
                     {
@@ -141,6 +137,21 @@ impl PipelineStore<'_> {
                 }
             }
         }
+    }
+
+    /// Whether the scripts and `MULTI`s of a failed group run again, each by itself. They keep the group's deadline, so
+    /// that a client gets its errors before it gives up and retries. There are two exceptions.
+    fn prepare_to_run_apart(&self, failure: &ExecFailure) -> bool {
+        match failure.error() {
+            // The keys of other partitions need a round trip, and nothing waits for a quorum a second time.
+            Some(Error::NoQuorum) => self.stop_waiting_for_quorums(),
+            // The group was too large or too slow as a whole. Each script has the full time limit.
+            Some(Error::Refused(_) | Error::Limit(_)) => {}
+            None if matches!(failure, ExecFailure::Interrupted(Interrupted::TooLong)) => {}
+            _ => return self.may_fall_back(failure),
+        }
+        self.extend();
+        true
     }
 }
 

@@ -6,8 +6,9 @@
 //! **Method.** A collection gets one edit that also sets the time to live. That needs no read, but the answers must follow
 //! from the first action: see [`ShortGroup::as_one_edit`]. A string is read, and written if it hasn't changed.
 //!
-//! **Cost.** Each group has one attempt, without a queue or a key lease. After a failure, its commands run one by one, and
-//! so do those of the next [`SKIPPED`] groups on that key. So failures add little, however long a round trip takes.
+//! **Cost.** Each group has one attempt, without a queue or a key lease. After a conflict or a refusal, its commands run one
+//! by one in the time that is left, and so do those of the next [`SKIPPED`] groups on that key. So failures add little,
+//! however long a round trip takes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -16,7 +17,6 @@ use super::store::{PipelineStore, operation};
 use crate::redis::failure::ExecFailure;
 use crate::redis::plan::{Plan, RedisTransaction, Update};
 use crate::redis::reply::Reply;
-use roundtable_client::Outcome;
 use roundtable_client::internal::failure;
 use roundtable_core::state_machine::collection::{Action, Returned, Span};
 use roundtable_core::state_machine::logged::{Change, Kind};
@@ -124,12 +124,11 @@ impl PipelineStore<'_> {
             }
             Err(failure) => failure,
         };
-        if failure.error().is_some_and(|error| error.outcome() == Outcome::MayBeApplied) {
+        if !self.may_fall_back(&failure) {
             return Some(vec![failure.into_reply(); plans.len()]);
         }
         // A counter that is full stays so.
         let _ = to_skip.fetch_update(Relaxed, Relaxed, |left| left.checked_add(SKIPPED));
-        self.begin_again_after(&failure);
         None
     }
 

@@ -76,13 +76,14 @@ impl<'a> PipelineStore<'a> {
         }
     }
 
-    /// Gives a fresh deadline to the commands of a failed group, which has used up that of the first. If the group has
-    /// waited for a partition in vain, they don't wait again: that would cost the other commands their time.
-    pub(super) fn begin_again_after(&self, failure: &ExecFailure) {
-        self.extend();
-        if failure.is_of_the_swarm() {
-            self.waits_for_quorums.store(false, Ordering::Relaxed);
-        }
+    /// Whether the commands of a failed group may run apart: it has met a conflict or a refusal, and time is left.
+    pub(super) fn may_fall_back(&self, failure: &ExecFailure) -> bool {
+        !failure.is_of_the_swarm() && self.client.now() < self.due()
+    }
+
+    /// From now on, a command fails at once if its partition has no quorum.
+    pub(super) fn stop_waiting_for_quorums(&self) {
+        self.waits_for_quorums.store(false, Ordering::Relaxed);
     }
 
     /// Each success gives the commands behind it more time.

@@ -1,6 +1,6 @@
 //! What everyday commands cost: requests, log entries, and bytes that are read.
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{answers, answers_in, converse, session};
 use crate::redis::session::Session;
@@ -119,6 +119,37 @@ async fn a_short_group_without_an_outcome_is_not_repeated_and_one_without_a_quor
     net.behaviour(1, NodeBehaviour::Refusing(Refusal::NoQuorum));
     let (said, ..) = cost(&net, &client, "lpush m a,expire m 60").await;
     assert_eq!(said.matches("-CLUSTERDOWN ").count(), 2, "{said}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_fails_within_the_deadline_in_any_outage() {
+    let outages: [fn(&Net); 5] = [
+        |net| net.cut(true),
+        |net| net.link_only(std::iter::empty()),
+        |net| (1..=3).for_each(|node| net.behaviour(node, NodeBehaviour::Refusing(Refusal::NoQuorum))),
+        |net| (1..=3).for_each(|node| net.behaviour(node, NodeBehaviour::Refusing(Refusal::Overloaded))),
+        |net| (1..=3).for_each(|node| net.behaviour(node, NodeBehaviour::Silent)),
+    ];
+    let mut late = Vec::new();
+    for (number, begin) in outages.into_iter().enumerate() {
+        for (commands, errors) in [
+            ("incr n,expire n 60", 2),
+            ("hset h a 1,expire h 60", 2),
+            ("lpush l a,ltrim l 0 9,expire l 60", 3),
+            ("incr a,incr b,incr c,incr d", 4),
+            ("multi,incr n,expire n 60,exec,multi,incr m,expire m 60,exec", 2),
+        ] {
+            let (net, client) = connected().await;
+            begin(&net);
+            let began = Instant::now();
+            let (said, ..) = cost(&net, &client.with_deadline(2500 * MS), commands).await;
+            assert_eq!(said.split(',').filter(|it| it.starts_with('-')).count(), errors, "{said}");
+            if began.elapsed() > 2600 * MS {
+                late.push(format!("outage {number}, {commands}: {:?}, {said}", began.elapsed()));
+            }
+        }
+    }
+    assert!(late.is_empty(), "{late:#?}");
 }
 
 #[tokio::test(start_paused = true)]
