@@ -13,6 +13,7 @@ pub(super) mod select;
 mod target;
 #[cfg(test)]
 mod tests;
+mod ticket_files;
 mod void_secret;
 
 use std::collections::BTreeMap;
@@ -46,6 +47,7 @@ use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
 use roundtable_net::Ticket;
 pub(super) use target::Target;
+use ticket_files::TicketFiles;
 
 /// The environment variable that holds a secret itself.
 pub(super) const SECRET_VARIABLE: &str = "ROUNDTABLE_SECRET";
@@ -98,6 +100,7 @@ pub(super) struct Session {
     pub(super) client: Client,
     connection: Connection,
     target: Target,
+    ticket_files: TicketFiles,
 }
 
 impl Session {
@@ -187,7 +190,8 @@ async fn connect_picking(
     if CONNECTED.swap(true, Ordering::Relaxed) {
         target.adopt(&choice, &known);
     }
-    Ok((Session { client, connection, target: target.clone() }, picked))
+    let ticket_files = TicketFiles::of(target, &choice);
+    Ok((Session { client, connection, target: target.clone(), ticket_files }, picked))
 }
 
 /// Describes the connection that [`connect`] makes.

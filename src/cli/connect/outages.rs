@@ -1,7 +1,7 @@
 //! Follows a watch through outages, for `watch`, `members --watch` and the chat.
 //!
 //! **Rule.** An outage never ends a watch, and neither does a stranger at its node's address. A void secret does: see
-//! `void_secret`.
+//! `void_secret`. So does the ticket of another swarm in the file behind `--server @FILE`, which an outage rereads.
 //!
 //! A swarm in memory comes back with a new secret, and so does the swarm of this machine after its data was deleted. So a
 //! watch of either also ends when every address that it knows has rejected the secret for a whole `--timeout`. That doesn't
@@ -12,6 +12,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 
 use super::known::Swarm;
+use super::ticket_files::TicketFiles;
 use super::void_secret::{self, START_AGAIN};
 use super::{Client, Session, Target};
 use crate::output::exit::{Code, Failure};
@@ -88,15 +89,18 @@ pub(crate) struct Follower<W> {
     is_local: bool,
     client: Client,
     target: Target,
+    ticket_files: TicketFiles,
 }
 
 impl<W: Watching> Follower<W> {
     pub(crate) fn new(watch: W, at_outage: AtOutage, session: &Session) -> Self {
-        let Session { client, connection, target } = session;
+        let Session { client, connection, target, ticket_files } = session;
         let net = connection.net().clone();
         let client = client.clone();
         let target = target.clone();
-        Self { watch, at_outage, told: Told::Answers, net, is_local: connection.is_local(), client, target }
+        let ticket_files = ticket_files.clone();
+        let is_local = connection.is_local();
+        Self { watch, at_outage, told: Told::Answers, net, is_local, client, target, ticket_files }
     }
 
     /// Waits for news.
@@ -124,6 +128,13 @@ impl<W: Watching> Follower<W> {
             return Err(error.into());
         }
         let view = self.client.known_view().now_or_never().and_then(Result::ok);
+        if let Some(file) = self.ticket_files.replaced(view.as_ref().map(|view| view.swarm)) {
+            let message = format!(
+                "this watch can't reach its swarm, and {file} now has the ticket of another swarm. Start this command again \
+                 to watch that swarm."
+            );
+            return Err(Failure::new(Code::Unreachable, message));
+        }
         if let Some(failure) = self.void_secret(view.as_deref()) {
             return Err(failure);
         }
@@ -144,28 +155,29 @@ impl<W: Watching> Follower<W> {
     /// Why no wait can help, if that is so. `view` is the watch's last one.
     fn void_secret(&self, view: Option<&Map>) -> Option<Failure> {
         let timeout = self.client.deadline();
-        let is_stopped_here = || view.is_some_and(|view| self.is_stopped_here(view));
         // Without a view, it has never had a swarm to wait for.
         let has_no_lasting_swarm = view.is_none_or(|view| view.swarm.seems_in_memory());
-        if (self.is_local || has_no_lasting_swarm) && self.net.rejected_for() >= timeout && !is_stopped_here()
+        if (self.is_local || has_no_lasting_swarm)
+            && self.net.rejected_for() >= timeout
+            && !view.is_some_and(|view| self.waits_for_node_here(view))
         {
             return Some(rejected_by_all(timeout));
         }
-        // Its node brings the new secret when it is back.
-        let gets_new_secret = || self.is_local || (self.net.has_secret_source() && is_stopped_here());
+        // Its node brings the new secret, but only some time after it has started.
+        let gets_new_secret = self.is_local || self.net.has_secret_source();
         void_secret::of_watch(self.net.rejections(timeout), view.map(|view| &**view))
-            .filter(|_| !gets_new_secret())
+            .filter(|_| !gets_new_secret)
     }
 
-    /// Whether this machine has data of the watch's swarm, and no node of it runs here.
-    fn is_stopped_here(&self, view: &Map) -> bool {
+    /// Whether the swarm has a node on this machine that may yet let the watch in: a stopped one with its data, or a
+    /// running one from which the watch takes its secret.
+    fn waits_for_node_here(&self, view: &Map) -> bool {
         let is_ours = |swarm: &&Swarm| swarm.id.is_some_and(|id| id.depth_in(view.swarm).is_some());
-        self.target
-            .known()
-            .swarms
-            .iter()
-            .filter(is_ours)
-            .any(|it| it.nodes.is_empty() && !it.directories.is_empty())
+        let secret = self.net.secret().filter(|_| self.net.has_secret_source());
+        self.target.known().swarms.iter().filter(is_ours).any(|swarm| {
+            (swarm.nodes.is_empty() && !swarm.directories.is_empty())
+                || (secret.is_some() && swarm.nodes.iter().any(|node| node.is_of(secret.as_ref())))
+        })
     }
 
     fn tell(&mut self, state: Told, text: &str) {

@@ -182,6 +182,59 @@ fn a_new_secret_ends_a_watch_with_the_old_ticket_but_not_one_of_the_machine() {
 
 #[test]
 #[ignore = "slow"]
+fn a_watch_waits_until_the_node_of_its_machine_has_the_new_secret() {
+    let Some(mut lab) = Lab::bridge(2) else { return };
+    lab.up_ready(0, &["--lan", "--partitions", "1"]);
+    let ticket = lab.output_of(0, &["ticket"]);
+    lab.up(1, &["--join", ticket.trim()]);
+    lab.settled();
+    lab.put(0, "banner", "first");
+    let addresses = ticket.trim().parse::<roundtable_net::Ticket>().unwrap().addresses;
+    let watch = |name, server: &str, timeout| {
+        let line = format!(r#"exec "$0" watch banner --reconnect --timeout {timeout} --server {server}"#);
+        let mut watch = lab.start_script(1, name, &line);
+        watch.says("first", LIMIT);
+        watch
+    };
+    let (mut following, mut old) =
+        (watch("following", &addresses[0], "2s"), watch("old", ticket.trim(), "8s"));
+    // Like a node that has just started, a paused one is registered with the old secret.
+    lab.pause(1);
+    lab.output_of(0, &["secret", "rotate"]);
+    assert_eq!(old.ended(LIMIT).code(), Some(6));
+    assert!(following.try_ended().is_none(), "{}", following.output());
+    lab.node(1).signal(Signal::CONT);
+    lab.settled();
+    lab.put(0, "banner", "second");
+    following.says("second", LIMIT);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_watch_exits_when_its_ticket_file_names_another_swarm() {
+    let Some(mut lab) = Lab::machine_without_network() else { return };
+    let start = |lab: &mut Lab| {
+        lab.up_durable_with(0, &["--partitions", "1", "--listen", "127.0.0.1:7401"]);
+        lab.ready(0);
+    };
+    start(&mut lab);
+    lab.put(0, "banner", "first");
+    lab.script(0, r#""$0" ticket --save ticket"#);
+    let mut watch = lab.saves_banner("--runtime-dir own --server @ticket");
+    lab.has_saved("first");
+    lab.kill(0);
+    fs::remove_dir_all(lab.data_dir(0)).unwrap();
+    start(&mut lab);
+    watch.says("reconnecting", LIMIT);
+    assert!(watch.try_ended().is_none(), "{}", watch.output());
+    lab.script(0, r#""$0" ticket --save ticket"#);
+    assert_eq!(watch.ended(LIMIT).code(), Some(6));
+    assert!(watch.output().contains("now has the ticket of another swarm"), "{}", watch.output());
+    lab.has_saved("first");
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_watch_finds_its_node_at_another_port_and_waits_beside_an_empty_swarm_for_the_restore() {
     let Some(mut lab) = Lab::machine_without_network() else { return };
     let secret = secret_file(&lab, "secret");
