@@ -1,4 +1,5 @@
-//! The variables by which each command that this process starts inherits its swarm.
+//! The variables by which each command that this process starts inherits its swarm, and learns which locks its
+//! ancestors hold.
 //!
 //! A script that logs in means that login from then on. It can't change its own variables, so `login` notes the swarm in a
 //! file with the number of the script's run.
@@ -13,11 +14,14 @@ use super::state;
 use roundtable_core::access::Rights;
 use roundtable_core::id::SwarmId;
 use roundtable_core::private;
+use roundtable_core::state_machine::Claim;
 use roundtable_core::sync::lock;
 use roundtable_net::Ticket;
 
 /// A random number for each command that is started.
 const RUN_VARIABLE: &str = "ROUNDTABLE_PARENT_RUN";
+/// The locks of all ancestors, as a JSON list of names and claims. `ROUNDTABLE_LOCK_NAME` has only the innermost one.
+const LOCKS_VARIABLE: &str = "ROUNDTABLE_PARENT_LOCKS";
 /// The folder with a file for each run that has logged in, and the most files in it.
 const RUNS: &str = "runs-with-logins";
 const MAX_RUNS: usize = 1024;
@@ -41,6 +45,23 @@ pub(crate) fn pass_to(command: &mut Command) {
             None => command.env_remove(name),
         };
     }
+}
+
+/// Tells a command that this process holds a lock, in addition to the locks of its own ancestors.
+pub(crate) fn pass_lock_to(command: &mut Command, name: &[u8], claim: Claim) {
+    let mut locks = ancestors_locks();
+    locks.push((name.escape_ascii().to_string(), claim));
+    command.envs(serde_json::to_string(&locks).map(|json| (LOCKS_VARIABLE, json)));
+}
+
+/// The claims with which ancestors of this process have taken a lock. They may have lost it since.
+pub(crate) fn claims_on(name: &[u8]) -> Vec<Claim> {
+    let name = name.escape_ascii().to_string();
+    ancestors_locks().into_iter().filter(|(held, _)| *held == name).map(|(_, claim)| claim).collect()
+}
+
+fn ancestors_locks() -> Vec<(String, Claim)> {
+    std::env::var(LOCKS_VARIABLE).ok().and_then(|json| serde_json::from_str(&json).ok()).unwrap_or_default()
 }
 
 fn file_of_run() -> Option<PathBuf> {

@@ -29,6 +29,7 @@ const OTHERS: &[&str] = &[
     "MEMBER_LABELS",
     "PARENT_SWARM",
     "PARENT_RUN",
+    "PARENT_LOCKS",
     "SERVICE_DIR",
     "STARTED_IN_BACKGROUND",
 ];

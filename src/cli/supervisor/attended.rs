@@ -69,6 +69,7 @@ impl Launch {
             if let Some(lock) = lock {
                 command.env("ROUNDTABLE_LOCK_TOKEN", lock.token().to_string());
                 command.env("ROUNDTABLE_LOCK_NAME", os::os_string(lock.name().to_vec()));
+                inherited::pass_lock_to(command, lock.name(), lock.claim());
             }
             inherited::pass_to(command);
         })?;

@@ -118,7 +118,8 @@ pub enum Outcome {
 
 impl Error {
     /// Whether the swarm could not serve a request that it may serve later.
-    pub(crate) fn is_outage(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_outage(&self) -> bool {
         matches!(
             self,
             Self::NoQuorum

@@ -9,6 +9,7 @@ use super::{Lock, LockTerms};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, ttl_ms, version};
 use crate::routing::call::unexpected;
+use roundtable_core::future::boxed;
 use roundtable_core::id::{FencingToken, Version};
 use roundtable_core::state_machine::{Answer, LockMode, LockView, MAX_LISTED, Operation, Query, Reply};
 use roundtable_core::wire::Rpc;
@@ -99,6 +100,17 @@ impl<R: Rpc> Client<R> {
             Answer::Lock(view) => Ok(view),
             _ => Err(unexpected()),
         }
+    }
+
+    /// As [`Client::lock_state`], but waits through outages, as a request for the lock does.
+    ///
+    /// # Errors
+    /// If the client may not read the lock, or has ended.
+    #[doc(hidden)]
+    pub async fn lock_state_through_outages(&self, name: &[u8]) -> Result<Option<LockView>, Error> {
+        let client = self.erased();
+        let read = |client: Client| boxed(async move { client.lock_state(name).await });
+        client.through_outages(client.end_of(Duration::MAX), Error::is_outage, read).await
     }
 
     /// Streams all held locks, partition by partition, in byte order of their names within each. This is not a

@@ -582,6 +582,12 @@ impl<R: Rpc> LockGuard<R> {
         &self.session.name
     }
 
+    /// Identifies this holder in a [`Client::lock_state`]. Unlike a token, it is unique among all swarms.
+    #[doc(hidden)]
+    pub fn claim(&self) -> Claim {
+        self.session.claim
+    }
+
     /// Whether the lock is still held. That can change between this check and the next action: see
     /// [`LockGuard::held`].
     pub fn is_held(&self) -> bool {

@@ -7,8 +7,8 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::connect::{Client, Target, connect};
-use crate::machine::host_name;
 use crate::machine::signals::Signals;
+use crate::machine::{host_name, inherited};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
 use crate::supervisor::{Launch, passed_on};
@@ -75,17 +75,45 @@ impl Hold {
         outcome
     }
 
+    /// Doesn't queue while an ancestor holds the lock, unless `--wait` was given: the ancestor waits for this process, and
+    /// everyone in the queue waits for the ancestor.
     async fn acquire(&self, name: &[u8], mode: LockMode, client: &Client) -> Result<LockGuard, Failure> {
+        let mut was_refused = false;
+        while self.wait.is_none()
+            && !is_permit(mode)
+            && let Some(held) = held_by_ancestor(name, client).await?
+        {
+            // Checked again, because the ancestor may have released the lock before the refusal.
+            if was_refused {
+                return Err(deadlock(name, held, mode));
+            }
+            match self.request(name, mode, Some(Duration::ZERO), client).await {
+                Err(LockError::NotAcquired { .. }) => was_refused = true,
+                Err(LockError::Lost) => {}
+                Err(LockError::Store(error)) if error.is_outage() => {}
+                result => return Ok(result?),
+            }
+        }
+        Ok(self.request(name, mode, self.wait, client).await?)
+    }
+
+    async fn request(
+        &self,
+        name: &[u8],
+        mode: LockMode,
+        wait: Option<Duration>,
+        client: &Client,
+    ) -> Result<LockGuard, LockError> {
         let program = self.program().to_string_lossy();
         let text = self.note.clone().unwrap_or_else(|| {
             let host = host_name().map(|host| format!(" on {host}")).unwrap_or_default();
             format!("{program} ({}){host}", std::process::id())
         });
-        let at_once = self.wait == Some(Duration::ZERO);
-        let guard = match mode {
+        let at_once = wait == Some(Duration::ZERO);
+        match mode {
             LockMode::Exclusive => {
                 let lock = client.lock(name).lease(self.lease).note(text);
-                match self.wait {
+                match wait {
                     _ if at_once => lock.try_acquire().await,
                     Some(wait) => lock.wait(wait).acquire().await,
                     None => lock.acquire().await,
@@ -93,7 +121,7 @@ impl Hold {
             }
             LockMode::Shared => {
                 let lock = client.rw_lock(name).lease(self.lease).note(text);
-                match self.wait {
+                match wait {
                     _ if at_once => lock.try_read().await,
                     Some(wait) => lock.wait(wait).read().await,
                     None => lock.read().await,
@@ -101,14 +129,13 @@ impl Hold {
             }
             LockMode::Permit { of } => {
                 let semaphore = client.semaphore(name, of).lease(self.lease).note(text);
-                match self.wait {
+                match wait {
                     _ if at_once => semaphore.try_acquire().await,
                     Some(wait) => semaphore.wait(wait).acquire().await,
                     None => semaphore.acquire().await,
                 }
             }
-        };
-        Ok(guard?)
+        }
     }
 
     /// The first word of the command; clap requires one.
@@ -135,6 +162,32 @@ impl Hold {
             }
         }
     }
+}
+
+fn is_permit(mode: LockMode) -> bool {
+    matches!(mode, LockMode::Permit { .. })
+}
+
+/// The mode in which an ancestor of this process still holds the lock. Permits of a semaphore don't count.
+async fn held_by_ancestor(name: &[u8], client: &Client) -> Result<Option<LockMode>, Failure> {
+    let claims = inherited::claims_on(name);
+    if claims.is_empty() {
+        return Ok(None);
+    }
+    let holders = client.lock_state_through_outages(name).await?.into_iter().flat_map(|lock| lock.holders);
+    Ok(holders.filter(|it| claims.contains(&it.claim)).map(|it| it.mode).find(|mode| !is_permit(*mode)))
+}
+
+/// The error for a lock that can't be granted before an ancestor has released it.
+fn deadlock(name: &[u8], held: LockMode, wanted: LockMode) -> Failure {
+    let are_readers = held == LockMode::Shared && wanted == LockMode::Shared;
+    let writer = if are_readers { ", and a writer already waits for it" } else { "" };
+    let message = format!(
+        "not acquired, and the command was not run: a command that started this one holds `{}`{writer}, so waiting \
+         could deadlock. Take the lock only in the outer command, or give --wait to queue anyway.",
+        printable(name)
+    );
+    Failure::new(Code::NotAcquired, message)
 }
 
 /// On a terminal, says once for whom this process waits.

@@ -18,6 +18,11 @@ impl Lab {
     fn held(&self, lock: &str) {
         within(LIMIT, "the lock is held", || (self.cli(0, &["locks", lock]).code == Some(0)).then_some(()));
     }
+
+    fn has_waiters(&self, lock: &str, count: usize) {
+        let waiters = || Some(self.json(0, &["locks", lock])?["waiters"].as_array()?.len());
+        within(LIMIT, "the lock has its waiters", || (waiters() == Some(count)).then_some(()));
+    }
 }
 
 #[test]
@@ -35,6 +40,64 @@ fn readers_run_together_and_never_beside_a_writer() {
     assert_eq!([tried(&["--shared", "--wait=0s"]), tried(&["--shared", "--wait=100ms"])], [Some(8); 2]);
     writer.close_input();
     assert!(reader.ended(LIMIT).success() && writer.ended(LIMIT).success());
+}
+
+#[test]
+fn a_nested_reader_fails_behind_a_writer_instead_of_waiting_for_its_ancestor() {
+    let lab = one_node();
+    let helper = r#""$0" lock schema --shared -- echo helped"#;
+    let report = format!(r#"{helper}; read line; "$0" lock other -- {helper}; echo "code $?""#);
+    let mut reader =
+        lab.begin("reader", &["lock", "schema", "--shared", "--", "sh", "-c", &report, &binary()]);
+    reader.says("helped", LIMIT);
+    let mut writer = lab.begin("writer", &["lock", "schema", "--", "true"]);
+    lab.has_waiters("schema", 1);
+    reader.close_input();
+    assert!(reader.ended(LIMIT).success() && writer.ended(LIMIT).success());
+    let said = reader.output();
+    assert!(said.contains("a command that started this one holds") && said.contains("code 8"), "{said}");
+    assert_eq!((said.matches("helped").count(), said.contains("warning")), (1, false), "{said}");
+}
+
+#[test]
+fn a_nested_lock_fails_if_its_ancestor_excludes_it() {
+    let lab = one_node();
+    for (outer, inner) in
+        [("lock", "lock"), ("lock", "lock --shared"), ("lock --shared", "lock"), ("elect", "elect")]
+    {
+        let mut nested =
+            lab.start_script(0, "nested", &format!(r#"exec "$0" {outer} a -- "$0" {inner} a -- true"#));
+        assert_eq!(nested.ended(LIMIT).code(), Some(8), "{outer}, {inner}");
+        assert!(nested.output().contains("a command that started this one holds"), "{}", nested.output());
+    }
+}
+
+#[test]
+fn a_nested_lock_queues_with_a_wait_for_a_permit_and_after_its_ancestor_has_exited() {
+    let lab = one_node();
+    // Runs a command with the variables that the command of another lock has got.
+    let save = r#"sh -c 'export -p | grep ROUNDTABLE_ | grep -v MARKS >variables; echo saved; cat'"#;
+    for (outer, inner, is_ancestor_gone) in [
+        ("", "--wait 10m", false),
+        ("", "-n 1", false),
+        ("-n 1", "-n 1", false),
+        ("-n 1", "", false),
+        ("", "", true),
+    ] {
+        let mut holder = lab.start_script(0, "outer", &format!(r#"exec "$0" lock a {outer} -- {save}"#));
+        holder.says("saved", LIMIT);
+        if is_ancestor_gone {
+            holder.close_input();
+            holder.ended(LIMIT);
+            holder = lab.begin("other", &["lock", "a", "--", "cat"]);
+            lab.held("a");
+        }
+        let mut nested =
+            lab.start_script(0, "inner", &format!(r#". ./variables; exec "$0" lock a {inner} -- true"#));
+        lab.has_waiters("a", 1);
+        holder.close_input();
+        assert!(holder.ended(LIMIT).success() && nested.ended(LIMIT).success(), "{}", nested.output());
+    }
 }
 
 #[test]
