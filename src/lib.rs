@@ -193,12 +193,16 @@
 //!
 //! # What stays stable
 //!
-//! All that this documentation shows keeps compiling with every 0.1 release.
+//! 1. **A program or script that follows the user documentation of the last release keeps working.** That documentation
+//!    is README, the manual, `--help`, the examples and the visible pages of this API. A release breaks such a use only
+//!    where users gain, and its changelog gives the upgrade step. A wrong result, a loss of data or a leak under default
+//!    settings is always such a case.
+//! 2. **Data that any release has stored opens whole**, unchanged or through a tested migration.
+//! 3. **A swarm of the last release can be [upgraded](docs::upgrading) while it serves**, and put back before
+//!    `upgrade finish`. The last release's clients work with it.
 //!
-//! It hides some modules of earlier releases, such as `wire` and `state_machine`. Every public item, method and field
-//! that they had up to 0.1.9 stays too, unless that release marked it `#[doc(hidden)]` itself. Their enums get new
-//! variants with each [level](docs::upgrading), so match those with a wildcard. All else that is hidden is for
-//! Roundtable's own crates, and is not promised unless a release has documented it.
+//! Everything else may change: hidden items, undocumented options, log targets, and messages that the last release never
+//! sends. If your program uses a hidden module, such as `wire` or `state_machine`, change it to the names shown here.
 //!
 //! # How it works
 //!

@@ -11,8 +11,8 @@
 //! # }
 //! ```
 //!
-//! This crate uses `roundtable-core` and `roundtable-net`. What its documentation shows keeps
-//! compiling with every 0.1 release. What it hides is for the other crates of Roundtable, and is not promised.
+//! This crate uses `roundtable-core` and `roundtable-net`. What its documentation shows is as stable as the crate
+//! `roundtable`. What it hides is for the other crates of Roundtable, and may change.
 
 #![forbid(unsafe_code)]
 

@@ -1,10 +1,9 @@
-//! The tree is as `architecture.md` describes it, and moves within it keep the released log targets.
+//! The tree is as `architecture.md` describes it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::tests::{files, is_for_tests, src, table};
-use roundtable_core::log::LogTarget;
 
 const CRATES: [&str; 6] = ["core", "net", "client", "ports", "node", "cli"];
 
@@ -207,29 +206,6 @@ fn a_test_for_one_system_says_why() {
                 file.display()
             );
         }
-    }
-}
-
-/// Users filter by these. A filter also takes the targets below it.
-#[test]
-fn each_released_log_target_still_has_messages() {
-    let logs = |code: String| {
-        ["error!(", "warn!(", "info!(", "debug!(", "trace!("].iter().any(|it| code.contains(it))
-    };
-    let sources = CRATES.iter().flat_map(|member| files(&src().join(member)));
-    let modules = sources.filter(|file| logs(code_of(file))).map(|file| module_of(&file).join("::"));
-    let targets: Vec<_> = modules.map(|module| LogTarget::of(&format!("roundtable_{module}"))).collect();
-    let lists = [
-        include_str!("../../tests/released/0.1.3/log-targets.txt"),
-        include_str!("../../tests/released/0.1.4/log-targets.txt"),
-        include_str!("../../tests/released/0.1.5/log-targets.txt"),
-        include_str!("../../tests/released/0.1.6/log-targets.txt"),
-        include_str!("../../tests/released/0.1.8/log-targets.txt"),
-        include_str!("../../tests/released/0.1.9/log-targets.txt"),
-    ];
-    for released in lists.into_iter().flat_map(str::lines) {
-        let is_kept = targets.iter().any(|target| target.as_str().starts_with(released));
-        assert!(is_kept, "nothing logs to {released}: add the moved module to `CRATES` in core/log.rs");
     }
 }
 

@@ -3,8 +3,8 @@
 //! Depend on this crate if your application embeds a [`Node`]. It builds no command line, and no Redis or HTTP port.
 //! Its names are those of the crate `roundtable`, whose documentation has the examples and the manual.
 //!
-//! This crate uses `roundtable-client`, `roundtable-net` and `roundtable-core`. What its documentation shows keeps
-//! compiling with every 0.1 release. What it hides is for the other crates of Roundtable, and is not promised.
+//! This crate uses `roundtable-client`, `roundtable-net` and `roundtable-core`. What its documentation shows is as
+//! stable as the crate `roundtable`. What it hides is for the other crates of Roundtable, and may change.
 
 #![forbid(unsafe_code)]
 

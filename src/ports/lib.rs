@@ -2,8 +2,8 @@
 //! [`http`] serves keys, metrics and a live page.
 //!
 //! A port works through a client of the swarm. So this crate uses `roundtable-client` and the crates below it, but
-//! no node. What its documentation shows keeps compiling with every 0.1 release. What it hides is for the other crates
-//! of Roundtable, and is not promised.
+//! no node. What its documentation shows is as stable as the crate `roundtable`. What it hides is for the other crates
+//! of Roundtable, and may change.
 
 #![forbid(unsafe_code)]
 

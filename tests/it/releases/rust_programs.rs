@@ -166,6 +166,12 @@ mod interface_0_1_9;
 #[rustfmt::skip]
 #[path = "../../released/0.1.9/peer.rs"]
 mod peer_0_1_9;
+#[rustfmt::skip]
+#[path = "../../released/0.1.10/chat/main.rs"]
+mod chat_0_1_10;
+#[rustfmt::skip]
+#[path = "../../released/0.1.10/interface.rs"]
+mod interface_0_1_10;
 
 async fn ship(builder: VisitorBuilder) -> Result<Option<PlaceView>, Box<dyn std::error::Error>> {
     let visitor: Visitor = builder.connect().await?;
