@@ -7,7 +7,10 @@ use std::sync::Arc;
 
 use super::disk::{Disk, File, Lock, RealDisk, is_full};
 use super::format;
+use super::names::{is_of_swarm, is_unfinished, swarm_of};
 use super::patient::PatientDisk;
+use super::segment::segment_number;
+use super::writer::LOG_FILE;
 use crate::id::SwarmId;
 use crate::level::Level;
 use crate::os;
@@ -16,7 +19,7 @@ use crate::os;
 pub const FORMAT: u32 = Level::LATEST.get() as u32;
 /// Text of the file `format`, before the number.
 const FORMAT_TEXT: &str = "roundtable data directory, format ";
-const FORMAT_FILE: &str = "format";
+pub(super) const FORMAT_FILE: &str = "format";
 const TEMP_FORMAT_FILE: &str = "format.tmp";
 const LOCK_FILE: &str = "lock";
 /// The small file with the node's identity: 32 secret bytes, or empty if the next start must create a new one.
@@ -29,8 +32,8 @@ const LOST_AND_FOUND: &str = "lost+found";
 pub(super) const TEMP_SUFFIX: &str = ".tmp";
 /// Suffix of a swarm's directory that is being removed.
 const REMOVED: &str = ".removed";
-/// Suffix of a swarm's directory that is kept until the user decides.
-const SET_ASIDE: &str = ".kept";
+/// Suffix of a swarm's directory, or of a file in it, that is kept until the user decides.
+pub(super) const SET_ASIDE: &str = ".kept";
 /// Maximum length of a small file.
 const MAX_FILE_BYTES: u64 = 16 * 1024 * 1024;
 
@@ -85,9 +88,9 @@ impl DataDir {
             dir.write_format(Level::ONE).map_err(io)?;
         }
         for name in names {
-            if name.ends_with(REMOVED) {
-                dir.inner.disk.remove_dir(&path.join(name)).map_err(io)?;
-            } else if name.ends_with(TEMP_SUFFIX) && (has_format || name != TEMP_FORMAT_FILE) {
+            if let Some(swarm) = name.strip_suffix(REMOVED).and_then(swarm_of) {
+                dir.finish_removal(swarm).map_err(io)?;
+            } else if is_unfinished(&name) && (has_format || name != TEMP_FORMAT_FILE) {
                 dir.inner.disk.remove(&path.join(name)).map_err(io)?;
             }
         }
@@ -193,7 +196,19 @@ impl DataDir {
     pub fn swarms(&self) -> Result<Vec<SwarmId>, FileError> {
         let names = self.inner.disk.list(&self.inner.path);
         let names = names.map_err(|source| FileError::Io { path: self.inner.path.clone(), source })?;
-        Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
+        let mut swarms = Vec::new();
+        // A user's file or directory may have such a name too, as an MD5 sum does.
+        for swarm in names.iter().filter_map(|name| swarm_of(name)) {
+            match self.names(swarm) {
+                Ok(names) if names.is_empty() || names.iter().any(|name| is_of_swarm(name)) => {
+                    swarms.push(swarm)
+                }
+                Ok(_) => {}
+                Err(FileError::Io { source, .. }) if source.kind() == io::ErrorKind::NotADirectory => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(swarms)
     }
 
     /// Whether a swarm has a log in this directory.
@@ -201,7 +216,7 @@ impl DataDir {
     /// # Errors
     /// If the directory cannot be read.
     pub fn has_log(&self, swarm: SwarmId) -> Result<bool, FileError> {
-        Ok(self.names(swarm)?.iter().any(|name| name.ends_with("log")))
+        Ok(self.names(swarm)?.iter().any(|name| name == LOG_FILE || segment_number(name).is_some()))
     }
 
     /// Whether [`put_away`](Self::put_away) moved a small file to the data of this swarm.
@@ -246,9 +261,12 @@ impl DataDir {
     /// If the disk fails. All data still exists, under the old or the new name.
     pub fn set_aside(&self, swarm: SwarmId) -> Result<PathBuf, FileError> {
         let path = self.swarm_path(swarm);
-        let io = |source| FileError::Io { path: path.clone(), source };
-        let names: BTreeSet<String> =
-            self.inner.disk.list(&self.inner.path).map_err(io)?.into_iter().collect();
+        self.keep(&path, swarm).map_err(|source| FileError::Io { path, source })
+    }
+
+    /// Gives a directory of this swarm the first free name with [`SET_ASIDE`].
+    fn keep(&self, path: &Path, swarm: SwarmId) -> io::Result<PathBuf> {
+        let names: BTreeSet<String> = self.inner.disk.list(&self.inner.path)?.into_iter().collect();
         let mut name = format!("{swarm}{SET_ASIDE}");
         for number in 2.. {
             if !names.contains(&name) {
@@ -257,30 +275,52 @@ impl DataDir {
             name = format!("{swarm}{SET_ASIDE}-{number}");
         }
         let kept = self.inner.path.join(name);
-        self.inner.disk.rename(&path, &kept).map_err(io)?;
-        self.inner.disk.sync_dir(&self.inner.path).map_err(io)?;
+        self.inner.disk.rename(path, &kept)?;
+        self.inner.disk.sync_dir(&self.inner.path)?;
         Ok(kept)
     }
 
-    /// Removes all data of a swarm. Close its [`Store`](super::Store) first. Missing data is no error.
+    /// Removes all data of a swarm. Close its [`Store`](super::Store) first. Missing data is no error. If its
+    /// directory has files that no node has created, they are [set aside](Self::set_aside).
     ///
     /// # Errors
     /// If the disk fails. Either all data still exists, or none of it is used again, though its files may take up space
     /// until the directory is next opened.
     pub fn remove_swarm(&self, swarm: SwarmId) -> Result<(), FileError> {
         let path = self.swarm_path(swarm);
-        let removed = self.inner.path.join(format!("{swarm}{REMOVED}"));
         let io = |source| FileError::Io { path: path.clone(), source };
-        match self.inner.disk.remove_dir(&removed) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            result => result.map_err(io)?,
-        }
-        match self.inner.disk.rename(&path, &removed) {
+        self.finish_removal(swarm).map_err(io)?;
+        match self.inner.disk.rename(&path, &self.removed_path(swarm)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             result => result.map_err(io)?,
         }
         self.inner.disk.sync_dir(&self.inner.path).map_err(io)?;
-        self.inner.disk.remove_dir(&removed).map_err(io)
+        self.finish_removal(swarm).map_err(io)
+    }
+
+    fn removed_path(&self, swarm: SwarmId) -> PathBuf {
+        self.inner.path.join(format!("{swarm}{REMOVED}"))
+    }
+
+    /// Deletes the files of a swarm whose directory has been renamed for removal, if there is one.
+    fn finish_removal(&self, swarm: SwarmId) -> io::Result<()> {
+        let (disk, removed) = (&self.inner.disk, self.removed_path(swarm));
+        let names = match disk.list(&removed) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            names => names?,
+        };
+        if names.iter().all(|name| is_of_swarm(name)) {
+            return disk.remove_dir(&removed);
+        }
+        for name in names.iter().filter(|name| is_of_swarm(name)) {
+            disk.remove(&removed.join(name))?;
+        }
+        let kept = self.keep(&removed, swarm)?;
+        crate::log::warn!(
+            "the data of the swarm {swarm} is deleted. Its directory had other files too, which are kept in {}",
+            kept.display()
+        );
+        Ok(())
     }
 
     fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {

@@ -15,7 +15,7 @@ use super::disk::Disk;
 use super::format::{self, Summary};
 use super::segment::WriteError;
 
-const END_FILE: &str = "end";
+pub(super) const END_FILE: &str = "end";
 
 /// A point that the log has reached on disk.
 #[derive(Debug, Serialize, Deserialize)]

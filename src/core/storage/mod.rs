@@ -23,6 +23,7 @@ mod disk;
 mod end;
 mod format;
 mod index;
+mod names;
 mod patient;
 mod reader;
 mod replay;

@@ -6,8 +6,9 @@ use std::path::Path;
 use super::Progress;
 use super::disk::Disk;
 use super::format::{self, SnapshotFile};
+use super::names::is_snapshot;
 use super::replay::{Finding, Replay};
-use super::segment::{CHUNK_BYTES, SEGMENT_SUFFIX};
+use super::segment::{CHUNK_BYTES, segment_number};
 use crate::id::{PartitionId, ReplicaId};
 use crate::replication::StoredSnapshot;
 
@@ -33,7 +34,7 @@ impl<'a> FileReader<'a> {
     /// Adds up the bytes to read.
     pub(super) fn measure(&mut self, names: &[String]) -> io::Result<()> {
         for name in names {
-            if name.ends_with(SEGMENT_SUFFIX) || name.ends_with(STATE_SUFFIX) {
+            if segment_number(name).is_some() || is_snapshot(name) {
                 self.done.total += self.disk.open(&self.path.join(name))?.size()?;
             }
         }

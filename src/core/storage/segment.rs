@@ -8,7 +8,7 @@ use super::disk::{Disk, File, is_full};
 use super::tail::DirectWriter;
 use crate::mutation::{Mutation, planted};
 
-pub(super) const SEGMENT_SUFFIX: &str = ".log";
+const SEGMENT_SUFFIX: &str = ".log";
 /// Size of one read or write of bulk data.
 pub(super) const CHUNK_BYTES: usize = 1024 * 1024;
 
@@ -39,7 +39,7 @@ pub(super) fn segment_name(number: u64) -> String {
 }
 
 pub(super) fn segment_number(name: &str) -> Option<u64> {
-    name.strip_suffix(SEGMENT_SUFFIX)?.parse().ok()
+    name.strip_suffix(SEGMENT_SUFFIX)?.parse().ok().filter(|number| segment_name(*number) == name)
 }
 
 /// A finished segment.

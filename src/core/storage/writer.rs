@@ -35,12 +35,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::dir::{self, FileError, TEMP_SUFFIX};
+use super::dir::{self, FileError, SET_ASIDE};
 use super::disk::{BLOCK_BYTES, Disk, is_full};
 use super::end::LogEnd;
 use super::format::{self, Data, End, LoggedWrite, RecordKind, SnapshotFile, StateDescription, Summary};
 use super::index::SegmentIndex;
-use super::reader::{FileReader, STATE_SUFFIX};
+use super::names::{is_snapshot, is_unfinished_of_swarm};
+use super::reader::FileReader;
 use super::replay::{Finding, Forgotten, Replay, SegmentScan};
 use super::segment::{CHUNK_BYTES, OpenSegment, Segment, WriteError, segment_name, segment_number, zeros};
 use super::snapshot::write_snapshot;
@@ -51,9 +52,9 @@ use crate::replication::{Stored, StoredSnapshot, Write};
 use crate::vec_map::VecMap;
 
 /// The log's id, and whether the log has begun.
-const LOG_FILE: &str = "log";
+pub(super) const LOG_FILE: &str = "log";
 /// An old segment, kept for its allocated blocks.
-const RECYCLED_FILE: &str = "spare";
+pub(super) const RECYCLED_FILE: &str = "spare";
 /// After this many bytes of records, one includes a summary, which shows whether earlier damage has lost anything.
 const SUMMARY_EVERY_BYTES: u64 = 1024 * 1024;
 /// Reserved at the end of a segment for the note that another one has begun.
@@ -135,6 +136,10 @@ impl LogWriter {
         let names = disk.list(path).map_err(io)?;
         let mut numbers: Vec<u64> = names.iter().filter_map(|name| segment_number(name)).collect();
         numbers.sort_unstable();
+        // A new log would name none of these snapshots, and so delete them.
+        if numbers.is_empty() && names.iter().any(|name| is_snapshot(name)) {
+            return Err(StoreError::Forgotten { path: path.to_owned() });
+        }
         let (log, begun) = log_id(&**disk, path, &numbers, new_log)?;
 
         let mut reader = FileReader::new(&**disk, path, progress);
@@ -193,14 +198,14 @@ impl LogWriter {
             requested: RequestedSnapshots::default(),
             stats,
         };
-        let is_damaged = !replay.findings.iter().all(Finding::is_harmless);
-        let full = writer.begin(&names, begun, is_damaged).map_err(io)?;
+        let full = writer.begin(&names, begun, &replay.findings).map_err(io)?;
         Ok(OpenedLog { writer, stored: replay.stored, findings: replay.findings, full })
     }
 
     /// Writes the first records of this process and removes unused files. Returns whether the disk was too full for the
     /// records.
-    fn begin(&mut self, names: &[String], begun: bool, is_damaged: bool) -> io::Result<bool> {
+    fn begin(&mut self, names: &[String], begun: bool, findings: &[Finding]) -> io::Result<bool> {
+        let is_damaged = !findings.iter().all(Finding::is_harmless);
         self.index.take_obsolete();
         self.index.summary.log = self.log;
         let new = self.current.offset == 0;
@@ -224,11 +229,18 @@ impl LogWriter {
         let used: BTreeSet<String> = self.index.state_files().collect();
         let live: BTreeSet<u64> = self.segments.iter().map(|segment| segment.number).collect();
         for name in names {
-            let unused = name.ends_with(TEMP_SUFFIX)
-                || (name.ends_with(STATE_SUFFIX) && !used.contains(name))
+            let unused = is_unfinished_of_swarm(name)
+                || (is_snapshot(name) && !used.contains(name))
                 || segment_number(name)
                     .is_some_and(|number| number != self.current.number && !live.contains(&number));
-            if unused {
+            let is_unread =
+                |finding: &Finding| matches!(finding, Finding::Unreadable { file, .. } if file == name);
+            if unused && findings.iter().any(is_unread) {
+                // The error may pass, and the file may have the last copy of some writes.
+                let kept = self.path.join(format!("{name}{SET_ASIDE}"));
+                self.disk.rename(&self.path.join(name), &kept)?;
+                crate::log::warn!("a file of the log cannot be read, and is kept as {}", kept.display());
+            } else if unused {
                 self.disk.remove(&self.path.join(name))?;
             } else if name == RECYCLED_FILE {
                 self.recycled = Some(self.disk.open(&self.path.join(name))?.size()?);

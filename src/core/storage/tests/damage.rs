@@ -174,6 +174,30 @@ async fn an_unreadable_sector_damages_only_its_replicas() {
 }
 
 #[tokio::test]
+async fn a_segment_that_cannot_be_read_is_not_deleted() {
+    let (disk, dir) = in_memory();
+    let (store, _) = open(&dir);
+    let first = last_segment(&disk);
+    for batch in 1.. {
+        store.submit(batch, vec![append(0, batch, 1)]).unwrap();
+        persisted(&store, batch).await;
+        if last_segment(&disk) != first {
+            break;
+        }
+    }
+    store.close().await.unwrap();
+    drop(store);
+    let mut length = 0;
+    disk.tamper(&first, |bytes| length = bytes.len());
+    (0..length).for_each(|at| disk.make_unreadable(&first, at));
+
+    for _ in 0..2 {
+        assert!(open(&dir).1.stored.replicas[&PartitionId(0)].damaged);
+        assert!(disk.files(first.parent().unwrap()).contains(&first.with_extension("log.kept")));
+    }
+}
+
+#[tokio::test]
 async fn a_log_without_its_end_is_refused() {
     let (disk, dir) = in_memory();
     let (store, _) = open(&dir);
