@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
-use std::io;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -418,7 +418,7 @@ impl Rendezvous {
             .flatten()
             .filter_map(Result::ok)
             .map(|file| file.path())
-            .filter(|path| path.extension().is_some_and(|extension| extension == "node"))
+            .filter(|path| is_registration(path))
             .filter_map(|path| serde_json::from_slice(&LiveFile::read(&path, MAX_FILE_BYTES)?).ok())
             .filter(is_wanted)
             .collect();
@@ -444,6 +444,18 @@ impl Rendezvous {
         let path = self.directory()?.join(format!("{}.node", file_name(&registration.node)));
         LiveFile::write(path, &serde_json::to_vec(registration).map_err(io::Error::other)?)
     }
+}
+
+/// Whether a node has written this file. A directory that the user has chosen may have other files, which a reader must
+/// not take for what a crash left behind. A crash may have emptied the file, so the id in its name is enough.
+fn is_registration(path: &Path) -> bool {
+    let has_registration = |file: File| {
+        serde_json::from_reader::<_, Registration>(io::BufReader::new(file.take(MAX_FILE_BYTES))).is_ok()
+    };
+    let name = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".node"));
+    name.is_some_and(|name| {
+        name.parse::<NodeId>().is_ok() || (path.is_file() && File::open(path).is_ok_and(has_registration))
+    })
 }
 
 /// Turns a name into a file name without characters that are special to the file system.
