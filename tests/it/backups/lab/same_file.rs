@@ -4,6 +4,7 @@ use std::fs;
 
 use crate::fixtures::lab::disk::SmallDisk;
 use crate::fixtures::lab::{LIMIT, Lab, within};
+use crate::fixtures::skip::skip;
 
 #[test]
 fn the_backup_of_a_lost_swarm_stays_beside_that_of_the_next() {
@@ -27,6 +28,27 @@ fn the_backup_of_a_lost_swarm_stays_beside_that_of_the_next() {
     assert_eq!((kept, files), ("backups/.shop.rtb.roundtable.latest", 2));
     assert_eq!(night(&lab), (String::new(), 2));
     assert!(lab.script(0, &format!(r#""$0" export --from {kept}"#)).contains("price"));
+}
+
+#[test]
+fn a_backup_that_cannot_be_read_is_kept() {
+    let mut lab = Lab::this_machine();
+    lab.up_ready(0, &["--partitions", "1"]);
+    let kept = || fs::read(lab.file(".shop.rtb.roundtable.latest")).expect("a kept file");
+
+    let of_later_version = b"roundtable backup\n\xff\xff";
+    fs::write(lab.file("shop.rtb"), of_later_version).expect("a file");
+    lab.script(0, r#""$0" backup shop.rtb"#);
+    assert_eq!(kept(), of_later_version);
+
+    // In a user namespace, the mode binds root too.
+    if lab.try_script(0, "unshare --map-user=1000 true").code != Some(0) {
+        return skip("there are no user namespaces here");
+    }
+    let unreadable = fs::read(lab.file("shop.rtb")).expect("a backup");
+    lab.script(0, r#"chmod 200 shop.rtb && unshare --map-user=1000 "$0" backup shop.rtb"#);
+    lab.script(0, "chmod 600 .shop.rtb.roundtable.latest");
+    assert_eq!(kept(), unreadable);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use crate::os::sync_name;
 use crate::output::advice::followed_by;
 use crate::output::exit::Failure;
 use crate::output::render::{note, visible};
-use roundtable_client::backup::{BackupReader, Header};
+use roundtable_client::backup::{BackupReader, FileError, Header};
 use roundtable_client::report::units;
 use roundtable_core::id::SwarmId;
 use roundtable_core::os::rename;
@@ -23,12 +23,17 @@ const LARGEST: &str = ".roundtable.largest";
 /// Maximum number of hidden copies that an error names.
 const MAX_NAMED: usize = 16;
 
-/// Keeps the file at `path` if it is a backup of another swarm than `ours`, and says so.
+/// Keeps the file at `path` if it is or may be a backup of another swarm than `ours`, and says so.
 pub(super) async fn keep_if_of_other_swarm(path: &Path, ours: SwarmId) -> Result<(), Failure> {
-    let Some(header) = header_of(path).await.filter(|header| header.swarm != ours) else { return Ok(()) };
+    let theirs = match header_of(path).await {
+        Ok(Some(header)) if header.swarm != ours => {
+            format!("a backup of another swarm, `{}` {}", visible(header.name.as_bytes()), header.swarm)
+        }
+        Ok(_) | Err(FileError::NotABackup | FileError::Damaged(_)) => return Ok(()),
+        Err(FileError::Format(_)) => "a backup of a later version".to_owned(),
+        Err(error) => format!("possibly a backup of another swarm ({error})"),
+    };
     let shown = path.display();
-    let name = visible(header.name.as_bytes());
-    let theirs = format!("a backup of another swarm, `{name}` {}", header.swarm);
     let kept = keep(path).map_err(|error| {
         Failure::other(format!(
             "no backup was written: {shown} is {theirs}, which cannot be kept beside it ({error}). Give another file."
@@ -39,11 +44,21 @@ pub(super) async fn keep_if_of_other_swarm(path: &Path, ours: SwarmId) -> Result
     Ok(())
 }
 
-/// `None`: it is no ordinary file, or no backup that this program can read.
-async fn header_of(path: &Path) -> Option<Header> {
-    fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
-    let mut file = tokio::fs::File::open(path).await.ok()?;
-    Some(BackupReader::begin(&mut file).await.ok()?.header().clone())
+/// `None`: there is no ordinary file.
+async fn header_of(path: &Path) -> Result<Option<Header>, FileError> {
+    if !found(path)?.is_some_and(|file| file.is_file()) {
+        return Ok(None);
+    }
+    let mut file = tokio::fs::File::open(path).await?;
+    Ok(Some(BackupReader::begin(&mut file).await?.header().clone()))
+}
+
+/// `None`: nothing has this name.
+fn found(path: &Path) -> io::Result<Option<fs::Metadata>> {
+    match fs::symlink_metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        found => found.map(Some),
+    }
 }
 
 /// If a backup to `file` has failed for lack of room, names the hidden copies that take some.
@@ -85,10 +100,10 @@ fn hidden_copies(directory: &Path) -> Vec<(u64, PathBuf)> {
 fn keep(path: &Path) -> io::Result<PathBuf> {
     let latest = hidden_beside(path, LATEST);
     let largest = hidden_beside(path, LARGEST);
-    let length = |path| fs::symlink_metadata(path).ok().map(|found| found.len());
-    if length(&latest) > length(&largest) {
+    let length = |path| found(path).map(|file| file.map(|file| file.len()));
+    if length(&latest)? > length(&largest)? {
         rename(&latest, &largest)?;
-    } else if length(&latest).is_some() {
+    } else if length(&latest)?.is_some() {
         fs::remove_file(&latest)?;
     }
     // With a link, the file keeps its own name until the new backup replaces it. FAT has no links.
