@@ -79,7 +79,8 @@ pub(crate) fn note_own_login(name: &str, swarm: Option<SwarmId>) -> io::Result<(
     let Some(file) = file_of_run() else { return Ok(()) };
     let folder = file.with_file_name("");
     private::make_directory(&folder)?;
-    let mut runs: Vec<_> = fs::read_dir(folder)?.flatten().collect();
+    let is_run = |file: &fs::DirEntry| file.file_name().to_string_lossy().parse::<u64>().is_ok();
+    let mut runs: Vec<_> = fs::read_dir(folder)?.flatten().filter(is_run).collect();
     runs.sort_by_cached_key(|run| run.metadata().and_then(|it| it.modified()).ok());
     for old in runs.iter().rev().skip(MAX_RUNS - 1) {
         // Another script may have removed it.

@@ -15,7 +15,7 @@ use crate::output::advice::quoted;
 use roundtable_core::hidden::Hidden;
 use roundtable_node::internal::KeptNode;
 
-const FILE: &str = "place.json";
+pub(super) const FILE: &str = "place.json";
 
 /// The clients that a port is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 
 use crate::os;
 use crate::output::exit::Failure;
+use crate::output::render::note;
 use roundtable_core::hidden::Hidden;
-use roundtable_core::os::rename;
+use roundtable_core::os::{PATIENCE, rename};
 use roundtable_core::private;
 
 /// The id of the user who has run this process as root, by `sudo`.
@@ -85,8 +86,34 @@ fn owner_of_new_files(directory: &Path) -> io::Result<Option<u32>> {
 
 /// Writes a secret into a file that only its owner can read. Replaces the file if there is one.
 pub(crate) fn write_private(path: &Path, secret: &Hidden<String>) -> io::Result<()> {
+    keep_if_unreadable(path)?;
     // An existing file could be open in another program, so it must be new.
     replace(path, |new| writeln!(private::file().create_new(true).open(new)?, "{}", secret.0))
+}
+
+/// Renames a file that can't be read, and says so. The new content lacks what it has, such as the last copy of a ticket.
+fn keep_if_unreadable(path: &Path) -> io::Result<()> {
+    let Err(error) = PATIENCE.retry(path, || fs::read(path)) else { return Ok(()) };
+    if error.kind() != io::ErrorKind::NotFound && path.symlink_metadata().is_ok_and(|found| !found.is_dir()) {
+        let kept = path.with_added_extension(format!("kept-{:08x}", rand::random::<u32>()));
+        rename(path, &kept)?;
+        note(&format!(
+            "roundtable: cannot read {} ({error}), so it is kept as {}",
+            path.display(),
+            kept.display()
+        ));
+    }
+    Ok(())
+}
+
+/// Whether `text` is a number of this many hexadecimal digits, as in the names that this program generates.
+pub(crate) fn is_hex(text: &str, digits: usize) -> bool {
+    text.len() == digits && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+}
+
+/// The name that a file gets in the end, if [`replace`] has not finished it. Any other name is returned as it is.
+pub(crate) fn finished_name(name: &str) -> &str {
+    name.rsplit_once('.').filter(|(_, suffix)| is_hex(suffix, 16)).map_or(name, |(name, _)| name)
 }
 
 /// Replaces a file of this program's own by the one that `create` makes, at once and durably.

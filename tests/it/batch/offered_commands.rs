@@ -462,3 +462,21 @@ async fn a_command_runs_as_long_as_its_caller_lives() {
     desk.says("job run nap -i naps.txt", 0, "0 lines of output: in");
     all_end(&ids).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_job_makes_room_only_among_the_journals_that_jobs_have_named() {
+    let desk = machine();
+    let _node = up(&desk, "node", "", &["it=cat"]).await;
+    let jobs = desk.path().join("state/roundtable/jobs");
+    fs::create_dir_all(&jobs).unwrap();
+    for number in 0..100 {
+        fs::write(jobs.join(format!("{number:032x}-{number:08x}.journal")), "some results").unwrap();
+    }
+    // It is the oldest and the shortest.
+    let named_by_user = jobs.join("mine.journal");
+    fs::write(&named_by_user, "results").unwrap();
+    fs::File::open(&named_by_user).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    desk.save("list", "a\n");
+    desk.says("job run it --input list", 0, "only 100 are kept");
+    assert!(named_by_user.exists());
+}

@@ -1,5 +1,6 @@
 //! Data directories: restarts, and disks that fail.
 
+mod foreign_files;
 mod large_partition;
 mod restarts;
 

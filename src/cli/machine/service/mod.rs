@@ -33,6 +33,12 @@ use roundtable_node::internal::{KeptNode, machine_id};
 pub(crate) const VARIABLE: &str = "ROUNDTABLE_SERVICE_DIR";
 /// The record, in the directory of its service.
 const FILE: &str = "record.json";
+/// The service's copy of the binary, in the same directory.
+pub(crate) const BINARY_FILE: &str = "roundtable";
+/// The secret that the service was given.
+pub(crate) const SECRET_FILE: &str = "secret";
+/// Begins the name of each ticket that the service was given. A number follows.
+pub(crate) const TICKET_PREFIX: &str = "ticket-";
 /// Pause between two looks for a node that is starting.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -73,6 +79,29 @@ pub(crate) enum End {
 /// The directory with the record, the tickets and the secret of this user's service with this unit.
 pub(crate) fn directory(unit: &str) -> Option<PathBuf> {
     Some(state::directory()?.join(unit))
+}
+
+/// Deletes the files of a service, and its directory unless that has others, such as a data directory.
+pub(crate) fn remove_files(directory: &Path) -> io::Result<()> {
+    let files = match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        files => files?,
+    };
+    let is_of_service = |name: &str| {
+        [FILE, BINARY_FILE, SECRET_FILE, super::settings::FILE].contains(&name)
+            || name.strip_prefix(TICKET_PREFIX).is_some_and(|number| number.parse::<u32>().is_ok())
+    };
+    for file in files {
+        let file = file?;
+        if is_of_service(state::finished_name(&file.file_name().to_string_lossy()))
+            && !file.file_type()?.is_dir()
+        {
+            fs::remove_file(file.path())?;
+        }
+    }
+    // It stays if it has other files, or is a link or a mount.
+    drop(fs::remove_dir(directory));
+    Ok(())
 }
 
 impl Record {

@@ -70,6 +70,26 @@ fn a_service_joins_by_a_code_once_and_is_back_after_a_reboot() {
 }
 
 #[test]
+fn the_removal_of_a_service_deletes_only_its_own_files() {
+    const DIRECTORY: &str = ".local/state/roundtable/roundtable-node.service";
+    let Some(lab) = Lab::machine_without_network() else { return };
+    let Some(systemd) = Systemd::new(&lab, 0) else { return };
+    let directory = systemd.home.join(DIRECTORY);
+    let install_and_remove = |options: &str| {
+        for command in [&format!("install --partitions 1 {options}"), "remove"] {
+            let said = systemd.types(&lab, 0, &format!("roundtable service {command}"));
+            assert_eq!(said.code, Some(0), "{said:?}");
+        }
+    };
+    install_and_remove("--in-memory");
+    assert!(!directory.exists());
+
+    install_and_remove(&format!("--data-dir ~/{DIRECTORY}/data"));
+    assert!(directory.join("data/swarm").exists());
+    assert_eq!(fs::read_dir(&directory).unwrap().count(), 1);
+}
+
+#[test]
 fn the_service_of_root_leaves_other_units_alone_and_shows_no_secret() {
     const UNIT: &str = "system/roundtable-node.service";
     let Some(lab) = Lab::machine_without_network() else { return };

@@ -15,7 +15,7 @@ use crate::connect::arrival::{Start, arrive};
 use crate::connect::code::has_code;
 use crate::connect::known::Swarm;
 use crate::connect::{Target, secret};
-use crate::machine::service::{End, Record, unit};
+use crate::machine::service::{BINARY_FILE, End, Record, SECRET_FILE, TICKET_PREFIX, unit};
 use crate::machine::settings::{Protocol, SavedSettings};
 use crate::machine::state::{self, write_private};
 use crate::options::given::given;
@@ -83,7 +83,7 @@ impl Install {
         let own_binary = std::env::current_exe()?;
         // Cargo marks the directories that `cargo clean` removes.
         let is_copied = own_binary.ancestors().any(|directory| directory.join("CACHEDIR.TAG").exists());
-        let binary = if is_copied { service.directory.join("roundtable") } else { own_binary.clone() };
+        let binary = if is_copied { service.directory.join(BINARY_FILE) } else { own_binary.clone() };
         let text = |record: &Record| {
             unit::text(&binary, record, &service.directory, service.manager.is_of_machine).map_err(refusal)
         };
@@ -285,13 +285,13 @@ impl Plan {
         record.options.extend(words(&up, &start, record.directory.as_deref())?);
         for (number, text) in (1..).zip(&start.join) {
             record.options.push(if Ticket::looks_like(&text.0) {
-                format!("--join=@{}", saved(&format!("ticket-{number}"), text)?.display())
+                format!("--join=@{}", saved(&format!("{TICKET_PREFIX}{number}"), text)?.display())
             } else {
                 format!("--join={}", text.0)
             });
         }
         if let Some(secret) = secret(&target)? {
-            let path = saved("secret", &Hidden(secret.to_text()))?;
+            let path = saved(SECRET_FILE, &Hidden(secret.to_text()))?;
             record.options.push(format!("--secret-file={}", path.display()));
         }
         // The same options give the same unit, which needs no restart.

@@ -1,13 +1,13 @@
 //! `service remove`: stops the node and removes its unit. The swarm takes that for a stop, and waits for the node.
 
+use std::fs;
 use std::time::Duration;
-use std::{fs, io};
 
 use tokio::time::timeout;
 
 use super::NodeService;
 use super::problems::reach;
-use crate::machine::service::Record;
+use crate::machine::service::{Record, remove_files};
 use crate::output::event::EventJson;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, note};
@@ -49,10 +49,9 @@ impl NodeService {
             ))
             .partly()
         };
-        match fs::remove_dir_all(&self.directory) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failure(&error)),
-            _ => fs::remove_file(&self.unit).map_err(|error| failure(&error))?,
-        }
+        remove_files(&self.directory)
+            .and_then(|()| fs::remove_file(&self.unit))
+            .map_err(|error| failure(&error))?;
         self.manager.control(&["daemon-reload"]).map_err(|why| failure(&why))?;
         let lingers = if self.manager.is_of_machine {
             ""

@@ -143,12 +143,18 @@ fn make_room(directory: &Path) -> Vec<PathBuf> {
 }
 
 fn newest_first(directory: &Path, prefix: &str) -> Vec<PathBuf> {
-    let is_wanted = |name: &str| name.starts_with(prefix) && name.ends_with(SUFFIX);
+    let is_wanted = |name: &str| name.starts_with(prefix) && is_generated(name);
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let mut paths: Vec<_> =
         entries.filter(|it| it.file_name().to_str().is_some_and(is_wanted)).map(|it| it.path()).collect();
     paths.sort_by_cached_key(|path| std::cmp::Reverse(path.metadata().and_then(|it| it.modified()).ok()));
     paths
+}
+
+/// Whether a job has chosen this name. The user may keep a journal of `--journal` in the same directory.
+fn is_generated(name: &str) -> bool {
+    let parts = name.strip_suffix(SUFFIX).and_then(|name| name.split_once('-'));
+    parts.is_some_and(|(prefix, run)| state::is_hex(prefix, 32) && state::is_hex(run, 8))
 }
 
 /// Whether a job has begun a journal, and no longer runs.
@@ -166,7 +172,7 @@ mod tests {
     #[test]
     fn only_old_and_short_journals_go_and_none_of_a_running_job() {
         let directory = tempfile::tempdir().unwrap();
-        let path = |number: usize| directory.path().join(format!("{number}{SUFFIX}"));
+        let path = |number: usize| directory.path().join(format!("{number:032x}-00000000{SUFFIX}"));
         let written_at = |number: usize| {
             let file = File::options().write(true).open(path(number)).unwrap();
             file.set_modified(UNIX_EPOCH + Duration::from_secs(number as u64)).unwrap();
