@@ -16,12 +16,17 @@ use std::error::Error;
 use std::io::{self, BufRead as _, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Parser;
 use roundtable::{LockGuard, Node, NodeBuilder, Reach, StartError};
 use tokio::sync::mpsc;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
+
+/// How long a line waits for a quorum. A restarted node is ready at once, but still has to find the others and elect
+/// leaders with them. On a busy machine, that takes longer than a client waits by default.
+const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A server with a node of its own
 #[derive(Parser)]
@@ -86,7 +91,9 @@ async fn main() -> ExitCode {
 async fn run() -> Result<(), Box<dyn Error>> {
     // The library's warnings say what the node waits for.
     let warnings = Targets::new().with_target("roundtable", LevelFilter::WARN);
-    tracing_subscriber::fmt().with_writer(io::stderr).with_ansi(false).finish().with(warnings).init();
+    // By default, a failed write is reported with `eprintln!`, which panics once the window is closed.
+    let log = tracing_subscriber::fmt().with_writer(io::stderr).with_ansi(false).log_internal_errors(false);
+    log.finish().with(warnings).init();
     let node = Options::parse().start().await?;
     tokio::select! {
         // Waits for Ctrl-C or SIGTERM, or an operator's command. Then it hands over to the other nodes.
@@ -124,7 +131,7 @@ async fn answer(
     line: &str,
     locks: &mut HashMap<String, LockGuard>,
 ) -> Result<String, Box<dyn Error>> {
-    let client = roundtable::Client::from(node.client());
+    let client = roundtable::Client::from(node.client()).with_deadline(PATIENCE).with_quorum_wait(PATIENCE);
     Ok(match line.splitn(3, ' ').collect::<Vec<_>>()[..] {
         ["/put", key, value] => format!("version {}", client.put(key, value).await?),
         ["/get", key] => match client.get(key).await? {

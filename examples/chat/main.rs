@@ -73,7 +73,7 @@ async fn run() -> Result {
         _ = roundtable::shutdown_signal() => Ok(()),
         _ = roundtable::hangup_signal() => Ok(()),
     };
-    leave(&node, &client).await?;
+    leave(&node, &quorum::patient(&client)).await?;
     ended
 }
 
@@ -81,9 +81,10 @@ async fn run() -> Result {
 async fn chat(node: &Node, client: &Client, nick: &String) -> Result {
     find_the_others(node, client).await?;
     let _listed = users::enter(client, node.id(), nick).await;
-    let users = users::mirror(client).await?;
+    let patient = quorum::patient(client);
+    let users = users::mirror(&patient).await?;
     // The number of the last message on the screen. A newcomer sees no earlier ones.
-    let shown = watch::Sender::new(messages::last_number(client).await?);
+    let shown = watch::Sender::new(messages::last_number(&patient).await?);
     show(users::who(&users));
     show(format!("you are {nick} on node ..{}; {HELP}", node.id().short()));
 

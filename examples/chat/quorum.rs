@@ -6,12 +6,18 @@ use std::time::Duration;
 use roundtable::{Client, Error};
 use tokio::time::sleep;
 
+use crate::PATIENCE;
 use crate::messages::COUNTER;
 use crate::terminal::show;
 
 /// The others replace a crashed node within this time. A request that has waited so long fails with `NoQuorum`.
 pub(crate) const FAILOVER: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A client for the steps whose failure ends the chat. On a busy machine, a failover takes longer than usual.
+pub(crate) fn patient(client: &Client) -> Client {
+    client.with_deadline(2 * PATIENCE).with_quorum_wait(PATIENCE)
+}
 
 /// Tells the user why the chat is silent.
 pub(crate) async fn report(client: &Client) -> Infallible {

@@ -27,7 +27,9 @@ pub(crate) fn show_failure(error: &impl Display) {
 /// From now on, prints the library's warnings, which say what the node waits for.
 pub(crate) fn show_warnings() {
     let warnings = Targets::new().with_target("roundtable", LevelFilter::WARN);
-    tracing_subscriber::fmt().with_writer(io::stderr).with_ansi(false).finish().with(warnings).init();
+    // By default, a failed write is reported with `eprintln!`, which panics once the window is closed.
+    let log = tracing_subscriber::fmt().with_writer(io::stderr).with_ansi(false).log_internal_errors(false);
+    log.finish().with(warnings).init();
 }
 
 /// The lines of standard input. A thread reads them: the runtime would not end while `tokio::io::stdin` waits.

@@ -1,6 +1,7 @@
 //! Programs with a node of their own come and go: beside `roundtable up`, and as users of `examples/chat`.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use futures::future::try_join_all;
 use roundtable::{Connection, Node};
@@ -106,19 +107,31 @@ fn two_users() -> Option<(Lab, [Process; 2])> {
     Some((lab, users))
 }
 
-#[test]
-fn without_a_quorum_the_chat_example_says_what_was_not_sent_and_ends() {
-    let Some((lab, [mut ada, mut bob])) = two_users() else { return };
-    ada.says("* bob is here", LIMIT);
+fn until_all_vote(lab: &Lab, users: usize) {
     let run = lab.file("run/roundtable");
-    within(LIMIT, "both users vote in all partitions", || {
+    within(LIMIT, "all users vote in all partitions", || {
         let status = lab.json(0, &["status", "--swarm", "chat-example", "--runtime-dir", run.to_str()?])?;
         let replicas = status["replicas"].as_array().filter(|all| all.len() == PARTITIONS)?;
         replicas
             .iter()
-            .all(|it| it["voters"].as_array().is_some_and(|voters| voters.len() == 2))
+            .all(|it| it["voters"].as_array().is_some_and(|voters| voters.len() == users))
             .then_some(())
     });
+}
+
+/// Cleo joins the chat, and nothing that she prints can be written.
+fn user_with_dead_output(lab: &Lab) -> Process {
+    let mut command = lab.command(0, Path::new("sh"));
+    command.args(["-c", "exec env --default-signal=HUP \"$0\" cleo >/dev/full 2>&1"]).arg(example());
+    command.env("XDG_RUNTIME_DIR", lab.file("run"));
+    Process::spawn(command, &lab.file("cleo"))
+}
+
+#[test]
+fn without_a_quorum_the_chat_example_says_what_was_not_sent_and_ends() {
+    let Some((lab, [mut ada, mut bob])) = two_users() else { return };
+    ada.says("* bob is here", LIMIT);
+    until_all_vote(&lab, 2);
     bob.kill();
     ada.says("* waiting for a quorum", LIMIT);
     ada.types("anyone?\n");
@@ -134,14 +147,41 @@ fn without_a_quorum_the_chat_example_says_what_was_not_sent_and_ends() {
 #[test]
 fn the_chat_example_leaves_in_order_although_its_output_is_dead() {
     let Some((lab, [mut ada, _bob])) = two_users() else { return };
-    let mut command = lab.command(0, Path::new("sh"));
-    command.args(["-c", "exec env --default-signal=HUP \"$0\" cleo >/dev/full 2>&1"]).arg(example());
-    command.env("XDG_RUNTIME_DIR", lab.file("run"));
-    let mut cleo = Process::spawn(command, &lab.file("cleo"));
+    let mut cleo = user_with_dead_output(&lab);
     ada.says("* cleo is here", LIMIT);
     cleo.signal(Signal::HUP);
-    assert!(cleo.ended(LIMIT).success());
+    assert_eq!(cleo.ended(LIMIT).code(), Some(0));
     ada.says("* cleo has left", LIMIT);
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_chat_example_hands_over_to_a_user_who_stalls_for_some_seconds() {
+    /// Longer than the chat's commands wait for a quorum.
+    const STALL: Duration = Duration::from_secs(8);
+    let Some((lab, [mut ada, bob])) = two_users() else { return };
+    until_all_vote(&lab, 2);
+    bob.signal(Signal::STOP);
+    ada.says("* waiting for a quorum", LIMIT);
+    ada.close_input();
+    ada.says("* leaving", LIMIT);
+    std::thread::sleep(STALL);
+    bob.signal(Signal::CONT);
+    assert!(ada.ended(LIMIT).success(), "{}", ada.output());
+}
+
+/// The library logs a warning when a leave takes long, as it does without a quorum.
+#[test]
+fn the_chat_example_does_not_panic_at_a_warning_that_it_cannot_print() {
+    let Some((lab, [mut ada, mut bob])) = two_users() else { return };
+    let mut cleo = user_with_dead_output(&lab);
+    ada.says("* cleo is here", LIMIT);
+    until_all_vote(&lab, 3);
+    ada.kill();
+    bob.kill();
+    cleo.signal(Signal::HUP);
+    // A panic exits with 101.
+    assert_eq!(cleo.ended(LIMIT).code(), Some(1));
 }
 
 #[test]
@@ -224,4 +264,40 @@ fn the_examples_join_an_ordinary_swarm_by_its_ticket() {
     }
 
     start("invited", &peer, &["4-violin-harbor"]).says("needs a ticket", LIMIT);
+}
+
+#[test]
+fn a_restarted_peer_example_waits_for_the_other_node() {
+    let peer = example().with_file_name("peer");
+    if !peer.exists() {
+        return skip("the example is not built; `cargo build --example peer` does that");
+    }
+    let Some(mut lab) = Lab::machine_without_network() else { return };
+    lab.up_ready(0, &["--partitions", "1"]);
+    lab.put(0, "menu", "soup");
+    let ticket = lab.cli(0, &["ticket"]).out;
+    let start = |lab: &Lab, name: &str| {
+        let mut command = lab.command(0, &peer);
+        command.arg("--data-dir").arg(lab.file("data")).arg(ticket.trim());
+        command.env("XDG_RUNTIME_DIR", lab.file("run"));
+        let mut server = Process::spawn(command, &lab.file(name));
+        server.types("/get menu\n");
+        server.says("is ready", LIMIT);
+        server
+    };
+    let first = start(&lab, "first");
+    within(LIMIT, "both nodes vote", || {
+        (lab.json(0, &["status"])?["replicas"][0]["voters"].as_array()?.len() == 2).then_some(())
+    });
+    drop(first);
+
+    lab.pause(0);
+    let mut restarted = start(&lab, "second");
+    // A later read with the default wait for a quorum gives up.
+    let run = lab.file("run/roundtable");
+    let said = lab.cli(0, &["get", "menu", "--timeout", "3s", "--runtime-dir", run.to_str().unwrap()]);
+    assert_ne!(said.code, Some(0), "{said:?}");
+    assert!(!restarted.output().contains("error"), "{}", restarted.output());
+    lab.resume(0);
+    restarted.says("soup", LIMIT);
 }
