@@ -41,7 +41,7 @@ use terminal::show;
 
 type Result<T = (), E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
 
-/// How long the user waits for anything before the chat reports an error.
+/// How long the user waits for a request before the chat reports an error.
 const PATIENCE: Duration = Duration::from_secs(15);
 
 #[tokio::main]
@@ -80,11 +80,15 @@ async fn run() -> Result {
 /// Runs the chat until `/quit`, or the end of the input.
 async fn chat(node: &Node, client: &Client, nick: &String) -> Result {
     find_the_others(node, client).await?;
-    let _listed = users::enter(client, node.id(), nick).await;
-    let patient = quorum::patient(client);
-    let users = users::mirror(&patient).await?;
+    // Both wait through an outage, as the users do who are in the chat already.
+    let enter = async { (users::enter(client, node.id(), nick).await, users::mirror(client).await) };
+    let (_listed, users) = tokio::select! {
+        entered = enter => entered,
+        never = quorum::report(client) => match never {},
+    };
+    let users = users?;
     // The number of the last message on the screen. A newcomer sees no earlier ones.
-    let shown = watch::Sender::new(messages::last_number(&patient).await?);
+    let shown = watch::Sender::new(messages::last_number(&quorum::patient(client)).await?);
     show(users::who(&users));
     show(format!("you are {nick} on node ..{}; {HELP}", node.id().short()));
 

@@ -1,9 +1,11 @@
 //! Who is here. Each user registers a key with the nick, which lasts as long as that user's process.
 
+use std::time::Duration;
+
 use roundtable::{Client, Mirror, NodeId, Registration};
 
+use crate::Result;
 use crate::terminal::show;
-use crate::{PATIENCE, Result};
 
 const PREFIX: &str = "chat/users/";
 
@@ -14,12 +16,12 @@ fn key_of(node: NodeId) -> String {
 /// Lists this user until the result is dropped. After an outage, the key comes back by itself. `None`: the swarm has
 /// refused the key, and the chat works without.
 pub(crate) async fn enter(client: &Client, node: NodeId, nick: &String) -> Option<Registration> {
-    client.json().register(key_of(node), nick).wait(PATIENCE).await.ok()
+    client.json().register(key_of(node), nick).wait(Duration::MAX).await.ok()
 }
 
 /// A mirror is a local copy of all keys with a prefix, which stays current through outages.
 pub(crate) async fn mirror(client: &Client) -> Result<Mirror<String>> {
-    Ok(client.json().mirror(PREFIX).await?)
+    Ok(client.json().mirror(PREFIX).wait(Duration::MAX).await?)
 }
 
 pub(crate) fn who(users: &Mirror<String>) -> String {

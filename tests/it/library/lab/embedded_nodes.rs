@@ -170,6 +170,26 @@ fn the_chat_example_hands_over_to_a_user_who_stalls_for_some_seconds() {
     assert!(ada.ended(LIMIT).success(), "{}", ada.output());
 }
 
+#[test]
+#[ignore = "slow"]
+fn a_user_who_joins_the_chat_example_during_an_outage_is_listed_after_it() {
+    let Some((lab, [mut ada, bob])) = two_users() else { return };
+    until_all_vote(&lab, 2);
+    let run = lab.file("run/roundtable");
+    let ticket =
+        lab.cli(0, &["ticket", "--swarm", "chat-example", "--runtime-dir", run.to_str().unwrap()]).out;
+    bob.signal(Signal::STOP);
+    ada.says("* waiting for a quorum", LIMIT);
+    let mut command = lab.command(0, &example());
+    // The ticket may have only Bob's address. Ada has the first port.
+    command.args(["cleo", ticket.trim(), "127.0.0.1:7400"]).env("XDG_RUNTIME_DIR", lab.file("run-cleo"));
+    let mut cleo = Process::spawn(command, &lab.file("cleo"));
+    cleo.says("* waiting for a quorum", LIMIT);
+    bob.signal(Signal::CONT);
+    cleo.says("you are cleo", LIMIT);
+    ada.says("* cleo is here", LIMIT);
+}
+
 /// The library logs a warning when a leave takes long, as it does without a quorum.
 #[test]
 fn the_chat_example_does_not_panic_at_a_warning_that_it_cannot_print() {
