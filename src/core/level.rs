@@ -37,8 +37,10 @@ impl Level {
     pub const FIVE: Self = Self(5);
     /// What came with version 0.1.5.
     pub const SIX: Self = Self(6);
+    /// What came with version 0.2.0.
+    pub const SEVEN: Self = Self(7);
     /// The level of this binary.
-    pub const LATEST: Self = Self::SIX;
+    pub const LATEST: Self = Self::SEVEN;
 
     /// The level as a number.
     pub const fn get(self) -> u8 {

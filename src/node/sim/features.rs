@@ -56,6 +56,8 @@ pub enum Feature {
     UpgradeFromFour,
     /// The swarm begins with the binary of level 5, and is upgraded during the faults.
     UpgradeFromFive,
+    /// The swarm begins with the binary of level 6, and is upgraded during the faults.
+    UpgradeFromSix,
 }
 
 /// The upgrade from each older level, the lowest first. A new level doesn't compile without one more.
@@ -65,6 +67,7 @@ pub(crate) const UPGRADES: [Feature; Level::LATEST.get() as usize - 1] = [
     Feature::UpgradeFromThree,
     Feature::UpgradeFromFour,
     Feature::UpgradeFromFive,
+    Feature::UpgradeFromSix,
 ];
 
 struct Definition {
@@ -77,7 +80,7 @@ struct Definition {
 
 impl Feature {
     /// All features.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::TwoNodes,
         Self::LargeSwarm,
         Self::Machines,
@@ -95,6 +98,7 @@ impl Feature {
         Self::Rest,
         Self::UpgradeFromFour,
         Self::UpgradeFromFive,
+        Self::UpgradeFromSix,
     ];
 
     const fn definition(self) -> Definition {
@@ -108,6 +112,7 @@ impl Feature {
             Self::UpgradeFromThree => ("upgrade-from-3", 5, "programs of level 3 replaced"),
             Self::UpgradeFromFour => ("upgrade-from-4", 5, "programs of level 4 replaced"),
             Self::UpgradeFromFive => ("upgrade-from-5", 4, "programs of level 5 replaced"),
+            Self::UpgradeFromSix => ("upgrade-from-6", 5, "programs of level 6 replaced"),
             Self::Growth => ("growth", 2, "splits"),
             Self::Removals => ("removals", 4, "removals"),
             Self::Visitors => ("visitors", 2, "visitors"),

@@ -6,7 +6,7 @@ use roundtable_core::replication;
 use roundtable_core::wire::Member as _;
 
 const SOON: Duration = Duration::from_secs(20);
-const RELEASED: [Level; 5] = [Level::ONE, Level::TWO, Level::THREE, Level::FOUR, Level::FIVE];
+const RELEASED: [Level; 6] = [Level::ONE, Level::TWO, Level::THREE, Level::FOUR, Level::FIVE, Level::SIX];
 
 impl Scenario {
     /// Three durable nodes with the binary of this level.
