@@ -250,6 +250,16 @@ pub enum Mutation {
     ListingBeforeLastMark,
     /// An atomic scan takes a wait that has ended without an answer for a clean check.
     UnchangedIsClean,
+    /// A verdict counts a copy of a block on a member that has restarted or lost blocks since the count.
+    OldCountTrusted,
+    /// A verdict doesn't count the blocks of a dataset that their node has not yet seen sealed.
+    NewDatasetNotCounted,
+    /// A writer seals a dataset without confirming that its blocks still exist.
+    SealedUnconfirmed,
+    /// A node drops its copy of a block because the index of another node lists one.
+    DroppedOnIndex,
+    /// A node that is about to drop a block vouches for its copy.
+    DepartingBlockVouches,
 }
 
 /// Whether this fault is planted on this thread.

@@ -187,6 +187,7 @@ impl Nodes {
                 let differing = self.has(Fault::Differing).then_some(found).into_iter().collect();
                 NodeResponse::GetVerification(Verification { differing, ..Verification::default() })
             }
+            NodeRequest::CountBlocks(_) => NodeResponse::CountBlocks(Some(Box::default())),
             NodeRequest::ListPeers(_) => NodeResponse::ListPeers(PeerReport(vec![PeerView {
                 node: node(3),
                 round_trip_us: None,

@@ -5,7 +5,7 @@ use std::pin::pin;
 use futures::TryStreamExt as _;
 use tokio::io::{AsyncRead, AsyncSeek, AsyncWrite};
 
-use super::temporary::folder_of;
+use super::temporary::{folder_of, is_temporary};
 use super::{Dataset, DatasetError};
 use crate::backup::{
     BackupError, BackupProgress, BackupReader, BackupSummary, FileError, RestoreError, RestoreProgress,
@@ -162,7 +162,7 @@ async fn copy<W: AsyncWrite + Unpin + Send>(
     // All names first: a request must not wait while a large dataset is copied.
     let listed: Vec<_> = client.datasets().try_collect().await?;
     for (name, sealed) in listed {
-        if sealed.summary.id.is_scratch() || folder_of(&name).is_some() {
+        if is_temporary(&name, sealed.summary.id) {
             continue;
         }
         if !wants(is_script(&name)) {

@@ -12,14 +12,18 @@ use crate::handle::{Client, Error, Outcome, Via, failure};
 use crate::routing::any_rpc::AnyRpc;
 use crate::routing::call::unexpected;
 use roundtable_core::batch::dataset::{CutError, Format, Manifest};
-use roundtable_core::id::DatasetId;
+use roundtable_core::future::{ALL_AT_ONCE, join_all};
+use roundtable_core::id::{DatasetId, NodeId};
 use roundtable_core::state_machine::{
     Answer, KeyBytes, MAX_LISTED_DATASETS, Operation, Query, Reply, SealedDataset,
 };
-use roundtable_core::wire::{BlockRefusal, BlockRequest, Request, Rpc};
+use roundtable_core::wire::{BlockRefusal, BlockRequest, MemberView, Request, Rpc, RpcError};
 
 /// How long to wait for a node to note that a dataset is given up. Nodes that miss it find out by themselves.
 const GIVE_UP_LIMIT: Duration = Duration::from_millis(500);
+/// How long to dial a member only to tell it something, and the pause between two looks at the link.
+const DIAL_LIMIT: Duration = Duration::from_secs(5);
+const DIAL_PAUSE: Duration = Duration::from_millis(5);
 
 /// A dataset by its name, whether it exists or not; created by [`Client::dataset`].
 pub struct Dataset<R = AnyRpc> {
@@ -42,7 +46,30 @@ impl<R: Rpc> Client<R> {
     }
 }
 
-pub(super) fn page_of_datasets(answer: Answer) -> Option<(Vec<(KeyBytes, SealedDataset)>, bool)> {
+/// The datasets whose names begin with `prefix`, in the partitions that a member leads.
+///
+/// # Errors
+/// If a partition doesn't respond.
+pub async fn datasets_led_by(
+    client: &Client,
+    leader: NodeId,
+    prefix: &[u8],
+) -> Result<Vec<(Vec<u8>, SealedDataset)>, Error> {
+    let map = client.map().await?;
+    let mut datasets = Vec::new();
+    for (partition, _) in map.partitions().zip(&map.leaders).filter(|(_, node)| **node == Some(leader)) {
+        let mut next = Some(prefix.to_vec());
+        while let Some(after) = next.filter(|after| after.starts_with(prefix)) {
+            let query = Query::Datasets { after: after.clone(), limit: MAX_LISTED_DATASETS };
+            let (page, more) = client.read_page(partition, &after, &query, page_of_datasets).await?;
+            next = page.last().filter(|_| more).map(|(last, _)| last.clone());
+            datasets.extend(page.into_iter().filter(|(name, _)| name.starts_with(prefix)));
+        }
+    }
+    Ok(datasets)
+}
+
+fn page_of_datasets(answer: Answer) -> Option<(Vec<(KeyBytes, SealedDataset)>, bool)> {
     match answer {
         Answer::Datasets { datasets, more } => Some((datasets, more)),
         _ => None,
@@ -69,6 +96,11 @@ impl<R: Rpc> Dataset<R> {
         let Some(SealedDataset { summary, blocks, .. }) = self.ask(true).await? else { return Ok(None) };
         let blocks = blocks.ok_or_else(unexpected)?;
         Ok(Some(Manifest { id: summary.id, format: summary.format, blocks }))
+    }
+
+    /// Whether the dataset with this id has been removed, or replaced by another.
+    pub(super) async fn is_gone(&self, id: DatasetId) -> Result<bool, Error> {
+        Ok(self.info().await?.is_none_or(|found| found.summary.id != id))
     }
 
     async fn ask(&self, with_blocks: bool) -> Result<Option<SealedDataset>, Error> {
@@ -106,11 +138,11 @@ impl<R: Rpc> Dataset<R> {
     /// [`DatasetError::NotFound`] if the dataset does not exist; or if the swarm does not answer.
     pub async fn read(&self) -> Result<DatasetReader<R>, DatasetError> {
         let manifest = self.manifest().await?.ok_or(DatasetError::NotFound)?;
-        DatasetReader::begin(self.client.clone(), manifest).await
+        DatasetReader::begin(self.client.clone(), self.name.clone(), manifest).await
     }
 
     /// Removes the dataset. Returns whether it existed. Each node deletes its blocks soon after; reads in progress may
-    /// fail.
+    /// fail with [`DatasetError::Removed`].
     ///
     /// # Errors
     /// [`Error::outcome`] says whether the dataset may have been removed.
@@ -132,10 +164,29 @@ impl<R> fmt::Debug for Dataset<R> {
     }
 }
 
-/// Tells the linked nodes that a dataset is removed or will never be sealed. Other nodes find out by themselves.
+/// Tells the members that a dataset is removed or will never be sealed. Those that miss it learn it from the others.
 pub(crate) async fn give_up(client: &Client, dataset: DatasetId) {
-    let request = BlockRequest::GiveUp { dataset };
-    client.tell_linked(GIVE_UP_LIMIT, |swarm| Request::Blocks { swarm, request }).await;
+    tell_members(client, BlockRequest::GiveUp { dataset }, GIVE_UP_LIMIT).await;
+}
+
+/// Sends a request to each running member with data, and waits at most for `limit`.
+pub(super) async fn tell_members(client: &Client, request: BlockRequest, limit: Duration) {
+    let tell_all = async {
+        let Ok(view) = client.known_view().await else { return };
+        let request = &Request::Blocks { swarm: view.swarm, request };
+        let rpc = client.rpc();
+        let tell = async |member: &MemberView| {
+            let until = client.now() + DIAL_LIMIT;
+            while let Err(RpcError::NotSent(_)) = rpc.call(member.node, request.clone(), limit).await
+                && client.now() < until
+            {
+                rpc.request_link(member.node, &member.addresses);
+                tokio::time::sleep(DIAL_PAUSE).await;
+            }
+        };
+        join_all(ALL_AT_ONCE, view.holders().map(tell).collect::<Vec<_>>()).await;
+    };
+    drop(tokio::time::timeout(limit, tell_all).await);
 }
 
 /// Why a dataset could not be written or read.
@@ -163,7 +214,8 @@ pub enum DatasetError {
         roundtable_core::state_machine::MAX_DATASETS
     )]
     TooMany,
-    /// Fewer than a majority of its replicas stored a block before the deadline. No dataset was created.
+    /// Fewer than a majority of its replicas stored a block before the deadline, or a block was lost before the dataset
+    /// was complete. No dataset was created.
     #[error("too few nodes stored a block, {stored} instead of {needed}{}", because(reason.as_ref()))]
     NotKept {
         /// The number of nodes that stored it.
@@ -186,6 +238,9 @@ pub enum DatasetError {
     /// that may have happened.
     #[error(transparent)]
     Store(#[from] Error),
+    /// The dataset was removed while it was being read. Its name may belong to another dataset by now.
+    #[error("the dataset was deleted while it was being read")]
+    Removed,
 }
 
 impl DatasetError {
@@ -198,7 +253,10 @@ impl DatasetError {
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Store(error) => error.is_retryable(),
-            other => matches!(other, Self::NotKept { .. } | Self::BlockMissing { .. } | Self::Dissolved),
+            other => matches!(
+                other,
+                Self::NotKept { .. } | Self::BlockMissing { .. } | Self::Dissolved | Self::Removed
+            ),
         }
     }
 }

@@ -2,20 +2,21 @@
 //!
 //! [`Dataset`] names a dataset, [`DatasetWriter`] cuts a stream into blocks and sends each to its
 //! replicas, [`DatasetReader`] reads them back. [`Placement`] tells which members store a block, and `transfer` moves
-//! one block. `backup` adds datasets to backups, and `copies` tells whether the swarm can do without a node.
+//! one block. `sealing` ends a write, `backup` adds datasets to backups, and `census` counts their copies.
 //!
 //! Members store, repair and scrub the blocks in `node/services/blocks`.
 //!
 //! **Method.** Raft replicates only a dataset's *manifest*, which describes its blocks. A block counts as written when
 //! a majority of its replicas has stored it. Then one write *seals* the dataset: it stores the manifest under its name.
 //! A dataset never changes, so a block with the right checksum is valid wherever it is. One write removes the manifest,
-//! and each node then deletes its blocks. An unfinished dataset goes 15 minutes after its last block, and one
+//! and each node then deletes its blocks. An unfinished dataset goes 15 minutes after its writer, and one
 //! that is `temporary` goes with its owner.
 
-mod copies;
+mod census;
 mod dataset;
 mod placement;
 mod reader;
+mod sealing;
 mod temporary;
 mod transfer;
 mod writer;
@@ -23,12 +24,15 @@ mod writer;
 // This comes after datasets on the page of `Client`.
 mod backup;
 
-pub use copies::incomplete_on;
+pub use census::{Census, Evidence, FlawedDataset, incomplete_on};
 pub(crate) use dataset::give_up;
-pub use dataset::{Dataset, DatasetError};
+pub use dataset::{Dataset, DatasetError, datasets_led_by};
 pub use placement::Placement;
 pub use reader::DatasetReader;
-pub use temporary::{Temporary, remove_abandoned};
-pub use transfer::{BLOCK_LIMIT, BlockTransfer, Search};
+pub use sealing::Confirmation;
+#[cfg(test)]
+pub(crate) use sealing::publish;
+pub(crate) use sealing::{LatestOutput, keeping_alive};
+pub use temporary::{Temporary, is_temporary, remove_abandoned};
+pub use transfer::{BLOCK_LIMIT, BlockTransfer, Search, verify_on};
 pub use writer::DatasetWriter;
-pub(crate) use writer::seal;

@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::dataset::page_of_datasets;
+use super::datasets_led_by;
 use crate::handle::{Client, Error};
-use roundtable_core::id::NodeId;
-use roundtable_core::state_machine::{MAX_LISTED_DATASETS, Query};
+use roundtable_core::id::{DatasetId, NodeId};
 
 /// Ends the name of a folder whose owner holds its lock. Clients up to version 0.1.4 hold none.
 const LEASED: &str = "-leased";
@@ -61,6 +60,11 @@ async fn claim(client: &Client, folder: &str) -> Infallible {
     }
 }
 
+/// Whether a dataset is needed only while a command runs, so that no verdict counts its blocks.
+pub fn is_temporary(name: &[u8], id: DatasetId) -> bool {
+    id.is_scratch() || folder_of(name).is_some()
+}
+
 /// The folder of a temporary dataset. `None`: the dataset is a user's.
 pub(super) fn folder_of(name: &[u8]) -> Option<&str> {
     let (folder, "input" | "output") = str::from_utf8(name).ok()?.rsplit_once('/')? else { return None };
@@ -87,21 +91,12 @@ pub async fn remove_abandoned(client: &Client, me: NodeId) -> Infallible {
 }
 
 async fn unowned(client: &Client, me: NodeId) -> Result<Vec<Vec<u8>>, Error> {
-    let map = client.map().await?;
     let mut names = Vec::new();
-    for (partition, _) in map.partitions().zip(&map.leaders).filter(|(_, leader)| **leader == Some(me)) {
-        let mut next = Some(b".".to_vec());
-        while let Some(after) = next.filter(|after| after.starts_with(b".")) {
-            let query = Query::Datasets { after: after.clone(), limit: MAX_LISTED_DATASETS };
-            let (page, more) = client.read_page(partition, &after, &query, page_of_datasets).await?;
-            next = page.last().filter(|_| more).map(|(last, _)| last.clone());
-            for (name, _) in page {
-                if let Some(folder) = folder_of(&name).filter(|folder| folder.ends_with(LEASED))
-                    && client.lock_state(folder).await?.is_none()
-                {
-                    names.push(name);
-                }
-            }
+    for (name, _) in datasets_led_by(client, me, b".").await? {
+        if let Some(folder) = folder_of(&name).filter(|folder| folder.ends_with(LEASED))
+            && client.lock_state(folder).await?.is_none()
+        {
+            names.push(name);
         }
     }
     Ok(names)

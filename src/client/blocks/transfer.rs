@@ -1,4 +1,4 @@
-//! Sends one block to its replicas, or fetches it from one of them.
+//! Sends one block to its replicas, fetches it from one of them, or asks a member which blocks it has.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
-use super::{DatasetError, Placement};
+use super::{DatasetError, Evidence, Placement};
 use crate::handle::{Client, Error};
 use crate::health::layout::Layout;
 use roundtable_core::access::Rights;
@@ -17,7 +17,8 @@ use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{
-    BlockRefusal, BlockRequest, BlockResponse, Refusal, Request, Response, Rpc, RpcError,
+    BlockRefusal, BlockRequest, BlockResponse, MAX_ASKED_BLOCKS, MAX_VERIFIED_BLOCKS, Refusal, Request,
+    Response, Rpc, RpcError,
 };
 
 /// A placement older than this is refreshed before the next block.
@@ -126,25 +127,56 @@ impl BlockTransfer {
         }
     }
 
-    /// Returns which of the blocks a node lacks.
-    pub(super) async fn lacking(
+    /// Those of the blocks that a node holds. It has `limit` for each response.
+    ///
+    /// # Errors
+    /// [`Error::TimedOut`] if it doesn't tell.
+    pub(super) async fn held_by(
         &self,
         node: NodeId,
-        blocks: Vec<BlockId>,
+        blocks: &[BlockId],
+        evidence: Evidence,
+        limit: Duration,
     ) -> Result<Vec<BlockId>, DatasetError> {
         let placement = self.placement(false).await?;
-        let request = BlockRequest::Held { blocks: blocks.clone() };
-        match self.ask_until(&placement, node, request, self.client.now() + self.client.deadline()).await {
-            Answered::Yes(BlockResponse::Held(held)) if held.len() == blocks.len() => Ok(blocks
-                .into_iter()
-                .zip(held)
-                .filter(|(_, is_held)| !is_held)
-                .map(|(block, _)| block)
-                .collect()),
-            Answered::Denied(rights) => Err(Error::Denied(rights).into()),
-            Answered::NotNow => Err(Error::TimedOut.into()),
-            Answered::Yes(_) | Answered::Never => Err(Error::NotServing.into()),
+        let ask = |request| self.ask_until(&placement, node, request, self.client.now() + limit);
+        let mut held = Vec::new();
+        match evidence {
+            Evidence::Index => {
+                for blocks in blocks.chunks(MAX_ASKED_BLOCKS) {
+                    held.extend(ask(BlockRequest::Held { blocks: blocks.to_vec() }).await.held_of(blocks)?);
+                }
+            }
+            Evidence::Read => {
+                let checksums = verify(blocks, ask).await?;
+                held.extend(
+                    blocks.iter().zip(checksums).filter(|(_, it)| it.is_some()).map(|(block, _)| *block),
+                );
+            }
         }
+        Ok(held)
+    }
+
+    /// Tells a node to keep an unfinished dataset, and returns those of its blocks that the node has confirmed.
+    pub(super) async fn kept_by(
+        &self,
+        placement: &Placement,
+        node: NodeId,
+        blocks: &[BlockId],
+    ) -> Vec<BlockId> {
+        let limit = if self.client.rpc().is_linked(node) { ROUND_LIMIT } else { ANSWER_LIMIT };
+        let ask = |request| self.ask_until(placement, node, request, self.client.now() + limit);
+        let mut held = Vec::new();
+        for blocks in blocks.chunks(MAX_ASKED_BLOCKS) {
+            let numbers = blocks.iter().map(|block| block.number).collect();
+            let answered = match ask(BlockRequest::Keep { dataset: blocks[0].dataset, numbers }).await {
+                Answered::Older => ask(BlockRequest::Held { blocks: blocks.to_vec() }).await,
+                answered => answered,
+            };
+            let Ok(confirmed) = answered.held_of(blocks) else { break };
+            held.extend(confirmed);
+        }
+        held
     }
 
     /// Asks one node until it answers or the time is over. A node that has just joined opens its blocks within a second.
@@ -239,22 +271,72 @@ impl BlockTransfer {
         request: BlockRequest,
         limit: Duration,
     ) -> Answered {
-        let rpc = self.client.rpc();
-        let request = Request::Blocks { swarm: placement.swarm(), request };
-        match rpc.call_with_soft_timeout(node, request, limit, BLOCK_LIMIT).await {
-            Ok(Response::Blocks(response)) => Answered::Yes(response),
-            // Storing or fetching a block twice does no harm.
-            Ok(Response::Refused(Refusal::Overloaded | Refusal::NotServing)) | Err(RpcError::Lost(_)) => {
-                Answered::NotNow
-            }
-            Ok(Response::Refused(Refusal::Denied(rights))) => Answered::Denied(rights),
-            Ok(_) => Answered::Never,
-            Err(RpcError::NotSent(_)) => {
-                rpc.request_link(node, placement.addresses(node));
-                Answered::NotNow
-            }
+        ask(&self.client, placement, node, request, limit).await
+    }
+}
+
+async fn ask(
+    client: &Client,
+    placement: &Placement,
+    node: NodeId,
+    request: BlockRequest,
+    limit: Duration,
+) -> Answered {
+    let rpc = client.rpc();
+    let request = Request::Blocks { swarm: placement.swarm(), request };
+    match rpc.call_with_soft_timeout(node, request, limit, BLOCK_LIMIT).await {
+        Ok(Response::Blocks(response)) => Answered::Yes(response),
+        // Storing or fetching a block twice does no harm.
+        Ok(Response::Refused(Refusal::Overloaded | Refusal::NotServing)) | Err(RpcError::Lost(_)) => {
+            Answered::NotNow
+        }
+        Ok(Response::Refused(Refusal::Denied(rights))) => Answered::Denied(rights),
+        Ok(Response::Refused(Refusal::Unfinished | Refusal::BadRequest(_))) => Answered::Older,
+        Ok(_) => Answered::Never,
+        Err(RpcError::NotSent(_)) => {
+            rpc.request_link(node, placement.addresses(node));
+            Answered::NotNow
         }
     }
+}
+
+/// Has a member read these blocks, and returns the checksum of each that it has intact.
+///
+/// # Errors
+/// If it doesn't respond.
+pub async fn verify_on(
+    client: &Client,
+    placement: &Placement,
+    node: NodeId,
+    blocks: &[BlockId],
+) -> Result<Vec<Option<u32>>, Error> {
+    verify(blocks, |request| ask(client, placement, node, request, ROUND_LIMIT)).await
+}
+
+async fn verify<F: Future<Output = Answered>>(
+    blocks: &[BlockId],
+    ask: impl Fn(BlockRequest) -> F,
+) -> Result<Vec<Option<u32>>, Error> {
+    let mut checksums = Vec::new();
+    for blocks in blocks.chunks(MAX_VERIFIED_BLOCKS) {
+        match ask(BlockRequest::Verify { blocks: blocks.to_vec() }).await {
+            Answered::Yes(BlockResponse::Verified(each)) if each.len() == blocks.len() => {
+                checksums.extend(each)
+            }
+            // A member of 0.1.10 checks a block only when it sends it.
+            Answered::Older => {
+                for block in blocks {
+                    checksums.push(match ask(BlockRequest::Get { block: *block }).await {
+                        Answered::Yes(BlockResponse::Block { checksum, .. }) => Some(checksum),
+                        Answered::Yes(_) => None,
+                        other => return Err(other.into_error()),
+                    });
+                }
+            }
+            other => return Err(other.into_error()),
+        }
+    }
+    Ok(checksums)
 }
 
 /// Where a reader looks for a block.
@@ -272,8 +354,26 @@ enum Answered {
     NotNow,
     /// The node will not do it.
     Never,
+    /// The node, or one that relays to it, runs a version that doesn't know the request.
+    Older,
     /// No node will: the client has only these rights.
     Denied(Rights),
+}
+
+impl Answered {
+    /// Those of the blocks that a [`BlockResponse::Held`] confirms.
+    fn held_of(self, blocks: &[BlockId]) -> Result<impl Iterator<Item = BlockId>, Error> {
+        match self {
+            Self::Yes(BlockResponse::Held(held)) if held.len() == blocks.len() => {
+                Ok(blocks.iter().zip(held).filter(|(_, is_held)| *is_held).map(|(block, _)| *block))
+            }
+            other => Err(other.into_error()),
+        }
+    }
+
+    fn into_error(self) -> Error {
+        if let Self::Denied(rights) = self { Error::Denied(rights) } else { Error::TimedOut }
+    }
 }
 
 async fn fetch(client: &Client) -> Result<Arc<Placement>, Error> {

@@ -1,5 +1,6 @@
 //! Writes a dataset.
 
+use std::convert::Infallible;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -7,14 +8,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::task::JoinSet;
 
+use super::sealing::keep_alive;
 use super::{BlockTransfer, DatasetError, give_up};
-use crate::handle::{Client, Error, Via, failure};
+use crate::handle::{Client, Error, Via};
 use crate::routing::any_rpc::AnyRpc;
 use roundtable_core::batch::dataset::{
     Block, BlockId, BlockInfo, Cutter, DatasetSummary, Format, MAX_BLOCKS, MAX_RECORD_BYTES, Manifest,
 };
 use roundtable_core::id::DatasetId;
-use roundtable_core::state_machine::{Operation, Reply};
 use roundtable_core::wire::Rpc;
 
 /// Blocks that one writer sends in parallel.
@@ -23,8 +24,8 @@ const MAX_UNDER_WAY: usize = 4;
 /// Writes a dataset; created by [`Dataset::create`](super::Dataset::create).
 ///
 /// At most four blocks of 1 MiB and the one being filled are in memory. The dataset is not visible before
-/// [`finish`](Self::finish) succeeds. Call [`abort`](Self::abort) to give it up; if the writer is only dropped, the
-/// nodes delete the blocks a quarter of an hour later.
+/// [`finish`](Self::finish) succeeds. The nodes keep its blocks while the writer exists, however long it pauses. Call
+/// [`abort`](Self::abort) to give it up; if the writer is only dropped, they delete the blocks a quarter of an hour later.
 pub struct DatasetWriter<R = AnyRpc> {
     transfer: Arc<BlockTransfer>,
     name: Arc<[u8]>,
@@ -35,6 +36,8 @@ pub struct DatasetWriter<R = AnyRpc> {
     full: Vec<Block>,
     under_way: JoinSet<Result<BlockInfo, DatasetError>>,
     kept: Vec<BlockInfo>,
+    /// The task that tells the nodes that this writer is alive.
+    _keeping: JoinSet<Infallible>,
     next: u32,
     rpc: Via<R>,
 }
@@ -46,7 +49,10 @@ impl<R: Rpc> DatasetWriter<R> {
         id: DatasetId,
         format: Format,
     ) -> Result<Self, DatasetError> {
+        let mut keeping = JoinSet::new();
+        client.spawn_in(&mut keeping, keep_alive(client.clone(), id));
         Ok(Self {
+            _keeping: keeping,
             transfer: BlockTransfer::new(client).await?,
             name: name.into(),
             id,
@@ -101,7 +107,8 @@ impl<R: Rpc> DatasetWriter<R> {
         self.kept.iter().map(|block| u64::from(block.length)).sum()
     }
 
-    /// Ends the data and publishes the dataset under its name.
+    /// Ends the data, confirms that a majority of the replicas still has each block, and publishes the dataset under its
+    /// name.
     ///
     /// # Errors
     /// No dataset is created then, and its blocks are given up, unless the error is [`DatasetError::Store`] with
@@ -126,7 +133,7 @@ impl<R: Rpc> DatasetWriter<R> {
         let blocks = std::mem::take(&mut self.kept);
         let manifest = Manifest { id: self.id, format: self.format, blocks };
         let summary = manifest.summary();
-        seal(&self.transfer.client, &self.name, manifest).await?;
+        self.transfer.seal(&self.name, manifest).await?;
         Ok(summary)
     }
 
@@ -195,16 +202,5 @@ impl<R> fmt::Debug for DatasetWriter<R> {
             .field("id", &self.id)
             .field("next", &self.next)
             .finish_non_exhaustive()
-    }
-}
-
-/// Publishes a dataset under its name. All its blocks must be stored.
-pub(crate) async fn seal(client: &Client, name: &[u8], manifest: Manifest) -> Result<(), DatasetError> {
-    let operation = Operation::SealDataset { name: name.to_vec(), manifest };
-    match client.write(operation).await? {
-        Reply::DatasetSealed { .. } => Ok(()),
-        Reply::DatasetExists { .. } => Err(DatasetError::Exists),
-        Reply::TooManyDatasets => Err(DatasetError::TooMany),
-        other => Err(failure(&other).into()),
     }
 }

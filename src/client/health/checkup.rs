@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::blocks::BlockHealth;
 use super::differences::Differences;
 use super::inbound::{dials, elsewhere};
 use super::lag;
@@ -18,7 +19,7 @@ use super::rivals::diagnose;
 use super::votes::SwarmVotes;
 use crate::handle::Client;
 use crate::report::rivals;
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
+use roundtable_core::future::{ALL_AT_ONCE, boxed, join_all};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
@@ -43,6 +44,7 @@ pub struct Checkup {
     pub diagnosis: Diagnosis,
     pub differences: Differences,
     pub peers: PeerHealth,
+    pub blocks: BlockHealth,
     /// This machine's nodes, and whether members elsewhere could dial them just now.
     pub dials: Vec<(NodeId, bool)>,
     /// Of the members whose disks refuse writes, those that have said why: whether the disk hangs.
@@ -73,6 +75,7 @@ impl Checkup {
             diagnosis: Diagnosis::default(),
             differences,
             peers: PeerHealth::default(),
+            blocks: BlockHealth::default(),
             dials: Vec::new(),
             hangs: VecMap::new(),
             behind: BTreeSet::new(),
@@ -104,13 +107,16 @@ impl Checkup {
         let may_count = |status: &NodeStatus| {
             !refuses_writes(status) && (purpose != Purpose::SafeStop || status.node != view.node)
         };
-        let (differences, mut peers, dials, mut hangs, behind) = tokio::join!(
+        let running: Vec<_> = statuses.iter().map(|status| status.node).collect();
+        let needs_blocks = purpose.needs(Fact::Blocks) && asked == Asked::All;
+        let (differences, mut peers, dials, mut hangs, behind, blocks) = tokio::join!(
             biased;
             unless_known(differences, purpose.needs(Fact::Differences), Differences::look(client, &statuses)),
             unless_known(None, purpose.needs(Fact::Peers), PeerHealth::look(client, &view, &statuses)),
             unless_known(None, purpose.needs(Fact::Dials), dials(client, &view, &all, &here)),
             unless_known(None, purpose.needs(Fact::Hangs), hangs(client, &view, &statuses)),
             unless_known(None, purpose.needs(Fact::Lag), lag::behind(client, &statuses, may_count)),
+            unless_known(None, needs_blocks, boxed(BlockHealth::look(client, &running))),
         );
         peers.note_dials(&dials);
         hangs.insert(view.node, layout.disk_hangs);
@@ -123,6 +129,7 @@ impl Checkup {
             diagnosis,
             differences,
             peers,
+            blocks,
             dials,
             hangs,
             behind,

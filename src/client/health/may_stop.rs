@@ -1,6 +1,7 @@
 //! Tells how many nodes may stop now: what an operator needs to know before a restart or an upgrade.
 //!
-//! A node may stop if each partition keeps a majority of its voters without it. `votes` says which voters count.
+//! A node may stop if each partition keeps a majority of its voters without it, and each of its blocks has a copy on
+//! another running node. `votes` says which voters count, and `blocks` which copies.
 
 use std::collections::BTreeSet;
 use std::mem::discriminant;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::blocks::BlockHealth;
 use super::checkup::refuses_writes;
 use super::votes::{PartitionVotes, SwarmVotes};
 use crate::handle::Client;
@@ -59,6 +61,10 @@ pub enum Obstacle {
     Differing(usize),
     /// These nodes (as text) need more than a second to get what their leaders have.
     Behind(String),
+    /// This many blocks of datasets have too few copies beyond these nodes (as text).
+    Blocks(u64, String),
+    /// These nodes (as text) have not counted their blocks of datasets.
+    Uncounted(String),
 }
 
 /// The statuses of all present members with data that answer.
@@ -152,6 +158,24 @@ impl MayStop {
         if one_may_stop && unlinked.is_none() { Self::OnlyOne(obstacle) } else { Self::Needed(obstacle) }
     }
 
+    /// Lowers the verdict until each block of a dataset keeps a copy.
+    pub(super) fn with_blocks(self, blocks: &BlockHealth) -> Self {
+        let obstacle = |at_once| {
+            let at_risk = blocks.at_risk(at_once, |node| node);
+            let count = at_risk.iter().map(|(_, blocks)| blocks).sum::<u64>().div_ceil(at_once as u64);
+            (count > 0).then(|| Obstacle::Blocks(count, names(at_risk.iter().map(|(node, _)| *node))))
+        };
+        match self.at_once() {
+            0 => self,
+            _ if let Some(why) = obstacle(1) => Self::Needed(why),
+            _ if !blocks.uncounted.is_empty() => {
+                Self::Needed(Obstacle::Uncounted(names(blocks.uncounted.iter().copied())))
+            }
+            2.. => obstacle(2).map_or(self, Self::OnlyOne),
+            1 => self,
+        }
+    }
+
     /// How many nodes are known to be free to stop at once, whichever they are.
     pub fn at_once(&self) -> usize {
         match self {
@@ -217,6 +241,8 @@ impl MayStop {
             }
             Self::Needed(Obstacle::OneDisk(_)) => "writes are on one disk until the other is back".to_owned(),
             Self::Needed(Obstacle::Behind(_)) => "replicas are far behind".to_owned(),
+            Self::Needed(Obstacle::Blocks(count, _)) => format!("{} with only one copy", blocks_text(*count)),
+            Self::Needed(Obstacle::Uncounted(_)) => "the blocks of datasets are not counted yet".to_owned(),
             Self::Needed(Obstacle::Disks(_)) => "a disk is full or hangs".to_owned(),
             Self::Needed(Obstacle::Unlinked(_)) => "two nodes have no link with each other".to_owned(),
             Self::Needed(why @ (Obstacle::Few(..) | Obstacle::Differing(_))) => why.text(),
@@ -246,6 +272,20 @@ pub(super) struct MayStopJson<'a> {
 /// The words after a count of nodes with data, if that is lower than the count of living members.
 pub(super) fn which_count(view: &SwarmView) -> &'static str {
     if alive(view) > view.holders().count() { " with data" } else { "" }
+}
+
+/// `3 blocks of datasets`.
+pub fn blocks_text(count: u64) -> String {
+    if count == 1 {
+        "1 block of a dataset".to_owned()
+    } else {
+        format!("{} blocks of datasets", units::count(count))
+    }
+}
+
+/// The names of the first few nodes.
+pub(super) fn names(nodes: impl ExactSizeIterator<Item = NodeId>) -> String {
+    units::first_few(nodes.map(name)).join(", ")
 }
 
 /// `one node`, or `two nodes`.
@@ -286,6 +326,15 @@ impl Obstacle {
             ),
             Self::Behind(nodes) => {
                 format!("the replicas on {nodes} are far behind; wait until they catch up")
+            }
+            Self::Blocks(count, nodes) => {
+                format!(
+                    "{} on {nodes} not copied to enough nodes yet; wait until they are",
+                    blocks_text(*count)
+                )
+            }
+            Self::Uncounted(nodes) => {
+                format!("the blocks of datasets on {nodes} are not counted yet; try again")
             }
             Self::OneDisk(nodes) => format!("writes are on one disk until {nodes} is back"),
             Self::Differing(count) => format!("the replicas of {} differ", units::partitions(*count)),

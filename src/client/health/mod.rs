@@ -4,6 +4,7 @@
 //! problems. [`Purpose`] is the one table of the facts that each of them leaves out. `ready` answers the probes, and
 //! `stopping` decides `stop --when-safe`. The other modules each gather or judge one fact.
 
+pub mod blocks;
 mod checkup;
 pub mod differences;
 pub mod inbound;

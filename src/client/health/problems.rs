@@ -5,17 +5,19 @@ use std::fmt;
 
 use serde::Serialize;
 
+use super::blocks::BlockHealth;
 use super::checkup::{Checkup, refuses_writes};
 use super::inbound::CURE;
-use super::may_stop::{MayStop, Obstacle};
+use super::may_stop::{MayStop, Obstacle, blocks_text};
 use super::purpose::Asked;
 use super::replicas::Replicas;
+use crate::report::plural::counted;
 use crate::report::rivals;
 use crate::report::units::{first_few, partitions};
 use crate::report::view::{alive, missing_text, name};
 use roundtable_core::gossip::{MemberState, SMALL_SWARM};
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{Diagnosis, NodeStatus, SwarmView};
+use roundtable_core::wire::{BlockRefusal, Diagnosis, NodeStatus, SwarmView};
 
 /// Something that stays wrong until a user acts. It serialises as the JSON of all answers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -39,10 +41,14 @@ pub enum ProblemKind {
     NoQuorum,
     /// The replicas of a partition differ.
     Differing,
+    /// Datasets have a block that no running member holds.
+    LostDataset,
     /// The disk of a member is full or hangs.
     Disk,
     /// A member has reached its memory limit.
     Memory,
+    /// A member can't store the blocks of datasets that belong there, so these lack copies.
+    Blocks,
     /// Members are dead.
     Missing,
     /// Members lack a link that they need.
@@ -62,8 +68,10 @@ impl From<ProblemKind> for &'static str {
             ProblemKind::Rival => "rival",
             ProblemKind::NoQuorum => "no_quorum",
             ProblemKind::Differing => "differing",
+            ProblemKind::LostDataset => "lost_dataset",
             ProblemKind::Disk => "disk",
             ProblemKind::Memory => "memory",
+            ProblemKind::Blocks => "blocks",
             ProblemKind::Missing => "missing",
             ProblemKind::Unlinked => "unlinked",
             ProblemKind::Weak => "weak",
@@ -119,6 +127,7 @@ impl Checkup {
         let verdict = self.health().node;
         let of_swarm = [self.no_quorum(&verdict), self.differing(), self.dead(&verdict), self.apart()];
         problems.extend(of_swarm.into_iter().flatten());
+        problems.extend(self.of_datasets());
         for status in &self.statuses {
             problems.extend(self.disk(status));
             problems.extend(memory(status));
@@ -229,6 +238,28 @@ impl Checkup {
         Some(Problem::new(ProblemKind::Differing, text, advice).on(self.differences.nodes()))
     }
 
+    fn of_datasets(&self) -> Vec<Problem> {
+        let BlockHealth { refusing, troubles, datasets, .. } = &self.blocks;
+        let mut problems = Vec::new();
+        if datasets.unreadable > 0 {
+            let text = format!("{} can't be read", counted(datasets.unreadable, "dataset"));
+            let advice = "no running node has some of the blocks; `roundtable doctor` names each dataset";
+            problems.push(Problem::new(ProblemKind::LostDataset, text, advice));
+        }
+        for (node, trouble) in troubles {
+            let text = format!("{} stores no blocks of datasets, because {trouble}", name(*node));
+            let advice =
+                "give it a directory `blocks` of its own in its data directory, which it can read and write";
+            problems.push(Problem::new(ProblemKind::Blocks, text, advice).on([*node]));
+        }
+        for (node, (count, refusal)) in refusing.iter().filter(|(node, _)| !troubles.contains_key(node)) {
+            let text =
+                format!("{}, and lacks its copy of {}", refusal_text(*node, refusal), blocks_text(*count));
+            problems.push(Problem::new(ProblemKind::Blocks, text, refusal_advice(refusal)).on([*node]));
+        }
+        problems
+    }
+
     fn disk(&self, status: &NodeStatus) -> Option<Problem> {
         let node = refuses_writes(status).then_some(status.node)?;
         let (state, advice) = match self.hangs.get(&node) {
@@ -271,6 +302,23 @@ impl Checkup {
             "a firewall or their network keeps them apart, or a node behind a forwarded port needs --announce; \
              `roundtable doctor` there tells more",
         ))
+    }
+}
+
+/// Why a node gets no copies of blocks.
+pub fn refusal_text(node: NodeId, refusal: &BlockRefusal) -> String {
+    match refusal {
+        BlockRefusal::Full { .. } => format!("{} is too full for more blocks", name(node)),
+        BlockRefusal::Disk(why) => format!("{} can't store blocks ({why})", name(node)),
+        other => format!("{} refuses blocks ({other})", name(node)),
+    }
+}
+
+/// What to do about a node that gets no copies of blocks.
+pub fn refusal_advice(refusal: &BlockRefusal) -> &'static str {
+    match refusal {
+        BlockRefusal::Full { .. } => "delete datasets, or free disk space or raise --data-limit there",
+        _ => "check the directory `blocks` in its data directory",
     }
 }
 

@@ -44,6 +44,8 @@ pub(super) enum Fact {
     Differences,
     /// The voters that are behind their leaders. While one is, that takes a second.
     Lag,
+    /// Where the blocks of datasets have their copies.
+    Blocks,
 }
 
 /// Whose statuses a checkup has.
@@ -59,7 +61,7 @@ pub enum Asked {
 
 impl Purpose {
     pub(super) fn needs(self, fact: Fact) -> bool {
-        use Fact::{Dials, Differences, Hangs, Lag, Peers, Rivals, WithoutData};
+        use Fact::{Blocks, Dials, Differences, Hangs, Lag, Peers, Rivals, WithoutData};
         let left_out: &[Fact] = match self {
             // It shows the problems, and not whether a node may stop.
             Self::Doctor => &[Lag],
@@ -71,8 +73,8 @@ impl Purpose {
             Self::Status | Self::Metrics => &[WithoutData, Dials, Peers, Hangs],
             // They use only the verdict. A node reports its rivals as events.
             Self::Up | Self::SafeStop => &[WithoutData, Dials, Peers, Hangs, Rivals],
-            // A rival changes the advice. Replicas that differ or are behind still vote.
-            Self::Quorum => &[WithoutData, Dials, Peers, Hangs, Differences, Lag],
+            // A rival changes the advice. Replicas that differ or are behind still vote, and blocks don't.
+            Self::Quorum => &[WithoutData, Dials, Peers, Hangs, Differences, Lag, Blocks],
             // Only an operator mends replicas that differ, and a program must not wait for one.
             Self::Replication => &[WithoutData, Dials, Peers, Hangs, Rivals, Differences],
         };

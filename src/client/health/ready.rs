@@ -5,25 +5,28 @@
 //!
 //! **Rule.** After its start, a node is first ready when the leaders count its vote wherever it should have one, and it
 //! has what each leader had at its first answer. A probe doesn't wait for a slow leader: the node asks that itself. A new
-//! node may replace one that is gone, so it also waits until every partition survives the loss of another voter. From
-//! then on it is ready while its replicas have a quorum: one failure must not take all nodes out of service. A node
-//! without replicas is ready while it reaches any partition that has one.
+//! node may replace one that is gone, so it also waits until every partition survives the loss of another voter, and until
+//! it has the blocks of datasets that running members will send it. From then on it is ready while its replicas have a
+//! quorum: one failure must not take all nodes out of service. A node without replicas is ready while it reaches any
+//! partition that has one.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 
+use super::blocks::{awaited_by, count_of};
 use super::checkup::refuses_writes;
 use super::lag::Marks;
 use super::layout::Layout;
-use super::may_stop::statuses;
+use super::may_stop::{blocks_text, statuses};
 use super::purpose::is_small;
 use super::rivals::{diagnose, objection};
 use super::votes::SwarmVotes;
 use crate::handle::{Client, Error};
 use crate::report::plural::some_of;
-use crate::report::view::missing_text;
+use crate::report::view::{missing_text, name};
 use crate::report::{names, units};
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::gossip::MemberState;
@@ -66,6 +69,10 @@ pub enum Unready {
     Missing(usize, String),
     #[error("the node is still catching up in {}", units::partitions(*.0))]
     CatchingUp(usize),
+    #[error("the node is new, and waits for {}", blocks_text(*.0))]
+    Blocks(u64),
+    #[error("the node is new, and waits until {} has counted its blocks of datasets", name(*.0))]
+    Uncounted(NodeId),
     #[error("the disk of the node hangs")]
     DiskHangs,
     #[error("the node does not answer: {0}")]
@@ -176,10 +183,14 @@ async fn has_started(client: &Client, status: &NodeStatus, marks: &mut Marks) ->
     };
     let view = client.view_of(node).await?;
     if view.holders().any(|member| member.node == node) && !status.leaving {
-        let statuses = look_at_start(client, view, status, phase.unwrap_or(StartPhase::Returning)).await?;
+        let statuses =
+            look_at_start(client, view.clone(), status, phase.unwrap_or(StartPhase::Returning)).await?;
         // Without a phase, the node may have been ready for long, and lag must not make it unready.
         if phase.is_some() && !refuses_writes(status) {
             has_caught_up(client, node, &statuses, marks).await?;
+        }
+        if phase == Some(StartPhase::Joining) {
+            has_blocks(client, &view, &statuses).await?;
         }
     }
     // Before the caller stops the next node. If this client lacks the right, the node finds out by itself.
@@ -208,6 +219,29 @@ async fn has_caught_up(
     match client.status(node).await?.replicas.iter().filter(lacks).count() {
         0 => Ok(()),
         count => Err(Unready::CatchingUp(count)),
+    }
+}
+
+/// Whether the node with this view has the blocks that running members will send it. `statuses` are of those that have
+/// responded just now. A member of 0.1.10 can't tell what it will send.
+async fn has_blocks(client: &Client, view: &SwarmView, statuses: &[NodeStatus]) -> Result<(), Unready> {
+    let has_responded = |node: NodeId| statuses.iter().any(|status| status.node == node);
+    // All members of a large swarm may start at once, so each asks all others only if there may be datasets.
+    let asks_all = !is_small(view) && pin!(client.datasets()).next().await.is_some();
+    let others = view.holders().map(|member| member.node).filter(|node| *node != view.node);
+    let others: Vec<_> = others.filter(|node| asks_all || has_responded(*node)).collect();
+    let responses = join_all(ALL_AT_ONCE, others.iter().map(|node| count_of(client, *node, false))).await;
+    let mut counts = Vec::new();
+    for (node, response) in others.into_iter().zip(responses) {
+        match response {
+            Ok(Some(count)) => counts.push(count),
+            Err(error) if error == Error::Unfinished || !has_responded(node) => {}
+            Ok(None) | Err(_) => return Err(Unready::Uncounted(node)),
+        }
+    }
+    match awaited_by(view.node, &counts) {
+        0 => Ok(()),
+        count => Err(Unready::Blocks(count)),
     }
 }
 

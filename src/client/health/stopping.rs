@@ -1,5 +1,7 @@
 //! Whether one node may stop, and what the swarm loses if it does.
 
+use super::may_stop::blocks_text;
+use super::problems::refusal_text;
 use super::{Checkup, Purpose};
 use crate::handle::{Client, Error};
 use crate::report::units::partitions;
@@ -34,10 +36,13 @@ pub async fn stop_safety(client: &Client, node: NodeId) -> Result<StopSafety, Er
         return Ok(StopSafety::NotYet(format!("{} is leaving, and its replicas move", name(other.node))));
     }
     if checkup.statuses.iter().all(|status| status.node != node) {
+        if checkup.view.holders().any(|member| member.node == node) {
+            checkup.blocks.uncounted.insert(node);
+        }
         checkup.statuses.push(own);
     }
     Ok(match checkup.votes().at_risk_without(node, checkup.hands_over()) {
-        0 => StopSafety::Safe,
+        0 => checkup.blocks_needing(node).map_or(StopSafety::Safe, StopSafety::NotYet),
         count => StopSafety::NotYet(format!(
             "the swarm needs it in {}; `roundtable members` shows why",
             partitions(count)
@@ -54,6 +59,19 @@ impl Checkup {
     /// How many lose it if that node ends without handing over another vote.
     pub fn lost_by_end(&self) -> usize {
         self.votes().lost_without(self.view.node, false)
+    }
+
+    /// Why datasets need a node; `None`: each of its blocks has a copy on another running node.
+    fn blocks_needing(&self, node: NodeId) -> Option<String> {
+        if self.blocks.uncounted.contains(&node) {
+            return Some("its blocks of datasets are not counted yet".to_owned());
+        }
+        let count = Some(self.blocks.only_on(node)).filter(|count| *count > 0)?;
+        let mut why = format!("it has the only copy of {}", blocks_text(count));
+        for (other, (_, refusal)) in self.blocks.refusing.iter().filter(|(other, _)| **other != node) {
+            why = format!("{why}; {}", refusal_text(*other, refusal));
+        }
+        Some(why)
     }
 
     /// Whether the swarm lets one of two voters give up its vote when it stops.

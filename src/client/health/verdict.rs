@@ -1,15 +1,16 @@
 //! Tells how many nodes, machines or zones may stop now.
 //!
-//! A machine or zone may stop if no partition has more voters there than nodes may stop ([`MayStop`]). Where a node
-//! can't tell its machine, the zones answer for the machines.
+//! A machine or zone may stop if no partition has more voters there than nodes may stop ([`MayStop`]), and no block has all
+//! its copies there. Where a node can't tell its machine, the zones answer for the machines.
 
 use std::collections::BTreeSet;
 
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::blocks::BlockHealth;
 use super::layout::Layout;
-use super::may_stop::{MayStop, MayStopJson, Obstacle, one_or_two, which_count};
+use super::may_stop::{MayStop, MayStopJson, Obstacle, names, one_or_two, which_count};
 use super::{Asked, Checkup, room};
 use crate::report::units;
 use crate::report::view::name;
@@ -46,9 +47,9 @@ pub struct DomainVerdict {
 impl Checkup {
     /// The verdict. While replicas differ, no node may stop: it may have the only right copy.
     pub fn health(&self) -> Health {
-        let Self { view, statuses, layout, differences, .. } = self;
+        let Self { view, statuses, layout, differences, blocks, .. } = self;
         let mut node = match self.asked {
-            Asked::All => MayStop::judge(view, &self.votes(), layout.replicas),
+            Asked::All => MayStop::judge(view, &self.votes(), layout.replicas).with_blocks(blocks),
             Asked::Voters | Asked::OwnNode => {
                 MayStop::judge_alone(statuses.iter().find(|it| it.node == view.node))
             }
@@ -56,7 +57,7 @@ impl Checkup {
         if differences.count() > 0 && !matches!(node, MayStop::Needed(Obstacle::NoQuorum(_))) {
             node = MayStop::Needed(Obstacle::Differing(differences.count()));
         }
-        let reports = Reports { view, statuses, layout, node: &node };
+        let reports = Reports { view, statuses, layout, blocks, node: &node };
         let has_zones = reports.present().any(|node| Domain::Zone.of(node, &layout.hosts).is_some());
         let zone = has_zones.then(|| reports.verdict(Domain::Zone));
         let by_zones = zone.as_ref().and_then(|zone| reports.machines_by_zones(zone));
@@ -106,6 +107,7 @@ struct Reports<'a> {
     view: &'a SwarmView,
     statuses: &'a [NodeStatus],
     layout: &'a Layout,
+    blocks: &'a BlockHealth,
     node: &'a MayStop,
 }
 
@@ -143,6 +145,12 @@ impl Reports<'_> {
         let together: Vec<_> = led.map(|it| (it.partition, self.most_together(kind, &it.voters))).collect();
         let at_once = self.node.at_once() / together.iter().map(|(_, most)| *most).fold(1, usize::max);
         if at_once > 0 {
+            let at_risk = |at_once| self.blocks.at_risk(at_once, |node| kind.of(node, hosts));
+            let Some(at_once) = (1..=at_once).rev().find(|at_once| at_risk(*at_once).is_empty()) else {
+                let nodes = names(at_risk(1).into_iter().map(|(node, _)| node));
+                let why = format!("blocks of datasets on {nodes} have no copy in another {word} yet");
+                return refusal(Some(false), &why);
+            };
             let text = format!("any {} may stop now", one_or_two(at_once, word));
             return DomainVerdict { may_stop: Some(true), at_once, text, count, only: None };
         }
@@ -209,14 +217,16 @@ impl Reports<'_> {
         self.present().filter_map(|node| kind.of(node, &self.layout.hosts)).collect::<BTreeSet<_>>().len()
     }
 
-    /// A zone in which no partition has more voters than nodes may stop.
+    /// A zone in which no partition has more voters than nodes may stop, and no block has all its copies.
     fn spare_zone(&self) -> Option<&DomainName> {
         let zone_of = |node: &NodeId| Domain::Zone.of(*node, &self.layout.hosts);
+        let at_risk = self.blocks.at_risk(1, |node| zone_of(&node));
         self.present().filter_map(|node| zone_of(&node)).find(|zone| {
             let mut led = self.statuses.iter().flat_map(NodeStatus::led);
-            led.all(|it| {
-                it.voters.iter().filter(|node| zone_of(node) == Some(zone)).count() <= self.node.at_once()
-            })
+            at_risk.iter().all(|(node, _)| zone_of(node) != Some(zone))
+                && led.all(|it| {
+                    it.voters.iter().filter(|node| zone_of(node) == Some(zone)).count() <= self.node.at_once()
+                })
         })
     }
 

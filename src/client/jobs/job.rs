@@ -23,7 +23,7 @@ use super::limits::MAX_COMMAND_TIME_MS;
 use super::map_reduce::{JobSource, MapReduce, Reduced, Slicing, job_progress, summary};
 use super::plan::{GivenUp, Plan};
 use super::slices::records_per_task;
-use crate::blocks::{BlockTransfer, DatasetError, give_up, seal};
+use crate::blocks::{BlockTransfer, DatasetError, LatestOutput, give_up, keeping_alive};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, Outcome, Via};
 use crate::routing::any_rpc::AnyRpc;
@@ -310,7 +310,7 @@ impl<R: Rpc> Client<R> {
             id: JobId(rand::random()),
             output_id: DatasetId(rand::random()),
         };
-        Job { spec, rpc: PhantomData }
+        Job { output: LatestOutput::new(spec.output_id), spec, rpc: PhantomData }
     }
 }
 
@@ -341,6 +341,7 @@ enum Input {
 #[must_use]
 pub struct Job<R = AnyRpc> {
     spec: JobSpec,
+    output: LatestOutput,
     rpc: Via<R>,
 }
 
@@ -421,7 +422,7 @@ impl<R: Rpc> Job<R> {
         &self,
         mut progress: P,
     ) -> impl Future<Output = Result<JobSummary, JobError>> + Send + use<R, P> {
-        let spec = self.spec.clone();
+        let spec = JobSpec { output_id: self.output.renew(), ..self.spec.clone() };
         async move { spec.run(&mut progress).await }
     }
 
@@ -462,7 +463,7 @@ impl<R: Rpc> Job<R> {
 
     /// Tells the nodes to stop the job and delete what they keep for it.
     pub async fn cancel(&self) {
-        self.spec.cancel().await;
+        JobSpec { output_id: self.output.get(), ..self.spec.clone() }.cancel().await;
     }
 }
 
@@ -481,7 +482,7 @@ type Computed = (Made, JobSummary, Format);
 
 impl JobSpec {
     async fn run(&self, progress: OnProgress<'_>) -> Result<JobSummary, JobError> {
-        let result = self.try_run(progress).await;
+        let result = keeping_alive(&self.client, self.output_id, self.try_run(progress)).await;
         let is_unknown = matches!(result, Err(JobError::Dataset(DatasetError::Store(Error::Unknown))));
         if result.is_err() && !is_unknown {
             self.cancel().await;
@@ -522,7 +523,7 @@ impl JobSpec {
             return Err(DatasetError::TooLong.into());
         }
         summary.output = Some(manifest.summary());
-        seal(&self.client, &name, manifest).await?;
+        BlockTransfer::new(self.client.clone()).await?.seal(&name, manifest).await?;
         Ok(summary)
     }
 

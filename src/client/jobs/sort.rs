@@ -24,7 +24,7 @@ use super::coordinator::{self, JobFailure, PlanOf, REST, Work};
 use super::plan::{Attempt, GivenUp, Made, Next, Parts, Plan, Sizes, cut_blocks};
 use super::scratch::lost_member;
 use super::stream::MadeRuns;
-use crate::blocks::{BlockTransfer, DatasetError, Placement, give_up, seal};
+use crate::blocks::{BlockTransfer, DatasetError, LatestOutput, Placement, give_up, keeping_alive};
 use crate::handle::into_bytes::{IntoBytes, bytes_of};
 use crate::handle::{Client, Error, Outcome, Via};
 use crate::routing::any_rpc::AnyRpc;
@@ -172,7 +172,7 @@ impl<R: Rpc> Client<R> {
             job: JobId(rand::random()),
             id: DatasetId(rand::random()),
         };
-        Sort { spec, rpc: PhantomData }
+        Sort { output: LatestOutput::new(spec.id), spec, rpc: PhantomData }
     }
 }
 
@@ -182,6 +182,7 @@ impl<R: Rpc> Client<R> {
 /// what they keep for it after some minutes.
 pub struct Sort<R = AnyRpc> {
     spec: SortSpec,
+    output: LatestOutput,
     rpc: Via<R>,
 }
 
@@ -238,13 +239,13 @@ impl<R: Rpc> Sort<R> {
         &self,
         mut progress: P,
     ) -> impl Future<Output = Result<SortSummary, SortError>> + Send + use<R, P> {
-        let spec = self.spec.clone();
+        let spec = SortSpec { id: self.output.renew(), ..self.spec.clone() };
         async move { spec.run(&mut progress).await }
     }
 
     /// Tells the nodes to stop the sort and delete what they keep for it.
     pub async fn cancel(&self) {
-        self.spec.cancel().await;
+        SortSpec { id: self.output.get(), ..self.spec.clone() }.cancel().await;
     }
 }
 
@@ -254,7 +255,7 @@ impl SortSpec {
         progress: &'a mut (dyn FnMut(SortProgress) + Send),
     ) -> Boxed<'a, Result<SortSummary, SortError>> {
         boxed(async move {
-            let result = self.try_run(progress).await;
+            let result = keeping_alive(&self.client, self.id, self.try_run(progress)).await;
             if result.as_ref().is_err_and(|error| error.outcome() == Outcome::NotApplied) {
                 self.cancel().await;
             } else {
@@ -286,7 +287,7 @@ impl SortSpec {
         let placement = transfer.placement(false).await?;
         let sorting = self.sort(&transfer, &manifest, progress);
         let (output, summary) = self.unless_lost(&manifest, &placement, sorting).await?;
-        seal(&self.client, &self.output, output).await?;
+        transfer.seal(&self.output, output).await?;
         Ok(summary)
     }
 

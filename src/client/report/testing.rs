@@ -114,6 +114,9 @@ impl Rpc for ReportingNodes {
             Request::Node(NodeRequest::Routes(_)) => {
                 Some(NodeResponse::Routes((self.view.clone(), Growth::default())))
             }
+            Request::Node(NodeRequest::CountBlocks(_)) => {
+                Some(NodeResponse::CountBlocks(Some(Box::default())))
+            }
             Request::Node(NodeRequest::ChangePolicy(_)) => Some(NodeResponse::ChangePolicy(())),
             Request::Node(NodeRequest::Status(_)) => (self.statuses)()
                 .into_iter()

@@ -15,7 +15,6 @@
 //!
 //! This is the only module that touches the disk for data.
 
-mod block_file;
 mod blocks;
 mod data_error;
 mod dir;
@@ -42,7 +41,10 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub use blocks::{BlockError, BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET};
+pub use blocks::{
+    BLOCKS_DIRECTORY, BlockAccess, BlockError, BlockIndex, BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET,
+    Flaw, Header, StoredBlock, StoredDataset, SwarmBlocks, swarms_with_blocks,
+};
 pub use data_error::DataError;
 pub use dir::{DataDir, FORMAT, FileError, IDENTITY_FILE, OpenError, SWARM_FILE};
 pub use disk::{SYNC_BYTES, is_full};

@@ -102,6 +102,7 @@ impl Rights {
                 | NodeRequest::GetStartPhase(_)
                 | NodeRequest::GetVerification(_)
                 | NodeRequest::GetLoad(_)
+                | NodeRequest::CountBlocks(_)
                 | NodeRequest::Status(_)
                 | NodeRequest::Metrics(_)
                 | NodeRequest::ListPeers(_)
@@ -110,7 +111,10 @@ impl Rights {
                 | NodeRequest::Diagnose(_)
                 | NodeRequest::Describe(_),
             ) => Need::Nothing,
-            Request::Blocks { request: BlockRequest::Get { .. } | BlockRequest::Held { .. }, .. }
+            Request::Blocks {
+                request: BlockRequest::Get { .. } | BlockRequest::Held { .. } | BlockRequest::Verify { .. },
+                ..
+            }
             | Request::Channels(
                 ChannelRequest::Receive { .. }
                 | ChannelRequest::Fetch(_)

@@ -3,12 +3,17 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::batch::dataset::BlockId;
+use crate::batch::dataset::{BlockId, BlockStamp};
 use crate::codec::at_most;
 use crate::id::DatasetId;
+use crate::level::Level;
 
 /// Maximum number of blocks in a [`BlockRequest::Held`].
 pub const MAX_ASKED_BLOCKS: usize = 4096;
+/// Maximum number of blocks in a [`BlockRequest::Verify`].
+pub const MAX_VERIFIED_BLOCKS: usize = 16;
+/// Maximum number of datasets in [`BlockState::given_up`]. A node remembers so many.
+pub const MAX_GIVEN_UP: usize = 1024;
 
 /// A request about blocks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +48,35 @@ pub enum BlockRequest {
         /// The dataset.
         dataset: DatasetId,
     },
+    /// Read these blocks from the disk, and check them. Answered by [`BlockResponse::Verified`].
+    Verify {
+        /// At most [`MAX_VERIFIED_BLOCKS`].
+        #[serde(deserialize_with = "at_most::<_, _, MAX_VERIFIED_BLOCKS>")]
+        blocks: Vec<BlockId>,
+    },
+    /// The writer of a dataset is alive: keep all its blocks for another
+    /// [`UNSEALED_TTL`](crate::batch::dataset::UNSEALED_TTL). Answered by [`BlockResponse::Held`].
+    Keep {
+        /// The dataset.
+        dataset: DatasetId,
+        /// The numbers of the blocks to report on. At most [`MAX_ASKED_BLOCKS`].
+        #[serde(deserialize_with = "at_most::<_, _, MAX_ASKED_BLOCKS>")]
+        numbers: Vec<u32>,
+    },
+    /// Ask whether anything has changed. Answered by [`BlockResponse::State`].
+    Poll {
+        /// [`BlockState::cursor`] of the last response, if there was one.
+        cursor: Option<u64>,
+    },
+}
+
+impl BlockRequest {
+    pub(super) fn level(&self) -> Level {
+        match self {
+            Self::Put { .. } | Self::Get { .. } | Self::Held { .. } | Self::GiveUp { .. } => Level::ONE,
+            Self::Verify { .. } | Self::Keep { .. } | Self::Poll { .. } => Level::SEVEN,
+        }
+    }
 }
 
 /// The answer to a [`BlockRequest`].
@@ -64,13 +98,32 @@ pub enum BlockResponse {
     Noted,
     /// The node did nothing.
     Refused(BlockRefusal),
+    /// For each block of the request, its checksum if the node has read an intact copy that it is not about to drop.
+    Verified(#[serde(deserialize_with = "at_most::<_, _, MAX_VERIFIED_BLOCKS>")] Vec<Option<u32>>),
+    /// The response to a [`BlockRequest::Poll`].
+    State(Box<BlockState>),
+}
+
+/// What other members need to know about a node's blocks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BlockState {
+    /// Whether earlier responses to [`BlockRequest::Held`] are still true.
+    pub stamp: BlockStamp,
+    /// Why the node would refuse a block now.
+    pub refusal: Option<BlockRefusal>,
+    /// The datasets of the [`BlockRequest::GiveUp`]s that it has received since the request's cursor, each with the
+    /// milliseconds since then.
+    #[serde(deserialize_with = "at_most::<_, _, MAX_GIVEN_UP>")]
+    pub given_up: Vec<(DatasetId, u64)>,
+    /// The cursor for the next request.
+    pub cursor: u64,
 }
 
 /// Why a node refused a request about a block.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum BlockRefusal {
-    /// The node does not store the block, or is replacing a damaged copy.
+    /// The node does not store the block, or its copy is damaged.
     #[error("the node does not have this block")]
     NoBlock,
     /// The node's blocks have reached their limit, or its disk is full.

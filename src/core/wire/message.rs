@@ -251,11 +251,8 @@ impl Request {
             Self::Read { query, .. } => query.level(),
             Self::Wait { watch, .. } => watch.level(),
             Self::ExportAll { .. } | Self::Glance { .. } => Level::TWO,
-            Self::Renew { .. }
-            | Self::Export { .. }
-            | Self::Piece { .. }
-            | Self::Blocks { .. }
-            | Self::Invite(_) => Level::ONE,
+            Self::Renew { .. } | Self::Export { .. } | Self::Piece { .. } | Self::Invite(_) => Level::ONE,
+            Self::Blocks { request, .. } => request.level(),
             Self::Access(request) => request.level(),
             Self::Relay { .. } | Self::RenewCache { .. } => Level::THREE,
             Self::Shards { .. } => Level::FOUR,

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::directory::Directory;
 use super::plan::Plan;
 use super::start::{Resources, Start};
-use crate::data::{BLOCKS, Data, LastStart};
+use crate::data::{Data, LastStart};
 use crate::handle::Parts;
 use crate::inbox::{Inlet, inlet};
 use crate::local_nodes::LocalNodes;
@@ -24,7 +24,7 @@ use roundtable_core::level::Level;
 use roundtable_core::os::{self, Machine};
 use roundtable_core::replication::DriverConfig;
 use roundtable_core::ring::PartitionCount;
-use roundtable_core::storage::{BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET};
+use roundtable_core::storage::{BLOCKS_DIRECTORY, BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET};
 use roundtable_core::time::Clock;
 use roundtable_net::rendezvous::RegisteredStage;
 use roundtable_net::{
@@ -103,7 +103,7 @@ impl Start {
     /// The store for the blocks of datasets. `in_memory_budget` limits it if its files are in memory.
     fn block_store(&self, machine: &Machine, in_memory_budget: u64) -> BlockStore {
         let (location, in_memory) = if let Some(directory) = &self.options.data_dir {
-            (BlockLocation::Kept(directory.join(BLOCKS)), false)
+            (BlockLocation::Kept(directory.join(BLOCKS_DIRECTORY)), false)
         } else {
             let (directory, in_memory) = machine.temporary_directory();
             (BlockLocation::Temporary(directory), in_memory)

@@ -48,16 +48,14 @@ use roundtable_core::os;
 use roundtable_core::replication::{LargeSnapshot, Write};
 use roundtable_core::ring::{Growth, Hosts, PartitionCount, PlacementPolicy};
 use roundtable_core::storage::{
-    DataDir, DataError, Event, FileError, Finding, IDENTITY_FILE, Progress, SWARM_FILE, Store, StoreConfig,
-    StoreError, SubmitError,
+    BLOCKS_DIRECTORY, DataDir, DataError, Event, FileError, Finding, IDENTITY_FILE, Progress, SWARM_FILE,
+    Store, StoreConfig, StoreError, SubmitError,
 };
 use roundtable_core::sync::lock;
 use roundtable_core::wire::StorageStatus;
 use roundtable_net::Identity;
 use superseded::SupersededCopies;
 
-/// The directory of dataset blocks.
-pub(super) const BLOCKS: &str = "blocks";
 /// The hosts of the members, with their swarm. A node also works without this file.
 const HOSTS_FILE: &str = "hosts";
 /// The [`MemberNotes`], with their swarm. A node also works without this file.
@@ -339,11 +337,13 @@ impl Data {
         }
         let root = self.dir.path();
         let name = swarm.to_string();
-        match os::rename(&root.join(BLOCKS).join(&name), &root.join(&name).join(BLOCKS)) {
-            Err(source) if source.kind() != io::ErrorKind::NotFound => {
-                return Err(FileError::Io { path: root.join(BLOCKS), source });
-            }
-            _ => {}
+        // Blocks on another disk stay there. No node deletes them, since none has given their swarm up.
+        if !root.join(BLOCKS_DIRECTORY).is_symlink()
+            && let Err(source) =
+                os::rename(&root.join(BLOCKS_DIRECTORY).join(&name), &root.join(&name).join(BLOCKS_DIRECTORY))
+            && !matches!(source.kind(), io::ErrorKind::NotFound | io::ErrorKind::CrossesDevices)
+        {
+            return Err(FileError::Io { path: root.join(BLOCKS_DIRECTORY), source });
         }
         let path = self.dir.set_aside(swarm)?;
         roundtable_core::log::warn!(

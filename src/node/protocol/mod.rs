@@ -20,7 +20,7 @@ use rand::{Rng, RngExt, SeedableRng};
 
 pub use event::{MemberChange, NodeEvent};
 pub(super) use same_name::{Creation, SealPurpose, Seeds};
-pub(super) use swarm::{MemberNotes, RememberedMember, StoredBlocks, TakesData};
+pub(super) use swarm::{Handover, MemberNotes, RememberedMember, StoredBlocks, StrandedBlocks, TakesData};
 pub(super) use warnings::WarningLimiter;
 
 use member_waits::MemberWaits;
@@ -509,13 +509,6 @@ impl Core {
         self.unix_ms = unix_ms;
         if let Stage::Serving(swarm) = &mut self.stage {
             swarm.note_date(unix_ms, now);
-        }
-    }
-
-    /// Sets what is known about the dataset blocks on this node. A leaving node hands them over first.
-    pub(super) fn note_blocks(&mut self, blocks: StoredBlocks) {
-        if let Stage::Serving(swarm) = &mut self.stage {
-            swarm.note_blocks(blocks);
         }
     }
 

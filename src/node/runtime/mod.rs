@@ -15,6 +15,7 @@
 mod access;
 mod audit;
 pub(super) mod background;
+mod blocks;
 pub(super) mod dial_back;
 mod forwards;
 mod renewals;
@@ -38,6 +39,7 @@ use super::inbox::{Inbox, Input, MAX_HELD, Refusals, RenewalBatch, Respond};
 use super::rpc::NodeRpc;
 use crate::protocol::{Core, NodeEvent, Output, SealPurpose};
 use access::AccessTasks;
+use blocks::BlockTenancy;
 use forwards::Forwarder;
 use roundtable_client::backup::LocalCopy;
 use roundtable_core::future::boxed;
@@ -134,6 +136,7 @@ pub(super) struct Runtime {
     clock: Clock,
     /// Name of the swarm.
     name: String,
+    blocks: BlockTenancy,
     /// The swarm as `signals` has it.
     swarm: Option<SwarmId>,
     access: AccessTasks,
@@ -189,6 +192,7 @@ impl Runtime {
             inbox,
             batching: Batching::default(),
             net: rpc.net.clone(),
+            blocks: BlockTenancy::new(Arc::clone(&rpc.services)),
             rpc,
             net_events,
             signals,
@@ -521,11 +525,10 @@ impl Runtime {
     /// Carries out the core's outputs. An error says why the disk failed.
     fn carry_out(&mut self) -> Result<(), String> {
         let now = self.clock.now();
-        self.core.note_blocks(self.rpc.services.blocks.stored());
-        self.rpc
-            .services
-            .blocks
-            .set_braked(self.core.serving().and_then(|swarm| swarm.braked_members().cloned()));
+        if let Some(swarm) = self.core.serving() {
+            let stored = self.rpc.services.blocks.note_duties(swarm.handover(), swarm.braked_members());
+            swarm.note_blocks(stored);
+        }
         self.core.note_untried(|known| self.net.has_untried() || self.net.linked().len() > known);
         while let Some(output) = self.core.poll_output(now) {
             match output {
@@ -583,7 +586,11 @@ impl Runtime {
                 | Output::Persist { .. } => {
                     match &output {
                         Output::Persist { batch, .. } => self.disk.note_given(*batch),
-                        Output::Begin { .. } | Output::Abandon { .. } => self.disk.begin(),
+                        Output::Begin { .. } => self.disk.begin(),
+                        Output::Abandon { left, holds } => {
+                            self.disk.begin();
+                            self.blocks.abandon(*left, *holds);
+                        }
                         Output::Grown(_) => self.inbox.older_work.note_growth(self.clock.now()),
                         _ => {}
                     }
@@ -604,6 +611,7 @@ impl Runtime {
             self.attempts.abort_all();
         }
         let entered = self.core.swarm_id();
+        self.blocks.enter(entered);
         self.signals.entered.send_if_modified(|known| std::mem::replace(known, entered) != entered);
         let swarm = self.core.joined_swarm();
         if std::mem::replace(&mut self.swarm, swarm) != swarm {

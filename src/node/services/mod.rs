@@ -23,7 +23,7 @@ pub(crate) use jobs::Programs;
 pub use jobs::{Launcher, Offer, Offers};
 pub(crate) use shards::ShardQueues;
 
-use blocks::{Blocks, Fetcher, Repair, Scrub};
+use blocks::{Blocks, Fetcher, Scrub};
 use channels::Mailboxes;
 use invite::InvitationService;
 use jobs::{Assignments, WorkQueue, Worker};
@@ -32,7 +32,7 @@ use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::storage::BlockStore;
-use roundtable_core::wire::{Request, Response, RpcError};
+use roundtable_core::wire::{NodeRequest, Request, Response, RpcError};
 
 /// The services of one node.
 #[derive(Debug)]
@@ -91,7 +91,7 @@ impl Services {
     ) {
         let blocks = || Arc::clone(&self.blocks);
         let stop = || stop.clone();
-        tasks.spawn(boxed(Repair { me, client: new_client(), blocks: blocks(), stop: stop() }.run()));
+        tasks.spawn(boxed(blocks::tend(me, new_client(), blocks(), stop())));
         tasks.spawn(boxed(Scrub { blocks: blocks(), stop: stop() }.run()));
         tasks.spawn(boxed(Fetcher { client: new_client(), blocks: blocks(), stop: stop() }.run()));
         let worker = Worker {
@@ -120,6 +120,9 @@ impl Services {
             Request::Blocks { swarm, request } => {
                 self.blocks.serve(swarm, request, bytes, level, respond_to(peer));
             }
+            Request::Node(NodeRequest::CountBlocks(request)) => {
+                self.blocks.serve_count(request, respond_to(peer))
+            }
             Request::Work { swarm, request } => {
                 self.work.push_from_peer(swarm, request, bytes, respond_to(peer));
             }
@@ -143,6 +146,7 @@ impl Services {
     pub(crate) fn ask(&self, request: Box<Request>) -> Asked<'_> {
         Asked::Service(match *request {
             Request::Blocks { swarm, request } => boxed(self.blocks.ask(swarm, request).map(Ok)),
+            Request::Node(NodeRequest::CountBlocks(request)) => boxed(self.blocks.count(request).map(Ok)),
             Request::Work { swarm, request } => {
                 let (respond, response) = oneshot::channel();
                 // The caller may have given up.

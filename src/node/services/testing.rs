@@ -23,7 +23,7 @@ use roundtable_core::level::Level;
 use roundtable_core::storage::{BlockLocation, BlockStore};
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{
-    Description, Facts, NodeRequest, NodeResponse, Request, Response, Rpc, RpcError,
+    BlockRequest, Description, Facts, NodeRequest, NodeResponse, Request, Response, Rpc, RpcError,
 };
 
 /// The swarm of a [`Net`].
@@ -49,6 +49,8 @@ pub struct Members {
     /// Unreachable members.
     pub(super) away: Arc<Mutex<BTreeSet<NodeId>>>,
     pub(super) directory: Arc<TempDir>,
+    /// The requests about blocks, each with its recipient.
+    pub(super) requests: Arc<Mutex<Vec<(NodeId, BlockRequest)>>>,
 }
 
 impl Members {
@@ -61,7 +63,8 @@ impl Members {
         let blocks = (1..=3).map(|number| {
             let store =
                 BlockStore::new(BlockLocation::Kept(directory.path().join(number.to_string())), 1 << 30);
-            store.enter(SWARM).unwrap();
+            store.set_swarm(Some(SWARM));
+            store.refresh().unwrap();
             (node(number), Blocks::new(store))
         });
         Self {
@@ -69,6 +72,7 @@ impl Members {
             net: net_with_mailboxes(),
             blocks: Arc::new(blocks.collect()),
             away: Arc::default(),
+            requests: Arc::default(),
             directory: Arc::new(directory),
         }
     }
@@ -94,7 +98,11 @@ impl Rpc for Members {
             return Err(RpcError::NotSent("no link"));
         }
         match request {
-            Request::Blocks { swarm, request } => Ok(self.blocks[&to].ask(swarm, request).await),
+            Request::Blocks { swarm, request } => {
+                lock(&self.requests).push((to, request.clone()));
+                Ok(self.blocks[&to].ask(swarm, request).await)
+            }
+            Request::Node(NodeRequest::CountBlocks(request)) => Ok(self.blocks[&to].count(request).await),
             Request::Node(NodeRequest::Describe(_)) => {
                 Ok(Response::Node(NodeResponse::Describe(Description {
                     program: Level::LATEST,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{PARTITIONS, Scenario, for_seeds, keys, partition_of, read};
 use crate::disk_stalls::STALL_TIMEOUT;
-use crate::protocol::{Core, NodeEvent, StoredBlocks};
+use crate::protocol::{Core, NodeEvent, StoredBlocks, StrandedBlocks};
 use crate::sim::world::CallId;
 use crate::sim::world::disk::Remains;
 use roundtable_core::id::{NodeId, PartitionId, SessionId};
@@ -31,7 +31,7 @@ fn a_durable_node_leaves_only_when_it_has_counted_no_blocks() {
     scenario.settle();
     let leaving = nodes[0];
     let events_with = |scenario: &mut Scenario, blocks| {
-        scenario.world.with(leaving, |core, _| core.note_blocks(blocks));
+        scenario.world.with(leaving, |core, _| core.serving().unwrap().note_blocks(blocks));
         scenario.call(leaving, Leave);
         scenario.run(Duration::from_secs(10));
         scenario.world.events[&leaving].clone()
@@ -42,8 +42,11 @@ fn a_durable_node_leaves_only_when_it_has_counted_no_blocks() {
     assert!(!events.contains(&NodeEvent::Left) && !events.contains(&not_left), "{events:?}");
     let events = events_with(&mut scenario, StoredBlocks::Unreadable);
     assert!(!events.contains(&NodeEvent::Left) && events.contains(&not_left), "{events:?}");
-    assert!(!events_with(&mut scenario, StoredBlocks::Counted(1)).contains(&NodeEvent::Left));
-    assert!(events_with(&mut scenario, StoredBlocks::Counted(0)).contains(&NodeEvent::Left));
+    assert!(
+        !events_with(&mut scenario, StoredBlocks::Counted { count: 1, stranded: StrandedBlocks::default() })
+            .contains(&NodeEvent::Left)
+    );
+    assert!(events_with(&mut scenario, StoredBlocks::NONE).contains(&NodeEvent::Left));
 }
 
 #[test]
@@ -52,7 +55,7 @@ fn a_refusal_for_unreadable_blocks_also_names_the_keys_that_would_be_lost() {
     let last = scenario.start_durable();
     scenario.settle();
     scenario.put(&[last], "key", "value");
-    scenario.world.with(last, |core, _| core.note_blocks(StoredBlocks::Unreadable));
+    scenario.world.with(last, |core, _| core.serving().unwrap().note_blocks(StoredBlocks::Unreadable));
     let why = "this node has the only copy of 1 key and its unreadable blocks of datasets";
     assert_eq!(scenario.call(last, Leave), Some(Response::Refused(Refusal::BadRequest(why.to_owned()))));
 }
@@ -61,7 +64,7 @@ fn a_refusal_for_unreadable_blocks_also_names_the_keys_that_would_be_lost() {
 fn a_node_in_memory_leaves_without_counting_its_blocks() {
     let mut scenario = Scenario::new(1);
     let leaving = scenario.swarm(3)[0];
-    scenario.world.with(leaving, |core, _| core.note_blocks(StoredBlocks::Unread));
+    scenario.world.with(leaving, |core, _| core.serving().unwrap().note_blocks(StoredBlocks::Unread));
     scenario.leave(leaving);
     assert!(scenario.world.events[&leaving].contains(&NodeEvent::Left));
 }

@@ -38,7 +38,9 @@ struct Disk(PathBuf);
 
 impl Disk {
     fn runs(&self) -> u64 {
-        files(&self.0.join("blocks/runs")).into_iter().map(|(_, bytes)| bytes).sum()
+        let blocks = self.0.join("blocks");
+        let runs = files(&blocks).into_iter().flat_map(|(name, _)| files(&blocks.join(name).join("runs")));
+        runs.map(|(_, bytes)| bytes).sum()
     }
 
     fn blocks(&self, swarm: &str, dataset: &str) -> BTreeMap<u32, u64> {

@@ -1,7 +1,7 @@
 //! Takes the limits of keys, transactions, locks and datasets one too far, and finds each named in the error.
 
 use super::*;
-use crate::blocks::seal;
+use crate::blocks::publish;
 use roundtable_core::batch::dataset::{BlockInfo, Format, MAX_BLOCKS, Manifest};
 use roundtable_core::id::DatasetId;
 use roundtable_core::state_machine::{
@@ -77,8 +77,8 @@ async fn a_partition_that_is_full_names_its_limit() {
         name: number.to_string().into(),
         manifest: manifest(number),
     });
-    names(seal(&client, b"k", manifest(0)).await, "at most 1024");
+    names(publish(&client, b"k", manifest(0)).await, "at most 1024");
     let block = |number| BlockInfo { number, length: 1, records: 1, checksum: 0 };
     let blocks = (0..).map(block).take(MAX_BLOCKS + 1).collect();
-    names(seal(&client, b"k", Manifest { blocks, ..manifest(0) }).await, "at most 32768 blocks");
+    names(publish(&client, b"k", Manifest { blocks, ..manifest(0) }).await, "at most 32768 blocks");
 }

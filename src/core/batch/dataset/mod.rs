@@ -14,6 +14,8 @@ mod format;
 pub use cut::{Block, CutError, Cutter};
 pub use format::{Format, RecordError, Records};
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::id::DatasetId;
@@ -24,6 +26,8 @@ pub const MAX_BLOCK_BYTES: usize = 1024 * 1024;
 pub const MAX_RECORD_BYTES: usize = MAX_BLOCK_BYTES;
 /// Most blocks of a dataset: up to 32 GiB. Its manifest is then as long as the longest value.
 pub const MAX_BLOCKS: usize = 32 * 1024;
+/// How long nodes keep the blocks of a dataset that is not sealed, after the last request of its writer.
+pub const UNSEALED_TTL: Duration = Duration::from_secs(900);
 /// Prefix of the names of datasets that are scripts of Redis clients.
 pub const SCRIPT_PREFIX: &str = ".script/";
 /// Most encoded bytes of a [`BlockInfo`]: four 32-bit numbers.
@@ -48,6 +52,15 @@ impl BlockId {
         key[16..].copy_from_slice(&self.number.to_be_bytes());
         key
     }
+}
+
+/// Tells whether a node still holds the blocks that it held earlier, without asking for each.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BlockStamp {
+    /// Changes when the node restarts, drops a block, or fails to read one.
+    pub losses: u64,
+    /// Changes when the node gets a block.
+    pub gains: u64,
 }
 
 /// A block in a manifest.
@@ -84,6 +97,11 @@ impl Manifest {
     /// Records of all blocks.
     pub fn records(&self) -> u64 {
         self.blocks.iter().map(|block| u64::from(block.records)).sum()
+    }
+
+    /// The ids of the blocks, in order.
+    pub fn block_ids(&self) -> impl Iterator<Item = BlockId> {
+        self.blocks.iter().map(|block| BlockId { dataset: self.id, number: block.number })
     }
 
     /// Whether the manifest is within the limits.

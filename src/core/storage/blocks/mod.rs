@@ -1,45 +1,39 @@
 //! Stores the blocks of datasets: one file each, written once, read whole and verified on every read.
 //!
-//! **Guarantee.** [`BlockStore::get`] returns exactly what [`BlockStore::put`] was given. If a file is damaged or
-//! missing, the store drops the block, and the node must fetch it from another replica. With [`BlockLocation::Kept`], a
-//! block is on disk when `put` returns, unless it belongs to a scratch dataset.
+//! **Guarantee.** [`BlockStore::get`] returns exactly what [`BlockStore::put`] was given, or fails. With
+//! [`BlockLocation::Kept`], a block is on disk when `put` returns, unless it belongs to a scratch dataset. The store never
+//! deletes a block by itself: after a failed read, the block only stops counting as held, until a read succeeds or the
+//! block is stored again.
 //!
-//! **Method.** The file `<swarm>/<dataset>/<number>` is written under a temporary name and renamed when complete. The
-//! file `name` beside it has the dataset's name, so that a restarted node can ask whether the dataset still exists. The
-//! store keeps a list of its blocks in memory, and reads the disk only to enter a swarm and to read a block.
-//!
-//! The store ignores foreign files and keeps them. It removes only foreign directories beside those of the swarms, at
-//! the start. It opens only regular files, since opening a pipe could block forever.
+//! **Method.** The file `<swarm>/<dataset>/<number>` is written under a temporary name and renamed when complete. A lock
+//! on `<swarm>/lock` keeps other nodes out. The [`BlockIndex`] lists the blocks in memory, and its mutex is never held
+//! during I/O. `directory` has the files, and `file` the format of a block.
 
-use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::ops::Bound;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+mod directory;
+mod file;
+mod index;
+mod temporary;
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 
-use super::block_file::{HEADER_BYTES, MAGIC, read, read_header, read_name};
-use super::dir::TEMP_SUFFIX;
+pub use directory::{SwarmBlocks, swarms_with_blocks};
+pub use index::{BlockIndex, Flaw, Header, StoredBlock, StoredDataset};
+
 use super::disk::is_full;
 use crate::batch::dataset::{BlockId, MAX_BLOCK_BYTES};
 use crate::id::{DatasetId, SwarmId};
+use crate::private;
 use crate::sync::lock;
-use crate::{os, private};
+use temporary::TemporaryDir;
 
+/// The name of the directory of blocks in a data directory.
+pub const BLOCKS_DIRECTORY: &str = "blocks";
 /// The default limit for the size of all blocks.
 pub const DEFAULT_BLOCK_BUDGET: u64 = 16 * 1024 * 1024 * 1024;
-
-/// The file with a dataset's name.
-const NAME_FILE: &str = "name";
-/// Prefix of the directories of nodes that keep nothing.
-const TEMPORARY: &str = "roundtable-blocks-";
-/// A file in a temporary directory, locked while its node runs.
-const LOCK_FILE: &str = "lock";
-/// Number of attempts to find a name for a temporary directory.
-const TRIES: u32 = 8;
 
 /// Where a node stores its blocks.
 #[derive(Debug, Clone)]
@@ -50,49 +44,40 @@ pub enum BlockLocation {
     Temporary(PathBuf),
 }
 
-/// The blocks of a node. All methods except the counters block.
+/// The blocks of a node. The methods that can fail, and those that remove something, block the thread.
 #[derive(Debug)]
 pub struct BlockStore {
     location: BlockLocation,
     budget: u64,
-    state: Mutex<BlockIndex>,
-    blocks: AtomicUsize,
-    /// Makes the names of unfinished files unique.
-    writes: AtomicU64,
+    state: Mutex<State>,
+    /// Shared while a block is written, and exclusive while the directory is opened or a file is deleted.
+    files: RwLock<()>,
+    scratch: Mutex<Option<TemporaryDir>>,
 }
 
-#[derive(Debug, Default)]
-struct BlockIndex {
-    /// The blocks' directory. A temporary one is created with the first block.
-    root: Option<Arc<BlockDir>>,
-    swarm: Option<SwarmId>,
-    datasets: BTreeMap<DatasetId, DatasetBlocks>,
-    /// Size of all blocks, including those being written.
-    used: u64,
-}
-
-/// A directory. If it is temporary, dropping its last user removes it.
 #[derive(Debug)]
-struct BlockDir {
-    path: PathBuf,
-    temporary: Option<File>,
+struct State {
+    swarm: Option<SwarmId>,
+    directory: Option<Arc<SwarmBlocks>>,
+    access: BlockAccess,
+    index: BlockIndex,
+    /// Bytes of the blocks that are being written, and of the node's other files.
+    reserved: u64,
+    /// The number of blocks that are being written.
+    writing: usize,
 }
 
-impl Drop for BlockDir {
-    fn drop(&mut self) {
-        if let Some(lock) = self.temporary.take() {
-            // The next node that starts here removes the rest.
-            let _ = os::remove_locked_dir(&self.path, lock);
-        }
-    }
-}
-
-/// The blocks of a dataset.
-#[derive(Debug, Clone, Default)]
-struct DatasetBlocks {
-    name: Vec<u8>,
-    /// Length and checksum by number.
-    blocks: BTreeMap<u32, (u32, u32)>,
+/// Whether a store can use its directory.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BlockAccess {
+    /// It has not read the directory since it entered its swarm, so there may be any blocks.
+    Unread,
+    /// The index shows what the directory has.
+    Open,
+    /// Another running node uses the directory, so this one has no blocks. With the reason as text.
+    Shared(Arc<str>),
+    /// The directory can't be read, for this reason. It may have any blocks.
+    Failed(Arc<str>),
 }
 
 /// Why a block was not stored or returned.
@@ -102,37 +87,57 @@ pub enum BlockError {
     /// The node is in no swarm, or in another one.
     #[error("the node is not in this swarm")]
     NoSwarm,
-    /// The block is not stored here, or was damaged.
+    /// The block is not stored here.
     #[error("no such block")]
     NotHeld,
-    /// The block was damaged or its file is missing. It is no longer stored.
-    #[error("the block is damaged: {why}")]
-    Damaged {
-        /// The cause.
-        why: String,
-        /// The name of the block's dataset.
-        name: Vec<u8>,
-    },
+    /// The block's file has wrong contents, as the text says.
+    #[error("the block is damaged: {0}")]
+    Damaged(String),
     /// The blocks have reached their limit, or the disk is full.
     #[error("not stored: the disk or its share for blocks is full")]
     Full,
     /// The bytes don't match the checksum, or another block has this id.
     #[error("not stored: the data does not match the block")]
     Mismatch,
+    /// Another running node keeps its blocks in this directory.
+    #[error("another running node keeps its blocks in {}", .0.display())]
+    Shared(PathBuf),
     /// The disk failed.
     #[error(transparent)]
-    Io(#[from] io::Error),
+    Io(io::Error),
+}
+
+impl From<io::Error> for BlockError {
+    fn from(error: io::Error) -> Self {
+        if is_full(&error) { Self::Full } else { Self::Io(error) }
+    }
+}
+
+impl State {
+    fn reset(&mut self, access: BlockAccess) -> Option<Arc<SwarmBlocks>> {
+        self.access = access;
+        self.index = BlockIndex::new(rand::random());
+        self.directory.take()
+    }
 }
 
 impl BlockStore {
     /// Creates a store. It does not access the disk before the node enters a swarm.
     pub fn new(location: BlockLocation, budget: u64) -> Self {
+        let state = State {
+            swarm: None,
+            directory: None,
+            access: BlockAccess::Unread,
+            index: BlockIndex::new(rand::random()),
+            reserved: 0,
+            writing: 0,
+        };
         Self {
             location,
             budget,
-            state: Mutex::default(),
-            blocks: AtomicUsize::new(0),
-            writes: AtomicU64::new(0),
+            state: Mutex::new(state),
+            files: RwLock::default(),
+            scratch: Mutex::default(),
         }
     }
 
@@ -141,14 +146,16 @@ impl BlockStore {
         self.budget
     }
 
-    /// The number of blocks.
-    pub fn count(&self) -> usize {
-        self.blocks.load(Ordering::Relaxed)
+    /// Whether the store can use its directory, and the number of its blocks, including those being written.
+    pub fn status(&self) -> (BlockAccess, usize) {
+        let state = self.state();
+        (state.access.clone(), state.index.count() + state.writing)
     }
 
     /// Size of all blocks, including those being written.
     pub fn used(&self) -> u64 {
-        self.state().used
+        let state = self.state();
+        state.index.bytes() + state.reserved
     }
 
     /// The swarm of these blocks.
@@ -156,312 +163,241 @@ impl BlockStore {
         self.state().swarm
     }
 
-    /// Enters a swarm: finds its blocks, and removes those of all other swarms.
+    /// Uses the index, for a short time. Only the store adds and removes blocks.
+    pub fn with_index<T>(&self, work: impl FnOnce(&mut BlockIndex) -> T) -> T {
+        work(&mut self.state().index)
+    }
+
+    /// Changes the swarm; [`refresh`](Self::refresh) then finds its blocks. Returns the directory of the previous swarm,
+    /// unless a read or a write still uses it. Dropping a directory keeps its blocks, unless it is temporary.
+    pub fn set_swarm(&self, swarm: Option<SwarmId>) -> Option<SwarmBlocks> {
+        let mut state = self.state();
+        let had_swarm = std::mem::replace(&mut state.swarm, swarm).is_some();
+        let has_files = matches!(self.location, BlockLocation::Kept(_));
+        let previous = state.reset(if has_files { BlockAccess::Unread } else { BlockAccess::Open });
+        drop(state);
+        if had_swarm {
+            *lock(&self.scratch) = None;
+        }
+        previous.and_then(Arc::into_inner)
+    }
+
+    /// Reads the swarm's directory if that hasn't succeeded yet, or if it has been replaced. Also tries again the
+    /// datasets that couldn't be listed.
     ///
     /// # Errors
-    /// If the disk cannot be read. The store is then in no swarm.
-    pub fn enter(&self, swarm: SwarmId) -> Result<(), BlockError> {
-        let mut state = self.state();
-        if state.swarm == Some(swarm) {
-            return Ok(());
-        }
-        state.swarm = None;
-        state.datasets.clear();
-        state.used = 0;
-        self.blocks.store(0, Ordering::Relaxed);
-        let root = match (&self.location, &state.root) {
-            (_, Some(root)) => Some(root.path.clone()),
-            (BlockLocation::Kept(path), None) => Some(path.clone()),
-            (BlockLocation::Temporary(_), None) => None,
+    /// If the directory can't be used. The store then has no blocks.
+    pub fn refresh(&self) -> Result<(), BlockError> {
+        let directory = self.state().directory.clone();
+        let Some(directory) = directory.filter(|directory| !directory.is_stale()) else {
+            return self.open(false).map(drop);
         };
-        if let Some(root) = root.filter(|root| root.exists()) {
-            for entry in fs::read_dir(&root)? {
-                let entry = entry?;
-                let name = entry.file_name();
-                match name.to_str().and_then(|name| name.parse::<SwarmId>().ok()) {
-                    Some(_) if !entry.path().is_dir() => ignore(&entry.path(), "not a directory"),
-                    Some(found) if found == swarm => self.scan(&mut state, &entry.path())?,
-                    Some(_) => os::remove_dir_all(&entry.path())?,
-                    // Temporary files of an earlier run of the node.
-                    None if state.root.is_none() && entry.file_type()?.is_dir() => {
-                        os::remove_dir_all(&entry.path())?;
-                    }
-                    None => {}
-                }
-            }
-        }
-        state.swarm = Some(swarm);
-        Ok(())
-    }
-
-    fn scan(&self, state: &mut BlockIndex, swarm: &Path) -> io::Result<()> {
-        for entry in fs::read_dir(swarm)? {
-            let path = entry?.path();
-            let id = path.file_name().and_then(|name| name.to_str()?.parse::<DatasetId>().ok());
-            let Some(id) = id.filter(|_| path.is_dir()) else {
-                ignore(&path, "not a dataset");
-                continue;
-            };
-            let name = match read_name(&path.join(NAME_FILE)) {
-                Ok(name) => name,
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    // The node ended while writing the dataset's first block.
-                    os::remove_dir_all(&path)?;
-                    continue;
-                }
-                Err(error) => {
-                    ignore(&path, &format!("the name of its dataset cannot be read: {error}"));
-                    continue;
-                }
-            };
-            let mut held = DatasetBlocks { name, blocks: BTreeMap::new() };
-            for entry in fs::read_dir(&path)? {
-                let path = entry?.path();
-                if !path.is_file() {
-                    ignore(&path, "not a regular file");
-                    continue;
-                }
-                let Some(name) = path.file_name().and_then(|name| name.to_str()) else { continue };
-                if let Ok(number) = name.parse::<u32>() {
-                    match read_header(&path) {
-                        Ok(header) => {
-                            state.used += u64::from(header.0);
-                            held.blocks.insert(number, header);
-                        }
-                        Err(error) if os::PATIENCE.is_held(&error) => return Err(error),
-                        Err(error) => {
-                            crate::log::warn!(%error, path = %path.display(), "a block is damaged");
-                            os::remove_file(&path)?;
-                        }
-                    }
-                } else if name.ends_with(TEMP_SUFFIX) {
-                    os::remove_file(&path)?;
-                }
-            }
-            self.blocks.fetch_add(held.blocks.len(), Ordering::Relaxed);
-            state.datasets.insert(id, held);
+        let unlisted = |(id, dataset): (&DatasetId, &StoredDataset)| dataset.is_unlisted.then_some(*id);
+        let unlisted: Vec<_> =
+            self.with_index(|index| index.datasets().iter().filter_map(unlisted).collect());
+        for id in unlisted {
+            let _exclusive = self.exclusive();
+            let found = directory.scan(id);
+            self.change(&directory, |index| match found {
+                Some(dataset) if dataset.is_unlisted => {}
+                Some(dataset) => index.insert_dataset(id, dataset),
+                None => drop(index.remove_dataset(id)),
+            });
         }
         Ok(())
     }
 
-    /// Stores a block. Storing the same block again is no error.
+    /// Opens and reads the swarm's directory. `None`: it doesn't exist, and is not to be created.
+    fn open(&self, creates: bool) -> Result<Option<Arc<SwarmBlocks>>, BlockError> {
+        let _exclusive = self.exclusive();
+        let (swarm, known, is_first) = {
+            let state = self.state();
+            (
+                state.swarm.ok_or(BlockError::NoSwarm)?,
+                state.directory.clone(),
+                state.access == BlockAccess::Unread,
+            )
+        };
+        match known {
+            // Another thread has opened it meanwhile.
+            Some(known) if !known.is_stale() => return Ok(Some(known)),
+            Some(_) => drop(self.state().reset(BlockAccess::Unread)),
+            None => {}
+        }
+        let directory = match &self.location {
+            BlockLocation::Kept(root) => {
+                if is_first {
+                    temporary::remove_abandoned(root);
+                }
+                if creates {
+                    SwarmBlocks::create(root, swarm)?;
+                }
+                SwarmBlocks::open(root, swarm)
+            }
+            BlockLocation::Temporary(parent) if creates => Ok(Some(SwarmBlocks::temporary(parent, swarm)?)),
+            BlockLocation::Temporary(_) => Ok(None),
+        };
+        let scanned = directory.and_then(|directory| {
+            let ids = directory.as_ref().map_or(Ok(Vec::new()), SwarmBlocks::list)?;
+            let scan = |id| Some((id, directory.as_ref()?.scan(id)?));
+            let datasets: Vec<_> = ids.into_iter().filter_map(scan).collect();
+            Ok((directory.map(Arc::new), datasets))
+        });
+        let mut state = self.state();
+        if state.swarm != Some(swarm) {
+            return Err(BlockError::NoSwarm);
+        }
+        state.access = match &scanned {
+            Ok(_) => BlockAccess::Open,
+            Err(error @ BlockError::Shared(_)) => BlockAccess::Shared(error.to_string().into()),
+            Err(error) => {
+                BlockAccess::Failed(format!("the directory of blocks can't be read: {error}").into())
+            }
+        };
+        let (directory, datasets) = scanned?;
+        for (id, dataset) in datasets {
+            state.index.insert_dataset(id, dataset);
+        }
+        state.directory.clone_from(&directory);
+        Ok(directory)
+    }
+
+    fn directory_for_writing(&self) -> Result<Arc<SwarmBlocks>, BlockError> {
+        let known = self.state().directory.clone();
+        known.map_or_else(|| self.open(true)?.ok_or(BlockError::NoSwarm), Ok)
+    }
+
+    /// Stores a block. Storing the same block again is no error, and replaces a copy with a flaw.
     ///
     /// # Errors
     /// The block was not stored.
     pub fn put(&self, block: BlockId, name: &[u8], checksum: u32, bytes: &[u8]) -> Result<(), BlockError> {
-        let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-        if bytes.len() > MAX_BLOCK_BYTES || crc32c::crc32c(bytes) != checksum {
+        let header = Header::of(bytes);
+        if bytes.len() > MAX_BLOCK_BYTES || header.checksum != checksum {
             return Err(BlockError::Mismatch);
         }
-        let (root, swarm) = {
+        let directory = self.directory_for_writing()?;
+        let _shared = self.shared();
+        let has_name = {
             let mut state = self.state();
-            let swarm = state.swarm.ok_or(BlockError::NoSwarm)?;
-            match state.datasets.get(&block.dataset).and_then(|held| held.blocks.get(&block.number)) {
-                Some(known) if *known == (length, checksum) => return Ok(()),
+            let stored = state.index.get(block);
+            match stored.filter(|stored| stored.flaw.is_none()) {
+                Some(stored) if stored.header == Some(header) => {
+                    state.index.keep(block.dataset);
+                    return Ok(());
+                }
                 Some(_) => return Err(BlockError::Mismatch),
                 None => {}
             }
-            if state.used + u64::from(length) > self.budget {
+            let replaced = stored.and_then(|stored| stored.header).map_or(0, |header| header.length);
+            if !self.has_room(&state, header.length.saturating_sub(replaced).into()) {
                 return Err(BlockError::Full);
             }
-            let root = self.root(&mut state)?;
-            state.used += u64::from(length);
-            (root, swarm)
+            state.reserved += u64::from(header.length);
+            state.writing += 1;
+            let dataset = state.index.datasets().get(&block.dataset);
+            stored.is_none() && dataset.is_some_and(|dataset| dataset.name.as_deref() == Some(name))
         };
-        let written = self.write(&root.path.join(swarm.to_string()), block, name, checksum, bytes);
+        let named = if has_name { Ok(()) } else { directory.write_name(block.dataset, name) };
+        let written = named.and_then(|()| directory.write_block(block, header, bytes));
+        let noted = written.map(|()| self.change(&directory, |index| index.insert(block, name, header)));
         let mut state = self.state();
-        let is_new = written.is_ok() && {
-            let held = state.datasets.entry(block.dataset).or_default();
-            held.name = name.to_vec();
-            held.blocks.insert(block.number, (length, checksum)).is_none()
-        };
-        if is_new {
-            self.blocks.fetch_add(1, Ordering::Relaxed);
-        } else {
-            state.used = state.used.saturating_sub(u64::from(length));
-        }
-        match written {
-            Err(error) if is_full(&error) => Err(BlockError::Full),
-            result => Ok(result?),
-        }
+        state.reserved -= u64::from(header.length);
+        state.writing -= 1;
+        noted?.ok_or(BlockError::NoSwarm)
     }
 
-    fn write(
-        &self,
-        swarm: &Path,
-        block: BlockId,
-        name: &[u8],
-        checksum: u32,
-        bytes: &[u8],
-    ) -> io::Result<()> {
-        let directory = swarm.join(block.dataset.to_string());
-        if !directory.join(NAME_FILE).exists() {
-            private::make_directory(&directory)?;
-            self.replace(&directory, NAME_FILE, &[name], self.is_kept())?;
-            for parent in [Some(swarm), swarm.parent()].into_iter().flatten() {
-                self.sync(parent)?;
-            }
-        }
-        let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-        let mut header = [0; HEADER_BYTES];
-        header[..4].copy_from_slice(&MAGIC);
-        header[4..8].copy_from_slice(&checksum.to_le_bytes());
-        header[8..].copy_from_slice(&length.to_le_bytes());
-        let is_synced = self.is_kept() && !block.dataset.is_scratch();
-        self.replace(&directory, &block.number.to_string(), &[&header, bytes], is_synced)
-    }
-
-    /// Replaces a file atomically, and durably if it `is_synced`.
-    fn replace(&self, directory: &Path, name: &str, parts: &[&[u8]], is_synced: bool) -> io::Result<()> {
-        let write = self.writes.fetch_add(1, Ordering::Relaxed);
-        let unfinished = directory.join(format!("{name}.{write}{TEMP_SUFFIX}"));
-        let written = (|| {
-            let mut file = File::create(&unfinished)?;
-            for part in parts {
-                file.write_all(part)?;
-            }
-            if is_synced {
-                file.sync_data()?;
-            }
-            os::rename(&unfinished, &directory.join(name))
-        })();
-        if written.is_err() {
-            // It may not exist.
-            let _ = os::remove_file(&unfinished);
-        }
-        written?;
-        if is_synced { self.sync(directory) } else { Ok(()) }
-    }
-
-    fn sync(&self, directory: &Path) -> io::Result<()> {
-        if self.is_kept() { os::sync_dir(directory) } else { Ok(()) }
-    }
-
-    fn is_kept(&self) -> bool {
-        matches!(self.location, BlockLocation::Kept(_))
-    }
-
-    /// The checksum and the bytes of a block.
+    /// Finds out whether a block of this length could be stored.
     ///
     /// # Errors
-    /// [`BlockError::Damaged`]: the block is no longer stored.
+    /// As [`put`](Self::put) would fail.
+    pub fn probe(&self, length: u32) -> Result<(), BlockError> {
+        if !self.has_room(&self.state(), length.into()) {
+            return Err(BlockError::Full);
+        }
+        Ok(self.directory_for_writing()?.probe(length)?)
+    }
+
+    /// The checksum and the bytes of a block. It tries the file even if the last read has failed.
+    ///
+    /// # Errors
+    /// Unless it is [`BlockError::NotHeld`], the block no longer counts as held. Its file stays.
     pub fn get(&self, block: BlockId) -> Result<(u32, Bytes), BlockError> {
-        let (path, known) = {
+        let (directory, stored) = {
             let state = self.state();
-            let held = state.datasets.get(&block.dataset).ok_or(BlockError::NotHeld)?;
-            let known = *held.blocks.get(&block.number).ok_or(BlockError::NotHeld)?;
-            (path_of(&state, &self.location, block).ok_or(BlockError::NotHeld)?, known)
+            state.directory.clone().zip(state.index.get(block)).ok_or(BlockError::NotHeld)?
         };
-        let name_of = |id| self.state().datasets.get(&id).map(|held| held.name.clone());
-        match read(&path, known) {
-            Ok(bytes) => Ok((known.1, bytes)),
-            Err(error) if os::PATIENCE.is_held(&error) => Err(error.into()),
-            Err(error) => {
-                let name = name_of(block.dataset).unwrap_or_default();
-                self.remove(block);
-                Err(BlockError::Damaged { why: error.to_string(), name })
-            }
-        }
-    }
-
-    /// Which of these blocks are stored. Does not read them.
-    pub fn held(&self, blocks: &[BlockId]) -> Vec<bool> {
-        let state = self.state();
-        let is_held = |block: &BlockId| {
-            state.datasets.get(&block.dataset).is_some_and(|held| held.blocks.contains_key(&block.number))
-        };
-        blocks.iter().map(is_held).collect()
-    }
-
-    /// The datasets with at least one block here, and their names.
-    pub fn datasets(&self) -> Vec<(DatasetId, Vec<u8>)> {
-        let state = self.state();
-        state.datasets.iter().map(|(id, held)| (*id, held.name.clone())).collect()
-    }
-
-    /// The numbers of a dataset's blocks that are stored here.
-    pub fn numbers(&self, dataset: DatasetId) -> Vec<u32> {
-        let state = self.state();
-        state.datasets.get(&dataset).map(|held| held.blocks.keys().copied().collect()).unwrap_or_default()
-    }
-
-    /// The next stored block after this one, by dataset and number; for `None`, the first.
-    pub fn next_after(&self, block: Option<BlockId>) -> Option<BlockId> {
-        let state = self.state();
-        let from = block.map_or(DatasetId(0), |block| block.dataset);
-        state.datasets.range(from..).find_map(|(dataset, held)| {
-            let last = block.filter(|block| block.dataset == *dataset).map(|block| block.number);
-            let first = last.map_or(Bound::Unbounded, Bound::Excluded);
-            let (number, _) = held.blocks.range((first, Bound::Unbounded)).next()?;
-            Some(BlockId { dataset: *dataset, number: *number })
-        })
-    }
-
-    /// Removes a block.
-    pub fn remove(&self, block: BlockId) {
-        let mut state = self.state();
-        let path = path_of(&state, &self.location, block);
-        let Some(held) = state.datasets.get_mut(&block.dataset) else { return };
-        let Some((length, _)) = held.blocks.remove(&block.number) else { return };
-        let is_last = held.blocks.is_empty();
-        state.used = state.used.saturating_sub(u64::from(length));
-        self.blocks.fetch_sub(1, Ordering::Relaxed);
-        // Under the lock, so that no other thread writes the block again first. If removing fails, the next start finds
-        // the file.
-        if let Some(path) = path {
-            let _ = os::remove_file(&path);
-        }
-        drop(state);
-        if is_last {
-            self.remove_dataset_if(block.dataset, |held| held.blocks.is_empty());
-        }
-    }
-
-    /// Removes all blocks of a dataset.
-    pub fn remove_dataset(&self, dataset: DatasetId) {
-        self.remove_dataset_if(dataset, |_| true);
-    }
-
-    fn remove_dataset_if(&self, dataset: DatasetId, condition: impl Fn(&DatasetBlocks) -> bool) {
-        let mut state = self.state();
-        if !state.datasets.get(&dataset).is_some_and(condition) {
-            return;
-        }
-        let path = path_of(&state, &self.location, BlockId { dataset, number: 0 });
-        let Some(held) = state.datasets.remove(&dataset) else { return };
-        let bytes: u64 = held.blocks.values().map(|(length, _)| u64::from(*length)).sum();
-        state.used = state.used.saturating_sub(bytes);
-        self.blocks.fetch_sub(held.blocks.len(), Ordering::Relaxed);
-        if let Some(directory) = path.as_deref().and_then(Path::parent) {
-            let _ = os::remove_dir_all(directory);
-        }
-    }
-
-    fn state(&self) -> MutexGuard<'_, BlockIndex> {
-        lock(&self.state)
-    }
-
-    fn root(&self, state: &mut BlockIndex) -> io::Result<Arc<BlockDir>> {
-        if let Some(root) = &state.root {
-            return Ok(Arc::clone(root));
-        }
-        let root = Arc::new(match &self.location {
-            BlockLocation::Kept(path) => {
-                private::make_directory(path)?;
-                BlockDir { path: path.clone(), temporary: None }
-            }
-            BlockLocation::Temporary(parent) => temporary(parent)?,
+        let read = file::read(&directory.block_path(block), stored.header);
+        let result = read.as_ref().map(|(header, _)| *header).map_err(file::flaw_of);
+        let is_stored = self.change(&directory, |index| {
+            index.note_read(block, result);
+            index.get(block).is_some()
         });
-        state.root = Some(Arc::clone(&root));
-        Ok(root)
+        match read {
+            Ok((header, bytes)) => Ok((header.checksum, bytes)),
+            // It was deleted during the read.
+            Err(_) if is_stored != Some(true) => Err(BlockError::NotHeld),
+            Err(error) if result == Err(Flaw::Damaged) => Err(BlockError::Damaged(error.to_string())),
+            Err(error) => Err(BlockError::Io(error)),
+        }
+    }
+
+    /// Records that a dataset is sealed under this name. Without that record, its blocks are only freed later, so a
+    /// failure is no error.
+    pub fn note_sealed(&self, id: DatasetId, name: &[u8]) {
+        let _shared = self.shared();
+        let (directory, has_name) = {
+            let state = self.state();
+            let Some((directory, dataset)) = state.directory.clone().zip(state.index.datasets().get(&id))
+            else {
+                return;
+            };
+            (directory, dataset.name.as_deref() == Some(name))
+        };
+        if !has_name {
+            let _ = directory.write_name(id, name);
+        }
+        let _ = directory.write_sealed(id);
+        self.change(&directory, |index| index.note_sealed(id, name));
+    }
+
+    /// Deletes a block after `remove` has taken it from the index: [`BlockIndex::remove`] or
+    /// [`BlockIndex::remove_unused`].
+    pub fn remove(&self, block: BlockId, remove: fn(&mut BlockIndex, BlockId)) {
+        let _exclusive = self.exclusive();
+        let Some(directory) = self.state().directory.clone() else { return };
+        let is_last = self.change(&directory, |index| {
+            index.get(block)?;
+            remove(index, block);
+            Some(!index.datasets().contains_key(&block.dataset))
+        });
+        match is_last.flatten() {
+            Some(true) => directory.remove_dataset(block.dataset, [block.number]),
+            Some(false) => directory.remove_block(block),
+            None => {}
+        }
+    }
+
+    /// Deletes the blocks of a dataset if `remove` takes it from the index: [`BlockIndex::remove_dataset`] or
+    /// [`BlockIndex::expire`].
+    pub fn remove_dataset(
+        &self,
+        id: DatasetId,
+        remove: impl FnOnce(&mut BlockIndex) -> Option<StoredDataset>,
+    ) {
+        let _exclusive = self.exclusive();
+        let Some(directory) = self.state().directory.clone() else { return };
+        if let Some(dataset) = self.change(&directory, remove).flatten() {
+            directory.remove_dataset(id, dataset.blocks.into_keys());
+        }
     }
 
     /// Reserves part of the limit for other files of the node. `false`: too little is left.
     pub fn reserve(&self, bytes: u64) -> bool {
         let mut state = self.state();
-        let fits = state.used + bytes <= self.budget;
+        let fits = self.has_room(&state, bytes);
         if fits {
-            state.used += bytes;
+            state.reserved += bytes;
         }
         fits
     }
@@ -469,67 +405,50 @@ impl BlockStore {
     /// Releases [reserved](Self::reserve) bytes.
     pub fn release(&self, bytes: u64) {
         let mut state = self.state();
-        state.used = state.used.saturating_sub(bytes);
+        state.reserved = state.reserved.saturating_sub(bytes);
     }
 
-    /// A directory for other files of the node, beside the blocks. Each call empties it.
+    /// A temporary directory for the runs of jobs, on the disk of the blocks.
     ///
     /// # Errors
     /// If the directory cannot be created.
-    pub fn scratch(&self, name: &str) -> io::Result<PathBuf> {
-        let path = self.root(&mut self.state())?.path.join(name);
-        if path.exists() {
-            os::remove_dir_all(&path)?;
-        }
+    pub fn scratch(&self) -> io::Result<PathBuf> {
+        let (BlockLocation::Kept(parent) | BlockLocation::Temporary(parent)) = &self.location;
+        let mut scratch = lock(&self.scratch);
+        let directory = match &mut *scratch {
+            Some(known) => known,
+            none => {
+                private::make_directory(parent)?;
+                none.insert(TemporaryDir::create_in(parent)?)
+            }
+        };
+        let path = directory.path().join("runs");
         private::make_directory(&path)?;
         Ok(path)
     }
-}
 
-fn path_of(state: &BlockIndex, location: &BlockLocation, block: BlockId) -> Option<PathBuf> {
-    let root = match (&state.root, location) {
-        (Some(root), _) => &root.path,
-        (None, BlockLocation::Kept(path)) => path,
-        (None, BlockLocation::Temporary(_)) => return None,
-    };
-    let swarm = root.join(state.swarm?.to_string());
-    Some(swarm.join(block.dataset.to_string()).join(block.number.to_string()))
-}
-
-/// Creates a directory for this store alone, and removes those of killed nodes.
-fn temporary(parent: &Path) -> io::Result<BlockDir> {
-    for entry in fs::read_dir(parent)? {
-        let path = entry?.path();
-        let is_one =
-            path.file_name().and_then(|name| name.to_str()).is_some_and(|n| n.starts_with(TEMPORARY));
-        let lock = path.join(LOCK_FILE);
-        // The directory may be another user's, so a refusal is final.
-        if is_one
-            && lock.is_file()
-            && let Ok(lock) = File::open(lock)
-            && lock.try_lock().is_ok()
-        {
-            let _ = os::remove_locked_dir(&path, lock);
-        }
+    fn has_room(&self, state: &State, bytes: u64) -> bool {
+        state.index.bytes() + state.reserved + bytes <= self.budget
     }
-    for _ in 0..TRIES {
-        let path = parent.join(format!("{TEMPORARY}{:016x}", rand::random::<u64>()));
-        if path.exists() {
-            continue;
-        }
-        private::make_directory(&path)?;
-        let lock = File::create(path.join(LOCK_FILE))?;
-        // Another node may just have removed it as abandoned.
-        if lock.try_lock().is_ok() {
-            return Ok(BlockDir { path, temporary: Some(lock) });
-        }
-    }
-    Err(io::Error::other("no directory for blocks can be made"))
-}
 
-/// Logs that a foreign file is ignored.
-fn ignore(path: &Path, why: &str) {
-    crate::log::warn!(path = %path.display(), "ignored in the directory of blocks: {why}");
+    /// Changes the index, unless it is that of another directory by now.
+    fn change<T>(&self, directory: &Arc<SwarmBlocks>, work: impl FnOnce(&mut BlockIndex) -> T) -> Option<T> {
+        let mut state = self.state();
+        state.directory.as_ref().filter(|current| Arc::ptr_eq(current, directory))?;
+        Some(work(&mut state.index))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        lock(&self.state)
+    }
+
+    fn shared(&self) -> RwLockReadGuard<'_, ()> {
+        self.files.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn exclusive(&self) -> RwLockWriteGuard<'_, ()> {
+        self.files.write().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 #[cfg(test)]

@@ -1,3 +1,9 @@
+use std::fs::{self, File};
+use std::path::Path;
+
+use super::directory::NAME_FILE;
+use super::file::HEADER_BYTES;
+use super::temporary::{LOCK_FILE, PREFIX};
 use super::*;
 
 const SWARM: SwarmId = SwarmId(7);
@@ -8,8 +14,19 @@ fn block(dataset: u128, number: u32) -> BlockId {
 
 fn kept(directory: &Path) -> BlockStore {
     let store = BlockStore::new(BlockLocation::Kept(directory.join("blocks")), 1000);
-    store.enter(SWARM).unwrap();
+    store.set_swarm(Some(SWARM));
+    store.refresh().unwrap();
     store
+}
+
+fn holds(store: &BlockStore, id: BlockId) -> bool {
+    store.with_index(|index| index.holds(id))
+}
+
+/// The names of the datasets, and the numbers of their blocks.
+fn contents(store: &BlockStore) -> Vec<(Option<Vec<u8>>, Vec<u32>)> {
+    let of = |dataset: &StoredDataset| (dataset.name.clone(), dataset.blocks.keys().copied().collect());
+    store.with_index(|index| index.datasets().values().map(of).collect())
 }
 
 fn put(store: &BlockStore, id: BlockId, bytes: &[u8]) -> Result<(), BlockError> {
@@ -35,29 +52,125 @@ fn blocks_survive_a_restart() {
     fs::write(file(directory.path(), block(1, 3)).with_extension("4.tmp"), b"half").unwrap();
     fs::create_dir(file(directory.path(), block(2, 0)).parent().unwrap()).unwrap();
     let store = kept(directory.path());
-    assert_eq!((store.count(), store.used()), (2, 11));
+    assert_eq!((store.status(), store.used()), ((BlockAccess::Open, 2), 11));
     assert_eq!(store.get(block(1, 9)).unwrap().1, &b"second"[..]);
-    assert_eq!(store.datasets(), [(DatasetId(1), b"name".to_vec())]);
-    assert_eq!(store.numbers(DatasetId(1)), [0, 9]);
-    assert_eq!(store.held(&[block(1, 0), block(1, 1), block(2, 0)]), [true, false, false]);
-    let after = |block| store.next_after(Some(block));
-    assert_eq!((store.next_after(None), after(block(0, 5))), (Some(block(1, 0)), Some(block(1, 0))));
-    assert_eq!((after(block(1, 0)), after(block(1, 9))), (Some(block(1, 9)), None));
-    store.remove(block(1, 0));
-    store.remove_dataset(DatasetId(1));
-    assert_eq!((store.count(), store.used(), store.datasets().len()), (0, 0, 0));
-    assert!(!file(directory.path(), block(1, 9)).parent().unwrap().exists());
-    // Entering another swarm removes the blocks of the previous one.
+    assert_eq!(contents(&store), [(Some(b"name".to_vec()), vec![0, 9])]);
+    assert_eq!([block(1, 0), block(1, 1), block(2, 0)].map(|id| holds(&store, id)), [true, false, false]);
+    let after = |block| store.with_index(|index| index.next_after(block));
+    assert_eq!((after(None), after(Some(block(0, 5)))), (Some(block(1, 0)), Some(block(1, 0))));
+    assert_eq!((after(Some(block(1, 0))), after(Some(block(1, 9)))), (Some(block(1, 9)), None));
+    store.remove(block(1, 0), BlockIndex::remove);
+    store.note_sealed(DatasetId(1), b"name");
+    store.remove_dataset(DatasetId(1), |index| index.remove_dataset(DatasetId(1)));
+    assert_eq!((store.status().1, store.used(), contents(&store).len()), (0, 0, 0));
+    for id in [block(1, 9), block(2, 0)] {
+        assert!(!file(directory.path(), id).parent().unwrap().exists());
+    }
+}
+
+#[test]
+fn only_the_own_files_of_a_swarm_that_was_given_up_are_deleted() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path().join("blocks");
+    let store = kept(directory.path());
     put(&store, block(1, 0), b"first").unwrap();
-    store.enter(SwarmId(8)).unwrap();
+    put(&store, block(2, 0), b"second").unwrap();
+    let dataset = file(directory.path(), block(2, 0)).with_file_name("");
+    let foreign =
+        ["photos/1", "lost+found/1", "runs/1", "roundtable-blocks-old/lock"].map(|name| root.join(name));
+    let foreign = [&foreign[..], &["notes.tmp", "007", "1.2.3.tmp"].map(|name| dataset.join(name))].concat();
+    for path in &foreign {
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, b"mine").unwrap();
+    }
+    // Neither a start in another swarm nor a job deletes anything.
+    drop(store);
+    let store = BlockStore::new(BlockLocation::Kept(root.clone()), 1000);
+    store.set_swarm(Some(SwarmId(8)));
+    store.refresh().unwrap();
+    store.scratch().unwrap();
     assert!(matches!(store.get(block(1, 0)), Err(BlockError::NotHeld)));
-    assert!(!file(directory.path(), block(1, 0)).exists());
+    assert_eq!(swarms_with_blocks(&root, |_| true).len(), 1);
+    store.set_swarm(Some(SWARM));
+    store.refresh().unwrap();
+    assert_eq!(store.status().1, 2);
+
+    store.set_swarm(None).unwrap().delete();
+    assert!(!file(directory.path(), block(1, 0)).parent().unwrap().exists());
+    assert!(!file(directory.path(), block(2, 0)).exists());
+    for path in &foreign {
+        assert!(path.exists(), "{} is gone", path.display());
+    }
+}
+
+#[test]
+fn a_second_running_node_stores_no_blocks_in_the_same_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    let (first, second) = (kept(directory.path()), kept(directory.path()));
+    put(&first, block(1, 0), b"first").unwrap();
+    assert!(matches!(put(&second, block(1, 1), b"second"), Err(BlockError::Shared(_))));
+    assert!(matches!(second.status(), (BlockAccess::Shared(_), 0)));
+    assert!(second.set_swarm(None).is_none(), "it could delete the other's blocks");
+    // Another swarm has its own files.
+    second.set_swarm(Some(SwarmId(8)));
+    put(&second, block(1, 1), b"second").unwrap();
+    assert_ne!(first.scratch().unwrap(), second.scratch().unwrap());
+    drop(first);
+    second.set_swarm(Some(SWARM));
+    second.refresh().unwrap();
+    assert!(holds(&second, block(1, 0)));
+}
+
+#[test]
+fn a_block_that_cannot_be_opened_stays_and_counts_again_after_a_read() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = kept(directory.path());
+    put(&store, block(1, 0), b"first").unwrap();
+    let stamp = store.with_index(|index| index.stamp());
+    let (path, away) = (file(directory.path(), block(1, 0)), directory.path().join("away"));
+    fs::rename(&path, &away).unwrap();
+    assert!(matches!(store.get(block(1, 0)), Err(BlockError::Io(_))));
+    assert!(!holds(&store, block(1, 0)) && store.with_index(|index| index.stamp().losses) != stamp.losses);
+    fs::rename(&away, &path).unwrap();
+    assert_eq!(store.get(block(1, 0)).unwrap().1, &b"first"[..]);
+    assert!(holds(&store, block(1, 0)));
+}
+
+#[test]
+fn a_start_keeps_damaged_blocks_and_those_without_a_name() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = kept(directory.path());
+    put(&store, block(1, 0), b"first").unwrap();
+    put(&store, block(2, 0), b"second").unwrap();
+    drop(store);
+    fs::write(file(directory.path(), block(1, 0)), b"short").unwrap();
+    fs::remove_file(file(directory.path(), block(2, 0)).with_file_name(NAME_FILE)).unwrap();
+    let store = kept(directory.path());
+    assert_eq!(contents(&store), [(Some(b"name".to_vec()), vec![0]), (None, vec![0])]);
+    assert!(!holds(&store, block(1, 0)) && file(directory.path(), block(1, 0)).exists());
+    assert_eq!(store.get(block(2, 0)).unwrap().1, &b"second"[..]);
+}
+
+#[cfg(unix)]
+#[test]
+fn a_link_to_a_disk_that_is_not_mounted_is_no_empty_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    let [root, disk, away] = ["blocks", "disk", "away"].map(|name| directory.path().join(name));
+    fs::create_dir(&disk).unwrap();
+    std::os::unix::fs::symlink(&disk, root).unwrap();
+    let store = kept(directory.path());
+    put(&store, block(1, 0), b"first").unwrap();
+    fs::rename(&disk, &away).unwrap();
+    assert!(store.refresh().is_err() && matches!(store.status(), (BlockAccess::Failed(_), 0)));
+    fs::rename(&away, &disk).unwrap();
+    store.refresh().unwrap();
+    assert!(holds(&store, block(1, 0)));
 }
 
 #[test]
 fn damaged_blocks_are_never_returned() {
     type Harm = fn(&Path);
-    let harms: [Harm; 4] = [
+    let harms: [Harm; 3] = [
         |path| {
             let mut bytes = fs::read(path).unwrap();
             bytes[HEADER_BYTES + 2] ^= 1;
@@ -65,15 +178,14 @@ fn damaged_blocks_are_never_returned() {
         },
         |path| File::options().write(true).open(path).unwrap().set_len(14).unwrap(),
         |path| fs::write(path, [fs::read(path).unwrap(), vec![0]].concat()).unwrap(),
-        |path| fs::remove_file(path).unwrap(),
     ];
     for harm in harms {
         let directory = tempfile::tempdir().unwrap();
         let store = kept(directory.path());
         put(&store, block(1, 0), b"first").unwrap();
         harm(&file(directory.path(), block(1, 0)));
-        assert!(matches!(store.get(block(1, 0)), Err(BlockError::Damaged { .. })));
-        assert!(matches!(store.get(block(1, 0)), Err(BlockError::NotHeld)));
+        assert!(matches!(store.get(block(1, 0)), Err(BlockError::Damaged(_))));
+        assert!(!holds(&store, block(1, 0)) && file(directory.path(), block(1, 0)).exists());
         put(&store, block(1, 0), b"first").unwrap();
         assert_eq!(store.get(block(1, 0)).unwrap().1, &b"first"[..]);
     }
@@ -120,15 +232,14 @@ fn foreign_files_are_ignored_and_kept() {
     }
     let file = swarm.join("notes.txt");
     fs::write(&file, b"mine").unwrap();
-    // The dataset's name tells whether its blocks are needed. Without it, the store neither uses nor removes them.
     let name = swarm.join(DatasetId(2).to_string()).join(NAME_FILE);
     fs::remove_file(&name).unwrap();
     make_pipe(&name);
 
     let root = directory.path().to_owned();
     let store = in_time(move || kept(&root));
-    assert_eq!(store.datasets(), [(DatasetId(1), b"name".to_vec())]);
-    assert_eq!((store.numbers(DatasetId(1)), store.used()), (vec![0], 5));
+    assert_eq!(contents(&store), [(Some(b"name".to_vec()), vec![0]), (None, vec![0])]);
+    assert_eq!(store.used(), 11);
     assert_eq!(store.get(block(1, 0)).unwrap().1, &b"first"[..]);
     for foreign in pipes.iter().chain(&directories).chain([&file, &name]) {
         assert!(foreign.exists(), "{} is gone", foreign.display());
@@ -146,7 +257,7 @@ fn a_block_replaced_by_a_pipe_is_damaged() {
     let path = file(directory.path(), block(1, 0));
     fs::remove_file(&path).unwrap();
     make_pipe(&path);
-    assert!(matches!(in_time(move || store.get(block(1, 0))), Err(BlockError::Damaged { .. })));
+    assert!(matches!(in_time(move || store.get(block(1, 0))), Err(BlockError::Damaged(_))));
 }
 
 #[test]
@@ -156,20 +267,22 @@ fn the_budget_is_kept() {
     put(&store, block(1, 0), &[1; 600]).unwrap();
     assert!(matches!(put(&store, block(1, 1), &[1; 401]), Err(BlockError::Full)));
     put(&store, block(1, 1), &[1; 400]).unwrap();
-    store.remove(block(1, 0));
+    assert!(matches!(store.probe(600), Err(BlockError::Full)));
+    store.remove(block(1, 0), BlockIndex::remove);
+    store.probe(600).unwrap();
     put(&store, block(1, 2), &[1; 600]).unwrap();
-    assert_eq!((store.used(), store.count()), (1000, 2));
+    assert_eq!((store.used(), store.status().1), (1000, 2));
 }
 
 #[test]
 fn a_temporary_store_cleans_up_after_itself_and_killed_ones() {
     let directory = tempfile::tempdir().unwrap();
-    let dead = directory.path().join(format!("{TEMPORARY}dead"));
+    let dead = directory.path().join(format!("{PREFIX}000000000000dead"));
     fs::create_dir(&dead).unwrap();
     fs::write(dead.join(LOCK_FILE), b"").unwrap();
     let new = || {
         let store = BlockStore::new(BlockLocation::Temporary(directory.path().to_owned()), 1000);
-        store.enter(SWARM).unwrap();
+        store.set_swarm(Some(SWARM));
         store
     };
     let (one, other) = (new(), new());

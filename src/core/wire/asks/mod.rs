@@ -3,6 +3,7 @@
 //! Each request is a struct in its own file, with its answer type and the function by which a [`Member`] answers it. To
 //! add one, write its file and add it to the list below; `Client::ask` sends it.
 
+mod block_count;
 mod copies;
 mod diagnose;
 mod grow;
@@ -28,6 +29,7 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
+pub use block_count::{BlockCount, CopyGroup, DatasetTally, MAX_COPY_GROUPS, PeerBlocks};
 pub use copies::ReplicaCopies;
 pub use diagnose::{Diagnosis, MAX_RIVALS, Rival, RivalKind};
 pub use labels::{LabelError, Labels, MAX_LABELS_BYTES};
@@ -356,4 +358,6 @@ requests! {
     verify::GetVerification,
     /// How long writes wait at the node, and what it refuses.
     load::GetLoad,
+    /// Which other members have copies of the node's blocks.
+    block_count::CountBlocks,
 }

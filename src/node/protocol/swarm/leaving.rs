@@ -41,7 +41,31 @@ pub(crate) enum StoredBlocks {
     /// Its last attempt to read their directory failed.
     Unreadable,
     /// It stores so many.
-    Counted(usize),
+    Counted { count: usize, stranded: StrandedBlocks },
+}
+
+impl StoredBlocks {
+    pub(crate) const NONE: Self =
+        Self::Counted { count: 0, stranded: StrandedBlocks { all: 0, unreadable: 0, unlisted: 0 } };
+}
+
+/// The blocks of a node that no other member has or can get.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct StrandedBlocks {
+    pub(crate) all: usize,
+    /// Those that the node can't read. The other members refuse the rest.
+    pub(crate) unreadable: usize,
+    /// Datasets whose directories can't be listed. Each counts as one unreadable block.
+    pub(crate) unlisted: usize,
+}
+
+/// When a leaving node may drop a block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Handover {
+    /// When all its replicas have it.
+    Complete,
+    /// When another member has it, and so do all replicas that can take it. The node can't stay a member.
+    Partial,
 }
 
 /// Data that no other node can take over.
@@ -55,7 +79,7 @@ pub(crate) struct StuckData {
     pub(crate) keys: usize,
     /// Blocks of datasets.
     pub(crate) blocks: usize,
-    /// Whether the directory of blocks can't be read. It may have last copies.
+    /// Whether the directory of blocks can't be read, or blocks that no other member has.
     pub(crate) has_unreadable_blocks: bool,
 }
 
@@ -137,16 +161,22 @@ impl JoinedSwarm {
         self.leaving.is_some()
     }
 
-    pub(crate) fn note_blocks(&mut self, blocks: StoredBlocks) {
-        // A node in memory has no blocks from before its start.
-        let is_known = matches!(blocks, StoredBlocks::Counted(_));
-        self.blocks = if is_known || self.durable { blocks } else { StoredBlocks::Counted(0) };
+    /// How the node hands its blocks over; `None`: it is not leaving.
+    pub(crate) fn handover(&self) -> Option<Handover> {
+        let may_stay =
+            self.leaving?.last_copies == LastCopies::Keep && !self.members.policy().has_removed(self.me);
+        Some(if may_stay { Handover::Complete } else { Handover::Partial })
     }
 
-    fn counted_blocks(&self) -> usize {
+    pub(crate) fn note_blocks(&mut self, blocks: StoredBlocks) {
+        self.blocks = blocks;
+    }
+
+    /// The number of blocks, and those that can't be handed over.
+    fn counted_blocks(&self) -> (usize, StrandedBlocks) {
         match self.blocks {
-            StoredBlocks::Counted(count) => count,
-            StoredBlocks::Unread | StoredBlocks::Unreadable => 0,
+            StoredBlocks::Counted { count, stranded } => (count + stranded.unlisted, stranded),
+            StoredBlocks::Unread | StoredBlocks::Unreadable => (0, StrandedBlocks::default()),
         }
     }
 
@@ -169,11 +199,16 @@ impl JoinedSwarm {
             stuck.without_quorum += usize::from(!group.has_quorum);
             stuck.keys += group.keys;
         }
-        // If all partitions are empty, no dataset is known, and its blocks are useless.
-        if !has_successor && (stuck.partitions > 0 || held == 0) {
-            stuck.blocks = self.counted_blocks();
+        let (count, stranded) = self.counted_blocks();
+        // If all partitions are here and empty, no dataset exists, and the blocks are useless.
+        let may_have_datasets =
+            has_successor || stuck.partitions > 0 || held < self.leaders.partition_ids().count();
+        if may_have_datasets {
+            stuck.blocks =
+                if has_successor { stranded.all } else { count }.saturating_sub(stranded.unreadable);
         }
-        stuck.has_unreadable_blocks = self.blocks == StoredBlocks::Unreadable;
+        stuck.has_unreadable_blocks =
+            self.blocks == StoredBlocks::Unreadable || may_have_datasets && stranded.unreadable > 0;
         stuck
     }
 
@@ -182,12 +217,20 @@ impl JoinedSwarm {
         if self.blocks == StoredBlocks::Unread {
             return LeaveProgress::Member;
         }
-        let held = self.replicas_held() + self.counted_blocks();
         let others = self.placement.ring().members().iter().any(|node| *node != self.me)
             || self.awaited_since_restart(now).next().is_some();
         // A removed node can't become a member again, so it waits for as long as it takes.
         let is_removed =
             self.members.policy().has_removed(self.me) && leaving.last_copies == LastCopies::Keep;
+        let (blocks, stranded) = self.counted_blocks();
+        // A removed node keeps its stranded blocks on its disk, and has them when it joins again.
+        let given_up = match leaving.last_copies {
+            LastCopies::Keep if !is_removed => 0,
+            LastCopies::End => stranded.unreadable,
+            LastCopies::Keep | LastCopies::Discard => stranded.all,
+        };
+        let held = self.replicas_held() + blocks.saturating_sub(given_up);
+        let is_refused = !is_removed && leaving.last_copies == LastCopies::Keep && stranded.unreadable > 0;
         if leaving.has_pools && held == 0 {
             self.leaving = Some(Leaving { awaits_pools: true, ..leaving });
             return LeaveProgress::Member;
@@ -198,7 +241,7 @@ impl JoinedSwarm {
             self.outputs.push_back(Output::Event(NodeEvent::Removed));
             return LeaveProgress::Ended;
         }
-        if is_removed || held > 0 && others && !self.is_stuck_for_long(leaving, now) {
+        if is_removed || held > 0 && others && !is_refused && !self.is_stuck_for_long(leaving, now) {
             if leaving.reported != held {
                 self.leaving = self.leaving.map(|leaving| Leaving { reported: held, ..leaving });
                 self.outputs.push_back(Output::Event(NodeEvent::Draining { remaining: held }));
@@ -232,9 +275,12 @@ impl JoinedSwarm {
 
     /// Whether nothing could be handed over for as long as a dead member keeps its position on the ring.
     fn is_stuck_for_long(&mut self, leaving: Leaving, now: Timestamp) -> bool {
+        let (blocks, stranded) = self.counted_blocks();
+        let blocks_move = stranded.all == 0 || stranded.all < blocks;
         let mut held = self.groups().peekable();
         let moves = self.members.has_successor(&self.peers)
-            && (held.peek().is_none() || held.any(|group| group.has_quorum && !is_stranded(&group)));
+            && (held.peek().is_none() && blocks_move
+                || held.any(|group| group.has_quorum && !is_stranded(&group)));
         drop(held);
         let stuck_since = if moves { None } else { leaving.stuck_since.or(Some(now)) };
         self.leaving = self.leaving.map(|leaving| Leaving { stuck_since, ..leaving });

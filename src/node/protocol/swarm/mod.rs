@@ -47,7 +47,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-pub(crate) use leaving::StoredBlocks;
+pub(crate) use leaving::{Handover, StoredBlocks, StrandedBlocks};
 pub(super) use leaving::{LastCopies, LeaveProgress};
 pub(super) use older::Translation;
 pub(crate) use placement::{MemberNotes, RememberedMember};
@@ -208,7 +208,7 @@ impl JoinedSwarm {
             start_phase: StartPhase::Joining,
             verifier: Verifier::new(me, id, now),
             undecided: None,
-            blocks: StoredBlocks::Counted(0),
+            blocks: StoredBlocks::NONE,
             older_clients_until: Timestamp::ZERO,
             warnings: WarningLimiter::default(),
             leaving: None,

@@ -1,6 +1,6 @@
 //! Reads idle blocks slowly, to find damage while other replicas can still repair it.
 //!
-//! [`Blocks::get`] deletes a damaged block and has it fetched from another replica. So the scrub only reads every block
+//! After a failed [`Blocks::get`], repair replaces the block from another replica. So the scrub only reads every block
 //! once per round, one at a time.
 
 use std::sync::Arc;
@@ -69,7 +69,10 @@ impl Scrub {
 
     async fn read_next(&self, rounds: &mut Rounds) {
         let store = self.blocks.store();
-        let Some(block) = rounds.next(Clock.now(), |read| store.next_after(read)) else { return };
+        let Some(block) = rounds.next(Clock.now(), |read| store.with_index(|index| index.next_after(read)))
+        else {
+            return;
+        };
         let blocks = Arc::clone(&self.blocks);
         // `get` has logged and noted any damage.
         let _ = spawn_blocking(move || drop(blocks.get(block))).await;
@@ -113,7 +116,7 @@ mod tests {
     async fn a_damaged_idle_block_is_found() {
         let directory = tempfile::tempdir().unwrap();
         let blocks = Blocks::new(BlockStore::new(BlockLocation::Kept(directory.path().join("blocks")), 1000));
-        blocks.store().enter(SWARM).unwrap();
+        blocks.set_swarm(Some(SWARM));
         for number in 0..3 {
             let bytes = [b'x'; 100];
             blocks.store().put(block(1, number), b"name", crc32c::crc32c(&bytes), &bytes).unwrap();
@@ -126,11 +129,10 @@ mod tests {
 
         let scrub = Scrub { blocks: Arc::clone(&blocks), stop: CancellationToken::new() };
         let mut rounds = Rounds::Rest { until: Timestamp::ZERO };
-        for damaged in [vec![], vec![block(1, 1)], vec![]] {
+        let all = [0, 1, 2].map(|number| block(1, number));
+        for held in [[true, true, true], [true, false, true], [true, false, true]] {
             scrub.read_next(&mut rounds).await;
-            // Noted for a fetch from another replica.
-            assert_eq!(blocks.damaged().into_keys().collect::<Vec<_>>(), damaged);
+            assert_eq!(blocks.store().with_index(|index| index.held(&all)), held);
         }
-        assert_eq!(blocks.store().numbers(DatasetId(1)), [0, 2]);
     }
 }

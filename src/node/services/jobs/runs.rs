@@ -31,15 +31,11 @@ const JOB_TTL: Duration = Duration::from_secs(300);
 pub(super) const WRITE_BYTES: usize = 256 * 1024;
 /// Bytes to reserve at once, from the limit for blocks, for a run of unknown length.
 const RESERVED_BYTES: u64 = 1024 * 1024;
-/// The directory of runs, beside the blocks.
-const RUNS: &str = "runs";
 
 /// The runs of all jobs.
 pub(super) struct Runs {
     store: Arc<BlockStore>,
     jobs: Mutex<BTreeMap<JobId, JobRuns>>,
-    /// The directory, once there was a run.
-    directory: Mutex<Option<PathBuf>>,
     files: AtomicU64,
 }
 
@@ -74,7 +70,7 @@ pub(super) struct RequestedPart {
 impl Runs {
     /// Runs that share the limit of this store.
     pub(super) fn new(store: Arc<BlockStore>) -> Self {
-        Self { store, jobs: Mutex::default(), directory: Mutex::default(), files: AtomicU64::new(0) }
+        Self { store, jobs: Mutex::default(), files: AtomicU64::new(0) }
     }
 
     /// Registers a task with its job.
@@ -186,7 +182,7 @@ impl Runs {
     /// Creates an empty run. Blocks the thread.
     pub(super) fn create(&self) -> Result<(RunFile, File), WorkError> {
         let number = self.files.fetch_add(1, Ordering::Relaxed);
-        let path = self.directory().map_err(disk)?.join(number.to_string());
+        let path = self.store.scratch().map_err(disk)?.join(number.to_string());
         // From here on, dropping `file` deletes the file and releases its reservation.
         let file = RunFile { path, parts: Vec::new(), reserved: self.reserve_nothing() };
         let out = File::create(&file.path).map_err(disk)?;
@@ -196,14 +192,6 @@ impl Runs {
     /// An empty reservation from the limit for blocks.
     pub(super) fn reserve_nothing(&self) -> Reserved {
         Reserved { store: Arc::clone(&self.store), bytes: 0, used: 0 }
-    }
-
-    fn directory(&self) -> io::Result<PathBuf> {
-        let mut directory = lock(&self.directory);
-        match &*directory {
-            Some(path) => Ok(path.clone()),
-            None => Ok(directory.insert(self.store.scratch(RUNS)?).clone()),
-        }
     }
 }
 

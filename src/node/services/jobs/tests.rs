@@ -144,7 +144,9 @@ async fn a_stream_has_the_sorted_records_and_no_node_stores_them() {
     let SortSummary { output, records, dropped, tasks, moved_bytes, .. } = summary;
     assert_eq!((output.records, output.bytes, output.blocks), (20_000, 2_000_000, 2));
     assert_eq!((records, dropped, tasks, moved_bytes), (40_000, 20_000, (3, 1), 0));
-    assert!((1..=3).all(|member| workers.members.blocks(node(member)).store().datasets().len() == 1));
+    assert!((1..=3).all(|member| {
+        workers.members.blocks(node(member)).store().with_index(|index| index.datasets().len()) == 1
+    }));
 }
 
 #[tokio::test(start_paused = true)]

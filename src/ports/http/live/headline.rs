@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use roundtable_client::health::Checkup;
-use roundtable_client::health::may_stop::{MayStop, Obstacle, one_or_two};
+use roundtable_client::health::may_stop::{MayStop, Obstacle, blocks_text, one_or_two};
 use roundtable_client::health::problems::ProblemKind;
 use roundtable_client::health::rivals::objection;
 use roundtable_client::health::verdict::Health;
@@ -14,7 +14,16 @@ use roundtable_core::id::NodeId;
 /// A level (`good`, `care` or `bad`), and a sentence. `silent` are the voters that have not answered.
 pub(super) fn headline(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> (&'static str, String) {
     let (level, sentence) = of_verdict(checkup, silent);
-    let is_grave = |kind| matches!(kind, ProblemKind::Rival | ProblemKind::Disk | ProblemKind::Memory);
+    let is_grave = |kind| {
+        matches!(
+            kind,
+            ProblemKind::Rival
+                | ProblemKind::LostDataset
+                | ProblemKind::Disk
+                | ProblemKind::Memory
+                | ProblemKind::Blocks
+        )
+    };
     let Some(problem) = checkup.problems().into_iter().find(|problem| is_grave(problem.kind)) else {
         return (level, sentence);
     };
@@ -23,8 +32,9 @@ pub(super) fn headline(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> (&'stati
     }
     match checkup.partitions_without_room() {
         _ if level == "bad" => (level, sentence),
+        0 if problem.kind == ProblemKind::LostDataset => ("bad", problem.text),
         // The verdict may warn against a stop.
-        0 if level == "care" && problem.kind == ProblemKind::Memory => {
+        0 if level == "care" && matches!(problem.kind, ProblemKind::Memory | ProblemKind::Blocks) => {
             (level, format!("{sentence}. Also, {}", problem.text))
         }
         0 => ("care", format!("Working, but {}", problem.text)),
@@ -58,6 +68,13 @@ fn of_verdict(checkup: &Checkup, silent: &BTreeSet<NodeId>) -> (&'static str, St
         }
         MayStop::Needed(Obstacle::Behind(nodes)) => {
             ("care", format!("Working, but do not stop a node yet: the replicas on {nodes} are far behind"))
+        }
+        MayStop::Needed(Obstacle::Blocks(count, _)) => (
+            "care",
+            format!("Working, but do not stop a node yet: {} still to be copied", blocks_text(count)),
+        ),
+        MayStop::Needed(Obstacle::Uncounted(nodes)) => {
+            ("care", format!("Working, but do not stop a node yet: the blocks on {nodes} are not counted"))
         }
         MayStop::Needed(Obstacle::TooLarge(count, nodes)) => {
             ("care", format!("Working, but {nodes} has no room for a replica of {}", partitions(count)))

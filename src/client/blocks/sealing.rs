@@ -1,0 +1,182 @@
+//! Keeps the blocks of an unfinished dataset alive, and seals it only if they still exist.
+//!
+//! **Problem.** Nodes repair only sealed datasets, and delete the blocks of a writer that has been silent for
+//! [`UNSEALED_TTL`]. So the first blocks of a long upload may be gone when the last one is stored.
+//!
+//! **Method.** A writer tells all members each minute that it is alive. Before it seals, it confirms that a majority of
+//! each block's replicas has the block, which also restarts their timers. It copies a block that has too few, as after a
+//! change of the ring, and fails if none is left.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use futures::stream::{self, FuturesUnordered};
+use futures::{StreamExt as _, TryStreamExt as _};
+
+use super::dataset::tell_members;
+use super::{BlockTransfer, DatasetError, Placement};
+use crate::handle::{Client, Error, failure};
+use roundtable_core::batch::dataset::{BlockId, BlockInfo, Manifest, UNSEALED_TTL};
+use roundtable_core::id::{DatasetId, NodeId};
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::state_machine::{Operation, Reply};
+use roundtable_core::sync::lock;
+use roundtable_core::wire::{BlockRefusal, BlockRequest};
+
+/// Time between two signs of life of a writer.
+const KEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// Blocks that a writer copies in parallel before it seals.
+const COPIED_AT_ONCE: usize = 4;
+
+/// Keeps the blocks of an unfinished dataset alive until the future is dropped.
+pub(crate) async fn keep_alive(client: Client, dataset: DatasetId) -> Infallible {
+    loop {
+        tokio::time::sleep(KEEP_INTERVAL).await;
+        client.update_view().await;
+        tell_members(&client, BlockRequest::Keep { dataset, numbers: Vec::new() }, KEEP_INTERVAL).await;
+    }
+}
+
+/// Runs work that writes the blocks of a dataset, and keeps them alive meanwhile.
+pub(crate) async fn keeping_alive<T>(
+    client: &Client,
+    dataset: DatasetId,
+    work: impl Future<Output = T>,
+) -> T {
+    tokio::select! {
+        biased;
+        done = work => done,
+        never = keep_alive(client.clone(), dataset) => match never {},
+    }
+}
+
+/// Counts the responses of replicas until a majority has confirmed each block of a dataset.
+#[derive(Debug)]
+pub struct Confirmation {
+    /// For each block that lacks a majority, how many more replicas must confirm it.
+    needed: BTreeMap<BlockId, usize>,
+}
+
+impl Confirmation {
+    /// Begins the count. Also returns the blocks to ask each replica for.
+    pub fn begin(
+        blocks: impl Iterator<Item = BlockId>,
+        placement: &Placement,
+    ) -> (Self, BTreeMap<NodeId, Vec<BlockId>>) {
+        let mut needed = BTreeMap::new();
+        let mut asked: BTreeMap<NodeId, Vec<BlockId>> = BTreeMap::new();
+        for block in blocks.filter(|_| !planted(Mutation::SealedUnconfirmed)) {
+            let replicas = placement.replicas(block);
+            needed.insert(block, Placement::majority(replicas.len()));
+            for node in replicas {
+                asked.entry(*node).or_default().push(block);
+            }
+        }
+        (Self { needed }, asked)
+    }
+
+    /// Notes the blocks that one replica has.
+    pub fn note(&mut self, held: &[BlockId]) {
+        for block in held {
+            match self.needed.get_mut(block) {
+                Some(needed @ 2..) => *needed -= 1,
+                _ => {
+                    self.needed.remove(block);
+                }
+            }
+        }
+    }
+
+    /// Whether a majority has confirmed each block.
+    pub fn is_complete(&self) -> bool {
+        self.needed.is_empty()
+    }
+}
+
+impl BlockTransfer {
+    /// Publishes a dataset under its name, if a majority of the replicas has each of its blocks.
+    pub(crate) async fn seal(&self, name: &[u8], manifest: Manifest) -> Result<(), DatasetError> {
+        let began = self.client.now();
+        self.confirm(name, &manifest).await?;
+        publish(&self.client, name, manifest.clone()).await?;
+        // If this process was suspended in between, the confirmation has expired.
+        if self.client.now().since(began) >= UNSEALED_TTL / 2
+            && let Err(error) = self.confirm(name, &manifest).await
+        {
+            let removal = Operation::RemoveDataset { name: name.to_vec(), id: Some(manifest.id) };
+            self.client.write(removal).await.map_err(|_| Error::Unknown)?;
+            return Err(error);
+        }
+        Ok(())
+    }
+
+    async fn confirm(&self, name: &[u8], manifest: &Manifest) -> Result<(), DatasetError> {
+        let placement = self.placement(false).await?;
+        let (mut confirmation, asked) = Confirmation::begin(manifest.block_ids(), &placement);
+        let mut responses: FuturesUnordered<_> =
+            asked.iter().map(|(node, blocks)| self.kept_by(&placement, *node, blocks)).collect();
+        while !confirmation.is_complete()
+            && let Some(held) = responses.next().await
+        {
+            confirmation.note(&held);
+        }
+        drop(responses);
+        let blocks = manifest.block_ids().zip(manifest.blocks.iter().copied());
+        let unconfirmed: Vec<_> =
+            blocks.filter(|(block, _)| confirmation.needed.contains_key(block)).collect();
+        let copies = stream::iter(unconfirmed).map(|(block, info)| self.copy(&placement, name, block, info));
+        copies.buffer_unordered(COPIED_AT_ONCE).try_collect().await
+    }
+
+    /// Fetches a block from any member, and sends it to its replicas.
+    async fn copy(
+        &self,
+        placement: &Placement,
+        name: &[u8],
+        block: BlockId,
+        info: BlockInfo,
+    ) -> Result<(), DatasetError> {
+        match self.get(block, info).await {
+            Ok(bytes) => self.put(block, name, info.checksum, &bytes).await,
+            Err(DatasetError::BlockMissing { .. }) => {
+                let needed = Placement::majority(placement.replicas(block).len());
+                Err(DatasetError::NotKept { stored: 0, needed, reason: Some(BlockRefusal::NoBlock) })
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Stores a manifest under its name.
+pub(crate) async fn publish(client: &Client, name: &[u8], manifest: Manifest) -> Result<(), DatasetError> {
+    let operation = Operation::SealDataset { name: name.to_vec(), manifest };
+    match client.write(operation).await? {
+        Reply::DatasetSealed { .. } => Ok(()),
+        Reply::DatasetExists { .. } => Err(DatasetError::Exists),
+        Reply::TooManyDatasets => Err(DatasetError::TooMany),
+        other => Err(failure(&other).into()),
+    }
+}
+
+/// The id of the dataset that the latest run of a sort or a job writes. Each run gets a new one, because nodes delete the
+/// blocks of an id that was given up.
+#[derive(Debug)]
+pub(crate) struct LatestOutput(Mutex<DatasetId>);
+
+impl LatestOutput {
+    pub(crate) fn new(id: DatasetId) -> Self {
+        Self(Mutex::new(id))
+    }
+
+    pub(crate) fn get(&self) -> DatasetId {
+        *lock(&self.0)
+    }
+
+    pub(crate) fn renew(&self) -> DatasetId {
+        let id = DatasetId(rand::random());
+        *lock(&self.0) = id;
+        id
+    }
+}

@@ -1,0 +1,181 @@
+//! Turns the plans into tasks, with at most one in flight for each [`Lane`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::super::fate::{Fate, Lookup};
+use super::super::plan::Plan;
+use super::super::task::{Chore, Lane, Task};
+use super::Ledger;
+use roundtable_core::batch::dataset::BlockId;
+use roundtable_core::id::{DatasetId, NodeId};
+use roundtable_core::state_machine::MAX_LISTED_DATASETS;
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::MAX_ASKED_BLOCKS;
+
+/// Routine checks of sealed datasets make at most one request in this time, on average.
+const ROUTINE_REQUEST_INTERVAL: Duration = Duration::from_secs(4);
+/// The most datasets that one task looks up by their names.
+const DATASETS_AT_ONCE: usize = 64;
+/// The most blocks that one task repairs or drops, and the most chores in one.
+const BLOCKS_AT_ONCE: usize = 256;
+/// The most members that are asked at once, and the most that get copies.
+const ASKED_AT_ONCE: usize = 16;
+const COPIES_AT_ONCE: usize = 4;
+/// So many members are polled in any case, for the datasets that clients have given up.
+const MIN_POLLED: usize = 2;
+
+impl Ledger {
+    /// The tasks to begin now. Each must end with one call of [`handle`](Self::handle).
+    pub(in super::super) fn tasks(&mut self, now: Timestamp) -> Vec<Task> {
+        self.plan(now);
+        self.check_routinely(now);
+        let mut tasks = Vec::from_iter(self.pending_drop.take());
+        tasks.extend(self.begin(Lane::Lookups, now, |ledger| ledger.lookups(now)));
+        tasks.extend(self.begin(Lane::Chores, now, |ledger| ledger.chores()));
+        tasks.extend(self.begin(Lane::Repairs, now, |ledger| ledger.repairs()));
+        tasks.extend(self.begin(Lane::Drops, now, |ledger| ledger.verification()));
+
+        let mut concerned = self.concerned();
+        let informants = self.peers.iter().filter(|(_, peer)| !peer.is_silent() && !self.datasets.is_empty());
+        for (node, _) in informants.take(MIN_POLLED) {
+            concerned.entry(*node).or_default();
+        }
+        for (node, lacks_blocks) in concerned {
+            if self.count_in_flight(|lane| matches!(lane, Lane::Questions(_))) < ASKED_AT_ONCE {
+                tasks.extend(
+                    self.begin(Lane::Questions(node), now, |ledger| ledger.question(node, lacks_blocks, now)),
+                );
+            }
+            if lacks_blocks && self.count_in_flight(|lane| matches!(lane, Lane::Copies(_))) < COPIES_AT_ONCE {
+                tasks.extend(self.begin(Lane::Copies(node), now, |ledger| ledger.copies(node)));
+            }
+        }
+        tasks
+    }
+
+    fn begin(
+        &mut self,
+        lane: Lane,
+        now: Timestamp,
+        make: impl FnOnce(&mut Self) -> Option<Task>,
+    ) -> Option<Task> {
+        if self.in_flight.contains(&lane) || self.resting.get(&lane).is_some_and(|(until, _)| now < *until) {
+            return None;
+        }
+        let task = make(self)?;
+        self.in_flight.insert(lane);
+        Some(task)
+    }
+
+    fn count_in_flight(&self, is_such: impl Fn(&Lane) -> bool) -> usize {
+        self.in_flight.iter().filter(|lane| is_such(lane)).count()
+    }
+
+    /// Looks for removed datasets whose notices have reached no member that this node polls.
+    fn check_routinely(&mut self, now: Timestamp) {
+        let datasets = self.datasets.len();
+        let listing = self.situation.partitions + datasets / MAX_LISTED_DATASETS as usize;
+        let requests = u32::try_from(datasets.min(listing)).unwrap_or(u32::MAX);
+        let interval = (ROUTINE_REQUEST_INTERVAL * requests).max(self.situation.routine_interval());
+        if now.since(self.checked_at) >= interval {
+            self.checked_at = now;
+            for dataset in self.datasets.values_mut().filter(|dataset| dataset.existence.is_sealed()) {
+                dataset.existence.check_routinely(listing < datasets, now);
+            }
+        }
+    }
+
+    fn lookups(&mut self, now: Timestamp) -> Option<Task> {
+        let due = self
+            .datasets
+            .iter_mut()
+            .filter_map(|(id, it)| Some((*id, it.existence.lookup(now)?, &mut it.existence)));
+        let (listed, named): (Vec<_>, Vec<_>) = due.partition(|(_, lookup, _)| *lookup == Lookup::Listing);
+        if !listed.is_empty() {
+            let mut ids = Vec::new();
+            for (id, lookup, existence) in listed {
+                existence.begin(lookup, now);
+                ids.push(id);
+            }
+            return Some(Task::List(ids));
+        }
+        let mut lookups = Vec::new();
+        for (id, lookup, existence) in named.into_iter().take(DATASETS_AT_ONCE) {
+            existence.begin(lookup, now);
+            lookups.push((id, existence.name.clone().unwrap_or_default(), lookup));
+        }
+        (!lookups.is_empty()).then_some(Task::LookUp(lookups))
+    }
+
+    fn chores(&self) -> Option<Task> {
+        let of_datasets = self.datasets.iter().filter_map(|(id, dataset)| match dataset.existence.fate {
+            Fate::Removed => Some(Chore::RemoveDataset(*id)),
+            Fate::Expired(uses) => Some(Chore::Expire(*id, uses)),
+            Fate::Sealed(_)
+                if !dataset.stored.was_sealed || dataset.stored.name != dataset.existence.name =>
+            {
+                Some(Chore::NoteSealed(*id, dataset.existence.name.clone()?))
+            }
+            _ => None,
+        });
+        let unused = self.plans().flat_map(|plan| &plan.unused).map(|block| Chore::RemoveUnused(*block));
+        let chores: Vec<_> = of_datasets.chain(unused).take(BLOCKS_AT_ONCE).collect();
+        (!chores.is_empty()).then_some(Task::Tidy(chores))
+    }
+
+    fn repairs(&self) -> Option<Task> {
+        let flawed = || self.plans().flat_map(|plan| &plan.repairs);
+        // Blocks without another copy must not keep those with one waiting.
+        let replaceable = flawed().filter(|(_, sources)| !sources.is_empty());
+        let blocks = replaceable.chain(flawed().filter(|(_, sources)| sources.is_empty()));
+        let blocks: Vec<_> = blocks.take(BLOCKS_AT_ONCE).cloned().collect();
+        let names = self.names(blocks.iter().map(|(block, _)| *block));
+        (!blocks.is_empty()).then_some(Task::Repair { blocks, names })
+    }
+
+    fn verification(&self) -> Option<Task> {
+        let mut asked: BTreeMap<NodeId, Vec<BlockId>> = BTreeMap::new();
+        for (block, witnesses) in self.plans().flat_map(|plan| &plan.drops).take(BLOCKS_AT_ONCE) {
+            for node in witnesses {
+                asked.entry(*node).or_default().push(*block);
+            }
+        }
+        (!asked.is_empty()).then_some(Task::Verify(asked))
+    }
+
+    fn question(&mut self, node: NodeId, lacks_blocks: bool, now: Timestamp) -> Option<Task> {
+        let blocks = self.blocks_for(node, |plan| &plan.asks, usize::MAX);
+        let peer = self.peers.get_mut(&node)?;
+        if peer.responds() && !peer.is_doubted && !blocks.is_empty() {
+            return Some(Task::Ask { peer: node, blocks });
+        }
+        if !peer.is_poll_due(lacks_blocks, self.situation.routine_interval(), now) {
+            return None;
+        }
+        if std::mem::take(&mut peer.is_doubted) {
+            self.awaited_polls.insert(node);
+        }
+        Some(Task::Poll { peer: node, cursor: peer.cursor })
+    }
+
+    fn copies(&self, peer: NodeId) -> Option<Task> {
+        let blocks = self.blocks_for(peer, |plan| &plan.copies, MAX_ASKED_BLOCKS);
+        let names = self.names(blocks.iter().copied());
+        (!blocks.is_empty()).then_some(Task::Copy { peer, blocks, names })
+    }
+
+    fn blocks_for(
+        &self,
+        node: NodeId,
+        of: fn(&Plan) -> &BTreeMap<NodeId, Vec<BlockId>>,
+        most: usize,
+    ) -> Vec<BlockId> {
+        self.plans().filter_map(|plan| of(plan).get(&node)).flatten().copied().take(most).collect()
+    }
+
+    fn names(&self, blocks: impl Iterator<Item = BlockId>) -> BTreeMap<DatasetId, Vec<u8>> {
+        let ids: BTreeSet<DatasetId> = blocks.map(|block| block.dataset).collect();
+        ids.into_iter().filter_map(|id| Some((id, self.datasets.get(&id)?.existence.name.clone()?))).collect()
+    }
+}
