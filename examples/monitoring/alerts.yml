@@ -42,6 +42,22 @@ groups:
           summary: "The replicas of {{ $value }} partitions of {{ $labels.instance }} differ"
           description: "Writes may be lost. Replace no node yet: `roundtable verify` shows which differ, and what to do."
 
+      - alert: RoundtableDatasetUnreadable
+        expr: max by (job) (roundtable_datasets_unreadable) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} datasets can't be read"
+          description: "No running node has some of their blocks. `roundtable doctor` names them."
+
+      - alert: RoundtableDatasetLacksCopies
+        expr: max by (job) (roundtable_datasets_lacking_copies) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} datasets have too few copies"
+          description: "A node may be full. `roundtable members` shows which, and `roundtable doctor` names the datasets."
+
       - alert: RoundtableDiskFull
         expr: roundtable_disk_full == 1
         for: 1m

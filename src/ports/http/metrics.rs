@@ -9,8 +9,8 @@ use roundtable_client::health::verdict::Health;
 use roundtable_client::report::members::MemberDetails;
 use roundtable_client::{CacheStats, Owner, PoolMember};
 use roundtable_core::wire::{
-    Handicap, LATENCY_BOUNDS_US, Labels, Latency, MemberView, NodeLoad, NodeMetrics, PartitionStatus,
-    PeerView, RequestMetrics, RequestOutcome,
+    DatasetTally, Handicap, LATENCY_BOUNDS_US, Labels, Latency, MemberView, NodeLoad, NodeMetrics,
+    PartitionStatus, PeerView, RequestMetrics, RequestOutcome,
 };
 use roundtable_net::ClientPort;
 
@@ -98,7 +98,7 @@ pub(super) fn text(metrics: &NodeMetrics, cache: CacheStats, health: Option<&Hea
 
 /// The problems of the swarm, by their kinds. The metrics of peers stand for the other kinds.
 pub(super) fn of_problems(problems: &[Problem]) -> String {
-    use ProblemKind::{Differing, Disk, Memory, Missing, NoQuorum, Rival, Unlinked};
+    use ProblemKind::{Blocks, Differing, Disk, LostDataset, Memory, Missing, NoQuorum, Rival, Unlinked};
     let mut page = MetricsText::default();
     let name = "roundtable_problem";
     page.describe(
@@ -106,10 +106,20 @@ pub(super) fn of_problems(problems: &[Problem]) -> String {
         "gauge",
         "1 while the node sees a problem of this kind. `roundtable members` describes it.",
     );
-    for kind in [Rival, NoQuorum, Differing, Disk, Memory, Missing, Unlinked] {
+    for kind in [Rival, NoQuorum, Differing, LostDataset, Disk, Memory, Blocks, Missing, Unlinked] {
         let exists = problems.iter().any(|problem| problem.kind == kind);
         page.sample(name, &format!("{{kind=\"{}\"}}", <&str>::from(kind)), u8::from(exists));
     }
+    page.0
+}
+
+/// The metrics of the swarm's datasets.
+pub(super) fn of_datasets(tally: DatasetTally) -> String {
+    let mut page = MetricsText::default();
+    let help = "Datasets of the swarm with a block that no running node has.";
+    page.gauge("roundtable_datasets_unreadable", help, tally.unreadable);
+    let help = "Other datasets of the swarm with a block that has too few copies.";
+    page.gauge("roundtable_datasets_lacking_copies", help, tally.lacking_copies);
     page.0
 }
 

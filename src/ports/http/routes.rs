@@ -260,6 +260,7 @@ async fn counted(site: &HttpState) -> Result<Answer, Problem> {
             let checkup = Checkup::look(&site.client, view, Purpose::Metrics).await;
             let own = if checkup.asked == Asked::All {
                 metrics::text(&metrics, cache, Some(&checkup.health()))
+                    + &metrics::of_datasets(checkup.blocks.datasets)
             } else {
                 metrics::of_node(&metrics, cache)
             };

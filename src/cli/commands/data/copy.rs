@@ -214,12 +214,19 @@ impl From<DatasetError> for Failure {
                 Code::Failed,
                 "not written; remove other datasets, or raise the limit of the nodes (`up --data-limit`)",
             ),
+            DatasetError::NotKept { reason: Some(BlockRefusal::NoBlock), .. } => (
+                Code::NoQuorum,
+                "not written; a block was lost while the dataset was being written, so write it again",
+            ),
+            DatasetError::Removed => {
+                (Code::NotFound, "what was written before that is correct, but incomplete")
+            }
             DatasetError::NotKept { .. } => {
                 (Code::NoQuorum, "not written; `roundtable members` shows which nodes are missing")
             }
             DatasetError::BlockMissing { .. } => (
                 Code::NoQuorum,
-                "what was written before it is correct; `roundtable members` shows which nodes are missing",
+                "what was written before it is correct; `roundtable doctor` shows whether nodes are down or blocks are lost",
             ),
             DatasetError::Data(CutError { error: RecordError::TooLong, .. }) => (
                 Code::Failed,

@@ -1,16 +1,23 @@
-//! `verify`: compares the replicas of all partitions.
+//! `verify`: compares the replicas of all partitions, and checks the blocks of all datasets.
+
+use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
 
 use crate::commands::Command;
+use crate::commands::data::copies;
 use crate::connect::{Target, connect};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::Output;
+use roundtable_client::blocks::{Census, Evidence};
 use roundtable_client::health::differences::Differences;
 use roundtable_client::report::names::named_view;
-use roundtable_client::report::plural::some_of;
+use roundtable_client::report::plural::{counted, some_of};
 use roundtable_client::report::units;
+
+/// How long a member has to read a few blocks.
+const BLOCKS_LIMIT: Duration = Duration::from_secs(10);
 
 const CURE: &str = "\
 Choose the copy that is right: the majority may have lost writes.
@@ -23,11 +30,14 @@ If one node is right against the others, most keys are unavailable meanwhile:
   3. Start the nodes again. They set their copies aside, and their logs say where.
 When all nodes are ready, run `roundtable verify` again.";
 
-/// Check that the replicas of each partition are equal
+/// Check that the replicas of each partition are equal, and that datasets are intact
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The swarm keeps serving, and nothing is written or deleted. Nodes also do this by themselves, 5 minutes after their \
-start and then every 6 hours. Exit code 4: replicas differ. Exit code 5: some could not be compared.")]
+The swarm keeps serving, and nothing is deleted. Nodes also compare their replicas by themselves, 5 minutes after their \
+start and then every 6 hours. For datasets, each node reads all its blocks, and replaces damaged ones from other nodes. \
+The command names each dataset that can't be read or lacks copies.
+
+Exit code 4: replicas differ. Exit code 5: some could not be compared, or a dataset can't be read.")]
 pub(crate) struct Verify {}
 
 impl Command for Verify {
@@ -35,6 +45,9 @@ impl Command for Verify {
         let session = connect(target).await?;
         let view = named_view(&session.client).await?;
         let (differences, open) = Differences::find(&session.client, &view).await?;
+        let nodes: Vec<_> = view.holders().map(|member| member.node).collect();
+        let census = Census::of_all(&session.client, &nodes, Evidence::Read, BLOCKS_LIMIT).await;
+        let flawed = census.as_ref().map_or(&[][..], |census| &census.flawed);
         let differing = differences.count();
         let equal = (view.partitions as usize).saturating_sub(differing + open.len());
         output.answer(
@@ -44,9 +57,13 @@ impl Command for Verify {
                     open => format!("partitions: {open} not compared, {equal} equal, {differing} different"),
                 };
                 let cure = (differing > 0).then(|| CURE.to_owned());
-                [summary].into_iter().chain(differences.lines()).chain(cure).collect::<Vec<_>>().join("\n")
+                let lines = [summary].into_iter().chain(differences.lines()).chain(cure);
+                lines.chain(flawed.iter().map(copies::describe)).collect::<Vec<_>>().join("\n")
             },
-            || differences.beside(json!({"equal": equal, "not_compared": open})),
+            || {
+                let datasets: Vec<_> = flawed.iter().map(copies::json).collect();
+                differences.beside(json!({"equal": equal, "not_compared": open, "flawed_datasets": datasets}))
+            },
         )?;
         if differing > 0 {
             let message =
@@ -61,6 +78,10 @@ impl Command for Verify {
             );
             return Err(Failure::new(Code::NoQuorum, message));
         }
-        Ok(())
+        let census = census
+            .map_err(|error| Failure::new(Code::NoQuorum, format!("datasets were not checked: {error}")))?;
+        let Some(first) = census.flawed.iter().find(|dataset| dataset.missing > 0) else { return Ok(()) };
+        let count = counted(census.tally().unreadable, "dataset");
+        Err(Failure::new(Code::NoQuorum, format!("{count} can't be read; {}", copies::fix_for(first))))
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
+use tokio::time::{Instant, timeout};
 
 use crate::commands::Command;
 use crate::commands::operate::maintenance::MaintenanceLock;
@@ -13,17 +14,22 @@ use crate::machine::service::End;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
-use roundtable_client::Error;
+use roundtable_client::health::blocks::count_of;
+use roundtable_client::health::may_stop::blocks_text;
+use roundtable_client::health::problems::{refusal_advice, refusal_text};
 use roundtable_client::health::{Checkup, Purpose, missing};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
 use roundtable_client::report::view::{missing_text, name};
+use roundtable_client::{Client, Error};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{self, MemberView, NodeStatus, SwarmView};
 
 /// Interval between checks of the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Interval between checks for members that refuse its blocks.
+const COUNT_INTERVAL: Duration = Duration::from_secs(2);
 /// Time limit of one check: a node that has stopped does not answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
@@ -64,6 +70,8 @@ impl Command for Leave {
         let mut was_confirmed = asked?;
         let mut before = None;
         let mut named = BTreeSet::new();
+        let mut named_full = BTreeSet::new();
+        let mut counted_at = Instant::now();
         loop {
             // The other members know at once when the node has left; after the last one of a swarm, no node is linked.
             match soon.view().await {
@@ -99,6 +107,9 @@ impl Command for Leave {
                         || format!("{} is leaving: {}", name(node), still_to_move(remaining)),
                         || EventJson::Draining { remaining }.json_about(node),
                     )?;
+                } else if counted_at.elapsed() >= COUNT_INTERVAL {
+                    name_refusing(client, node, &mut named_full).await;
+                    counted_at = Instant::now();
                 }
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -122,8 +133,8 @@ impl Leave {
             Err(Error::Unknown) => Ok(false),
             Err(Error::Refused(why)) if why == wire::Leave::UNREADABLE_BLOCKS => {
                 Err(Failure::other(format!(
-                    "not left: {why}; its log has the error: mend the folder `blocks` in its data directory, or \
-                     give them up with --discard-data"
+                    "not left: {why}; fix the directory `blocks` in its data directory, delete the datasets that \
+                     `roundtable doctor` names, or give the blocks up with --discard-data"
                 )))
             }
             Err(Error::Refused(why)) => Err(Failure::other(format!(
@@ -158,6 +169,17 @@ fn name_missing(view: &SwarmView, named: &mut BTreeSet<NodeId>) {
                 "{} is missing: replicas and blocks may wait until it is back or removed, or until --replace-after has passed",
                 missing_text(member.node, &view.members)
             ));
+        }
+    }
+}
+
+/// Names each member that refuses blocks of the leaving node, once.
+async fn name_refusing(client: &Client, node: NodeId, named: &mut BTreeSet<NodeId>) {
+    let Ok(Ok(Some(count))) = timeout(COUNT_INTERVAL, count_of(client, node, false)).await else { return };
+    for peer in count.peers {
+        if let Some((blocks, refusal)) = peer.refused.filter(|_| named.insert(peer.node)) {
+            let (blocks, why) = (blocks_text(blocks), refusal_text(peer.node, &refusal));
+            note(&format!("waiting to hand over {blocks}: {why}; {}", refusal_advice(&refusal)));
         }
     }
 }

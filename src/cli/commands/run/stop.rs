@@ -24,6 +24,8 @@ use roundtable_core::wire::SwarmState;
 
 /// Interval between checks of the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The shortest time between two notes that differ only in a count.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// Time limit of one check: a node that has stopped does not answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
@@ -36,7 +38,7 @@ for good, use `leave`. A node that runs with --in-memory can't stop, only leave.
 pub(crate) struct Stop {
     /// The node's name, or the end of its id; by default the only node on this machine
     node: Option<String>,
-    /// First wait until the swarm goes on without the node; several such commands take turns. After this time
+    /// First wait until the swarm keeps its quorums and all its datasets without the node; several such commands take turns. After this time
     /// [default: 10m], exit with 5 and leave the node running
     #[arg(long, value_name = "TIME", num_args = 0..=1, require_equals = true, default_missing_value = "10m", value_parser = parse_duration)]
     when_safe: Option<Duration>,
@@ -149,7 +151,7 @@ async fn lock_if_safe(client: &Client, node: NodeId) -> Result<Result<Maintenanc
 
 async fn wait_until_safe(client: &Client, node: NodeId, limit: Duration) -> Result<MaintenanceLock, Failure> {
     let began = Instant::now();
-    let mut told = String::new();
+    let mut told = (String::new(), began);
     loop {
         let why = match lock_if_safe(client, node).await? {
             Ok(maintenance) => return Ok(maintenance),
@@ -158,11 +160,10 @@ async fn wait_until_safe(client: &Client, node: NodeId, limit: Duration) -> Resu
         if began.elapsed() >= limit {
             return Err(refusal(node, &why));
         }
-        // Another count is no news.
-        let reason: String = why.chars().filter(|it| !it.is_ascii_digit()).collect();
-        if reason != told {
-            told = reason;
+        let words = |why: &str| why.replace(|it: char| it.is_ascii_digit() || it == '_', "");
+        if words(&why) != words(&told.0) || why != told.0 && told.1.elapsed() >= PROGRESS_INTERVAL {
             note(&format!("waiting to stop {}: {why}", name(node)));
+            told = (why, Instant::now());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::Finding;
+use super::{Finding, datasets};
 use crate::connect::{Target, connection};
 use crate::machine::state;
 use crate::os;
@@ -47,8 +47,8 @@ struct DiskReading {
 
 /// Checks the given directory, else those of the nodes that run here, else that of the user's own data.
 pub(super) async fn check(given: Option<PathBuf>, target: &Target) -> Vec<Finding> {
-    let mut directories = match given {
-        Some(directory) => vec![directory],
+    let (all, mut directories) = match given {
+        Some(directory) => (vec![directory.clone()], vec![directory]),
         None => timeout(target.timeout / 2, of_nodes(target)).await.ok().flatten().unwrap_or_default(),
     };
     if directories.is_empty() {
@@ -57,11 +57,12 @@ pub(super) async fn check(given: Option<PathBuf>, target: &Target) -> Vec<Findin
     if directories.is_empty() {
         return vec![Finding::note("disk", "not checked: there is no home directory", "give --data-dir DIR")];
     }
-    join_all(ALL_AT_ONCE, directories.into_iter().map(check_one)).await
+    let disks = join_all(ALL_AT_ONCE, directories.into_iter().map(check_one));
+    <[_; 2]>::from(tokio::join!(disks, datasets::of_other_swarms(all))).concat()
 }
 
-/// The data directories of the swarm's nodes on this machine, one for each disk.
-async fn of_nodes(target: &Target) -> Option<Vec<PathBuf>> {
+/// The data directories of the swarm's nodes on this machine: all of them, and one for each disk.
+async fn of_nodes(target: &Target) -> Option<(Vec<PathBuf>, Vec<PathBuf>)> {
     let connection = connection(target).ok()?.connect().await.ok()?;
     let client = connection.client().erased();
     let view = client.view().await.ok()?;
@@ -71,7 +72,9 @@ async fn of_nodes(target: &Target) -> Option<Vec<PathBuf>> {
         // Only a node of this swarm has a directory with its id.
         let disk = |path: &PathBuf| os::disk_of(&path.join(view.swarm.to_string()));
         let mut disks = BTreeSet::new();
-        paths.into_iter().filter(|path| disk(path).is_some_and(|disk| disks.insert(disk))).collect()
+        let all: Vec<_> = paths.into_iter().filter(|path| disk(path).is_some()).collect();
+        let one_each = all.iter().filter(|path| disks.insert(disk(path))).cloned().collect();
+        (all, one_each)
     };
     spawn_blocking(here).await.ok()
 }

@@ -4,6 +4,7 @@
 
 mod certificate;
 mod clock;
+mod datasets;
 mod disk;
 mod files;
 mod multicast;
@@ -25,7 +26,7 @@ use crate::output::render::Output;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Checks the clock, the limit of open files, the disk, multicast DNS, and the connections with the nodes of the \
-swarm. It shows the swarm's problems, as `members` does. It notes other swarms of that name on the network, and nodes there that it can't reach. To check the \
+swarm. It shows the swarm's problems, as `members` does, and names each dataset that can't be read or lacks copies. It notes other swarms of that name on the network, and nodes there that it can't reach. To check the \
 connection with a node elsewhere, give --server. The command writes a file of 60 KiB to the disk, \
 removes it, and changes nothing else.
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Finding, Severity};
+use super::{Finding, Severity, datasets};
 use crate::commands::locks::lock_delay;
 use crate::connect::cause::{OPEN_PORT, fix_for};
 use crate::connect::{Target, advising_login, connection, described, secret};
@@ -100,9 +100,15 @@ pub(super) async fn check(target: &Target, reached: &mut Reached) -> Vec<Finding
     let mut standing = checkup.problems();
     // That check has more exact words for the nodes of this machine.
     standing.retain(|it| it.kind != ProblemKind::Unlinked || links.level != Severity::Problem);
+    // The check of datasets names each, but needs a quorum.
+    let lacks_quorum = standing.iter().any(|it| it.kind == ProblemKind::NoQuorum);
+    let running: Vec<_> = checkup.statuses.iter().map(|status| status.node).collect();
+    let datasets = if lacks_quorum { Vec::new() } else { datasets::check(&client, &running).await };
+    standing.retain(|it| it.kind != ProblemKind::LostDataset || datasets.is_empty());
     let mut findings = vec![reach(&reading), links];
     findings.extend(dialled(&checkup.dials));
     findings.extend(standing.into_iter().map(|problem| finding(problem, &reading.here, &checkup.dials)));
+    findings.extend(datasets);
     let delay = lock_delay::left(&client).await;
     findings.extend(delay.map(|left| Finding::note("locks", lock_delay::text(left), lock_delay::CURE)));
     findings.push(version(&reading.statuses));
@@ -124,7 +130,9 @@ pub(crate) fn finding(problem: Problem, here: &[NodeId], dials: &[(NodeId, bool)
     match kind {
         ProblemKind::Rival => Finding::problem("swarm", text, advice),
         ProblemKind::NoQuorum => Finding::problem("quorum", text, advice),
-        ProblemKind::Differing | ProblemKind::Disk if is_here => Finding::problem("members", text, advice),
+        ProblemKind::Differing | ProblemKind::Disk | ProblemKind::Blocks if is_here => {
+            Finding::problem("members", text, advice)
+        }
         ProblemKind::OnlyDialsOut if nodes.iter().any(|node| dials.contains(&(*node, false))) => {
             Finding::problem("inbound", text + ": it only dials out", advice)
         }
