@@ -66,13 +66,16 @@ impl Journals {
                 path.join(format!("{prefix}-{:08x}{SUFFIX}", rand::random::<u32>()))
             }
         };
-        let journal = Journal::create(&path, &self.subject).map_err(|error| {
-            let or = if error.kind() == io::ErrorKind::AlreadyExists { "give --resume, or " } else { "" };
-            Failure::other(format!(
-                "not run: the journal {}: {error}; {or}name another with --journal",
-                path.display()
-            ))
-        })?;
+        // Otherwise a power cut could lose the name of a journal whose results are synced.
+        let created = Journal::create(&path, &self.subject);
+        let journal =
+            created.and_then(|journal| os::sync_name(&path).map(|()| journal)).map_err(|error| {
+                let or = if error.kind() == io::ErrorKind::AlreadyExists { "give --resume, or " } else { "" };
+                Failure::other(format!(
+                    "not run: the journal {}: {error}; {or}name another with --journal",
+                    path.display()
+                ))
+            })?;
         self.mention_longer(&path, output);
         Ok((journal, path))
     }
