@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::Purpose;
 use crate::blocks::{Census, Evidence};
 use crate::handle::{Client, Error};
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
@@ -20,7 +21,7 @@ use roundtable_core::wire::{BlockCount, BlockRefusal, CountBlocks, DatasetTally,
 
 /// How long a member has to respond. It may take a second to bring its count up to date.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(3);
-/// How long a census may take.
+/// How long a census for a display may take.
 const CENSUS_LIMIT: Duration = Duration::from_secs(10);
 
 /// Where the blocks of sealed datasets are.
@@ -51,15 +52,16 @@ pub async fn count_of(client: &Client, node: NodeId, afresh: bool) -> Result<Opt
 }
 
 impl BlockHealth {
-    /// Asks these members, which run.
-    pub(super) async fn look(client: &Client, nodes: &[NodeId]) -> Self {
+    /// Asks these members, which run. A census may take as long as it needs for a stop, which can't do without it.
+    pub(super) async fn look(client: &Client, nodes: &[NodeId], purpose: Purpose) -> Self {
         let mut counts = BTreeMap::new();
         let mut asked = nodes.to_vec();
         for afresh in [false, true] {
             let responses =
                 join_all(ALL_AT_ONCE, asked.iter().map(|node| count_of(client, *node, afresh))).await;
             if responses.contains(&Err(Error::Unfinished)) {
-                return Self::by_census(client, nodes).await;
+                let limit = if purpose == Purpose::SafeStop { Duration::MAX } else { CENSUS_LIMIT };
+                return Self::by_census(client, nodes, limit).await;
             }
             counts
                 .extend(asked.iter().zip(responses).filter_map(|(node, count)| Some((*node, count.ok()??))));
@@ -94,10 +96,10 @@ impl BlockHealth {
         health
     }
 
-    async fn by_census(client: &Client, nodes: &[NodeId]) -> Self {
+    async fn by_census(client: &Client, nodes: &[NodeId], limit: Duration) -> Self {
         let client = &client.with_deadline(RESPONSE_LIMIT);
         let census = Census::of_all(client, nodes, Evidence::Index, RESPONSE_LIMIT);
-        let Ok(Ok(census)) = tokio::time::timeout(CENSUS_LIMIT, census).await else {
+        let Ok(Ok(census)) = tokio::time::timeout(limit, census).await else {
             return Self { uncounted: nodes.iter().copied().collect(), ..Self::default() };
         };
         let mut groups: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
@@ -151,4 +153,64 @@ pub fn awaited_by<'a>(node: NodeId, counts: impl IntoIterator<Item = &'a BlockCo
         None => count.groups.iter().map(|group| group.blocks).sum(),
     };
     counts.into_iter().map(awaited).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::health::may_stop::{MayStop, Obstacle};
+    use crate::report::testing::node;
+    use crate::report::view::name;
+    use roundtable_core::wire::CopyGroup;
+
+    /// The counts of five nodes. The first has ten blocks, which it has also found on these others.
+    fn counts(others: &[u8]) -> BTreeMap<NodeId, BlockCount> {
+        let mut counts: BTreeMap<_, _> =
+            (1..=5).map(|number| (node(number), BlockCount::default())).collect();
+        let peer =
+            |number: &u8| PeerBlocks { node: node(*number), losses: Some(0), awaited: 0, refused: None };
+        let first = counts.get_mut(&node(1)).unwrap();
+        first.peers = others.iter().map(peer).collect();
+        first.groups = vec![CopyGroup { peers: (0..).take(others.len()).collect(), blocks: 10 }];
+        counts
+    }
+
+    fn health(counts: &BTreeMap<NodeId, BlockCount>) -> BlockHealth {
+        BlockHealth::of(&counts.keys().copied().collect::<Vec<_>>(), counts)
+    }
+
+    #[test]
+    fn a_copy_counts_only_on_a_member_that_runs_and_has_lost_nothing_since() {
+        let mut counts = counts(&[2]);
+        assert_eq!(health(&counts).only_on(node(1)), 0);
+        counts.get_mut(&node(2)).unwrap().losses += 1;
+        assert_eq!(health(&counts).only_on(node(1)), 10);
+        counts.remove(&node(2));
+        assert_eq!(health(&counts).only_on(node(1)), 10);
+    }
+
+    #[test]
+    fn as_many_nodes_may_stop_as_leave_each_block_a_copy() {
+        let verdict = |others| MayStop::Any(2).with_blocks(&health(&counts(others)));
+        assert_eq!(verdict(&[]), MayStop::Needed(Obstacle::Blocks(10, name(node(1)))));
+        assert_eq!([&[2][..], &[2, 3]].map(|others| verdict(others).at_once()), [1, 2]);
+        let uncounted = BlockHealth::of(&[node(6)], &counts(&[2, 3]));
+        assert_eq!(
+            MayStop::Any(1).with_blocks(&uncounted),
+            MayStop::Needed(Obstacle::Uncounted(name(node(6))))
+        );
+    }
+
+    #[test]
+    fn copies_on_one_machine_are_lost_together() {
+        let machine = |of: NodeId| [1, 2].map(node).contains(&of);
+        assert_eq!(health(&counts(&[2])).at_risk(1, machine), [(node(1), 10)]);
+        assert_eq!(health(&counts(&[2, 3])).at_risk(1, machine), []);
+    }
+
+    #[test]
+    fn a_newcomer_awaits_all_blocks_of_a_member_that_does_not_know_it() {
+        let counts = counts(&[2]);
+        assert_eq!([2, 3].map(|number| awaited_by(node(number), counts.values())), [0, 10]);
+    }
 }

@@ -61,12 +61,28 @@ fn a_refusal_for_unreadable_blocks_also_names_the_keys_that_would_be_lost() {
 }
 
 #[test]
-fn a_node_in_memory_leaves_without_counting_its_blocks() {
-    let mut scenario = Scenario::new(1);
-    let leaving = scenario.swarm(3)[0];
-    scenario.world.with(leaving, |core, _| core.serving().unwrap().note_blocks(StoredBlocks::Unread));
-    scenario.leave(leaving);
-    assert!(scenario.world.events[&leaving].contains(&NodeEvent::Left));
+fn blocks_that_no_member_takes_end_a_leave_unless_they_may_be_discarded() {
+    for unreadable in [0, 2] {
+        let mut scenario = Scenario::new(1);
+        let leaving = [(); 3].map(|()| scenario.start_durable())[0];
+        scenario.settle();
+        let note = |scenario: &mut Scenario, stranded| {
+            let blocks = StoredBlocks::Counted { count: 2, stranded };
+            scenario.world.with(leaving, |core, _| core.serving().unwrap().note_blocks(blocks));
+        };
+        note(&mut scenario, StrandedBlocks::default());
+        scenario.call(leaving, Leave);
+        scenario.run(Duration::from_secs(10));
+        note(&mut scenario, StrandedBlocks { all: 2, unreadable, unlisted: 0 });
+        let has = |it: &Scenario, is: fn(&NodeEvent) -> bool| it.world.events[&leaving].iter().any(is);
+        let limit = Duration::from_secs(60);
+        scenario
+            .run_until(limit, "it stays", |it| has(it, |event| matches!(event, NodeEvent::NotLeft { .. })));
+        assert!(matches!(scenario.call(leaving, Leave), Some(Response::Refused(Refusal::BadRequest(_)))));
+        scenario.call(leaving, roundtable_core::wire::Discard);
+        scenario.run_until(limit, "it leaves", |it| has(it, |event| *event == NodeEvent::Left));
+        assert!(has(&scenario, |event| matches!(event, NodeEvent::Lost { .. })));
+    }
 }
 
 #[test]

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::BlockError;
 use super::file::{self, flaw_of};
-use super::index::{Header, StoredBlock, StoredDataset};
+use super::index::{Flaw, Header, StoredBlock, StoredDataset};
 use super::temporary::{LOCK_FILE, TemporaryDir};
 use crate::batch::dataset::BlockId;
 use crate::id::{DatasetId, SwarmId};
@@ -23,6 +23,8 @@ use crate::{os, private};
 pub(super) const NAME_FILE: &str = "name";
 /// An empty file, which exists once the node has seen the dataset sealed.
 const SEALED_FILE: &str = "sealed";
+/// With a block's number after it, an empty file that exists while the block is known to be damaged.
+const DAMAGED_PREFIX: &str = "damaged.";
 /// A file that is written only to find out whether there is room.
 const PROBE_FILE: &str = "probe.tmp";
 
@@ -138,6 +140,13 @@ impl SwarmBlocks {
         File::create_new(self.dataset_path(id).join(SEALED_FILE)).map(drop)
     }
 
+    /// Records whether a block is damaged, which a start can't tell from its header. If that fails, the node finds the
+    /// damage again at its next read.
+    pub(super) fn set_damaged(&self, block: BlockId, is_damaged: bool) {
+        let path = self.dataset_path(block.dataset).join(format!("{DAMAGED_PREFIX}{}", block.number));
+        let _ = if is_damaged { File::create_new(path).map(drop) } else { os::remove_file(&path) };
+    }
+
     /// Finds out whether a block of this length can be written.
     pub(super) fn probe(&self, length: u32) -> io::Result<()> {
         let path = self.path.join(PROBE_FILE);
@@ -149,6 +158,7 @@ impl SwarmBlocks {
     /// Deletes a block. If that fails, the next start finds it again.
     pub(super) fn remove_block(&self, block: BlockId) {
         let _ = os::remove_file(&self.block_path(block));
+        self.set_damaged(block, false);
     }
 
     /// Deletes these last blocks of a dataset, and then its directory.
@@ -237,6 +247,7 @@ fn read_name(directory: &Path) -> io::Result<Vec<u8>> {
 }
 
 fn scan_files(directory: &Path, dataset: &mut StoredDataset) -> io::Result<()> {
+    let mut damaged = Vec::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         let Some(name) = path.file_name().and_then(|name| name.to_str()) else { continue };
@@ -251,6 +262,15 @@ fn scan_files(directory: &Path, dataset: &mut StoredDataset) -> io::Result<()> {
             let _ = os::remove_file(&path);
         }
         dataset.was_sealed |= name == SEALED_FILE;
+        damaged.extend(
+            name.strip_prefix(DAMAGED_PREFIX).and_then(parse_exactly::<u32>).map(|it| (it, path.clone())),
+        );
+    }
+    for (number, path) in damaged {
+        match dataset.blocks.get_mut(&number) {
+            Some(block) => block.flaw = Some(Flaw::Damaged),
+            None => drop(os::remove_file(&path)),
+        }
     }
     Ok(())
 }

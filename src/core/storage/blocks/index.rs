@@ -177,6 +177,15 @@ impl BlockIndex {
         }
     }
 
+    /// Whether another node may drop its copy of a block that this node has just read. The dataset then doesn't expire
+    /// here, although this node may not have seen it sealed yet.
+    pub fn vouch(&mut self, block: BlockId) -> bool {
+        if self.datasets.get(&block.dataset).is_some_and(|dataset| !dataset.was_sealed) {
+            self.keep(block.dataset);
+        }
+        self.holds(block)
+    }
+
     /// Notes that a dataset is sealed under this name.
     pub fn note_sealed(&mut self, id: DatasetId, name: &[u8]) {
         if let Some(dataset) = self.change(id) {

@@ -278,7 +278,7 @@ impl BlockStore {
         }
         let directory = self.directory_for_writing()?;
         let _shared = self.shared();
-        let has_name = {
+        let (has_name, has_flaw) = {
             let mut state = self.state();
             let stored = state.index.get(block);
             match stored.filter(|stored| stored.flaw.is_none()) {
@@ -296,10 +296,14 @@ impl BlockStore {
             state.reserved += u64::from(header.length);
             state.writing += 1;
             let dataset = state.index.datasets().get(&block.dataset);
-            stored.is_none() && dataset.is_some_and(|dataset| dataset.name.as_deref() == Some(name))
+            (dataset.is_some_and(|dataset| dataset.name.as_deref() == Some(name)), stored.is_some())
         };
-        let named = if has_name { Ok(()) } else { directory.write_name(block.dataset, name) };
+        // After a flaw, the directory may be gone too.
+        let named = if has_name && !has_flaw { Ok(()) } else { directory.write_name(block.dataset, name) };
         let written = named.and_then(|()| directory.write_block(block, header, bytes));
+        if has_flaw && written.is_ok() {
+            directory.set_damaged(block, false);
+        }
         let noted = written.map(|()| self.change(&directory, |index| index.insert(block, name, header)));
         let mut state = self.state();
         state.reserved -= u64::from(header.length);
@@ -329,6 +333,9 @@ impl BlockStore {
         };
         let read = file::read(&directory.block_path(block), stored.header);
         let result = read.as_ref().map(|(header, _)| *header).map_err(file::flaw_of);
+        if result == Err(Flaw::Damaged) || result.is_ok() && stored.flaw.is_some() {
+            directory.set_damaged(block, result.is_err());
+        }
         let is_stored = self.change(&directory, |index| {
             index.note_read(block, result);
             index.get(block).is_some()

@@ -186,7 +186,13 @@ fn damaged_blocks_are_never_returned() {
         harm(&file(directory.path(), block(1, 0)));
         assert!(matches!(store.get(block(1, 0)), Err(BlockError::Damaged(_))));
         assert!(!holds(&store, block(1, 0)) && file(directory.path(), block(1, 0)).exists());
+        drop(store);
+        let store = kept(directory.path());
+        assert!(!holds(&store, block(1, 0)), "a restart forgets the damage");
         put(&store, block(1, 0), b"first").unwrap();
+        drop(store);
+        let store = kept(directory.path());
+        assert!(holds(&store, block(1, 0)));
         assert_eq!(store.get(block(1, 0)).unwrap().1, &b"first"[..]);
     }
 }
@@ -286,6 +292,7 @@ fn a_temporary_store_cleans_up_after_itself_and_killed_ones() {
         store
     };
     let (one, other) = (new(), new());
+    assert_eq!(one.status(), (BlockAccess::Open, 0), "a leave has nothing to wait for");
     assert!(dead.exists(), "nothing is touched before the first block");
     put(&one, block(1, 0), b"first").unwrap();
     put(&other, block(1, 0), b"first").unwrap();

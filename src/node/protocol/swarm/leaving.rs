@@ -223,11 +223,12 @@ impl JoinedSwarm {
         let is_removed =
             self.members.policy().has_removed(self.me) && leaving.last_copies == LastCopies::Keep;
         let (blocks, stranded) = self.counted_blocks();
-        // A removed node keeps its stranded blocks on its disk, and has them when it joins again.
         let given_up = match leaving.last_copies {
             LastCopies::Keep if !is_removed => 0,
-            LastCopies::End => stranded.unreadable,
-            LastCopies::Keep | LastCopies::Discard => stranded.all,
+            // A removed node with a disk keeps its stranded blocks there, and has them when it joins again.
+            LastCopies::Keep if self.durable => stranded.all,
+            LastCopies::Keep | LastCopies::End => stranded.unreadable,
+            LastCopies::Discard => stranded.all,
         };
         let held = self.replicas_held() + blocks.saturating_sub(given_up);
         let is_refused = !is_removed && leaving.last_copies == LastCopies::Keep && stranded.unreadable > 0;

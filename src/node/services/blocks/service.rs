@@ -391,7 +391,7 @@ impl Blocks {
     /// The checksum of a block, if the node's copy is intact and stays.
     fn verify(&self, block: BlockId) -> Option<u32> {
         let (checksum, _) = self.get(block).ok()?;
-        self.store.with_index(|index| index.holds(block)).then_some(checksum)
+        self.store.with_index(|index| index.vouch(block)).then_some(checksum)
     }
 
     fn state(&self, mut cursor: Option<u64>) -> BlockState {

@@ -412,7 +412,7 @@ async fn a_dataset_without_any_block_is_reported_until_it_is_deleted() {
         members.restart(number, 1000);
     }
     std::fs::write(members.file(2, damaged), "something else").unwrap();
-    let (client, nodes) = (members.client(), [1, 2, 3].map(node));
+    let (client, nodes) = (client_over(members.clone(), 3, Arc::default()), [1, 2, 3].map(node));
     for (evidence, lacking_copies) in [(Evidence::Index, 0), (Evidence::Read, 1)] {
         let census = Census::of_all(&client, &nodes, evidence, LIMIT).await.unwrap();
         assert_eq!(census.tally(), DatasetTally { unreadable: 1, lacking_copies });

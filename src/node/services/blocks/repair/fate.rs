@@ -57,7 +57,8 @@ pub(super) struct Existence {
     pub(super) fate: Fate,
     pub(super) name: Option<Vec<u8>>,
     was_sealed: bool,
-    is_given_up: bool,
+    /// A client has given it up, and no lookup has contradicted that.
+    pub(super) is_given_up: bool,
     needs_listing: bool,
     /// The dataset's uses, and when the node saw them change. A restart begins the timer again.
     uses: u64,

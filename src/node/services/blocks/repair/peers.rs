@@ -12,7 +12,7 @@ use roundtable_client::blocks::Placement;
 use roundtable_core::backoff::Backoff;
 use roundtable_core::batch::dataset::BlockStamp;
 use roundtable_core::gossip::SMALL_SWARM;
-use roundtable_core::id::NodeId;
+use roundtable_core::id::{DatasetId, NodeId};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{BlockRefusal, BlockState};
 
@@ -92,6 +92,9 @@ pub(super) struct Peer {
     known_since: Timestamp,
     /// Why it takes no blocks.
     pub(super) refusal: Option<BlockRefusal>,
+    /// The dataset at which the last failed copy to it has stopped.
+    pub(super) stopped_at: Option<DatasetId>,
+    /// How far this node knows the datasets that it was told to give up.
     pub(super) cursor: Option<u64>,
     /// `None`: never.
     polled_at: Option<Timestamp>,
@@ -109,6 +112,7 @@ impl Peer {
             stamp: None,
             known_since: Timestamp::ZERO,
             refusal: None,
+            stopped_at: None,
             cursor: None,
             polled_at: None,
             backoff: Backoff::new(MIN_POLL_INTERVAL, ROUTINE_INTERVAL),

@@ -118,6 +118,7 @@ impl Followed {
         let may_be_passing = self.flawed_since.is_some_and(|since| now.since(since) < PASSING_ERROR);
         for (number, stored) in &self.stored.blocks {
             let block = BlockId { dataset: id, number: *number };
+            let can_be_sent = self.can_send(*stored);
             match &self.existence.fate {
                 Fate::Sealed(numbers) if numbers.binary_search(number).is_err() => plan.unused.push(block),
                 Fate::Sealed(_) => {
@@ -125,23 +126,13 @@ impl Followed {
                     if stored.flaw.is_none_or(|flaw| flaw == Flaw::Unreadable && may_be_passing) {
                         *plan.groups.entry(decision.holders.clone()).or_default() += 1;
                     }
-                    plan.add(block, *stored, self.can_send(*stored), decision);
+                    plan.add(block, *stored, can_be_sent, decision);
                 }
-                Fate::Unsealed if situation.handover.is_some() => {
-                    plan.add(
-                        block,
-                        *stored,
-                        self.can_send(*stored),
-                        self.decide(block, *stored, situation, peers),
-                    );
+                Fate::Unsealed if situation.handover.is_some() || !can_be_sent => {
+                    plan.add(block, *stored, can_be_sent, self.decide(block, *stored, situation, peers));
                 }
-                // Its writer sends it to the replicas.
-                _ => {
-                    let (holders, lacking, awaiting) = Default::default();
-                    let is_stranded = !self.can_send(*stored);
-                    let decision = Decision { step: Step::Keep, holders, lacking, awaiting, is_stranded };
-                    plan.add(block, *stored, self.can_send(*stored), decision);
-                }
+                // Its writer sends it to the replicas, or it has not been looked up.
+                _ => plan.repairs.extend(stored.flaw.map(|_| (block, Vec::new()))),
             }
         }
         plan

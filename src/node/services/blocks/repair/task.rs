@@ -66,11 +66,11 @@ pub(super) enum Outcome {
         peer: NodeId,
         held: Option<Vec<(BlockId, bool)>>,
     },
-    /// The member has these blocks now. `stop` says why the task has failed, if it has.
+    /// The member has these blocks now. `stop` says at which block and why the task has failed, if it has.
     Copied {
         peer: NodeId,
         blocks: Vec<BlockId>,
-        stop: Option<CopyFailure>,
+        stop: Option<(BlockId, CopyFailure)>,
     },
     Repaired {
         is_complete: bool,

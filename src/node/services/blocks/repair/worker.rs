@@ -135,7 +135,7 @@ impl Worker {
         for block in blocks {
             match self.send(peer, block, names.get(&block.dataset)).await {
                 Ok(is_there) => copied.extend(is_there.then_some(block)),
-                Err(failure) => stop = Some(failure),
+                Err(failure) => stop = Some((block, failure)),
             }
             if stop.is_some() || self.client.now() >= until {
                 break;

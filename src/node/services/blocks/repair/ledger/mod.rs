@@ -134,11 +134,15 @@ impl Ledger {
                 for block in blocks {
                     self.note_response(block, peer, None);
                 }
-                if let Some(CopyFailure::Refused(why @ (BlockRefusal::Full { .. } | BlockRefusal::Disk(_)))) =
-                    stop
-                {
-                    self.change_peer(peer, |peer| peer.refusal = Some(why));
-                }
+                let Some((block, failure)) = stop else { return };
+                self.change_peer(peer, |peer| {
+                    peer.stopped_at = Some(block.dataset);
+                    if let CopyFailure::Refused(why @ (BlockRefusal::Full { .. } | BlockRefusal::Disk(_))) =
+                        failure
+                    {
+                        peer.refusal = Some(why);
+                    }
+                });
             }
             Outcome::Repaired { is_complete } => {
                 self.rest(lane, !is_complete, now);

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::super::fate::{Fate, Lookup};
-use super::super::plan::Plan;
 use super::super::task::{Chore, Lane, Task};
 use super::Ledger;
 use roundtable_core::batch::dataset::BlockId;
@@ -145,7 +144,8 @@ impl Ledger {
     }
 
     fn question(&mut self, node: NodeId, lacks_blocks: bool, now: Timestamp) -> Option<Task> {
-        let blocks = self.blocks_for(node, |plan| &plan.asks, usize::MAX);
+        let blocks: Vec<_> =
+            self.plans().filter_map(|plan| plan.asks.get(&node)).flatten().copied().collect();
         let peer = self.peers.get_mut(&node)?;
         if peer.responds() && !peer.is_doubted && !blocks.is_empty() {
             return Some(Task::Ask { peer: node, blocks });
@@ -160,18 +160,16 @@ impl Ledger {
     }
 
     fn copies(&self, peer: NodeId) -> Option<Task> {
-        let blocks = self.blocks_for(peer, |plan| &plan.copies, MAX_ASKED_BLOCKS);
+        // A dataset that the member can't store must not keep the others waiting.
+        let stopped_at = self.peers.get(&peer)?.stopped_at;
+        let wanted = |is_later| {
+            let datasets = self.datasets.iter().filter(move |(id, _)| (Some(**id) > stopped_at) == is_later);
+            datasets.map(|(_, dataset)| dataset).filter(|dataset| !dataset.existence.is_given_up)
+        };
+        let planned = wanted(true).chain(wanted(false)).filter_map(|it| it.plan.as_ref()?.copies.get(&peer));
+        let blocks: Vec<_> = planned.flatten().copied().take(MAX_ASKED_BLOCKS).collect();
         let names = self.names(blocks.iter().copied());
         (!blocks.is_empty()).then_some(Task::Copy { peer, blocks, names })
-    }
-
-    fn blocks_for(
-        &self,
-        node: NodeId,
-        of: fn(&Plan) -> &BTreeMap<NodeId, Vec<BlockId>>,
-        most: usize,
-    ) -> Vec<BlockId> {
-        self.plans().filter_map(|plan| of(plan).get(&node)).flatten().copied().take(most).collect()
     }
 
     fn names(&self, blocks: impl Iterator<Item = BlockId>) -> BTreeMap<DatasetId, Vec<u8>> {

@@ -86,8 +86,12 @@ impl World {
     }
 
     fn placement(&self) -> Placement {
+        self.placement_without(|node| self.leaving.contains_key(&node))
+    }
+
+    fn placement_without(&self, is_leaving: impl Fn(NodeId) -> bool) -> Placement {
         let shown = |number| {
-            let draining = self.leaving.contains_key(&node(number));
+            let draining = is_leaving(node(number));
             MemberView { weight: 4, draining, on_ring: !draining, ..member(number) }
         };
         Placement::of(&SwarmView { members: (1..=self.size).map(shown).collect(), partitions: 8, ..view(1) })
@@ -218,13 +222,7 @@ impl World {
                     }
                 }
             }
-            89..95 => {
-                if self.leaving.remove(&victim).is_none() && self.leaving.len() + 1 < self.size.into() {
-                    self.leaving
-                        .insert(victim, [Handover::Complete, Handover::Partial][self.rng.random_range(0..2)]);
-                }
-                self.gossip(victim);
-            }
+            89..95 if self.running.contains_key(&victim) => self.begin_or_end_leave(victim),
             95..98 => {
                 let disk = self.disks.get_mut(&victim).unwrap();
                 (disk.is_full, disk.fails) = (self.rng.random_bool(0.3), self.rng.random_bool(0.2));
@@ -237,6 +235,18 @@ impl World {
             }
             _ => {}
         }
+    }
+
+    /// The other nodes learn of it later, and this one learns nothing of them.
+    fn begin_or_end_leave(&mut self, me: NodeId) {
+        let handover = [Handover::Complete, Handover::Partial][self.rng.random_range(0..2)];
+        let handover = self.leaving.remove(&me).is_none().then_some(handover);
+        self.leaving.extend(handover.map(|handover| (me, handover)));
+        let known = &self.running[&me].situation.placement;
+        let placement =
+            self.placement_without(|it| if it == me { handover.is_some() } else { known.is_draining(it) });
+        let situation = &mut self.node(me).0.situation;
+        (situation.placement, situation.handover) = (placement, handover);
     }
 
     /// More time passes than nodes wait for a writer. One that isn't suspended tells them that it is alive.
@@ -301,8 +311,7 @@ impl World {
     }
 
     /// The verdict after the nodes have worked on their counts for at most so many steps.
-    fn verdict(&mut self, steps: usize) -> BlockHealth {
-        let afresh = self.rng.random_bool(0.2);
+    fn verdict(&mut self, steps: usize, afresh: bool) -> BlockHealth {
         for process in self.running.values_mut() {
             process.look(self.now);
             process.ledger.begin_count(afresh, self.now);
@@ -322,7 +331,8 @@ impl World {
         };
         let nodes: Vec<NodeId> = self.running.keys().copied().collect();
         let before: Vec<_> = nodes.iter().map(|node| held(self, node)).collect();
-        let verdict = self.verdict(steps);
+        let afresh = self.rng.random_bool(0.2);
+        let verdict = self.verdict(steps, afresh);
         for (node, before) in nodes.iter().zip(before).filter(|(node, _)| verdict.only_on(**node) == 0) {
             for block in before.intersection(&held(self, node)) {
                 let has_it = |other: &NodeId| other != node && self.disks[other].files.contains_key(block);
@@ -369,7 +379,7 @@ impl World {
             tasks.iter().all(|it| matches!(it, Task::Poll { .. } | Task::LookUp(_) | Task::List(_))),
             "{tasks:?}"
         );
-        let verdict = self.verdict(0);
+        let verdict = self.verdict(0, false);
         assert!(self.disks.keys().all(|node| verdict.only_on(*node) == 0), "{verdict:?}");
     }
 }

@@ -46,7 +46,11 @@ impl World {
                 let sent = self.send(me, *peer, block);
                 copied.extend(matches!(sent, Ok(true)).then_some(block));
                 *is_done = sent.is_err() || blocks.is_empty();
-                Outcome::Copied { peer: *peer, blocks: copied, stop: sent.err() }
+                Outcome::Copied {
+                    peer: *peer,
+                    blocks: copied,
+                    stop: sent.err().map(|failure| (block, failure)),
+                }
             }
             Task::Repair { blocks, .. } => {
                 let failed =
@@ -124,7 +128,7 @@ impl World {
         let (node, blocks) = asked.pop_first().unwrap();
         for block in blocks {
             let is_verified =
-                self.reach(node).is_some_and(|(it, disk)| it.read(disk, block) && it.index.holds(block));
+                self.reach(node).is_some_and(|(it, disk)| it.read(disk, block) && it.index.vouch(block));
             checksums.insert((block, node), is_verified.then_some(HEADER.checksum));
         }
         checksums
