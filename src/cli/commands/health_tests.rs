@@ -319,8 +319,12 @@ async fn probes_ask_other_members_for_little() {
     should_get_requests(&client, node(1)).await.unwrap();
     assert!(lock(&nodes.asked).iter().all(|(to, _)| *to == node(1)));
     shown(Place::Status, &client).await;
-    let is_usual =
-        |request: &NodeRequest| matches!(request, NodeRequest::Status(_) | NodeRequest::GetVerification(_));
+    let is_usual = |request: &NodeRequest| {
+        matches!(
+            request,
+            NodeRequest::Status(_) | NodeRequest::GetVerification(_) | NodeRequest::CountBlocks(_)
+        )
+    };
     assert!(lock(&nodes.asked).iter().all(|(to, request)| *to == node(1) || is_usual(request)));
 }
 

@@ -433,6 +433,7 @@ mod tests {
     fn the_examples_name_metrics_that_exist() {
         let text = text(&example(), CacheStats::default(), None) + &of_certificate(1) + &of_differences(0);
         let text = text + &of_load(&NodeLoad::default()) + &of_outage(0) + &of_problems(&[]);
+        let text = text + &of_datasets(DatasetTally::default());
         let known = |name: &str| {
             text.lines()
                 .any(|line| line.starts_with(&format!("{name}{{")) || line.starts_with(&format!("{name} ")))

@@ -8,6 +8,10 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::join_all;
 use roundtable::{BlockRefusal, Connection, DatasetError, Error, Format, Node};
+use roundtable_client::health::problems::ProblemKind;
+use roundtable_client::health::ready::readiness;
+use roundtable_client::health::stopping::{StopSafety, stop_safety};
+use roundtable_client::health::{Checkup, Purpose};
 use roundtable_core::batch::dataset::MAX_BLOCK_BYTES;
 
 use crate::fixtures::datasets::{get, lines, put};
@@ -275,4 +279,84 @@ async fn a_node_reports_that_its_block_store_is_full() {
     };
     within("there is space again", fits).await;
     assert_eq!(get(&client, "small").await.unwrap(), small);
+}
+
+async fn checkup(node: &Node) -> Checkup {
+    let client = client_of(node).erased();
+    Checkup::look(&client, client.view().await.unwrap(), Purpose::Members).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_node_with_the_only_copies_may_not_stop_until_another_has_room_for_them() {
+    let (machine, disks) = (machine(), Disks::new());
+    let first = durable(&machine, &disks, 1).await.remove(0);
+    let client = client_of(&first).erased();
+    let blocks = put(&client, "words", &lines(3 << 20, 10)).await.blocks as usize;
+    let full = |number| start(on(&machine).data_dir(disks.of(number)).block_budget(0));
+    let (second, third) = (full(1).await, full(2).await);
+    settled(&[&first, &second, &third], 3).await;
+    let is_ready =
+        async |node: &Node| readiness(&client, &client.status(node.id()).await.unwrap()).await.is_ok();
+    eventually("nodes without room are ready", async || is_ready(&second).await && is_ready(&third).await)
+        .await;
+
+    let seen = checkup(&second).await;
+    assert!(seen.health().node.text().contains(&format!("{blocks} blocks")), "{}", seen.health().node.text());
+    assert_eq!(seen.problems().iter().filter(|problem| problem.kind == ProblemKind::Blocks).count(), 2);
+    let safety = stop_safety(&client, first.id()).await.unwrap();
+    assert!(
+        matches!(&safety, StopSafety::NotYet(why) if why.contains("only copy") && why.contains("full")),
+        "{safety:?}"
+    );
+    assert_eq!(stop_safety(&client, third.id()).await.unwrap(), StopSafety::Safe);
+
+    third.stop().await;
+    drop(third);
+    let _third = start(on(&machine).data_dir(disks.of(2))).await;
+    assert!(within("any one node may stop", first.healthy()).await);
+    assert_eq!(disks.blocks(2).len(), blocks);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_new_node_is_ready_only_with_its_blocks_and_writes_keep_the_verdict() {
+    let (machine, disks) = (machine(), Disks::new());
+    let mut nodes = durable(&machine, &disks, 2).await;
+    let client = client_of(&nodes[0]).erased();
+    let blocks = put(&client, "words", &lines(40 << 20, 11)).await.blocks as usize;
+    nodes.push(start(on(&machine).data_dir(disks.of(2))).await);
+    let is_ready = async || readiness(&client, &client.status(nodes[2].id()).await.unwrap()).await.is_ok();
+    eventually("it is ready", is_ready).await;
+    assert_eq!(disks.blocks(2).len(), blocks);
+
+    for number in 0..10 {
+        let mut writer = client.dataset(format!("new{number}")).create(Format::Lines).await.unwrap();
+        writer.write(&lines(2 << 20, number)).await.unwrap();
+        let during = checkup(&nodes[1]).await.blocks;
+        writer.finish().await.unwrap();
+        let after = checkup(&nodes[1]).await.blocks;
+        assert!(
+            nodes.iter().all(|node| during.only_on(node.id()) + after.only_on(node.id()) == 0),
+            "{during:?} {after:?}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn a_leave_replaces_a_damaged_copy_and_deletes_only_the_own_files() {
+    let (machine, disks) = (machine(), Disks::new());
+    let nodes = durable(&machine, &disks, 2).await;
+    let data = lines(3 << 20, 12);
+    put(&client_of(&nodes[0]), "words", &data).await;
+    let damaged = disks.blocks(1).into_values().next().unwrap();
+    let mut bytes = fs::read(&damaged).unwrap();
+    bytes[100] ^= 1;
+    fs::write(damaged, bytes).unwrap();
+    let root = disks.of(0).join("blocks");
+    fs::create_dir(root.join("photos")).unwrap();
+    within("the first leaves", nodes[0].leave()).await;
+    assert_eq!(within("get", get(&client_of(&nodes[1]), "words")).await.unwrap(), data);
+    assert!(disks.blocks(0).is_empty() && root.join("photos").exists());
 }
