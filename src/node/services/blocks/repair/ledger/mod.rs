@@ -191,7 +191,8 @@ impl Ledger {
                 Step::Drop(witnesses) if witnesses.iter().all(has_verified) => dropped.push(block),
                 Step::Drop(witnesses) => {
                     for node in witnesses.into_iter().filter(|node| !has_verified(node)) {
-                        self.note_response(block, node, Some(false));
+                        // The request may only have been lost, so it is asked again.
+                        self.note_response(block, node, None);
                     }
                     kept.push(block);
                 }
