@@ -5,7 +5,9 @@
 use roundtable_core::state_machine::logged::Change;
 use roundtable_core::state_machine::{KeyWrite, Query, Reply, Target};
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{Latency, Request, RequestKind, RequestMetrics, RequestOutcome, Response};
+use roundtable_core::wire::{
+    Consistency, Latency, Request, RequestKind, RequestMetrics, RequestOutcome, Response,
+};
 
 /// A request about a partition that is not answered yet.
 #[derive(Debug, Clone, Copy)]
@@ -69,6 +71,14 @@ fn kind(request: &Request) -> Option<RequestKind> {
                 RequestKind::Other
             }
         },
+        // A node's audit of its datasets, which would show as load in an idle swarm.
+        Request::Read {
+            query: Query::Datasets { .. } | Query::Dataset { .. },
+            consistency: Consistency::Stale,
+            ..
+        } => {
+            return None;
+        }
         Request::Read { query, .. } => match query {
             Query::Get { .. }
             | Query::GetIn { .. }
@@ -125,7 +135,7 @@ mod tests {
     use super::*;
     use roundtable_core::id::{PartitionId, SessionId, SwarmId, Version};
     use roundtable_core::state_machine::{Operation, Origin, Part};
-    use roundtable_core::wire::{Consistency, Refusal};
+    use roundtable_core::wire::Refusal;
 
     #[test]
     fn a_request_is_counted_by_its_kind_its_outcome_and_its_time() {
