@@ -173,7 +173,9 @@ impl Counter<'_> {
         for (node, held) in join_all(ALL_AT_ONCE, asks.collect::<Vec<_>>()).await {
             match held {
                 Ok(blocks) => {
-                    blocks.into_iter().for_each(|block| holders.entry(block).or_default().extend([node]))
+                    for block in blocks {
+                        holders.entry(block).or_default().insert(node);
+                    }
                 }
                 Err(DatasetError::Store(Error::TimedOut)) => self.census.silent.extend([node]),
                 Err(error) => return Err(error),

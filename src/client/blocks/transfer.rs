@@ -321,7 +321,7 @@ async fn verify<F: Future<Output = Answered>>(
     for blocks in blocks.chunks(MAX_VERIFIED_BLOCKS) {
         match ask(BlockRequest::Verify { blocks: blocks.to_vec() }).await {
             Answered::Yes(BlockResponse::Verified(each)) if each.len() == blocks.len() => {
-                checksums.extend(each)
+                checksums.extend(each);
             }
             // A member of 0.1.10 checks a block only when it sends it.
             Answered::Older => {

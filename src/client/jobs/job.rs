@@ -482,7 +482,7 @@ type Computed = (Made, JobSummary, Format);
 
 impl JobSpec {
     async fn run(&self, progress: OnProgress<'_>) -> Result<JobSummary, JobError> {
-        let result = keeping_alive(&self.client, self.output_id, self.try_run(progress)).await;
+        let result = keeping_alive(&self.client, self.output_id, boxed(self.try_run(progress))).await;
         let is_unknown = matches!(result, Err(JobError::Dataset(DatasetError::Store(Error::Unknown))));
         if result.is_err() && !is_unknown {
             self.cancel().await;

@@ -201,7 +201,7 @@ impl DataDir {
         for swarm in names.iter().filter_map(|name| swarm_of(name)) {
             match self.names(swarm) {
                 Ok(names) if names.is_empty() || names.iter().any(|name| is_of_swarm(name)) => {
-                    swarms.push(swarm)
+                    swarms.push(swarm);
                 }
                 Ok(_) => {}
                 Err(FileError::Io { source, .. }) if source.kind() == io::ErrorKind::NotADirectory => {}

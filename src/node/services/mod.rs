@@ -121,7 +121,7 @@ impl Services {
                 self.blocks.serve(swarm, request, bytes, level, respond_to(peer));
             }
             Request::Node(NodeRequest::CountBlocks(request)) => {
-                self.blocks.serve_count(request, respond_to(peer))
+                self.blocks.serve_count(request, respond_to(peer));
             }
             Request::Work { swarm, request } => {
                 self.work.push_from_peer(swarm, request, bytes, respond_to(peer));

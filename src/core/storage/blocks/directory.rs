@@ -44,14 +44,11 @@ impl SwarmBlocks {
     /// Opens the directory of a swarm below `root`. `None`: it doesn't exist.
     pub(super) fn open(root: &Path, swarm: SwarmId) -> Result<Option<Self>, BlockError> {
         let path = root.join(swarm.to_string());
-        match fs::metadata(&path) {
+        if let Err(error) = fs::metadata(&path) {
             // A link that leads nowhere is a disk that isn't mounted, and may have blocks.
-            Err(error)
-                if error.kind() == io::ErrorKind::NotFound && !is_dangling(root) && !is_dangling(&path) =>
-            {
-                return Ok(None);
-            }
-            found => drop(found?),
+            let is_missing =
+                error.kind() == io::ErrorKind::NotFound && !is_dangling(root) && !is_dangling(&path);
+            return if is_missing { Ok(None) } else { Err(error.into()) };
         }
         let lock = take_lock(&path)?;
         Ok(Some(Self { swarm, path, lock, temporary: None, writes: AtomicU64::new(0) }))

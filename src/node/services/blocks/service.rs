@@ -413,7 +413,7 @@ impl Blocks {
         match &result {
             Err(BlockError::Damaged(why)) if !had_flaw => warn!(%dataset, number, why, "a block is damaged"),
             Err(BlockError::Io(error)) if !had_flaw => {
-                warn!(%dataset, number, %error, "a block can't be read now")
+                warn!(%dataset, number, %error, "a block can't be read now");
             }
             _ => return result,
         }

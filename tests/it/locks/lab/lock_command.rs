@@ -76,7 +76,7 @@ fn a_nested_lock_fails_if_its_ancestor_excludes_it() {
 fn a_nested_lock_queues_with_a_wait_for_a_permit_and_after_its_ancestor_has_exited() {
     let lab = one_node();
     // Runs a command with the variables that the command of another lock has got.
-    let save = r#"sh -c 'export -p | grep ROUNDTABLE_ | grep -v MARKS >variables; echo saved; cat'"#;
+    let save = "sh -c 'export -p | grep ROUNDTABLE_ | grep -v MARKS >variables; echo saved; cat'";
     for (outer, inner, is_ancestor_gone) in [
         ("", "--wait 10m", false),
         ("", "-n 1", false),

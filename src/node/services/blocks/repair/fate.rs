@@ -53,6 +53,7 @@ pub(super) enum Found {
 
 /// What a node knows about the existence of a dataset, and when it looks again.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Existence {
     pub(super) fate: Fate,
     pub(super) name: Option<Vec<u8>>,

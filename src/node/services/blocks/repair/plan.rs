@@ -156,10 +156,14 @@ impl Plan {
         match step {
             Step::Keep => {}
             Step::Ask(nodes) => {
-                nodes.into_iter().for_each(|node| self.asks.entry(node).or_default().push(block))
+                for node in nodes {
+                    self.asks.entry(node).or_default().push(block);
+                }
             }
             Step::Copy(nodes) => {
-                nodes.into_iter().for_each(|node| self.copies.entry(node).or_default().push(block))
+                for node in nodes {
+                    self.copies.entry(node).or_default().push(block);
+                }
             }
             Step::Fetch(nodes) => sources = nodes,
             Step::Drop(witnesses) => self.drops.push((block, witnesses)),

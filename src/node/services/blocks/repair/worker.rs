@@ -66,7 +66,9 @@ impl Worker {
             Task::Drop { dropped, kept } => {
                 self.mark(kept, false);
                 self.in_store(|store| {
-                    dropped.into_iter().for_each(|block| store.remove(block, BlockIndex::remove))
+                    for block in dropped {
+                        store.remove(block, BlockIndex::remove);
+                    }
                 })
                 .await;
                 Outcome::Dropped
@@ -201,7 +203,9 @@ impl Worker {
 
     fn mark(&self, blocks: impl IntoIterator<Item = BlockId>, is_departing: bool) {
         let mark = |index: &mut BlockIndex| {
-            blocks.into_iter().for_each(|block| index.set_departing(block, is_departing))
+            for block in blocks {
+                index.set_departing(block, is_departing);
+            }
         };
         self.blocks.store().with_index(mark);
     }

@@ -327,7 +327,7 @@ impl World {
         let steps = [0, 5, 100][self.rng.random_range(0..3)];
         let held = |world: &Self, node| {
             let index = &world.running[node].index;
-            BTreeSet::from_iter(world.sealed_blocks().into_iter().filter(|block| index.holds(*block)))
+            world.sealed_blocks().into_iter().filter(|block| index.holds(*block)).collect::<BTreeSet<_>>()
         };
         let nodes: Vec<NodeId> = self.running.keys().copied().collect();
         let before: Vec<_> = nodes.iter().map(|node| held(self, node)).collect();
