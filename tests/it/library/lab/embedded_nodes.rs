@@ -155,7 +155,6 @@ fn the_chat_example_leaves_in_order_although_its_output_is_dead() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn the_chat_example_hands_over_to_a_user_who_stalls_for_some_seconds() {
     /// Longer than the chat's commands wait for a quorum.
     const STALL: Duration = Duration::from_secs(8);
@@ -171,7 +170,6 @@ fn the_chat_example_hands_over_to_a_user_who_stalls_for_some_seconds() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn a_user_who_joins_the_chat_example_during_an_outage_is_listed_after_it() {
     let Some((lab, [mut ada, bob])) = two_users() else { return };
     until_all_vote(&lab, 2);
