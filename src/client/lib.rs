@@ -36,6 +36,8 @@ mod handle;
 #[doc(hidden)]
 pub mod health;
 #[doc(hidden)]
+pub mod layout;
+#[doc(hidden)]
 pub mod location;
 mod members;
 #[doc(hidden)]

@@ -4,7 +4,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::handle::{Client, Error};
-use crate::health::layout::Layout;
+use crate::layout::Layout;
 use crate::report::json::NamedBytes;
 use roundtable_core::id::{KeyRule, NodeId, PartitionId};
 use roundtable_core::ring::RingPosition;

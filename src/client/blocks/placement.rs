@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use crate::health::layout::Layout;
+use crate::layout::Layout;
 use roundtable_core::batch::dataset::BlockId;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, SwarmId};

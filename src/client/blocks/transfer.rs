@@ -10,7 +10,7 @@ use futures::stream::FuturesUnordered;
 
 use super::{DatasetError, Evidence, Placement};
 use crate::handle::{Client, Error};
-use crate::health::layout::Layout;
+use crate::layout::Layout;
 use roundtable_core::access::Rights;
 use roundtable_core::batch::dataset::{BlockId, BlockInfo};
 use roundtable_core::id::NodeId;

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::layout::Layout;
 use super::replicas::Replicas;
 use super::rivals::objection;
 use crate::handle::Client;
+use crate::layout::Layout;
 use crate::report::units::first_few;
 use crate::report::view::name;
 use roundtable_core::gossip::MemberState;

@@ -9,7 +9,6 @@ mod checkup;
 pub mod differences;
 pub mod inbound;
 pub mod lag;
-pub mod layout;
 pub mod load;
 pub mod may_stop;
 pub mod missing;

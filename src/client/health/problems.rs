@@ -357,8 +357,8 @@ pub fn unlinked(view: &SwarmView, statuses: &[NodeStatus]) -> BTreeSet<[NodeId; 
 mod tests {
     use super::*;
     use crate::health::differences::Differences;
-    use crate::health::layout::Layout;
     use crate::health::peers::PeerHealth;
+    use crate::layout::Layout;
     use crate::report::testing::{member, node, replica, status, view};
     use roundtable_core::wire::{PartitionStatus, StorageStatus};
 

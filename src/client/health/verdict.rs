@@ -9,9 +9,9 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::blocks::BlockHealth;
-use super::layout::Layout;
 use super::may_stop::{MayStop, MayStopJson, Obstacle, names, one_or_two, which_count};
 use super::{Asked, Checkup, room};
+use crate::layout::Layout;
 use crate::report::units;
 use crate::report::view::name;
 use roundtable_core::id::{NodeId, PartitionId};

@@ -8,8 +8,8 @@ use futures::StreamExt as _;
 
 use super::RecoveryError;
 use crate::handle::Client;
-use crate::health::layout::Layout;
 use crate::health::replicas::Replicas;
+use crate::layout::Layout;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::vec_map::VecMap;

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use crate::handle::Client;
 use crate::handle::testing::client_over;
-use crate::health::layout::Layout;
+use crate::layout::Layout;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::replication::Quorum;

@@ -8,7 +8,7 @@ use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::output::exit::Failure;
 use crate::output::render::{Output, Table};
-use roundtable_client::health::layout::Layout;
+use roundtable_client::layout::Layout;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::view::{leads, name};

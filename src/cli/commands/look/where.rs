@@ -7,7 +7,7 @@ use crate::connect::{Target, connect};
 use crate::options::input::Key;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, printable};
-use roundtable_client::health::layout::Layout;
+use roundtable_client::layout::Layout;
 use roundtable_client::location::KeyLocation;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::view::{name, plain_address};

@@ -151,6 +151,7 @@ fn a_start_keeps_damaged_blocks_and_those_without_a_name() {
     assert_eq!(store.get(block(2, 0)).unwrap().1, &b"second"[..]);
 }
 
+// Windows needs a privilege to create a link.
 #[cfg(unix)]
 #[test]
 fn a_link_to_a_disk_that_is_not_mounted_is_no_empty_directory() {

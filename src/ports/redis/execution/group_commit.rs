@@ -283,8 +283,8 @@ mod tests {
 
     use super::*;
     use crate::redis::tests::{merged, session};
-    use roundtable_client::health::layout::Layout;
     use roundtable_client::internal::testing::{MS, Net, NodeBehaviour};
+    use roundtable_client::layout::Layout;
     use roundtable_client::location::KeyLocation;
     #[cfg(feature = "lua")]
     use roundtable_core::state_machine::MAX_DEADLINE;
