@@ -199,7 +199,7 @@ impl Disk for RealDisk {
 /// The lock of a file. A process that is just being started has a copy of the file for a moment, so closing the file
 /// does not release the lock at once.
 #[derive(Debug)]
-struct HeldLock(fs::File);
+pub(super) struct HeldLock(pub(super) fs::File);
 
 impl Lock for HeldLock {}
 

@@ -17,6 +17,7 @@ use crate::batch::dataset::BlockId;
 use crate::id::{DatasetId, SwarmId};
 use crate::state_machine::MAX_KEY_BYTES;
 use crate::storage::dir::TEMP_SUFFIX;
+use crate::storage::disk::HeldLock;
 use crate::{os, private};
 
 /// The file with a dataset's name.
@@ -34,7 +35,7 @@ pub struct SwarmBlocks {
     swarm: SwarmId,
     path: PathBuf,
     /// `None`: the directory is temporary, or no lock can be taken there, as on a disk that is read-only.
-    lock: Option<File>,
+    lock: Option<HeldLock>,
     temporary: Option<TemporaryDir>,
     /// Makes the names of unfinished files unique.
     writes: AtomicU64,
@@ -222,12 +223,12 @@ pub fn swarms_with_blocks(root: &Path, is_wanted: impl Fn(SwarmId) -> bool) -> V
 }
 
 /// `Ok(None)`: the lock file can't be created, or the file system has no locks.
-fn take_lock(directory: &Path) -> Result<Option<File>, BlockError> {
+fn take_lock(directory: &Path) -> Result<Option<HeldLock>, BlockError> {
     let path = directory.join(LOCK_FILE);
     let writable = private::file().read(true).write(true).create(true).truncate(false).open(&path);
     let Ok(lock) = writable.or_else(|_| file::open(&path)) else { return Ok(None) };
     match lock.try_lock() {
-        Ok(()) => Ok(Some(lock)),
+        Ok(()) => Ok(Some(HeldLock(lock))),
         Err(TryLockError::WouldBlock) => Err(BlockError::Shared(directory.to_owned())),
         Err(TryLockError::Error(_)) => Ok(None),
     }
