@@ -100,9 +100,10 @@ impl Existence {
         matches!(self.fate, Fate::Removed | Fate::Expired(_))
     }
 
-    /// Whether it may be sealed although the node has not seen that.
+    /// Whether it may be sealed although the node has not seen that. A writer can return until its blocks are deleted.
     pub(super) fn may_be_sealed(&self) -> bool {
-        self.fate == Fate::Unknown || self.fate == Fate::Unsealed && self.is_doubted
+        self.fate == Fate::Unknown
+            || matches!(self.fate, Fate::Unsealed | Fate::Expired(_)) && self.is_doubted
     }
 
     /// Whether a count should wait for a lookup or a deletion. It doesn't wait for the retry of a failed lookup.
@@ -135,7 +136,7 @@ impl Existence {
 
     /// A count begins, which must not miss a dataset that has been sealed by now.
     pub(super) fn doubt(&mut self, now: Timestamp) {
-        if matches!(self.fate, Fate::Unknown | Fate::Unsealed) {
+        if matches!(self.fate, Fate::Unknown | Fate::Unsealed | Fate::Expired(_)) {
             self.is_doubted = true;
             self.look_up_by(now);
         }
