@@ -24,8 +24,9 @@ const RESPONSE_LIMIT: Duration = Duration::from_secs(2);
 /// List all datasets
 #[derive(Debug, Args)]
 #[command(after_help = "\
-COPIES is `complete`, `lacking` if some blocks have fewer copies than the swarm keeps, or `unreadable` if no running \
-node has some block. It is `-` for temporary datasets, and if the nodes could not be asked.")]
+COPIES is `complete`, `lacking` if some blocks have fewer copies than the running nodes should hold, or `unreadable` \
+if no running node has some block. It is `-` for temporary datasets, and if the nodes could not be asked. A new \
+dataset may lack copies for a few seconds.")]
 pub(super) struct List {}
 
 impl Command for List {
