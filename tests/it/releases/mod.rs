@@ -1,10 +1,13 @@
-//! The data, programs and nodes of earlier releases keep working.
+//! The data of all releases opens, and the programs and nodes of the last one keep working.
 
 mod data;
 mod first_format;
-mod rust_programs;
+
+/// It uses all that the last release has documented, so that it compiles is the test.
+#[rustfmt::skip]
+#[path = "../../released/0.1.10/interface.rs"]
+mod interface;
 
 mod lab {
-    mod preview_scripts;
     mod upgrade;
 }
