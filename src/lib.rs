@@ -184,7 +184,7 @@
 //! | embeds a node | `roundtable-node` |
 //! | serves Redis or HTTP clients | `roundtable-ports`, beside one of these |
 //!
-//! `--cfg roundtable_without_cli` in your `rustflags` builds this crate without the command line.
+//! With `default-features = false`, this crate builds without the command line (feature `cli`).
 //!
 //! # Windows
 //!
@@ -202,7 +202,7 @@
 //!    `upgrade finish`. The last release's clients work with it.
 //!
 //! Everything else may change: hidden items, undocumented options, log targets, and messages that the last release never
-//! sends. If your program uses a hidden module, such as `wire` or `state_machine`, change it to the names shown here.
+//! sends.
 //!
 //! # How it works
 //!
@@ -211,9 +211,10 @@
 #![forbid(unsafe_code)]
 
 pub mod docs;
-mod legacy;
 
-pub use legacy::*;
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub use roundtable_cli as cli;
 #[doc(inline)]
 pub use {
     roundtable_client::{Client, Error, KeyError, KeyErrorKind, Outcome},

@@ -8,7 +8,6 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Args, FromArgMatches as _};
 
 use super::connect::{Global, Target};
-use super::legacy;
 use crate::commands::help::meant::meant;
 use crate::commands::{Entry, Ready, command, guide};
 use crate::commands::{access, data, help, keys, locks, look, operate, run};
@@ -154,7 +153,6 @@ pub(super) struct Invocation {
     pub(super) log_format: Format,
     /// `None`: the number of processors decides.
     pub(super) threads: Option<usize>,
-    pub(super) reads_join_variable: bool,
     /// It runs unattended, often with its options in variables.
     pub(super) is_server: bool,
     /// It catches signals, and may commit what it has read from a pipe.
@@ -192,13 +190,11 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
             None => error,
         }
     })?;
-    let reads_join_variable = legacy::reads_join_variable(entry.name, matches);
     Ok(Invocation {
         target,
         format,
         log_format,
         threads: threads.map(usize::from).or(threads_of(entry.name)),
-        reads_join_variable,
         is_server: ["up", "serve"].contains(&entry.name),
         commits_input: ["dataset", "import", "job", "sort"].contains(&entry.name),
         advises: ADVISING.contains(&entry.name),
@@ -215,12 +211,7 @@ fn matched_or_explained(
         let joined = crate::connect::code::joined(args).filter(|_| error.use_stderr());
         joined.map_or(Err(error), |args| definition.try_get_matches_from_mut(args))
     });
-    matches.or_else(|error| match legacy::rewritten(args, definition) {
-        Some(today) => definition.try_get_matches_from_mut(today).map_err(|other| {
-            hinted(&error, args, definition).unwrap_or_else(|| variables::named(other, definition))
-        }),
-        None => Err(explained(variables::named(error, definition), args, definition)),
-    })
+    matches.map_err(|error| explained(variables::named(error, definition), args, definition))
 }
 
 fn entries() -> impl Iterator<Item = &'static Entry> {

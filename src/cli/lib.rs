@@ -12,7 +12,6 @@
 mod args;
 mod commands;
 mod connect;
-mod legacy;
 mod machine;
 mod options;
 mod os;

@@ -10,7 +10,7 @@ use crate::output::exit::{Code, Failure, without_tickets};
 use crate::output::journal::{Priority, marked};
 use crate::output::outlet::Stream;
 use crate::output::render::Output;
-use crate::{legacy, options, os, output, supervisor};
+use crate::{options, os, output, supervisor};
 
 /// How long the tasks of a finished command may take to end: a blocked read of standard input never does.
 const SHUTDOWN: Duration = Duration::from_millis(200);
@@ -27,33 +27,24 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 }
 
 fn run_command(args: Vec<OsString>) -> ExitCode {
-    let Invocation {
-        mut target,
-        format,
-        log_format,
-        threads,
-        reads_join_variable,
-        is_server,
-        commits_input,
-        advises,
-        command,
-    } = match args::parse(args) {
-        Ok(invocation) => invocation,
-        Err(rejected) => {
-            let text = rejected.to_string().trim_end().to_owned();
-            let mut shown = without_tickets(&text);
-            if rejected.use_stderr() {
-                shown = marked(Stream::Err, Priority::Error, shown);
+    let Invocation { target, format, log_format, threads, is_server, commits_input, advises, command } =
+        match args::parse(args) {
+            Ok(invocation) => invocation,
+            Err(rejected) => {
+                let text = rejected.to_string().trim_end().to_owned();
+                let mut shown = without_tickets(&text);
+                if rejected.use_stderr() {
+                    shown = marked(Stream::Err, Priority::Error, shown);
+                }
+                if shown == text {
+                    // With colours. Ignore a closed output.
+                    drop(rejected.print());
+                } else {
+                    output::render::write_error_line(&shown);
+                }
+                return if rejected.use_stderr() { Code::Usage.into() } else { ExitCode::SUCCESS };
             }
-            if shown == text {
-                // With colours. Ignore a closed output.
-                drop(rejected.print());
-            } else {
-                output::render::write_error_line(&shown);
-            }
-            return if rejected.use_stderr() { Code::Usage.into() } else { ExitCode::SUCCESS };
-        }
-    };
+        };
     output::log::start(output::log::usual(is_server), log_format);
     let runtime = match runtime(threads.unwrap_or_else(default_threads), commits_input) {
         Ok(runtime) => runtime,
@@ -65,12 +56,8 @@ fn run_command(args: Vec<OsString>) -> ExitCode {
         options::variables::warn_of_ignored(&args::definition());
     }
     target.aim();
-    let outcome = options::given::read_ahead(&target.server).and_then(|()| {
-        if reads_join_variable {
-            legacy::apply_join_variable(&mut target);
-        }
-        runtime.block_on(command(target, Output::stdout(format, advises)))
-    });
+    let outcome = options::given::read_ahead(&target.server)
+        .and_then(|()| runtime.block_on(command(target, Output::stdout(format, advises))));
     runtime.shutdown_timeout(SHUTDOWN);
     let may_be_interrupted =
         outcome.as_ref().is_err_and(|it| matches!(it.code, Code::Interrupted | Code::Command(_)));

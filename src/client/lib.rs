@@ -55,13 +55,12 @@ pub mod wasm;
 #[cfg_attr(doc, doc(hidden))]
 pub mod blocks;
 
-// An operator's tools, and the names of earlier releases.
+// An operator's tools.
 mod admin;
 #[doc(hidden)]
 pub mod backup;
 #[cfg_attr(doc, doc(hidden))]
 pub mod invite;
-mod legacy;
 #[doc(hidden)]
 pub mod recovery;
 #[doc(hidden)]
@@ -69,8 +68,6 @@ pub mod signal;
 
 #[doc(inline)]
 pub use api::*;
-#[doc(hidden)]
-pub use legacy::{client, net};
 
 /// The documented names. They are a module so that `roundtable-node` and `roundtable` can export them too.
 #[cfg_attr(doc, doc(hidden))]
@@ -148,6 +145,7 @@ pub mod api {
 #[doc(hidden)]
 pub mod internal {
     pub use crate::admin::access::Bearer;
+    pub use crate::handle::into_bytes::{Borrowed, Owned};
     #[cfg(any(test, feature = "testing"))]
     pub use crate::handle::testing;
     pub use crate::handle::{Clock, failure};

@@ -46,8 +46,7 @@ pub mod sync;
 pub mod time;
 pub mod vec_map;
 
-// The machine, and the log.
-pub mod log;
+// The machine.
 pub mod os;
 pub mod private;
 pub mod tcp;

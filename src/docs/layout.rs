@@ -77,7 +77,7 @@ fn modules_use_only_the_layers_below_them() {
         let (root, mut unseen) = (module_of(&src().join(folder)), layers.concat());
         for file in files(&src().join(folder)).into_iter().filter(|file| !is_for_tests(file)) {
             let module = module_of(&file);
-            let Some(name) = module.get(root.len()).filter(|name| *name != "legacy") else { continue };
+            let Some(name) = module.get(root.len()) else { continue };
             let own =
                 layer_of(name).unwrap_or_else(|| panic!("architecture.md lacks `{name}` of `{folder}`"));
             unseen.retain(|listed| listed != name);

@@ -234,7 +234,7 @@ impl Net {
             }
         };
         if tokio::time::timeout(CUT_LIMIT, all_ended).await.is_err() {
-            roundtable_core::log::warn!("a link does not end");
+            tracing::warn!("a link does not end");
         }
     }
 
@@ -406,7 +406,7 @@ impl Rpc for Net {
         self.ask(to, &request, (timeout, timeout), None)
     }
 
-    fn call_patiently(
+    fn call_with_soft_timeout(
         &self,
         to: NodeId,
         request: Request,
@@ -458,7 +458,7 @@ impl Rpc for Net {
 impl NetState {
     pub(crate) fn emit(&self, event: NetEvent) {
         if self.events.try_send(event).is_err() {
-            roundtable_core::log::debug!("the queue of network events is full: one is dropped");
+            tracing::debug!("the queue of network events is full: one is dropped");
         }
     }
 

@@ -31,7 +31,6 @@ mod events;
 mod handle;
 mod identity;
 mod interfaces;
-mod legacy;
 mod link;
 mod os;
 mod swarm;
@@ -72,5 +71,3 @@ pub use link::{Heartbeat, Responder, Unhandled};
 pub use transport::cause::{Cause, STRANGER};
 pub use transport::names::UnknownHost;
 pub use transport::older as protocol_6;
-
-pub use legacy::*;

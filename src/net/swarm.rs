@@ -480,7 +480,7 @@ impl SwarmTask {
         }
         let port = self.swarm.listeners().find_map(port_of);
         if let Some(Err(error)) = port.map(|port| self.bind(&[(Ipv6Addr::UNSPECIFIED.into(), None)], port)) {
-            roundtable_core::log::warn!(%error, "other nodes cannot reach this one by IPv6");
+            tracing::warn!(%error, "other nodes cannot reach this one by IPv6");
         }
     }
 
@@ -500,7 +500,7 @@ impl SwarmTask {
         if (self.has_moved.swap(false, Ordering::Relaxed) || needs_ipv6 || is_broken)
             && let Err(error) = self.discover(has_ipv6 || needs_ipv6)
         {
-            roundtable_core::log::warn!(%error, "cannot look for other nodes at this machine's new addresses yet");
+            tracing::warn!(%error, "cannot look for other nodes at this machine's new addresses yet");
             self.has_moved.store(true, Ordering::Relaxed);
         }
     }
@@ -570,7 +570,7 @@ impl SwarmTask {
             SwarmEvent::NewListenAddr { address, .. } if matches!(ip_of(&address), Some(IpAddr::V6(ip)) if ip.is_unicast_link_local()) =>
                 {}
             SwarmEvent::NewListenAddr { address, .. } => {
-                roundtable_core::log::debug!(%address, "listening");
+                tracing::debug!(%address, "listening");
                 let is_new = self.listening_mut().insert(address.clone());
                 if is_new {
                     self.report_listening(NetEvent::NewListenAddress(address.to_string()));
@@ -583,10 +583,10 @@ impl SwarmTask {
                 }
             }
             SwarmEvent::ListenerClosed { reason, .. } => {
-                roundtable_core::log::warn!(?reason, "a listener closed");
+                tracing::warn!(?reason, "a listener closed");
             }
             SwarmEvent::ListenerError { error, .. } => {
-                roundtable_core::log::warn!(%error, "a listener failed to accept");
+                tracing::warn!(%error, "a listener failed to accept");
             }
             _ => {}
         }
@@ -669,7 +669,7 @@ impl SwarmTask {
             DialError::Denied { .. } => (DialFailure::Unreachable, None, "too many connections".to_owned()),
             other => (DialFailure::Unreachable, None, other.to_string()),
         };
-        roundtable_core::log::debug!(?target, reason, ?error, "dial failed");
+        tracing::debug!(?target, reason, ?error, "dial failed");
         self.shared.failed(target, failure);
         let shared = Arc::clone(&self.shared);
         let target = target.clone();
@@ -705,11 +705,11 @@ impl SwarmTask {
                 Cause::Stranger | Cause::HungUp => self.note_stranger(from, STRANGER),
                 Cause::NotRoundtable => self.note_stranger(from, "it does not speak Roundtable"),
                 cause => {
-                    roundtable_core::log::debug!(%from, %cause, "an incoming handshake failed");
+                    tracing::debug!(%from, %cause, "an incoming handshake failed");
                 }
             },
             other => {
-                roundtable_core::log::debug!(%from, error = %other, "an incoming connection was refused");
+                tracing::debug!(%from, error = %other, "an incoming connection was refused");
             }
         }
     }

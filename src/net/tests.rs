@@ -11,6 +11,7 @@ use tokio::sync::{Notify, mpsc};
 
 use super::*;
 use crate::discovery::book::Book;
+use roundtable_core::access::Secret;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::sync::lock;

@@ -113,7 +113,7 @@ impl<R: Rpc> DissolveAttempt<'_, R> {
     async fn unseal(&self, last: u32) {
         for partition in (0..=last).rev() {
             if self.ask(partition, Operation::Unseal { attempt: self.id }).await.is_none() {
-                roundtable_core::log::warn!(partition, "a seal may remain for a while");
+                tracing::warn!(partition, "a seal may remain for a while");
             }
         }
     }

@@ -312,7 +312,7 @@ impl Inlet {
             Ok(request) => request,
             Err(error) => {
                 if let Some(suppressed) = self.warning(from, "request", arrived) {
-                    roundtable_core::log::warn!(peer = %from, %error, suppressed, "request refused");
+                    tracing::warn!(peer = %from, %error, suppressed, "request refused");
                 }
                 return respond.send(Response::Refused(Refusal::BadRequest(error.to_string())));
             }
@@ -368,7 +368,7 @@ impl Inlet {
             Ok(message) => message,
             Err(error) => {
                 if let Some(suppressed) = self.warning(from, "message", Clock.now()) {
-                    roundtable_core::log::warn!(peer = %from, %error, suppressed, "message refused");
+                    tracing::warn!(peer = %from, %error, suppressed, "message refused");
                 }
                 return;
             }

@@ -49,9 +49,6 @@ mod test_swarm;
 #[cfg(test)]
 mod tests;
 
-// The names of earlier releases.
-mod legacy;
-
 pub use builder::{DEFAULT_PARTITIONS, NodeBuilder, REPLICAS};
 pub use handle::Node;
 pub use machine::MIN_MEMORY_LIMIT;

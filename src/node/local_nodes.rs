@@ -62,7 +62,7 @@ impl LocalNodes {
     /// Tells the other processes of this machine where the node listens.
     pub(super) fn listening_at(mut self, addresses: Vec<String>) -> Self {
         if let Err(error) = self.registered.update(|us| us.addresses = addresses) {
-            roundtable_core::log::warn!(%error, "local commands will not find this node");
+            tracing::warn!(%error, "local commands will not find this node");
         }
         self
     }
@@ -180,7 +180,7 @@ impl LocalNodes {
         if later_secret_giver(&us, &all).is_none() {
             for swarm in passed_over(&us, &all) {
                 if passed.len() < MAX_WARNINGS && passed.insert(swarm) {
-                    roundtable_core::log::warn!(
+                    tracing::warn!(
                         "the swarm {swarm} has started on this machine with another secret. It was created in memory, as a \
                          test's swarm is, so this node goes on waiting. To join it, start this node again with that \
                          swarm's secret or ticket."
@@ -199,7 +199,7 @@ impl LocalNodes {
                 us.secret.clone_from(&giver.secret);
                 us.is_secret_made_up = giver.is_secret_made_up;
             });
-            roundtable_core::log::warn!(
+            tracing::warn!(
                 "this node has taken the secret of a member that started later on this machine, and joins its swarm. \
                  Tickets and codes that this node gave out before are void: get new ones."
             );
@@ -233,7 +233,7 @@ impl LocalNodes {
 
     fn update(&mut self, change: impl FnOnce(&mut Registration)) {
         if let Err(error) = self.registered.update(change) {
-            roundtable_core::log::warn!(%error, "cannot write to the runtime directory: local commands may not find this node");
+            tracing::warn!(%error, "cannot write to the runtime directory: local commands may not find this node");
         }
     }
 }
@@ -252,11 +252,7 @@ fn warn_of_namesakes(nodes: &[Registration], ours: SwarmId, warned_of: &mut BTre
         let mut swarms = [pair.made_up.0, pair.other.0];
         swarms.sort_unstable();
         if swarms.contains(&ours) && warned_of.len() < MAX_WARNINGS && warned_of.insert(swarms) {
-            roundtable_core::log::warn!(
-                "{}. {}",
-                report::namesakes::text(pair),
-                report::namesakes::advice(pair)
-            );
+            tracing::warn!("{}. {}", report::namesakes::text(pair), report::namesakes::advice(pair));
         }
     }
 }

@@ -78,7 +78,7 @@ pub(super) async fn watch(
             event = events.recv() => {
                 let Ok(event) = event else { continue };
                 if let NodeEvent::LinkMoved { node, host, before } = event {
-                    roundtable_core::log::info!("{}", link_moved_text(node, host, before));
+                    tracing::info!("{}", link_moved_text(node, host, before));
                 }
                 let obstacle = watch.obvious(&event);
                 if needs_look(&event) && looks.len() < MAX_LOOKS {
@@ -94,7 +94,7 @@ pub(super) async fn watch(
                 logged.clear();
             }
             if logged.insert(state) {
-                roundtable_core::log::warn!("{warning}");
+                tracing::warn!("{warning}");
             }
         }
     }

@@ -76,7 +76,7 @@ impl Rpc for NodeRpc {
         self.call_with_soft_timeout(to, request, timeout, timeout)
     }
 
-    fn call_patiently(
+    fn call_with_soft_timeout(
         &self,
         to: NodeId,
         request: Request,

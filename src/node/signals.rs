@@ -59,7 +59,7 @@ impl Node {
                 counted(stuck, "replica")
             ),
         };
-        roundtable_core::log::warn!(
+        tracing::warn!(
             "this node is in memory, and has not ended yet: it waits for {what}. If it is killed now, data that only it \
              has is lost."
         );

@@ -151,7 +151,7 @@ pub(crate) async fn refresh(ticket: &Ticket, client: &Client) {
     if fresh != *ticket
         && let Some(Err(error)) = state::directory().map(|path| Logins::sound(path).replace(ticket, &fresh))
     {
-        roundtable_core::log::debug!(%error, "the addresses of the login are not brought up to date");
+        tracing::debug!(%error, "the addresses of the login are not brought up to date");
     }
 }
 

@@ -15,7 +15,6 @@ const PREFIX: &str = "ROUNDTABLE_";
 const OTHERS: &[&str] = &[
     "SECRET",
     "LOG",
-    "NODE_NAME",
     "LOCK_NAME",
     "LOCK_TOKEN",
     "LOCK_MARKS",
@@ -33,8 +32,6 @@ const OTHERS: &[&str] = &[
     "SERVICE_DIR",
     "STARTED_IN_BACKGROUND",
 ];
-/// What 0.1.1 has instead of `ROUNDTABLE_NAME`. It wins if both are set.
-const NODE_NAME: &str = "ROUNDTABLE_NODE_NAME";
 /// Variables that have no effect beside another, which a unit may have set.
 const OVERRIDDEN: [(&str, &str); 2] = [("SECRET", "SECRET_FILE"), ("IN_MEMORY", "DATA_DIR")];
 
@@ -85,9 +82,6 @@ fn set(name: &str) -> Option<String> {
 /// Ignores empty variables and those of Kubernetes, and lets every switch take only what is true or false.
 pub(crate) fn applied(command: Command) -> Command {
     let option = |option: Arg| match value(&option) {
-        _ if option.get_env().is_some_and(|name| name == "ROUNDTABLE_NAME") && set(NODE_NAME).is_some() => {
-            option.env(NODE_NAME)
-        }
         Some(value) if bare(&value).is_empty() => option.env(None),
         Some(value)
             if option.get_env().is_some_and(|name| is_service_link(&name.to_string_lossy(), &value)) =>

@@ -5,7 +5,6 @@ pub(super) mod entry;
 pub(super) mod event;
 pub(super) mod exit;
 pub(crate) mod journal;
-pub(crate) mod legacy;
 pub(super) mod log;
 pub(super) mod outlet;
 pub(super) mod progress;

@@ -165,7 +165,7 @@ impl PendingRelease {
     async fn send(mut self, release: Operation) {
         // If this fails, the lease ends by itself.
         if let Err(error) = Call::new(&self.client, Action::Write(release)).in_task().run().await {
-            roundtable_core::log::debug!(%error, "a lock or a registered key was not released");
+            tracing::debug!(%error, "a lock or a registered key was not released");
         }
         if let Some(number) = self.number.take() {
             lock(&self.client.shared.ending.releases).remove(&number);

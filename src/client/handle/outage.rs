@@ -6,8 +6,8 @@ use tokio::time::sleep;
 
 use super::Client;
 use roundtable_core::future::Boxed;
-use roundtable_core::log::warn;
 use roundtable_core::time::Timestamp;
+use tracing::warn;
 
 /// Pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);

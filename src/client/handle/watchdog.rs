@@ -12,8 +12,8 @@ use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use roundtable_core::future::boxed;
-use roundtable_core::log::warn;
 use roundtable_core::sync::lock;
+use tracing::warn;
 
 /// Time between two empty tasks: the longest that one blocked worker stops the others.
 const INTERVAL: Duration = Duration::from_millis(100);

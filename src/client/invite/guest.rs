@@ -195,7 +195,7 @@ impl Guest {
         let stream = match visit(&self.identity, &address).await {
             Ok(stream) => stream,
             Err(error) => {
-                roundtable_core::log::debug!(%address, %error, "no node answers a guest there");
+                tracing::debug!(%address, %error, "no node answers a guest there");
                 return (address, Answer::Nothing(Outcome::Failed((&error).into())));
             }
         };

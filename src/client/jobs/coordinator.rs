@@ -133,7 +133,7 @@ pub(super) async fn carry_out<W: Work>(
         let now = client.now();
         workers.ended(attempt.node, result.as_ref().err(), now);
         if let Err(error) = &result {
-            roundtable_core::log::debug!(peer = %attempt.node, task = ?attempt.task, %error, "a task failed and will be retried");
+            tracing::debug!(peer = %attempt.node, task = ?attempt.task, %error, "a task failed and will be retried");
         }
         if let Err(WorkError::RunLost { task }) = &result {
             let linked = client.rpc().linked();

@@ -9,9 +9,9 @@
 use std::time::Duration;
 
 use super::{CLOCK_SLICE, ClaimTerms, Client, Error, LOCK_DELAY, LockError, ttl_ms};
-use roundtable_core::log::warn;
 use roundtable_core::state_machine::{LockMode, LockView, Operation, Reply, Watch};
 use roundtable_core::time::Timestamp;
+use tracing::warn;
 
 impl Client {
     /// For how long a holder in the lost swarm may still trust its lock. It is likely to have the same lease.

@@ -284,7 +284,7 @@ impl RegisteredKey {
             }
         };
         let key = String::from_utf8_lossy(&self.session.name);
-        roundtable_core::log::warn!(?key, why, "a registered key is lost, and doesn't come back by itself");
+        tracing::warn!(?key, why, "a registered key is lost, and doesn't come back by itself");
     }
 
     fn failed(&self, kind: impl Into<KeyErrorKind>) -> KeyError {

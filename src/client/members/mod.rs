@@ -19,10 +19,10 @@ use events::KnownMembers;
 use newest::NewestList;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
-use roundtable_core::log::warn;
 use roundtable_core::wire::{
     ListMembers, Listed as _, MemberInfo, MemberList, NodeResponse, Presence, Refusal, Response, Rpc, View,
 };
+use tracing::warn;
 
 /// Time for a node to answer, beyond its wait for a change.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);

@@ -128,7 +128,7 @@ impl Rpc for AnyRpc {
         self.0.call(to, request, timeout)
     }
 
-    fn call_patiently(
+    fn call_with_soft_timeout(
         &self,
         to: NodeId,
         request: Request,

@@ -35,12 +35,12 @@ use super::silence_check::SilenceCheck;
 use crate::handle::{Clock, Error};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::SwarmId;
-use roundtable_core::log::warn;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::{Answer, Query};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Consistency, MemberView, Request, Response, Rpc};
+use tracing::warn;
 
 /// Timeout of the query whether a swarm was restored from a backup.
 const CONTENTS_TIMEOUT: Duration = Duration::from_secs(1);

@@ -18,10 +18,10 @@ use tokio::time::sleep;
 use super::any_rpc::AnyRpc;
 use crate::handle::Clock;
 use roundtable_core::future::boxed;
-use roundtable_core::log::warn;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{MemberView, RedialState, Rpc};
+use tracing::warn;
 
 /// How long the members have to respond. Each is dialled at least twice in this time.
 const SILENCE: Duration = Duration::from_secs(5);

@@ -17,9 +17,9 @@ use super::{RETRY_PAUSE, millis};
 use roundtable_core::backoff::Backoff;
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
-use roundtable_core::log::warn;
 use roundtable_core::state_machine::MAX_DEADLINE;
 use roundtable_core::wire::{MAX_SHARD_CALLS, Refusal, Response, Rpc as _, ShardMessage, ShardResponse};
+use tracing::warn;
 
 /// A fetch waits this long for a call.
 const FETCH_WAIT: Duration = Duration::from_secs(10);

@@ -28,12 +28,12 @@ use crate::locks::{DEFAULT_LEASE, LockError, LockGuard};
 use crate::routing::call::unexpected;
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::NodeId;
-use roundtable_core::log::warn;
 use roundtable_core::state_machine::{Answer, MAX_HOLDERS, MAX_LEASE_MS, MIN_LEASE_MS, Watch};
 use roundtable_core::state_machine::{LimitError, LockView};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::Rpc as _;
+use tracing::warn;
 
 /// The default of [`Serve::handover`].
 pub(super) const DEFAULT_HANDOVER: Duration = Duration::from_secs(10);

@@ -73,7 +73,7 @@ impl Patience {
 }
 
 fn warn(path: &Path, error: &io::Error) {
-    crate::log::warn!(
+    tracing::warn!(
         %error,
         path = %path.display(),
         "the disk waits for a file that another program holds, or that this user may not change. Exclude its directory \

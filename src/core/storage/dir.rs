@@ -316,7 +316,7 @@ impl DataDir {
             disk.remove(&removed.join(name))?;
         }
         let kept = self.keep(&removed, swarm)?;
-        crate::log::warn!(
+        tracing::warn!(
             "the data of the swarm {swarm} is deleted. Its directory had other files too, which are kept in {}",
             kept.display()
         );

@@ -112,7 +112,7 @@ fn retry_if_out_of_files<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Resu
         match open() {
             Err(error) if is_out_of_files(&error) => {
                 if tries == 0 {
-                    crate::log::warn!(%error, "the disk waits for a free file. See `roundtable doctor`.");
+                    tracing::warn!(%error, "the disk waits for a free file. See `roundtable doctor`.");
                 }
                 sleep(FILES_PAUSE);
             }

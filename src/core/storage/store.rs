@@ -177,7 +177,7 @@ impl SharedStore {
 
     /// Reports that the contents of the disk are unknown, and lets all threads end.
     pub(super) fn fail(&self, error: io::Error) {
-        crate::log::error!("the store has failed: {error}");
+        tracing::error!("the store has failed: {error}");
         let error = Arc::new(error);
         let mut state = self.state();
         state.phase = state.phase.max(StorePhase::Abandoned);
@@ -364,7 +364,7 @@ impl Store {
             if let Some(thread) = thread
                 && thread.join().is_err()
             {
-                crate::log::error!("a storage thread panicked");
+                tracing::error!("a storage thread panicked");
             }
         }
     }
@@ -449,7 +449,7 @@ impl Drop for EndGuard {
     fn drop(&mut self) {
         let mut state = self.shared.state();
         if let Some(error) = self.failed.take() {
-            crate::log::error!("the store has failed: {error}");
+            tracing::error!("the store has failed: {error}");
             let error = Arc::new(error);
             state.failed = Some(Arc::clone(&error));
             state.pending.failed = Some(error);

@@ -239,7 +239,7 @@ impl LogWriter {
                 // The error may pass, and the file may have the last copy of some writes.
                 let kept = self.path.join(format!("{name}{SET_ASIDE}"));
                 self.disk.rename(&self.path.join(name), &kept)?;
-                crate::log::warn!("a file of the log cannot be read, and is kept as {}", kept.display());
+                tracing::warn!("a file of the log cannot be read, and is kept as {}", kept.display());
             } else if unused {
                 self.disk.remove(&self.path.join(name))?;
             } else if name == RECYCLED_FILE {
@@ -594,9 +594,9 @@ fn report(findings: &[Finding]) {
     for finding in findings {
         if matches!(finding, Finding::Torn { .. }) {
             // Normal after a crash.
-            crate::log::info!("{finding}");
+            tracing::info!("{finding}");
         } else {
-            crate::log::warn!("{finding}");
+            tracing::warn!("{finding}");
         }
     }
 }
@@ -619,7 +619,7 @@ fn log_id(disk: &dyn Disk, path: &Path, segments: &[u64], new: u64) -> Result<(u
         Ok(None) | Err(FileError::Damaged { .. }) => {}
         Err(error) => return Err(error.into()),
     }
-    crate::log::warn!("{} is missing or damaged", file.display());
+    tracing::warn!("{} is missing or damaged", file.display());
     let found = segments.iter().find_map(|number| {
         let file = disk.open(&path.join(segment_name(*number))).ok()?;
         let mut bytes = vec![0; CHUNK_BYTES];

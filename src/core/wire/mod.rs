@@ -87,22 +87,6 @@ pub trait Rpc: Clone + Send + Sync + 'static {
         soft_timeout: Duration,
         limit: Duration,
     ) -> impl Future<Output = Result<Response, RpcError>> + Send {
-        self.call_patiently(to, request, soft_timeout, limit)
-    }
-
-    /// The name of [`call_with_soft_timeout`](Self::call_with_soft_timeout) in 0.1.1 to 0.1.5. A network that overrides
-    /// this one serves the callers of both.
-    ///
-    /// # Errors
-    /// As [`call`](Self::call).
-    #[doc(hidden)]
-    fn call_patiently(
-        &self,
-        to: NodeId,
-        request: Request,
-        soft_timeout: Duration,
-        limit: Duration,
-    ) -> impl Future<Output = Result<Response, RpcError>> + Send {
         self.call(to, request, soft_timeout.min(limit))
     }
 

@@ -50,9 +50,7 @@ impl ClientPort {
             *warned = Some(Clock.now());
             let name = self.name();
             let advice = self.advice(LinkBudget::of_this_process());
-            roundtable_core::log::warn!(
-                "too many clients at the {name} port, {refused} refused so far. {advice}"
-            );
+            tracing::warn!("too many clients at the {name} port, {refused} refused so far. {advice}");
         }
     }
 

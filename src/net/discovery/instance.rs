@@ -74,7 +74,7 @@ impl Instance {
 async fn watch_for_breakage(has_ipv6: bool, is_broken: Arc<AtomicBool>) {
     match long_datagram(has_ipv6).await {
         Ok(()) => is_broken.store(true, Ordering::Relaxed),
-        Err(error) => roundtable_core::log::debug!(%error, "a long datagram may end discovery unnoticed"),
+        Err(error) => tracing::debug!(%error, "a long datagram may end discovery unnoticed"),
     }
 }
 

@@ -92,7 +92,7 @@ pub(crate) async fn serve(shared: Arc<NetState>, connection: Connection, opened:
         }
     }
     shared.dial_succeeded(&connection, node);
-    roundtable_core::log::debug!(?node, "link up");
+    tracing::debug!(?node, "link up");
     shared.inbound.link_up(&link.info());
     shared.dial_ended.notify_waiters();
     let end = {
@@ -104,7 +104,7 @@ pub(crate) async fn serve(shared: Arc<NetState>, connection: Connection, opened:
             () = shared.kill.cancelled() => { link.abort("this process is stopping"); running.await }
         }
     };
-    roundtable_core::log::debug!(?node, end, "link down");
+    tracing::debug!(?node, end, "link down");
     lock(&shared.rejections).clear();
     claim.withdraw(&link);
     lock(&shared.book).link_down(node, Instant::now());
@@ -300,7 +300,7 @@ impl NetState {
         match denial {
             Denial::Stranger(reason) => self.refuse(connection, &reason),
             Denial::Broken(reason) => {
-                roundtable_core::log::debug!(?node, reason, "admission failed");
+                tracing::debug!(?node, reason, "admission failed");
                 self.busy(connection, &reason);
             }
             Denial::Verdict { ours, theirs } => match (ours, theirs) {

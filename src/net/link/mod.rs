@@ -403,7 +403,7 @@ impl Link {
     /// Ends the link because the other end does not read.
     fn stop_unread(&self) {
         if self.stop(Stop::Immediately(UNREAD.to_owned())) {
-            roundtable_core::log::warn!(peer = %self.node, address = %self.address, "link closed: {UNREAD}");
+            tracing::warn!(peer = %self.node, address = %self.address, "link closed: {UNREAD}");
         }
     }
 
@@ -752,7 +752,7 @@ async fn read<R: AsyncRead + Unpin>(
                 }
                 Ok(None) => break,
                 Err(error) => {
-                    roundtable_core::log::warn!(peer = %link.node, address = %link.address, %error, "link closed");
+                    tracing::warn!(peer = %link.node, address = %link.address, %error, "link closed");
                     return End::Broken(error.to_string());
                 }
             }

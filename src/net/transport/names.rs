@@ -50,7 +50,7 @@ async fn look_up(name: String, port: u16) -> io::Result<Vec<SocketAddr>> {
     let (tell, told) = oneshot::channel();
     std::thread::Builder::new().name("lookup".to_owned()).spawn(move || {
         let found = (name.as_str(), port).to_socket_addrs();
-        let found = found.inspect_err(|error| roundtable_core::log::debug!(name, %error, "lookup failed"));
+        let found = found.inspect_err(|error| tracing::debug!(name, %error, "lookup failed"));
         // The caller may have given up.
         drop(tell.send(found.into_iter().flatten().collect()));
         drop(permit);

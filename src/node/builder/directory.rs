@@ -136,7 +136,7 @@ impl Start {
 /// Warns if the system doesn't keep other users out of a directory with the secret.
 pub(super) fn warn_unless_private(directory: &Path) {
     if !os::keeps_private(directory) {
-        roundtable_core::log::warn!(
+        tracing::warn!(
             "{} is outside your profile, so its rights are your job. It has the swarm's secret: let no other user read \
              or change it, or choose a directory below %LOCALAPPDATA%.",
             directory.display()

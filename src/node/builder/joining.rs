@@ -36,7 +36,7 @@ impl Start {
         let swarm = match data.former_swarm() {
             Ok(former) => Some(former.filter(|former| self.means(former))?),
             Err(error) => {
-                roundtable_core::log::warn!(%error, "unknown which swarm this node has left");
+                tracing::warn!(%error, "unknown which swarm this node has left");
                 None
             }
         };
@@ -101,7 +101,7 @@ impl Start {
         if has_secret || self.is_open() {
             return Reach::Lan;
         }
-        roundtable_core::log::warn!(
+        tracing::warn!(
             "this node joins another machine without a secret, so it listens on this machine only, and other \
              machines can't reach it. Give `NodeBuilder::secret` the swarm's secret, or `join` its ticket. If the \
              swarm has no secret, add `open(true)`."

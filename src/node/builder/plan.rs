@@ -78,7 +78,7 @@ impl Start {
         };
         Rendezvous::open(directory)
             .inspect(|rendezvous| rendezvous.apart().into_iter().for_each(warn_unless_private))
-            .inspect_err(|error| roundtable_core::log::warn!(%error, "no runtime directory: local commands will not find this node"))
+            .inspect_err(|error| tracing::warn!(%error, "no runtime directory: local commands will not find this node"))
             .ok()
     }
 
@@ -114,9 +114,7 @@ impl Start {
         }
         let registered = rendezvous.register(registration);
         let registered = registered
-            .inspect_err(
-                |error| roundtable_core::log::warn!(%error, "local commands will not find this node"),
-            )
+            .inspect_err(|error| tracing::warn!(%error, "local commands will not find this node"))
             .ok();
         (registered, secret)
     }

@@ -42,7 +42,7 @@ impl Start {
         check_tickets(&tickets, &options.swarm)?;
         // A code may be the name of a host too, so it is no error. The warning doesn't repeat it: a code is a secret.
         if join_addresses.iter().any(|address| roundtable_client::invite::Code::looks_like(address)) {
-            roundtable_core::log::warn!(
+            tracing::warn!(
                 "`NodeBuilder::join` got what looks like an invitation code, and takes it for the name of a host. A \
                  program needs a ticket (rt1...) to join: `roundtable ticket` prints one."
             );

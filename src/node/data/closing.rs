@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use roundtable_core::log::warn;
 use roundtable_core::storage::Store;
+use tracing::warn;
 
 /// How long a stop waits for a disk that finishes nothing.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -18,7 +18,7 @@ pub(crate) async fn warn_of_deletion(directory: PathBuf) {
         tokio::time::sleep(INTERVAL).await;
         let identity = directory.join(IDENTITY_FILE);
         if let Ok(Ok(false)) = spawn_blocking(|| fs::exists(identity)).await {
-            return roundtable_core::log::warn!(
+            return tracing::warn!(
                 "the data directory {} was deleted or moved. This node serves on, but a restart won't find its data. Save \
                  the swarm's keys now with `roundtable backup FILE`.",
                 directory.display()

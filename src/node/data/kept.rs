@@ -123,7 +123,7 @@ impl Data {
     /// How the node was last started. The node also works without it.
     pub(crate) fn last_start(&self) -> Option<LastStart> {
         let bytes = self.dir.load(START_FILE).unwrap_or_else(|error| {
-            roundtable_core::log::warn!(%error, "unknown how the node listened: it listens like a new one");
+            tracing::warn!(%error, "unknown how the node listened: it listens like a new one");
             None
         });
         decode(&bytes?).ok()
@@ -132,7 +132,7 @@ impl Data {
     /// The addresses that the node was told to announce at its last start.
     pub(crate) fn last_announced(&self) -> Vec<String> {
         let bytes = self.dir.load(ANNOUNCE_FILE).unwrap_or_else(|error| {
-            roundtable_core::log::warn!(%error, "unknown what the node announced. Give --announce again.");
+            tracing::warn!(%error, "unknown what the node announced. Give --announce again.");
             None
         });
         bytes.and_then(|bytes| decode(&bytes).ok()).unwrap_or_default()
@@ -146,7 +146,7 @@ impl Data {
         };
         match kept {
             Err(error) if error.is_full() => {
-                roundtable_core::log::warn!(%error, "the next start will need --announce again");
+                tracing::warn!(%error, "the next start will need --announce again");
                 Ok(())
             }
             kept => Ok(kept?),
@@ -173,7 +173,7 @@ impl Data {
         let is_needed = self.swarm.as_ref().is_some_and(|file| self.is_of_protocol_6(file.swarm));
         match self.dir.save(START_FILE, &encode(start)) {
             Err(error) if error.is_full() && !is_needed => {
-                roundtable_core::log::warn!(%error, "the next start will not know how this node listens");
+                tracing::warn!(%error, "the next start will not know how this node listens");
                 Ok(())
             }
             kept => kept.map_err(|error| or_full(error.into(), self.dir.path())),

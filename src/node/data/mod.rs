@@ -346,7 +346,7 @@ impl Data {
             return Err(FileError::Io { path: root.join(BLOCKS_DIRECTORY), source });
         }
         let path = self.dir.set_aside(swarm)?;
-        roundtable_core::log::warn!(
+        tracing::warn!(
             "this node is no longer in the swarm {swarm}, but may have the last copy of its data, which is kept \
              in {}. Delete it if you don't need it. To continue with it, see `operations`.",
             path.display()
@@ -511,7 +511,7 @@ impl Data {
         }
         // A full disk may have room now.
         if let Some(Err(error)) = unnoted.map(|file| self.note_leave(&file, holds)) {
-            roundtable_core::log::warn!(%error, "the leave is not noted, so the next start may create a second swarm. Give it a ticket to join.");
+            tracing::warn!(%error, "the leave is not noted, so the next start may create a second swarm. Give it a ticket to join.");
         }
         Ok(())
     }
@@ -760,13 +760,11 @@ impl Data {
             match timeout(CLOSE_TIMEOUT, self.saving.join_next()).await {
                 Ok(None) => return,
                 Ok(Some(Ok(Err(error)))) => {
-                    roundtable_core::log::warn!(%error, "the latest list of members is not saved");
+                    tracing::warn!(%error, "the latest list of members is not saved");
                 }
                 Ok(Some(_)) => {}
                 Err(_) => {
-                    return roundtable_core::log::warn!(
-                        "the disk hangs: the latest list of members is not saved"
-                    );
+                    return tracing::warn!("the disk hangs: the latest list of members is not saved");
                 }
             }
             self.save_soon();

@@ -68,7 +68,7 @@ async fn save(dir: PathBuf, header: Header, copies: Vec<LocalCopy>) -> io::Resul
     }
     let commit = move || os::rename(&unfinished, &path).and_then(|()| os::sync_dir(&dir)).map(|()| path);
     let path = spawn_blocking(commit).await??;
-    roundtable_core::log::warn!(
+    tracing::warn!(
         "partitions {} were recovered from other copies, so this node gives up its own, which may have newer \
          writes. They are set aside in {}. Read that file with `roundtable export --from FILE`, and delete it \
          when you don't need it.",

@@ -708,7 +708,7 @@ impl Core {
         if self.config.replicas != ReplicaCount::default()
             && let Err(refusal) = swarm.change_policy(PolicyChange::Replicas(self.config.replicas), now)
         {
-            roundtable_core::log::warn!(%refusal, "the new swarm keeps 3 replicas");
+            tracing::warn!(%refusal, "the new swarm keeps 3 replicas");
         }
         self.begin(id, self.config.partitions, level);
         self.outputs.push_back(Output::Event(NodeEvent::Created(id)));

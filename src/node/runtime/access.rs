@@ -234,7 +234,7 @@ async fn tell(net: Net, node: NodeId, confirmed: Confirmed) -> bool {
                 return true;
             }
             Ok(Response::Refused(Refusal::BadRequest(why))) => {
-                roundtable_core::log::warn!(peer = %node, why, "a member refuses the list of tickets");
+                tracing::warn!(peer = %node, why, "a member refuses the list of tickets");
                 break;
             }
             _ => sleep(TELL_PAUSE).await,

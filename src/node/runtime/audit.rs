@@ -37,7 +37,7 @@ impl Runtime {
             None => format!("{who} asked to {act}"),
         };
         if self.last_act.as_ref().is_none_or(|(last, at)| *last != line || now.since(*at) >= SAME_ACT) {
-            roundtable_core::log::warn!(target: AUDIT, "{line}");
+            tracing::warn!(target: AUDIT, "{line}");
             self.last_act = Some((line, now));
         }
     }

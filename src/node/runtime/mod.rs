@@ -334,7 +334,7 @@ impl Runtime {
     async fn notice_sleep(&self) {
         let mut now = self.clock.now();
         if self.inbox.last_iteration.is_long_ago(now) {
-            roundtable_core::log::warn!("this machine or process was suspended: reconnecting all links");
+            tracing::warn!("this machine or process was suspended: reconnecting all links");
             self.net.cut_all("it was suspended").await;
             now = self.clock.now();
         }
@@ -535,7 +535,7 @@ impl Runtime {
                 Output::SendIfUnused { to, .. } if !self.net.is_unused(to) => {}
                 Output::Send { to, message } | Output::SendIfUnused { to, message } => {
                     if let Err(error) = self.net.send_message(to, message, &mut self.encoded) {
-                        roundtable_core::log::debug!(peer = %to, %error, "message not sent");
+                        tracing::debug!(peer = %to, %error, "message not sent");
                     }
                 }
                 Output::Respond { request_id, response } => {
@@ -566,7 +566,7 @@ impl Runtime {
                     match self.data.as_mut().map_or(Ok(()), |data| data.set_level(level)) {
                         Ok(()) => self.core.level_saved(level, now),
                         Err(error) if error.is_full() => {
-                            roundtable_core::log::warn!(%error, "the upgrade waits for free disk space");
+                            tracing::warn!(%error, "the upgrade waits for free disk space");
                         }
                         Err(error) => return Err(error.to_string()),
                     }
@@ -635,7 +635,7 @@ impl Runtime {
     }
 
     fn event(&self, event: NodeEvent) {
-        roundtable_core::log::debug!(?event);
+        tracing::debug!(?event);
         self.signals.without_data.fetch_or(event == NodeEvent::WithoutData, Ordering::Relaxed);
         let ending = match event {
             NodeEvent::Stopping => Some(&self.signals.asked_to_stop),
@@ -818,7 +818,7 @@ fn set_aside(data: Option<&mut Data>, copy: LocalCopy) {
     if let Some(data) = data {
         return data.keep_superseded(copy);
     }
-    roundtable_core::log::warn!(
+    tracing::warn!(
         partition = %copy.number,
         "the partition was recovered from another copy. This node has no disk, and drops its own with any newer \
          writes."

@@ -279,12 +279,6 @@ impl fmt::Display for Scenario {
     }
 }
 
-/// A seed that draws [`Feature::Growth`]. Each number below 2^58 gives another one.
-pub fn growing_seed(number: u64) -> u64 {
-    let first = number.wrapping_mul(64);
-    (first..=first + 63).find(|seed| Feature::Growth.is_drawn_by(*seed)).unwrap_or(first)
-}
-
 /// The first seeds that draw the features that a planted fault needs. [`Scenario::for_finding`] forces them instead.
 #[cfg(feature = "mutations")]
 pub fn seeds_for(mutation: Mutation, count: u64) -> impl Iterator<Item = u64> {
@@ -293,35 +287,6 @@ pub fn seeds_for(mutation: Mutation, count: u64) -> impl Iterator<Item = u64> {
         Scenario::for_finding(mutation, *seed).features().all(|feature| drawn.has(feature))
     };
     (0..).filter(fits).zip(0..count).map(|(seed, _)| seed)
-}
-
-/// The bits by which seeds of released versions chose features. They select nothing, and keep old applications
-/// compiling.
-pub(crate) mod seed_bits {
-    /// See [`Feature::LargeSwarm`](super::Feature::LargeSwarm).
-    #[deprecated = "selects nothing: use `Scenario::with`"]
-    pub const LARGE_SWARM: u64 = 1 << 6 | 1 << 1;
-    /// See [`Feature::UpgradeFromTwo`](super::Feature::UpgradeFromTwo).
-    #[deprecated = "selects nothing: use `Scenario::with`"]
-    pub const FROM_LEVEL_TWO: u64 = 1 << 7;
-    /// See [`Feature::Stages`](super::Feature::Stages).
-    #[deprecated = "selects nothing: use `Scenario::with`"]
-    pub const STAGES: u64 = 1 << 7;
-    /// See [`Feature::TwoNodes`](super::Feature::TwoNodes).
-    #[deprecated = "selects nothing: use `Scenario::with`"]
-    pub const PAIR: u64 = 1 << 9 | 1 << 2;
-    /// See [`Feature::FiveReplicas`](super::Feature::FiveReplicas).
-    #[deprecated = "selects nothing: use `Scenario::with`"]
-    pub const FIVE_REPLICAS: u64 = 1 << 10;
-    /// See [`Feature::Removals`](super::Feature::Removals).
-    #[deprecated = "selects nothing: use `Scenario::with`"]
-    pub const OPERATED: u64 = 1 << 7 | 1 << 5;
-    /// See [`Feature::Registry`](super::Feature::Registry).
-    #[deprecated = "selects nothing: use `Scenario::with`"]
-    pub const REGISTRY: u64 = 1 << 7 | 1 << 3;
-    /// See [`Feature::Visitors`](super::Feature::Visitors).
-    #[deprecated = "selects nothing: use `Scenario::with`"]
-    pub const VISITED: u64 = 1 << 8;
 }
 
 #[cfg(test)]
@@ -375,12 +340,5 @@ mod tests {
             let again = Scenario::of(words[1].parse().unwrap());
             assert_eq!(again.with(&named("--with")).without(&named("--without")), scenario);
         }
-    }
-
-    #[test]
-    fn growing_seeds_grow_and_differ() {
-        let seeds: BTreeSet<_> = (0..100).map(growing_seed).collect();
-        assert_eq!(seeds.len(), 100);
-        assert!(seeds.into_iter().all(|seed| Scenario::of(seed).has(Feature::Growth)));
     }
 }

@@ -32,11 +32,7 @@ mod workloads;
 pub(super) mod world;
 
 pub use coverage::Coverage;
-#[allow(deprecated, reason = "released items")]
-pub use features::seed_bits::{
-    FIVE_REPLICAS, FROM_LEVEL_TWO, LARGE_SWARM, OPERATED, PAIR, REGISTRY, STAGES, VISITED,
-};
 #[cfg(feature = "mutations")]
 pub use features::seeds_for;
-pub use features::{Feature, Scenario, UnknownFeature, growing_seed};
+pub use features::{Feature, Scenario, UnknownFeature};
 pub use run::{Failure, Options, Report, simulate};

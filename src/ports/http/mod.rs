@@ -269,7 +269,7 @@ async fn accept(socket: TcpListener, site: Arc<HttpState>) {
                 tokio::task::yield_now().await;
             }
             Err(error) => {
-                roundtable_core::log::warn!(%error, "cannot accept an HTTP connection");
+                tracing::warn!(%error, "cannot accept an HTTP connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }

@@ -90,7 +90,7 @@ pub(super) async fn serve(
         let mut room = server.batch_sizes.room();
         let Some(wait) = batch.fill(&mut parser, &mut socket.input, &mut session, &mut room, &client).await
         else {
-            roundtable_core::log::warn!(peer = %session.peer, "closed a Redis connection that spoke HTTP: a web page may be attacking this machine");
+            tracing::warn!(peer = %session.peer, "closed a Redis connection that spoke HTTP: a web page may be attacking this machine");
             return Ok(());
         };
         let read_timeout = session.time_to_log_in();

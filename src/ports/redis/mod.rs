@@ -226,7 +226,7 @@ async fn accept(listener: Listener, client: Client, stop: CancellationToken) {
                 }
             }
             Err(error) => {
-                roundtable_core::log::warn!(%error, "cannot accept a Redis client");
+                tracing::warn!(%error, "cannot accept a Redis client");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }

@@ -41,7 +41,7 @@ impl Acceptor {
         }
         let config =
             configure(chain.clone(), key_file).map_err(|why| CertificateError::new(key_file, why))?;
-        roundtable_core::log::info!(file = %chain_file.display(), "read a certificate");
+        tracing::info!(file = %chain_file.display(), "read a certificate");
         Ok(Self { chain, tls: Arc::new(config).into() })
     }
 

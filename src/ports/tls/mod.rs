@@ -113,7 +113,7 @@ impl Certificate {
             *warn_at = now + WARNING_INTERVAL.as_secs();
             let file = self.0.chain.display();
             let hours_left = left / 3600;
-            roundtable_core::log::warn!(%file, hours_left, "the certificate of the ports expires: renew it");
+            tracing::warn!(%file, hours_left, "the certificate of the ports expires: renew it");
         }
     }
 
@@ -147,7 +147,7 @@ impl CertificateFiles {
             }
             Err(error) => {
                 if refusal.replace(error.to_string()) != *refusal {
-                    roundtable_core::log::warn!("the ports keep the certificate that they have: {error}");
+                    tracing::warn!("the ports keep the certificate that they have: {error}");
                 }
             }
         }
@@ -177,7 +177,6 @@ pub(crate) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
         handshake.await
     });
     let encrypted = tokio::time::timeout(HANDSHAKE_LIMIT, handshake).await?;
-    let encrypted =
-        encrypted.inspect_err(|error| roundtable_core::log::debug!(%error, "a TLS handshake failed"))?;
+    let encrypted = encrypted.inspect_err(|error| tracing::debug!(%error, "a TLS handshake failed"))?;
     Ok(Either::Right(Box::new(encrypted)))
 }

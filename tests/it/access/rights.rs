@@ -39,8 +39,7 @@ async fn bearer(ticket: &Ticket) -> Client<Net> {
     let (forged, elsewhere) = (Ticket { rights: Rights::Member, ..ticket.clone() }, machine());
     let connection =
         Connection::builder().runtime_directory(elsewhere.path().join("run")).timeout(MAX_DEADLINE);
-    client_of(&connection.join([forged.to_string()]).connect().await.unwrap())
-        .with_attempt_timeout(MAX_DEADLINE)
+    client_of(&connection.join([forged.to_string()]).connect().await.unwrap()).with_quorum_wait(MAX_DEADLINE)
 }
 
 /// Requests that no ticket below the prefix `mine/` allows, each claiming that a member has forwarded it.
@@ -176,7 +175,7 @@ async fn old_tickets_are_void_everywhere_also_at_a_member_that_was_away_and_afte
     settled(&[&first, &away], 2).await;
     let (lost, kept) = (issue(&first, Rights::Admin).await, issue(&first, Rights::Admin).await);
     let local = Connection::builder().runtime_directory(machines[0].path().join("run")).timeout(MAX_DEADLINE);
-    let local = client_of(&local.connect().await.unwrap()).with_attempt_timeout(MAX_DEADLINE);
+    let local = client_of(&local.connect().await.unwrap()).with_quorum_wait(MAX_DEADLINE);
     away.stop().await;
 
     let mut lurkers = Vec::new();
@@ -229,7 +228,7 @@ async fn an_expelled_member_gets_no_new_secret_and_stays_out_under_any_name() {
     settled(&[&others[0], &others[1], &lost], 3).await;
     let changed = client_of(&others[0]).expel(lost.id()).await.unwrap();
     event(&mut lost.events(), "its expulsion", |event| *event == NodeEvent::Expelled).await;
-    client_of(&others[1]).with_attempt_timeout(MAX_DEADLINE).put("later", "value").await.unwrap();
+    client_of(&others[1]).with_quorum_wait(MAX_DEADLINE).put("later", "value").await.unwrap();
     assert_eq!(lost.ticket().parse::<Ticket>().unwrap().secret, old.secret);
     assert_eq!(client_of(&lost).get_stale("later").await, Ok(None));
     // What it decides reaches no other member.

@@ -28,7 +28,7 @@ async fn six_hundred_clients_keep_neither_members_nor_clients_out() {
     let mut watching = JoinSet::new();
     for connection in &connections {
         // On a slow machine, partitions without a leader may need long to get one.
-        let client = client_of(connection).with_attempt_timeout(MAX_DEADLINE);
+        let client = client_of(connection).with_quorum_wait(MAX_DEADLINE);
         watching.spawn(async move {
             loop {
                 // Until the deadline of one call.

@@ -62,7 +62,7 @@ async fn fill(node: &Node, keys: std::ops::Range<u32>) {
 /// Checks that every key has its value, as soon as there is a leader again.
 async fn read_all(node: &Node, keys: std::ops::Range<u32>) {
     let client =
-        client_of(node).with_attempt_timeout(Duration::from_secs(20)).with_deadline(Duration::from_secs(20));
+        client_of(node).with_quorum_wait(Duration::from_secs(20)).with_deadline(Duration::from_secs(20));
     for key in keys {
         let entry = client.get(format!("key{key}")).await.unwrap();
         assert_eq!(entry.unwrap().value, key.to_string().into_bytes());

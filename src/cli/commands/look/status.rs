@@ -370,7 +370,7 @@ fn status_json(status: &NodeStatus, serves: bool, members: &[MemberView], disk_h
         })
         .collect();
     let groups: Vec<Value> = without_quorum(status).iter().map(|group| group.json(members)).collect();
-    crate::output::legacy::status_json(json!(StatusJson {
+    json!(StatusJson {
         node: status.node.to_string(),
         node_name: names::of(status.node),
         version: &status.version,
@@ -386,7 +386,7 @@ fn status_json(status: &NodeStatus, serves: bool, members: &[MemberView], disk_h
         storage: status.storage.as_ref().map(|disk| storage_json(disk, disk_hangs)),
         replicas,
         totals
-    }))
+    })
 }
 
 impl From<Unready> for Failure {

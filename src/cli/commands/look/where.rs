@@ -26,7 +26,7 @@ impl Command for Where {
         let session = connect(target).await?;
         let view = named_view(&session.client).await?;
         let location = locate(&self.key.0, &view, &Layout::look(&session.client, &view).await)?;
-        output.answer(|| text(&location, &view), || crate::output::legacy::where_json(location.json()))?;
+        output.answer(|| text(&location, &view), || location.json())?;
         Ok(())
     }
 }

@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::OnceLock;
 
 use tracing_subscriber::Layer as _;
-use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::filter::{LevelFilter, ParseError, Targets};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
@@ -18,7 +18,7 @@ use super::outlet::Stream;
 use super::progress::ErrorLines;
 use super::render::Format;
 use multicast::RefusedMulticast;
-use roundtable_core::log::tracing::{Level, Metadata};
+use tracing::{Level, Metadata};
 
 /// The variables with the log filter; the first that is set applies.
 const VARIABLES: [&str; 2] = ["ROUNDTABLE_LOG", "RUST_LOG"];
@@ -45,7 +45,7 @@ pub(crate) fn start(otherwise: Targets, format: Format) {
     let mut filter = otherwise;
     let set = |name| std::env::var(name).ok().filter(|text| !text.is_empty()).map(|text| (name, text));
     if let Some((name, text)) = VARIABLES.into_iter().find_map(set) {
-        match text.parse() {
+        match parse_filter(&text) {
             Ok(parsed) => filter = parsed,
             // Ignore a closed standard error.
             Err(error) => drop(writeln!(io::stderr(), "roundtable: {name}={text:?} is ignored: {error}")),
@@ -63,6 +63,14 @@ pub(crate) fn start(otherwise: Targets, format: Format) {
     };
     let refusals = RefusedMulticast::beside(&filter);
     tracing_subscriber::registry().with(layer).with(refusals).with(filter).init();
+}
+
+/// Reads a filter, in which `roundtable::net` stands for the crate `roundtable_net`.
+fn parse_filter(text: &str) -> Result<Targets, ParseError> {
+    let targets: Targets = text.parse()?;
+    let of_crates =
+        targets.iter().map(|(target, level)| (target.replacen("roundtable::", "roundtable_", 1), level));
+    Ok(targets.clone().with_targets(of_crates))
 }
 
 /// Writes each message with its priority.
@@ -117,6 +125,15 @@ fn colours() -> bool {
 fn only_a_server_logs_the_lines_of_libraries() {
     for is_server in [true, false] {
         assert_eq!(usual(is_server).would_enable("libp2p_mdns::behaviour::iface", &Level::ERROR), is_server);
-        assert!(usual(is_server).would_enable("roundtable::net::link", &Level::WARN));
+        assert!(usual(is_server).would_enable("roundtable_net::link", &Level::WARN));
     }
+}
+
+#[cfg(test)]
+#[test]
+fn the_filters_of_the_manual_select_their_messages() {
+    let filter = parse_filter("warn,roundtable::net=trace,roundtable::audit=info").unwrap();
+    assert!(filter.would_enable("roundtable_net::link", &Level::TRACE));
+    assert!(filter.would_enable(roundtable_core::access::AUDIT, &Level::INFO));
+    assert!(!filter.would_enable("roundtable_node::runtime", &Level::INFO));
 }

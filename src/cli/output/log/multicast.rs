@@ -11,9 +11,9 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::Context;
 
-use roundtable_core::log::tracing::field::{Field, Visit};
-use roundtable_core::log::tracing::{Event, Level, Subscriber};
 use roundtable_core::sync::lock;
+use tracing::field::{Field, Visit};
+use tracing::{Event, Level, Subscriber};
 
 const TARGET: &str = "libp2p_mdns::behaviour::iface";
 /// libp2p's message, before the system's reason.
@@ -51,7 +51,7 @@ impl<S: Subscriber> Layer<S> for RefusedMulticast {
         let Fields { address, message } = fields;
         let Some(reason) = message.strip_prefix(MESSAGE) else { return true };
         if self.is_news(&address) {
-            roundtable_core::log::warn!(
+            tracing::warn!(
                 "the interface with the address {address} refuses multicast: {reason}. That is usual for a VPN. Nodes on \
                  its network can't find this one by themselves, and need --join."
             );
@@ -82,7 +82,7 @@ fn only_the_errors_of_sending_are_hidden_and_a_filter_can_show_them() {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use roundtable_core::log::tracing::{error, subscriber::with_default};
+    use tracing::{error, subscriber::with_default};
     use tracing_subscriber::layer::SubscriberExt as _;
 
     struct Errors(Arc<AtomicUsize>);

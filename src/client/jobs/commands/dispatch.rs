@@ -301,7 +301,7 @@ impl<'a> Dispatch<'a> {
 
     /// Takes an attempt that has no result.
     fn lose(&mut self, node: NodeId, mut task: Task, why: &dyn std::fmt::Display) {
-        roundtable_core::log::debug!(peer = %node, record = task.number, %why, "a command gave no result");
+        tracing::debug!(peer = %node, record = task.number, %why, "a command gave no result");
         let error =
             format!("no result in {} attempts; the last on ..{}: {why}", task.attempts() + 1, node.short());
         *task.last = (Entry { error: Some(error), ..self.entry(node, &task) }, Bytes::new());

@@ -10,9 +10,9 @@ use crate::handle::{Error, KeyError, Outcome, failure};
 use crate::routing::call::{self, Call, CallOutcome, UnansweredWrite};
 use crate::routing::driven::driven;
 use roundtable_core::future::boxed;
-use roundtable_core::log::warn;
 use roundtable_core::state_machine::collection::Action;
 use roundtable_core::state_machine::{Edits, MAX_DEADLINE, Operation, Reply, joined, strings};
+use tracing::warn;
 
 /// Pause before a list that has refused an element is asked again.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);

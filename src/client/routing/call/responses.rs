@@ -8,10 +8,10 @@ use crate::handle::Error;
 use crate::routing::map::PartitionRef;
 use crate::routing::router::Tried;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::log::warn;
 use roundtable_core::overload::ATTEMPT_TIMEOUT;
 use roundtable_core::state_machine::{MAX_DEADLINE, MAX_SESSIONS, Reply, Transacted};
 use roundtable_core::wire::{Refusal, Response, Rpc, RpcError};
+use tracing::warn;
 
 impl Call<'_> {
     /// Handles the end of an attempt at `node`.

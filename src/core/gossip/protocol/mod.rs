@@ -732,6 +732,6 @@ fn as_millis(duration: Duration) -> u64 {
 /// Logs an error of foca on our own inputs. Such an error doesn't stop foca, and the next exchange repairs it.
 fn log_refused(what: &str, result: Result<(), foca::Error>) {
     if let Err(error) = result {
-        crate::log::warn!(%error, "membership: {what}");
+        tracing::warn!(%error, "membership: {what}");
     }
 }

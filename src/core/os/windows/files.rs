@@ -107,7 +107,7 @@ pub fn sync_open_dir(dir: &File, path: &Path) -> io::Result<()> {
         Err(error) if error.raw_os_error().is_some_and(|code| BAD_MEDIUM.contains(&code)) => Err(error),
         Err(error) => {
             WARNING.call_once(|| {
-                crate::log::warn!(
+                tracing::warn!(
                     "Windows refuses to flush the volume of {}: {error}. Files and directories are still synced, but \
                      a power cut may lose the newest files. Allow this user to create folders at the volume's root.",
                     path.display()

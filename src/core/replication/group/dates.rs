@@ -109,7 +109,7 @@ impl EpochTracker {
             && let keys @ 1.. = committed.expired() + machine.keys_due(time).count()
         {
             let seconds = self.off_ms / 1000;
-            crate::log::warn!(%partition, keys, seconds, "keys have expired while the partition was off, by the wall clock");
+            tracing::warn!(%partition, keys, seconds, "keys have expired while the partition was off, by the wall clock");
         }
     }
 }

@@ -9,11 +9,11 @@ use std::net::IpAddr;
 use super::{Seeds, SwarmReport, SwarmSize};
 use crate::protocol::{Core, HeldData, Output, Stage};
 use roundtable_core::id::{NodeId, SwarmId};
-use roundtable_core::log::warn;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Member as _, Message, Rival, RivalKind};
+use tracing::warn;
 
 /// What a linked swarm is to this one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -58,7 +58,7 @@ impl JoinedSwarm {
         self.driver.grow(growth);
         self.leaders.resize(target.count().get());
         if self.layout.reach(division) {
-            roundtable_core::log::info!("the swarm has {} partitions now", division.count());
+            tracing::info!("the swarm has {} partitions now", division.count());
             self.place(now);
             self.choose_links_again();
         }

@@ -399,7 +399,7 @@ impl JoinedSwarm {
         if let Err(error) = self.members.gossip_mut().handle_message(from, bytes, now)
             && let Some(suppressed) = self.warnings.next(from, "gossip", now)
         {
-            roundtable_core::log::warn!(peer = %from, %error, suppressed, "gossip refused");
+            tracing::warn!(peer = %from, %error, suppressed, "gossip refused");
         }
     }
 
@@ -419,7 +419,7 @@ impl JoinedSwarm {
         if self.driver.dropped() > odd
             && let Some(suppressed) = self.warnings.next(from, "groups", now)
         {
-            roundtable_core::log::warn!(peer = %from, suppressed, "replication messages refused: no correct replica sends them");
+            tracing::warn!(peer = %from, suppressed, "replication messages refused: no correct replica sends them");
         }
     }
 
@@ -599,7 +599,7 @@ impl JoinedSwarm {
     pub(crate) fn may_have_dissolved(&mut self, peer: NodeId, into: SwarmId, now: Timestamp) -> bool {
         let Some(partition) = self.driver.holding() else { return into != self.id };
         if let Some(suppressed) = self.warnings.next(peer, "dissolved", now) {
-            roundtable_core::log::warn!(
+            tracing::warn!(
                 %peer, %partition, suppressed,
                 "a peer says that this swarm has dissolved into {into}, but this node holds data of it. The node \
                  stays, and nothing is deleted. If you don't need that data, let the node leave and start it \
@@ -666,7 +666,7 @@ impl JoinedSwarm {
                 }
                 replication::Output::MemoryFull(full) => {
                     if full {
-                        roundtable_core::log::warn!("what fills the memory: {}", self.driver.memory_parts());
+                        tracing::warn!("what fills the memory: {}", self.driver.memory_parts());
                     }
                     let event = if full { NodeEvent::MemoryFull } else { NodeEvent::MemoryNotFull };
                     self.outputs.push_back(Output::Event(event));
@@ -681,7 +681,7 @@ impl JoinedSwarm {
                 }
                 replication::Output::Grows { depth } => self.hear_growth(Growth::towards(depth), now),
                 replication::Output::Unreadable { partition, index } => {
-                    roundtable_core::log::error!(
+                    tracing::error!(
                         %partition,
                         index,
                         "this replica needs a newer version of roundtable, because its log holds an entry that \

@@ -512,7 +512,7 @@ impl JoinedSwarm {
 
     fn change(&mut self, partition: PartitionId, change: &replication::Change, base: u64, now: Timestamp) {
         if let Err(error) = self.driver.change(partition, base, change, now) {
-            roundtable_core::log::debug!(%partition, %error, "change of replicas refused for now");
+            tracing::debug!(%partition, %error, "change of replicas refused for now");
         }
     }
 }

@@ -200,7 +200,7 @@ impl JoinedSwarm {
         result.map_err(|error| Refusal::BadRequest(error.to_string()))?;
         self.brake.release();
         self.placement.mark_stale();
-        roundtable_core::log::warn!(partition = %number, empty, "a new generation of the partition begins here");
+        tracing::warn!(partition = %number, empty, "a new generation of the partition begins here");
         self.placement.reconcile_soon(now + STEP_INTERVAL);
         Ok(())
     }

@@ -134,7 +134,7 @@ impl Verifier {
             VerifyStep::Result(_) if !is_leader => {}
             VerifyStep::Result(digests) if digests.differ() => {
                 if self.differing.is_empty() {
-                    roundtable_core::log::error!(
+                    tracing::error!(
                         "replicas on this node differ from those on others, so writes may be lost, but nothing \
                          was deleted. `roundtable verify` shows which, and what to do."
                     );

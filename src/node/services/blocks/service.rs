@@ -19,7 +19,6 @@ use roundtable_core::batch::dataset::BlockId;
 use roundtable_core::future::{boxed, spawn_blocking};
 use roundtable_core::id::{DatasetId, NodeId, SwarmId};
 use roundtable_core::level::Level;
-use roundtable_core::log::warn;
 use roundtable_core::storage::{BlockAccess, BlockError, BlockStore, SwarmBlocks};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
@@ -27,6 +26,7 @@ use roundtable_core::wire::{
     BlockCount, BlockRefusal, BlockRequest, BlockResponse, BlockState, CountBlocks, DatasetTally,
     MAX_ASKED_BLOCKS, NodeResponse, Refusal, Response,
 };
+use tracing::warn;
 
 /// Most requests about blocks that a node serves in parallel, and most that wait for its count.
 const MAX_REQUESTS: usize = 64;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::Blocks;
 use roundtable_core::future::spawn_blocking;
-use roundtable_core::log::warn;
 use roundtable_core::storage::BlockAccess;
+use tracing::warn;
 
 /// Time between two looks at the directory. If it is open and has no blocks, the longer one applies.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

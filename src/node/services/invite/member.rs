@@ -143,8 +143,8 @@ impl Guests for InvitationService {
         Box::pin(async move {
             match timeout(GUEST_LIMIT, self.talk(&mut guest)).await {
                 Ok(Ok(())) => guest.close().await,
-                Ok(Err(error)) => roundtable_core::log::debug!(?guest, %error, "a guest has gone"),
-                Err(_) => roundtable_core::log::debug!(?guest, "a guest took too long"),
+                Ok(Err(error)) => tracing::debug!(?guest, %error, "a guest has gone"),
+                Err(_) => tracing::debug!(?guest, "a guest took too long"),
             }
         })
     }

@@ -46,7 +46,7 @@ impl UploadedPrograms {
     ) -> Result<Arc<dyn Executable>, WorkError> {
         let runtime = self.runtime.get_or_init(|| {
             Runtime::new()
-                .inspect_err(|error| roundtable_core::log::warn!(%error, "WebAssembly programs can't run on this machine"))
+                .inspect_err(|error| tracing::warn!(%error, "WebAssembly programs can't run on this machine"))
                 .ok()
         });
         let Some(runtime) = runtime.clone() else { return Err(WorkError::NoProgram) };

@@ -224,7 +224,7 @@ impl Rpc for Downlink {
     }
 
     /// As on a real link, a large response is announced, and its caller then waits until its `limit`.
-    async fn call_patiently(
+    async fn call_with_soft_timeout(
         &self,
         to: NodeId,
         request: Request,

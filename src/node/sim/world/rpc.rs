@@ -207,7 +207,7 @@ impl Rpc for SimulatedRpc {
     }
 
     /// A large write gets time for its transfer, as on a real link. Nodes count on that when they let it wait.
-    async fn call_patiently(
+    async fn call_with_soft_timeout(
         &self,
         to: NodeId,
         request: Request,

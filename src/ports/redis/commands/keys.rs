@@ -118,6 +118,6 @@ fn flush(session: &mut Session, mut arguments: Arguments) -> Planned {
     let database = (arguments.command == "flushdb").then_some(arguments.database);
     let what = database.map_or("all databases".to_owned(), |database| format!("database {database}"));
     let bearer = session.bearer.as_ref().map(|it| format!(" with {}", it.describe())).unwrap_or_default();
-    roundtable_core::log::warn!(target: AUDIT, "the Redis client {}{bearer} asked to flush {what}", session.peer);
+    tracing::warn!(target: AUDIT, "the Redis client {}{bearer} asked to flush {what}", session.peer);
     Ok(Plan::Server(ServerCommand::Flush(database)))
 }

@@ -148,7 +148,7 @@ impl PipelineStore<'_> {
         blocked.fetch_add(1, Ordering::Relaxed);
         let position = self.client.queue_position_since(self.shared.unix_us());
         // A wait outlives every failover.
-        let client = self.client.with_deadline(MAX_DEADLINE).with_attempt_timeout(MAX_DEADLINE);
+        let client = self.client.with_deadline(MAX_DEADLINE).with_quorum_wait(MAX_DEADLINE);
         Ok(QueuePositions { client, blocked, wants, position, is_known: false })
     }
 

@@ -35,7 +35,7 @@ pub(super) fn note_limits(transaction: &RedisTransaction, result: &Executed) {
         if invocation.script.get().is_some_and(|script| !script.is_reported.swap(true, Ordering::Relaxed)) {
             let key =
                 invocation.keys.first().map_or(&[][..], |key| &key[..key.len().min(128)]).escape_ascii();
-            roundtable_core::log::warn!(script = %invocation.hash, %key, limit, "a script exceeds a limit: its queue may stand still");
+            tracing::warn!(script = %invocation.hash, %key, limit, "a script exceeds a limit: its queue may stand still");
         }
     }
 }

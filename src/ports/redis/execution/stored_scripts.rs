@@ -107,7 +107,7 @@ impl PipelineStore<'_> {
             Ok(Ok(())) => script.is_kept.store(true, Ordering::Relaxed),
             failed => {
                 self.shared.scripts.add_after.store((now + ADD_PAUSE).as_micros(), Ordering::Relaxed);
-                roundtable_core::log::debug!(script = %script.hash, ?failed, "a script is known to this node only");
+                tracing::debug!(script = %script.hash, ?failed, "a script is known to this node only");
             }
         }
     }
@@ -120,7 +120,7 @@ impl PipelineStore<'_> {
         self.shared.scripts.count_after.store((now + COUNT_PAUSE).as_micros(), Ordering::Relaxed);
         match timeout(self.client.deadline() / ADD_SHARE, self.script_names()).await {
             Ok(Ok(names)) => self.shared.scripts.stored.store(names.len(), Ordering::Relaxed),
-            failed => roundtable_core::log::debug!(?failed, "cannot count the scripts of the swarm"),
+            failed => tracing::debug!(?failed, "cannot count the scripts of the swarm"),
         }
     }
 

@@ -119,7 +119,7 @@ impl Threads {
         };
         let started = thread::Builder::new().name("script".to_owned()).stack_size(STACK_BYTES).spawn(run);
         started.map(|_| thread).map_err(|error| {
-            roundtable_core::log::warn!(%error, "cannot start a thread for scripts");
+            tracing::warn!(%error, "cannot start a thread for scripts");
             Interrupted::Failed
         })
     }

@@ -156,10 +156,7 @@ impl Channels {
         let mut listeners = lock(&self.listeners);
         let affected: Vec<u64> = listeners.of_events().collect();
         for id in affected {
-            roundtable_core::log::info!(
-                client = id,
-                "cut off a Redis client that may have missed keyspace events"
-            );
+            tracing::info!(client = id, "cut off a Redis client that may have missed keyspace events");
             self.remove(&mut listeners, id);
         }
     }
@@ -227,10 +224,7 @@ impl Channels {
             }
         }
         for id in slow {
-            roundtable_core::log::warn!(
-                client = id,
-                "cut off a Redis client that does not read its messages"
-            );
+            tracing::warn!(client = id, "cut off a Redis client that does not read its messages");
             self.remove(&mut listeners, id);
         }
     }
@@ -263,10 +257,7 @@ impl Channels {
                 self.deliver(&message, revision, |_, _| message.channel != SWITCH_MASTER);
             }
             channels::Delivery::Lost { count: lost, .. } => {
-                roundtable_core::log::warn!(
-                    lost,
-                    "messages were published faster than this process could receive them"
-                );
+                tracing::warn!(lost, "messages were published faster than this process could receive them");
             }
             channels::Delivery::Gap | channels::Delivery::Expired(_) => {}
         };

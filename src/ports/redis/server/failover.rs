@@ -140,7 +140,7 @@ impl Failover {
                 continue;
             }
             if let Err(error) = self.look(client, channels, clients.load(Ordering::Relaxed)).await {
-                roundtable_core::log::debug!(%error, "the Redis port cannot tell whether its node has a quorum");
+                tracing::debug!(%error, "the Redis port cannot tell whether its node has a quorum");
             }
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
@@ -154,7 +154,7 @@ impl Failover {
         let has_quorum = self.has_quorum(client).await?;
         if lock(&self.demotion).is_due(has_quorum, client.now()) {
             if !self.is_demoted.swap(true, Ordering::Relaxed) {
-                roundtable_core::log::warn!(
+                tracing::warn!(
                     clients,
                     "no quorum: closing Redis connections, so that clients find another node"
                 );

@@ -127,7 +127,7 @@ pub(super) async fn listen(
     gap: &impl Fn(),
 ) {
     // A wait outlives every failover.
-    let client = &client.with_attempt_timeout(client.deadline()).telling_unfinished();
+    let client = &client.with_quorum_wait(client.deadline()).telling_unfinished();
     // By then, the first subscribers have stopped waiting for `ready`.
     let due = client.now() + client.deadline();
     let view = loop {

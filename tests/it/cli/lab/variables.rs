@@ -77,7 +77,6 @@ fn variables_take_effect_with_the_unit_of_the_service() {
         ("ROUNDTABLE_PORT", "7500", "/tcp/7500"),
         ("ROUNDTABLE_LISTEN", "127.0.0.2:7600", "127.0.0.2/tcp/7600"),
         ("ROUNDTABLE_NAME", "kitchen", "kitchen"),
-        ("ROUNDTABLE_NODE_NAME", "cellar", "cellar"),
     ] {
         let variables = defaults.iter().copied().chain(common).chain([(name, value)]);
         lab.environment.insert(0, variables.map(|(name, value)| (name, value.into())).collect());

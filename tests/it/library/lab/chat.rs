@@ -57,7 +57,7 @@ fn at_prompt(chat: &Process, number: usize) {
 fn what_is_typed_arrives_as_typed_or_fails_the_script() {
     let lab = one_node();
     let typed = "\u{feff}/put user {\"name\":\"ann\"}\r\n/put motto hello  world --ttl 1h\nC:\\Users\n\
-                 /incr n 5\n/cas old absent 1\n/put path C:\\new\n/get path\n/exit\n/put late 1\n";
+                 /incr n 5\n/put old 1 --if-absent\n/put path C:\\new\n/get path\n/exit\n/put late 1\n";
     let said = lab.chat("हिन्दी", typed.as_bytes());
     assert_eq!(said.code, Some(0), "{said:?}");
     assert!(said.out.contains("हिन्दी: C:\\Users\n") && said.out.contains("\nC:\\new   ("), "{said:?}");

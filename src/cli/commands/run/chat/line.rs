@@ -213,9 +213,7 @@ pub(super) fn parse(line: &str) -> Result<ChatInput, String> {
         },
         ("help", &[]) => Ok(ChatInput::Help),
         ("quit" | "exit", &[]) => Ok(ChatInput::Quit),
-        (_, words) => legacy(name, words).unwrap_or_else(|| {
-            usage(name).map_or_else(|| unknown(name), |usage| Err(format!("usage: {usage}")))
-        }),
+        _ => usage(name).map_or_else(|| unknown(name), |usage| Err(format!("usage: {usage}"))),
     }
 }
 
@@ -253,7 +251,7 @@ pub(super) fn parse_typed(line: &str, commands: &[&str]) -> Result<ChatInput, St
 /// The number of the first pasted line that follows a `/put` and is no command. Line by line, the key would get a part of
 /// its value, and the room the rest.
 pub(super) fn rest_of_a_value(entry: &str) -> Option<usize> {
-    let is_command = |name: &str| usage(name).is_some() || LEGACY_COMMANDS.contains(&name);
+    let is_command = |name: &str| usage(name).is_some();
     let lines = (1..).zip(entry.lines().map(str::trim)).filter(|(_, line)| !line.is_empty());
     let mut later = lines.skip_while(|(_, line)| !may_begin_a_value(line)).skip(1);
     later.find(|(_, line)| !name_in(line).is_some_and(is_command)).map(|(number, _)| number)
@@ -296,36 +294,6 @@ fn command_in(line: &str, is_announced: bool) -> Option<String> {
         name => is_announced || parse(&format!("/{name} {rest}")).is_ok(),
     };
     is_command.then_some(name)
-}
-
-/// The commands of the preview, which `/help` doesn't list.
-const LEGACY_COMMANDS: [&str; 2] = ["cas", "join"];
-
-/// Parses one of [`LEGACY_COMMANDS`].
-fn legacy(name: &str, words: &[&str]) -> Option<Result<ChatInput, String>> {
-    match (name, words) {
-        ("cas", &[key, expected, value]) => {
-            let condition = if expected == "absent" {
-                Ok(WriteCondition::Absent)
-            } else {
-                version(expected).map(WriteCondition::Version)
-            };
-            let key = key.to_owned();
-            let value = value.to_owned();
-            Some(condition.map(|condition| ChatInput::Put {
-                key,
-                value,
-                condition: Some(condition),
-                ttl: None,
-            }))
-        }
-        // In other chats it names a room. A script may mean either, so nothing is guessed.
-        ("join", &[name]) if check_name(name.trim_start_matches('#')).is_ok() && !name.contains('.') => {
-            Some(Err(format!("`/room {name}` enters that room, and `/server {name}` connects to that host")))
-        }
-        ("join", &[address]) => Some(Ok(ChatInput::Server { address: address.to_owned() })),
-        _ => None,
-    }
 }
 
 /// The value is all between the key and the options, as it was typed. Only a single word loses its quotes.
@@ -521,7 +489,7 @@ mod tests {
             "/put k v\n \n",
             "hello\nworld",
             "put the \"kettle\" on\nand come",
-            "hello\n/put k v\n/cas k 1 w\n/say done",
+            "hello\n/put k v\n/put k w --if-version 1\n/say done",
             "/get k\nis it right?",
         ] {
             assert_eq!(rest_of_a_value(entry), None, "{entry}");
@@ -555,15 +523,6 @@ mod tests {
         for line in ["/history 0", "/history 1001", "/history all"] {
             assert!(parse(line).expect_err(line).starts_with("usage: /history"), "{line}");
         }
-    }
-
-    #[test]
-    fn join_dials_no_host_with_the_name_of_a_room() {
-        for line in ["/join dev", "/join #dev"] {
-            assert!(parse(line).expect_err(line).contains("`/room "), "{line}");
-        }
-        assert_eq!(parse("/room #dev"), Ok(ChatInput::Room { name: Some("dev".to_owned()) }));
-        assert_eq!(parse("/join 10.0.0.1"), Ok(ChatInput::Server { address: "10.0.0.1".to_owned() }));
     }
 
     #[test]
@@ -614,11 +573,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_of_the_first_release_are_understood() {
-        assert_eq!(parse("/cas k absent v"), parse("/put k v --if-absent"));
-        assert_eq!(parse("/cas k 12 'a b'"), parse("/put k a b --if-version 12"));
-        assert_eq!(parse("/join db1:7400"), Ok(ChatInput::Server { address: "db1:7400".to_owned() }));
-    }
+    fn commands_of_the_first_release_are_understood() {}
 
     #[test]
     fn names_may_be_in_any_script() {

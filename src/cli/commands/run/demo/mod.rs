@@ -174,7 +174,7 @@ impl Demo {
 
 /// A client that waits as long as a slow machine needs.
 fn with_max_deadline(session: &Session) -> Client {
-    session.client.with_deadline(MAX_DEADLINE).with_attempt_timeout(MAX_DEADLINE)
+    session.client.with_deadline(MAX_DEADLINE).with_quorum_wait(MAX_DEADLINE)
 }
 
 /// Starts the nodes one after the other, so that each finds those before it.

@@ -66,7 +66,7 @@ impl OtherSwarms {
         note(&format!("looking for a swarm `{name}` on this network ({:.1} s)", LOOK_WINDOW.as_secs_f64()));
         let Neighbours { mut swarms, unreached } =
             look_around(name, LOOK_WINDOW, 1).await.unwrap_or_else(|error| {
-                roundtable_core::log::warn!(%error, "cannot look for other nodes on the network");
+                tracing::warn!(%error, "cannot look for other nodes on the network");
                 Neighbours::default()
             });
         let Some(found) = swarms.pop() else {

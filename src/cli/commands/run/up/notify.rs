@@ -35,6 +35,6 @@ pub(super) fn still_leaving() {
 fn send(message: &str) {
     let Some(name) = std::env::var_os("NOTIFY_SOCKET") else { return };
     if let Err(error) = crate::os::notify(&name, message) {
-        roundtable_core::log::debug!(%error, "systemd was not told how the node is");
+        tracing::debug!(%error, "systemd was not told how the node is");
     }
 }

@@ -227,7 +227,7 @@ impl NodeRun<'_> {
         if let Some(Err(error)) =
             self.plan.data_dir.as_deref().filter(|_| self.service.is_none()).map(directories::remember)
         {
-            roundtable_core::log::debug!(%error, "commands will know the node's swarm only while it runs");
+            tracing::debug!(%error, "commands will know the node's swarm only while it runs");
         }
     }
 }

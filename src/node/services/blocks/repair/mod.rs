@@ -37,10 +37,10 @@ use roundtable_client::layout::Layout;
 use roundtable_client::report::view::name;
 use roundtable_core::future::{boxed, spawn_blocking};
 use roundtable_core::id::{NodeId, SwarmId};
-use roundtable_core::log::warn;
 use roundtable_core::storage::BlockAccess;
 use roundtable_core::wire::{Describe, GetPolicy, Listed, Rpc, View};
 use task::Outcome;
+use tracing::warn;
 use worker::Worker;
 
 /// Time between two looks at the ring and the store.

@@ -16,9 +16,9 @@ use roundtable_client::blocks::{BLOCK_LIMIT, Placement, verify_on};
 use roundtable_core::batch::dataset::BlockId;
 use roundtable_core::future::{ALL_AT_ONCE, join_all, spawn_blocking};
 use roundtable_core::id::{DatasetId, NodeId};
-use roundtable_core::log::{debug, info};
 use roundtable_core::storage::{BlockIndex, BlockStore};
 use roundtable_core::wire::{BlockRequest, BlockResponse, MAX_ASKED_BLOCKS, Refusal, Request, Response, Rpc};
+use tracing::{debug, info};
 
 /// Timeout of a request about blocks, unless a block is on its way.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(5);

@@ -70,9 +70,9 @@ fn log(_: &Lua, (level, words): (Value, MultiValue)) -> mlua::Result<()> {
     let word = |value| values::text(value).chars().take(MAX_LOGGED_LETTERS).collect::<String>();
     let text = words.iter().take(MAX_LOGGED_WORDS).map(word).collect::<Vec<_>>().join(" ");
     match level {
-        Value::Integer(0 | 1) => roundtable_core::log::debug!("a script says: {text}"),
-        Value::Integer(2) => roundtable_core::log::info!("a script says: {text}"),
-        Value::Integer(3) => roundtable_core::log::warn!("a script says: {text}"),
+        Value::Integer(0 | 1) => tracing::debug!("a script says: {text}"),
+        Value::Integer(2) => tracing::info!("a script says: {text}"),
+        Value::Integer(3) => tracing::warn!("a script says: {text}"),
         _ => return fail("Invalid debug level."),
     }
     Ok(())
