@@ -146,7 +146,6 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 conflict, 5 no quorum,
 const WIDTH: usize = 80;
 
 /// A parsed command line.
-#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Invocation {
     pub(super) target: Target,
     pub(super) format: Format,

@@ -5,11 +5,10 @@ use std::io;
 
 use super::exit::Failure;
 use roundtable_core::os::TEMPORARY_VARIABLE;
-use roundtable_core::private;
 
 /// An empty, private file, which goes when it is closed.
 pub(crate) fn spool() -> Result<File, Failure> {
-    private::unnamed_file().map_err(|error| unwritten(&error))
+    tempfile::tempfile().map_err(|error| unwritten(&error))
 }
 
 /// The failure to write such a file.

@@ -19,7 +19,6 @@ use roundtable_core::batch::sort::{Fingerprint, InputBlock, Order, sort_into_run
 use roundtable_core::batch::table::Tally;
 use roundtable_core::future::spawn_blocking;
 use roundtable_core::id::DatasetId;
-use roundtable_core::private;
 use roundtable_core::wire::{MAX_RUNS, WorkError};
 
 /// Memory to sort one run. The records of the next are read meanwhile.
@@ -83,7 +82,7 @@ impl Runs {
     }
 
     fn new(order: Order, format: Format) -> io::Result<Self> {
-        let file = private::unnamed_file()?;
+        let file = tempfile::tempfile()?;
         let (input, dropped) = Default::default();
         Ok(Self { order, format, file, extents: Vec::new(), pieces: 0, bytes: 0, input, dropped })
     }

@@ -27,18 +27,6 @@ fn reads_and_writes_keep_to_their_offsets() {
 }
 
 #[test]
-fn unnamed_files_share_a_path_and_leave_nothing() {
-    let home = tempfile::tempdir().unwrap();
-    let files = ["one", "two"].map(|text| {
-        let file = create_unnamed(&mut private_file(), &home.path().join("spill")).unwrap();
-        FileAt(&file, 0).write_all(text.as_bytes()).unwrap();
-        file
-    });
-    assert_eq!(files.map(|file| io::read_to_string(FileAt(&file, 0)).unwrap()), ["one", "two"]);
-    assert_eq!(fs::read_dir(&home).unwrap().count(), 0);
-}
-
-#[test]
 fn a_directory_goes_with_its_locked_file() {
     let home = tempfile::tempdir().unwrap();
     let lock = File::create(home.path().join("lock")).unwrap();

@@ -8,20 +8,11 @@ use roundtable_client::report::units::parse_positive_duration;
 
 /// Decodes `%41` to `A`. A plus sign stays one: in a path it means itself.
 pub(super) fn decoded(text: &str) -> Result<Vec<u8>, Problem> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        if byte != b'%' {
-            bytes.push(byte);
-            continue;
-        }
-        let mut digit = || rest.next().and_then(|digit| char::from(digit).to_digit(16));
-        let (Some(high), Some(low)) = (digit(), digit()) else {
-            return Err(Problem::bad_request(format!("`{text}`: two hexadecimal digits must follow a %")));
-        };
-        bytes.extend(u8::try_from(high << 4 | low));
+    let has_digits = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(has_digits) {
+        return Err(Problem::bad_request(format!("`{text}`: two hexadecimal digits must follow a %")));
     }
-    Ok(bytes)
+    Ok(percent_encoding::percent_decode_str(text).collect())
 }
 
 /// The parameters after the question mark. Each is taken once; one that no handler takes is a mistake of the caller.

@@ -21,7 +21,7 @@ use crate::output::render::{Output, Table, note, printable, visible};
 use crate::supervisor::{Attended, Launch, cannot_start};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units::{parse_duration, parse_positive_duration};
-use roundtable_client::{Owner, PoolMember, Serve, Shard, ShardError, ShardResult};
+use roundtable_client::{Owner, PoolMember, Serve, Shard, ShardError, ShardResult, Shards as Pool};
 use roundtable_core::ring::MAX_PARTITIONS;
 
 /// Divide work among machines: run a command per shard
@@ -100,7 +100,7 @@ struct Commands {
 }
 
 impl Shards {
-    async fn serve(self, pool: &roundtable_client::internal::Shards, output: Output) -> Result<(), Failure> {
+    async fn serve(self, pool: &Pool, output: Output) -> Result<(), Failure> {
         let mut signals = Signals::new()?;
         let commands = Arc::new(Commands {
             launch: Launch {
@@ -145,7 +145,7 @@ impl Shards {
     }
 }
 
-fn member(pool: &roundtable_client::internal::Shards, commands: &Arc<Commands>) -> Serve {
+fn member(pool: &Pool, commands: &Arc<Commands>) -> Serve {
     let leaving = commands.leaving.clone().cancelled_owned();
     let commands = Arc::clone(commands);
     pool.serve(move |shard| Arc::clone(&commands).run(shard)).without_requests().until(leaving).on_error(
@@ -206,7 +206,7 @@ fn has_failed(status: ExitStatus) -> bool {
     !matches!(os::exit_code(status), 0 | 128..=255)
 }
 
-async fn show(pool: &roundtable_client::internal::Shards, output: Output) -> Result<(), Failure> {
+async fn show(pool: &Pool, output: Output) -> Result<(), Failure> {
     let owners = pool.owners().await?;
     let members = pool.members().await?;
     let text = || {

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use chrono::FixedOffset;
 use rustix::process::{Resource, geteuid, getrlimit};
 
 use super::procfs;
@@ -47,11 +46,6 @@ pub(crate) fn host_name() -> Option<String> {
     procfs::host_name()
         .or_else(|| output_of(&mut Command::new("hostname")))
         .map(|name| name.trim().to_owned())
-}
-
-/// The user's time zone now. Only the C library knows its rules, so `date` is asked.
-pub(crate) fn time_zone() -> Option<FixedOffset> {
-    output_of(Command::new("date").arg("+%z"))?.trim().parse().ok()
 }
 
 fn output_of(command: &mut Command) -> Option<String> {

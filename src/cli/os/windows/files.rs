@@ -109,7 +109,7 @@ pub(crate) fn owner(_: &fs::Metadata) -> Option<u32> {
 }
 
 pub(crate) fn may_write(directory: &Path) -> bool {
-    roundtable_core::os::create_unnamed(&mut File::options(), &directory.join("probe")).is_ok()
+    tempfile::tempfile_in(directory).is_ok()
 }
 
 /// Whether a new file can stand in for an old one. It can't get its ACL, so the old one is overwritten in place.

@@ -5,9 +5,6 @@ use std::io;
 use std::path::PathBuf;
 use std::process::Command;
 
-use chrono::FixedOffset;
-use winsafe::SystemTimeToFileTime;
-
 /// The variable with the user's name.
 pub(crate) const USER_VARIABLE: &str = "USERNAME";
 /// As much as the first thread has on Linux.
@@ -40,15 +37,6 @@ pub(crate) fn state_directory_of_root() -> Option<PathBuf> {
 /// In small letters, as hosts usually have it.
 pub(crate) fn host_name() -> Option<String> {
     Some(winsafe::GetComputerName().ok()?.to_lowercase())
-}
-
-/// The user's time zone now.
-pub(crate) fn time_zone() -> Option<FixedOffset> {
-    const TICKS_PER_SECOND: i64 = 10_000_000;
-    let universal = winsafe::GetSystemTime();
-    let local = winsafe::SystemTimeToTzSpecificLocalTime(None, &universal).ok()?;
-    let ticks = |time| Some(u64::from(SystemTimeToFileTime(time).ok()?).cast_signed());
-    FixedOffset::east_opt(((ticks(&local)? - ticks(&universal)?) / TICKS_PER_SECOND).try_into().ok()?)
 }
 
 pub(crate) fn max_open_files() -> Option<u64> {

@@ -15,9 +15,9 @@ use crate::blocks::BlockTransfer;
 use crate::jobs::JobError;
 use roundtable_core::batch::dataset::{BlockId, Format, Manifest};
 use roundtable_core::batch::table::Cells;
+use roundtable_core::codec;
 use roundtable_core::future::spawn_blocking;
 use roundtable_core::os::FileAt;
-use roundtable_core::{codec, private};
 
 /// The input of a command.
 #[expect(missing_debug_implementations, reason = "only the other crates of the workspace use it")]
@@ -38,7 +38,7 @@ impl CommandInput {
     /// # Errors
     /// If the file can't be created or written.
     pub async fn copy(format: Format, mut pieces: mpsc::Receiver<Vec<u8>>) -> io::Result<Self> {
-        let file = Arc::new(private::unnamed_file()?);
+        let file = Arc::new(tempfile::tempfile()?);
         let mut records = 0;
         let mut bytes = 0;
         let mut checksum = Sha256::new();

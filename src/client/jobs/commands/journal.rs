@@ -21,7 +21,6 @@ use roundtable_core::future::spawn_blocking;
 use roundtable_core::id::{JobId, NodeId};
 use roundtable_core::os::FileAt;
 use roundtable_core::private;
-use roundtable_core::private::unnamed_file;
 
 /// The version of the format.
 const FORMAT: u32 = 1;
@@ -146,7 +145,7 @@ impl Journal {
 
     /// A journal that ends with this process.
     pub(in crate::jobs) fn temporary(job: JobId, max_output_bytes: u64) -> io::Result<Self> {
-        Ok(Self { max_output_bytes, ..Self::new(unnamed_file()?, job, Index::default()) })
+        Ok(Self { max_output_bytes, ..Self::new(tempfile::tempfile()?, job, Index::default()) })
     }
 
     fn new(file: File, job: JobId, index: Index) -> Self {

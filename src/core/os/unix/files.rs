@@ -36,13 +36,6 @@ pub fn keeps_private(_path: &Path) -> bool {
     true
 }
 
-/// Creates a file that the system deletes when it is closed. `path` must be free, and is so again afterwards.
-pub fn create_unnamed(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
-    let file = options.read(true).write(true).create_new(true).open(path)?;
-    fs::remove_file(path)?;
-    Ok(file)
-}
-
 /// Fails if a sync would do nothing at this path. Here the sync itself fails then.
 pub fn check_durable(_path: &Path) -> io::Result<()> {
     Ok(())

@@ -23,7 +23,6 @@ pub const OUT_OF_FILES: &[i32] = &[4];
 const FILE_ADD_SUBDIRECTORY: u32 = 0x4;
 /// Without this flag, a directory can't be opened.
 const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
-const FILE_FLAG_DELETE_ON_CLOSE: u32 = 0x0400_0000;
 
 /// Creates a directory, and those above it, unless they exist. See [`keeps_private`].
 pub fn make_private_dir(path: &Path) -> io::Result<()> {
@@ -42,13 +41,6 @@ pub fn private_file() -> OpenOptions {
 pub fn keeps_private(path: &Path) -> bool {
     let profile = std::env::home_dir().and_then(|profile| profile.canonicalize().ok());
     profile.zip(path.canonicalize().ok()).is_some_and(|(profile, path)| path.starts_with(profile))
-}
-
-/// Creates a file that no other program can open, and that the system deletes when it is closed. `path` must be free.
-/// The file is beside it, so it stays free.
-pub fn create_unnamed(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
-    options.read(true).write(true).create_new(true).share_mode(0).custom_flags(FILE_FLAG_DELETE_ON_CLOSE);
-    options.open(path.with_added_extension(format!("{:016x}", rand::random::<u64>())))
 }
 
 /// Fails if a sync would do nothing at this path, which need not exist. Other file systems than NTFS answer the sync of

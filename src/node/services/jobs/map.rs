@@ -266,7 +266,7 @@ fn begin<'a>(
 ) -> Result<(FileTask<'a>, RunFile), WorkError> {
     let (file, out) = runs.create()?;
     let out = Metered { file: out, reserved: runs.reserve_nothing() };
-    let spills = SpillFiles { path: file.path().with_extension("spill"), reserved: runs.reserve_nothing() };
+    let spills = SpillFiles { directory: file.path().with_file_name(""), reserved: runs.reserve_nothing() };
     let about = program.about();
     let out = BufWriter::with_capacity(WRITE_BYTES, out);
     Ok((MapTask::new(instance, about, ranges, TABLE_BYTES, go_on, (out, spills)), file))
@@ -314,7 +314,7 @@ impl Seek for Metered {
 
 /// Unlinked files: the operating system deletes them when they are closed.
 struct SpillFiles {
-    path: PathBuf,
+    directory: PathBuf,
     reserved: Reserved,
 }
 
@@ -322,7 +322,7 @@ impl Spills for SpillFiles {
     type File = Metered;
 
     fn create(&mut self) -> io::Result<Metered> {
-        let file = roundtable_core::os::create_unnamed(&mut File::options(), &self.path)?;
+        let file = tempfile::tempfile_in(&self.directory)?;
         Ok(Metered { file, reserved: self.reserved.another() })
     }
 }

@@ -1,7 +1,6 @@
 //! Whether the disk is fast enough, and has space, where this machine's nodes keep their data, or would.
 
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,7 +14,7 @@ use crate::os;
 use roundtable_client::health::may_stop::statuses;
 use roundtable_client::report::units;
 use roundtable_core::future::{ALL_AT_ONCE, join_all, spawn_blocking};
-use roundtable_core::os::{FileAt, check_durable, create_unnamed};
+use roundtable_core::os::{FileAt, check_durable};
 use roundtable_core::time::Clock;
 
 /// Bytes of each write, as in a node's log.
@@ -97,9 +96,8 @@ fn existing(directory: &Path) -> &Path {
 
 /// Measures in a file without a name, so that nothing is left however this ends.
 fn read(directory: &Path) -> io::Result<DiskReading> {
-    let path = directory.join(format!(".roundtable-doctor-{}", std::process::id()));
     check_durable(directory)?;
-    let mut file = create_unnamed(&mut File::options(), &path)?;
+    let mut file = tempfile::tempfile_in(directory)?;
     // The log is allocated before it is written, too.
     file.write_all(&vec![1; WRITE_BYTES * WRITES])?;
     file.sync_all()?;
