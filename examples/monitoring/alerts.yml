@@ -10,9 +10,8 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           description: "Start it again. After 30 s the others rebuild its replicas, if there are enough nodes."
 
-      # Nodes up to 0.1.9 have only the second metric, which also counts a partition whose leader only they can't reach.
       - alert: RoundtableNoQuorum
-        expr: (roundtable_partitions_without_leader or roundtable_partitions_without_quorum) > 0
+        expr: roundtable_partitions_without_leader > 0
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -11,7 +11,7 @@ use roundtable_core::wire::{Describe, Description, GetPolicy, SwarmView};
 /// How long the node has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
-/// The hosts of the members: none, if the node runs an older binary or does not answer.
+/// The hosts of the members: none, if the node does not answer.
 #[derive(Debug, Clone, Default)]
 pub struct Layout {
     pub hosts: Hosts,
@@ -23,11 +23,7 @@ pub struct Layout {
 
 /// How many replicas the swarm keeps, as far as a node knows.
 pub async fn replica_count(client: &Client, node: NodeId) -> Result<ReplicaCount, Error> {
-    match client.ask(node, GetPolicy).await {
-        // It runs an older binary.
-        Err(Error::Unfinished) => Ok(ReplicaCount::Three),
-        policy => Ok(policy?.replicas()),
-    }
+    Ok(client.ask(node, GetPolicy).await?.replicas())
 }
 
 impl Layout {

@@ -23,6 +23,11 @@ const RESERVED_ELEMENTS: usize = 64;
 const CONFIG: Configuration<LittleEndian, Varint, Limit<MAX_MESSAGE_BYTES>> =
     config::standard().with_limit::<MAX_MESSAGE_BYTES>();
 
+/// The contents of a variant that no supported release sends. It can't be made or decoded. The variant stays, because
+/// bincode numbers variants by their position.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Retired {}
+
 /// Encodes a value.
 ///
 /// # Panics

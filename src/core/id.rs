@@ -152,8 +152,7 @@ impl SwarmId {
         self.key_rule().placed_by(key)
     }
 
-    /// The id by which requests name this swarm after `depth` splits. So every request says which partitions it means,
-    /// even one from a client of an older release, which sees a grown swarm as a different one.
+    /// The id by which requests name this swarm after `depth` splits. So every request says which partitions it means.
     #[doc(hidden)]
     #[must_use]
     pub const fn at_depth(self, depth: u8) -> Self {

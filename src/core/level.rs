@@ -7,14 +7,15 @@
 //! new is a variant at the end of an enum, and belongs to the next one. Four things have a level:
 //!
 //! - a *binary* has the highest that it knows;
-//! - a *link* has the lower of its two binaries. Nothing above it is sent;
-//! - a *member* has the level of its swarm, on its disk. It rises only with `roundtable upgrade finish`. From then on
-//!   older binaries refuse the directory, and are no members;
+//! - a *link* has the lower of its two binaries. Nothing above it is sent, and there is none below
+//!   [`Level::FLOOR`];
+//! - a *member* has the level of its swarm, on its disk. It rises to the floor by itself, and beyond that only with
+//!   `roundtable upgrade finish`. From then on older binaries refuse the directory, and are no members;
 //! - a *partition* has a level in its log. Its leader raises it once all replicas are on members of that level, and
 //!   refuses operations above it.
 //!
-//! Each request, message, log entry and format states its own level. Other code asks for a capability by name, and
-//! `capabilities!` below lists what each level adds.
+//! Each log entry and format states its own level, and so does each request above the floor. Stored data may have any
+//! level. Code whose effect depends on that asks for a capability by name, as `capabilities!` below lists them.
 
 use std::fmt;
 
@@ -41,6 +42,10 @@ impl Level {
     pub const SEVEN: Self = Self(7);
     /// The level of this binary.
     pub const LATEST: Self = Self::SEVEN;
+
+    /// The lowest level that this binary serves at. It has no link below it, and raises a swarm that is below it.
+    #[doc(hidden)]
+    pub const FLOOR: Self = Self::SIX;
 
     /// The level as a number.
     pub const fn get(self) -> u8 {
@@ -69,8 +74,6 @@ capabilities! {
         spreads_replicas,
         /// Lists, sets, sorted sets, streams and large hashes, with their edits and events.
         has_collections,
-        /// Redis databases beside the first.
-        has_databases,
         /// Keys expire at dates, and age while the swarm is off.
         has_calendar,
         /// A backup reads the logs, to show one moment.
@@ -81,10 +84,6 @@ capabilities! {
         records_early_aborts,
         /// Members of a large swarm keep links only to a few neighbours.
         has_sparse_links,
-        /// Links send large frames in pieces, and tell a caller that its answer is coming.
-        has_paced_links,
-        /// The handshake of a link names levels.
-        negotiates_levels,
     }
     THREE {
         /// A member may have the weight 0.
@@ -99,30 +98,10 @@ capabilities! {
         has_registrations,
         /// A transaction's part may take several log entries.
         has_large_transactions,
-        /// A member passes requests on to nodes that a client can't reach.
-        has_relays,
-        /// Two swarms of one name tell each other their sizes.
-        reports_other_swarms,
-        /// What needs a higher level gets `Refusal::Unfinished`, instead of the text [`UNFINISHED`].
-        has_unfinished_refusal,
-    }
-    FOUR {
-        /// Members queue the calls of shards.
-        has_shard_queues,
-        /// Temporary datasets with one copy.
-        has_scratch_datasets,
-        /// A message between members may be sent as a patch of an earlier one.
-        has_patches,
     }
     FIVE {
         /// Members tell their labels, and count their stops.
         has_profiles,
-        /// Leaders compare their replicas.
-        verifies_replicas,
-        /// The lead stays away from unsteady and far members, even from the owner.
-        chooses_steady_leaders,
-        /// Idle links that nobody watches have few heartbeats.
-        has_unwatched_links,
         /// The log must have its end mark, so a lost tail is found.
         marks_log_end,
     }
@@ -131,12 +110,6 @@ capabilities! {
         has_lock_delay,
         /// A leader that is short of memory forgets the fencing tokens of deleted keys.
         forgets_tokens,
-        /// A backup has the swarm's tickets.
-        backs_up_tickets,
-        /// A node that restores a backup says so when it refuses a link.
-        has_restoring_verdict,
-        /// A listing asks for pages of a given size, or only for names.
-        has_sized_listings,
         /// A member that can't dial another asks witnesses before it accuses it.
         has_witnesses,
         /// The lighter of two zones has a minority of each partition, so the swarm survives its loss.
@@ -160,6 +133,9 @@ impl fmt::Display for Level {
     }
 }
 
-/// Why something of a higher level is refused. Binaries of level 2 compare this sentence, so it never changes.
+/// Why something above the floor is refused.
 pub const UNFINISHED: &str = "this needs a newer level than the swarm has: start the new program on every node, \
                                      then run `roundtable upgrade finish`";
+/// Why a request has waited in vain for its swarm to reach the floor.
+pub const BELOW_FLOOR: &str = "the swarm is below level 6: start this version on a majority of its nodes, or run \
+                               `roundtable upgrade finish` with version 0.1.10";

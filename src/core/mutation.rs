@@ -182,8 +182,6 @@ pub enum Mutation {
     PoorLeaderStays,
     /// An unsteady leader gives the lead to a voter that has stalled almost as often.
     LoadMovesLeaders,
-    /// An unsteady owner gives the lead to an older binary, which gives it back.
-    OlderVoterGetsLead,
     /// A client goes on asking a former leader for as long as that forwards its requests.
     ClientKeepsDetour,
     /// Each entry about a lock makes the leader look at all its waiters.

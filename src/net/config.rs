@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::{DEFAULT_PORT, Guests, Heartbeat, Identity, LinkBudget, SecretSource};
 use roundtable_core::access::{AccessList, Secret};
+use roundtable_core::level::Level;
 use roundtable_core::wire::PROTOCOL_VERSION;
 
 /// The usual limit of open files, assumed unless the caller has looked it up.
@@ -81,6 +82,8 @@ pub struct NetConfig {
     pub guests: Option<Arc<dyn Guests>>,
     /// The highest protocol version. Differs from [`PROTOCOL_VERSION`] only in tests.
     pub protocol_version: u8,
+    /// The highest level. Differs from [`Level::LATEST`] only in tests.
+    pub level: Level,
 }
 
 impl NetConfig {
@@ -101,6 +104,7 @@ impl NetConfig {
             client_queues: DEFAULT_CLIENT_QUEUES,
             guests: None,
             protocol_version: PROTOCOL_VERSION,
+            level: Level::LATEST,
         }
     }
 }

@@ -112,7 +112,8 @@ impl Net {
             instance: rand::random(),
             role: config.role,
             version: config.protocol_version,
-            lowest: Level::ONE,
+            lowest: Level::FLOOR,
+            highest: config.level,
         };
         let kill = CancellationToken::new();
         let alive = Arc::new(kill.clone().drop_guard());

@@ -60,11 +60,6 @@ impl fmt::Debug for Identity {
 ///
 /// The protocol *version* is not included, so that a peer of another version gets a clear error.
 pub(crate) fn prologue(swarm_name: &str, secret: Option<&Secret>) -> Vec<u8> {
-    prologue_with(swarm_name, secret.map(Secret::common_half).as_ref().map(AsRef::as_ref))
-}
-
-/// As [`prologue`], with any part of the secret.
-pub(crate) fn prologue_with(swarm_name: &str, secret: Option<&[u8]>) -> Vec<u8> {
     let mut hash = Sha256::new();
     hash.update(b"roundtable prologue\0");
     hash.update((swarm_name.len() as u64).to_le_bytes());
@@ -73,7 +68,7 @@ pub(crate) fn prologue_with(swarm_name: &str, secret: Option<&[u8]>) -> Vec<u8> 
         None => hash.update([0]),
         Some(secret) => {
             hash.update([1]);
-            hash.update(secret);
+            hash.update(secret.common_half());
         }
     }
     hash.finalize().to_vec()

@@ -57,6 +57,7 @@ pub use discovery::rendezvous;
 pub use interfaces::Interfaces;
 
 // Who may connect.
+pub use auth::TOO_OLD;
 pub use auth::access::SecretSource;
 pub use auth::budget::LinkBudget;
 pub use auth::refusals::ClientPort;
@@ -70,4 +71,3 @@ pub use link::spare::UNUSED_AFTER;
 pub use link::{Heartbeat, Responder, Unhandled};
 pub use transport::cause::{Cause, STRANGER};
 pub use transport::names::UnknownHost;
-pub use transport::older as protocol_6;

@@ -34,9 +34,9 @@ use super::transport::cause::{
     Cause, NotConnected, STRANGER, are_all_strangers, cause_of, into_io, most_informative, other_node,
 };
 use super::transport::guest::{Reception, WithGuests};
+use super::transport::names;
 use super::transport::noise::Noise;
 use super::transport::wildcard::Wildcards;
-use super::transport::{names, older};
 use super::{Interfaces, NetConfig, NetError, NetEvent, PortPolicy, Role};
 use crate::NetState;
 use roundtable_core::future::boxed;
@@ -98,8 +98,7 @@ pub(crate) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(
         on_dial_end: note_in_book(Arc::clone(&shared)),
     }
     .boxed();
-    let swarm =
-        Swarm::new(transport, Behaviour::new(arrivals, AUTH_LIMIT, shared.us.has_levels()), us, settings);
+    let swarm = Swarm::new(transport, Behaviour::new(arrivals, AUTH_LIMIT), us, settings);
     // Boxed: every future that starts a node or a client would hold it.
     let mut task = Box::new(SwarmTask {
         swarm,
@@ -631,7 +630,6 @@ impl SwarmTask {
     }
 
     fn dial_failed(&mut self, target: &DialTarget, error: &DialError) {
-        let mut may_be_old = false;
         let (failure, address, reason) = match error {
             DialError::LocalPeerId { address } => {
                 self.shared.dialled_ourselves(target);
@@ -659,7 +657,6 @@ impl SwarmTask {
                         self.shared.emit(NetEvent::PortClosed { node: *node });
                     }
                     self.shared.note_cause(cause.clone());
-                    may_be_old = matches!(cause, Cause::Stranger);
                     let failure =
                         if are_all_strangers(errors) { DialFailure::Rejected } else { cause.failure() };
                     (failure, Some(address), cause.to_string())
@@ -671,24 +668,16 @@ impl SwarmTask {
         };
         tracing::debug!(?target, reason, ?error, "dial failed");
         self.shared.failed(target, failure);
-        let shared = Arc::clone(&self.shared);
-        let target = target.clone();
-        let address = address.map(without_peer);
-        let check = address.clone().zip(self.shared.access.prologue.of_protocol_6()).filter(|_| may_be_old);
-        let report = move |reason: &str| match (target, address) {
-            (DialTarget::Address(typed), _) => shared.dial_failed(&typed, failure, reason),
+        match (target, address.map(without_peer)) {
+            (DialTarget::Address(typed), _) => self.shared.dial_failed(typed, failure, &reason),
             (DialTarget::Node(_), Some(address)) if failure.is_stranger() => {
-                shared.refused(&address.to_string(), reason);
+                self.shared.refused(&address.to_string(), &reason);
             }
             (DialTarget::Node(node), Some(address)) if failure == DialFailure::NoAnswer => {
-                shared.unreached(node, address.to_string(), reason);
+                self.shared.unreached(*node, address.to_string(), &reason);
             }
             _ => {}
-        };
-        let Some((address, prologue)) = check else { return report(&reason) };
-        self.shared.tasks.spawn(boxed(self.shared.stop.clone().run_until_cancelled_owned(async move {
-            report(if older::answers(address, prologue).await { older::REASON } else { STRANGER });
-        })));
+        }
     }
 
     /// Handles an incoming connection that failed in the handshake.

@@ -345,7 +345,7 @@ async fn a_client_learns_why_it_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_has_the_level_of_the_older_binary_and_carries_no_request_above_it() {
     let (mut new, mut newer) = (start(config()).await, start(config()).await);
-    let old = start(NetConfig { protocol_version: 15, ..config() }).await;
+    let old = start(NetConfig { level: Level::FLOOR, ..config() }).await;
     new.net.dial(&old.address()).unwrap();
     new.until_up(old.id()).await;
     old.net.dial(&newer.address()).unwrap();
@@ -355,27 +355,44 @@ async fn a_link_has_the_level_of_the_older_binary_and_carries_no_request_above_i
     let level = |of: &Peer, with: &Peer| of.net.link(with.id()).unwrap().info().level;
     assert_eq!(
         [level(&new, &old), level(&newer, &old), level(&new, &newer)],
-        [Level::ONE, Level::ONE, Level::LATEST]
+        [Level::FLOOR, Level::FLOOR, Level::LATEST]
     );
     let mut client = start(client_config()).await;
     client.net.dial(&old.address()).unwrap();
     client.until_up(old.id()).await;
-    assert_eq!(level(&client, &old), Level::ONE);
-    let refused = Rpc::call(&new.net, old.id(), wire::Describe.into(), SOON).await;
+    assert_eq!(level(&client, &old), Level::FLOOR);
+    let refused = Rpc::call(&new.net, old.id(), wire::CountBlocks { afresh: false }.into(), SOON).await;
     assert_eq!(refused, Ok(Response::Refused(Refusal::Unfinished)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_finished_node_takes_older_clients_and_tells_older_members_that_the_versions_differ() {
     let mut finished = start(config()).await;
-    finished.net.require(Level::TWO);
-    let mut member = start(NetConfig { protocol_version: 15, ..config() }).await;
+    finished.net.require(Level::LATEST);
+    let mut member = start(NetConfig { level: Level::FLOOR, ..config() }).await;
     member.net.dial(&finished.address()).unwrap();
-    assert_eq!(member.refusal().await, "it speaks protocol version 16, this program speaks version 15");
+    assert!(member.refusal().await.contains("one has level 6, and the other's swarm is at level 7"));
     assert!(finished.refusal().await.contains("the versions of the two programs differ"));
-    let client = start(NetConfig { protocol_version: 15, role: Role::Client, ..config() }).await;
+    let client = start(NetConfig { level: Level::FLOOR, role: Role::Client, ..config() }).await;
     client.net.dial(&finished.address()).unwrap();
     finished.until_up(client.id()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_link_is_below_the_floor() {
+    for role in [Role::Member, Role::Client] {
+        let older =
+            [NetConfig { level: Level::FIVE, ..config() }, NetConfig { protocol_version: 15, ..config() }];
+        for older in older {
+            let (mut new, old) = (start(NetConfig { role, ..config() }).await, start(older).await);
+            new.net.dial(&old.address()).unwrap();
+            assert_eq!(new.refusal().await, TOO_OLD);
+        }
+    }
+    let mut new = start(config()).await;
+    let client = start(NetConfig { level: Level::FIVE, ..client_config() }).await;
+    client.net.dial(&new.address()).unwrap();
+    assert!(new.refusal().await.contains(TOO_OLD));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -844,27 +861,4 @@ async fn a_name_is_dialled_and_announced() {
     let mut c = start(config()).await;
     c.net.keep(b.id(), vec![name]);
     c.until_up(b.id()).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_of_protocol_6_is_not_blamed_for_its_secret() {
-    use futures::StreamExt as _;
-    use libp2p::core::transport::{ListenerId, Transport as _};
-    use libp2p::{noise, tcp, yamux};
-
-    let secret = Secret::random();
-    let noise = noise::Config::new(&Identity::generate().keypair()).unwrap();
-    let noise = noise.with_prologue(identity::prologue_with("test", Some(secret.as_bytes())));
-    let old = tcp::tokio::Transport::default().upgrade(libp2p::core::upgrade::Version::V1);
-    let mut old = old.authenticate(noise).multiplex(yamux::Config::default()).boxed();
-    old.listen_on(ListenerId::next(), "/ip4/127.0.0.1/tcp/0".parse().unwrap()).unwrap();
-    let address = old.select_next_some().await.into_new_address().unwrap();
-    let handshakes = old.for_each(async |event| drop(event.into_incoming().unwrap().0.await));
-
-    let mut new = start(NetConfig { secret: Some(secret), ..config() }).await;
-    new.net.dial(&address.to_string()).unwrap();
-    tokio::select! {
-        reason = new.refusal() => assert_eq!(reason, protocol_6::REASON),
-        () = handshakes => unreachable!("it listens for ever"),
-    }
 }

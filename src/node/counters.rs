@@ -90,7 +90,7 @@ fn kind(request: &Request) -> Option<RequestKind> {
             | Query::Names { .. }
             | Query::Locks { .. }
             | Query::Datasets { .. } => RequestKind::List,
-            Query::Lock { .. } | Query::Claim { .. } => RequestKind::Lock,
+            Query::Lock { .. } | Query::Claim(_) => RequestKind::Lock,
             _ => RequestKind::Other,
         },
         Request::Glance { with_values, .. } => {
@@ -102,7 +102,7 @@ fn kind(request: &Request) -> Option<RequestKind> {
         }
         Request::Renew { .. } => RequestKind::Lock,
         Request::Wait { .. } | Request::RenewCache { .. } => RequestKind::Watch,
-        Request::Export { .. } | Request::ExportAll { .. } | Request::Piece { .. } => RequestKind::Other,
+        Request::Export(_) | Request::ExportAll { .. } | Request::Piece { .. } => RequestKind::Other,
         Request::Node(_)
         | Request::Blocks { .. }
         | Request::Work { .. }

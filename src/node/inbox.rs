@@ -11,7 +11,6 @@ use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::dissolve::AttemptResult;
-use super::older::OlderWork;
 use super::relay::RelayedRequest;
 use super::rpc::NodeRpc;
 use super::services::{Requester, Services};
@@ -101,7 +100,6 @@ impl Respond {
     pub(super) fn send(self, response: Response) {
         match self {
             Self::There(responder) => {
-                let response = response.at(responder.level());
                 responder.send(encode(&response));
             }
             // The caller may have given up.
@@ -215,7 +213,6 @@ pub(super) struct Inlet {
     local_bytes: Arc<Semaphore>,
     relayed_bytes: Arc<Semaphore>,
     last_iteration: Arc<LastIteration>,
-    older_work: Arc<OlderWork>,
     pub(super) services: Arc<Services>,
     pub(super) restoring: Arc<super::restoring::Restoring>,
     warnings: Arc<Mutex<WarningLimiter>>,
@@ -229,7 +226,6 @@ pub(super) struct Inbox {
     pub(super) links: Arc<LinkChanges>,
     pub(super) wake: Arc<Notify>,
     pub(super) last_iteration: Arc<LastIteration>,
-    pub(super) older_work: Arc<OlderWork>,
     pub(super) refusals: Arc<Refusals>,
 }
 
@@ -255,7 +251,6 @@ pub(super) fn inlet(services: Arc<Services>, memory_limit: u64) -> (Inlet, Inbox
     let links = Arc::new(LinkChanges::default());
     let wake = Arc::new(Notify::new());
     let last_iteration = Arc::new(LastIteration(AtomicU64::new(Clock.now().as_micros())));
-    let older_work = Arc::default();
     let refusals = Arc::default();
     let inlet = Inlet {
         inputs: sender,
@@ -266,13 +261,12 @@ pub(super) fn inlet(services: Arc<Services>, memory_limit: u64) -> (Inlet, Inbox
         relayed_bytes: Arc::new(Semaphore::new(share.min(MAX_QUEUED_REQUEST_BYTES))),
         local_bytes: Arc::new(Semaphore::new(MAX_QUEUED_LOCAL_BYTES as usize)),
         last_iteration: Arc::clone(&last_iteration),
-        older_work: Arc::clone(&older_work),
         services,
         restoring: Arc::default(),
         warnings: Arc::default(),
         refusals: Arc::clone(&refusals),
     };
-    (inlet, Inbox { inputs: receiver, links, wake, last_iteration, older_work, refusals })
+    (inlet, Inbox { inputs: receiver, links, wake, last_iteration, refusals })
 }
 
 impl Inlet {
@@ -321,13 +315,7 @@ impl Inlet {
         if !rights.allow(&request) {
             return respond.send(Response::Refused(Refusal::Denied(rights.clone())));
         }
-        let level = if let Respond::There(peer) = &respond { peer.level() } else { Level::LATEST };
-        if !level.has_splits()
-            && let Some(response) = self.older_work.admit(&request, arrived)
-        {
-            return respond.send(response);
-        }
-        let Some((request, mut respond)) = self.services.serve(request, body.len(), level, respond) else {
+        let Some((request, mut respond)) = self.services.serve(request, body.len(), respond) else {
             return;
         };
         if let Request::Relay { to, timeout_ms, request } = *request {

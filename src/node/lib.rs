@@ -26,7 +26,6 @@ mod runtime;
 // Requests on their way to the protocol.
 mod dissolve;
 mod inbox;
-mod older;
 mod relay;
 mod rpc;
 

@@ -262,7 +262,7 @@ fn found(other: &Registration) -> Option<NodeEvent> {
     let reason = match other.stage {
         RegisteredStage::Member(_) => "it does not answer",
         RegisteredStage::Creating => "it is still looking for other nodes",
-        RegisteredStage::Protocol6 => roundtable_net::protocol_6::REASON,
+        RegisteredStage::Protocol6 => roundtable_net::TOO_OLD,
         RegisteredStage::Looking => return None,
     };
     let address = other.addresses.first().cloned().unwrap_or_default();

@@ -185,7 +185,6 @@ impl Client {
                     Ok(Response::Access(response)) => return Ok(response),
                     Ok(Response::Refused(Refusal::Denied(rights))) => return Err(Error::Denied(rights)),
                     Ok(Response::Refused(Refusal::BadRequest(why))) => return Err(Error::Refused(why)),
-                    Ok(Response::Refused(Refusal::Unfinished)) => return Err(self.options.unfinished()),
                     Ok(Response::Refused(Refusal::Overloaded)) => Error::Overloaded,
                     Ok(Response::Refused(_)) => Error::NotServing,
                     Ok(_) => return Err(unexpected()),

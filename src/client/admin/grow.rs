@@ -4,15 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::handle::{Client, Error, Outcome};
-use roundtable_core::future::try_join_all;
 use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
 use roundtable_core::ring::MAX_PARTITIONS;
-use roundtable_core::wire::{Describe, Grow, NodeStatus, Rpc, SwarmView};
+use roundtable_core::wire::{Grow, NodeStatus, Rpc, SwarmView};
 
 /// How long a member has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
-/// Members asked concurrently.
-const ASKED_AT_ONCE: usize = 64;
 /// Pause between two looks at the growth.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -23,8 +21,8 @@ pub enum GrowError {
     /// Nothing was changed: twice as many partitions would be too many.
     #[error("a swarm has at most {MAX_PARTITIONS} partitions")]
     TooMany,
-    /// Nothing was changed: the swarm lacks the level for it.
-    #[error("{}", roundtable_core::level::UNFINISHED)]
+    /// Nothing was changed: the swarm has stayed below level 6.
+    #[error("{}", roundtable_core::level::BELOW_FLOOR)]
     Unfinished,
     /// Nothing was changed: these nodes are away, or a partition has no quorum.
     #[error("every member must answer, and every partition needs a quorum")]
@@ -32,12 +30,8 @@ pub enum GrowError {
     /// Nothing was changed: these nodes have a full disk, or no memory for a partition. A split would wait for them.
     #[error("a member has no room for its partitions")]
     NoRoom(Vec<NodeId>),
-    /// Nothing was changed: within the last minute, clients of level 1 have asked these nodes for a scan, a watch, a backup,
-    /// a transaction, a dataset or a job. Those would fail once.
-    #[error(
-        "the swarm can't grow while older clients use scans, watches, backups, transactions, datasets or jobs. \
-         Upgrade or pause those clients."
-    )]
+    /// Never returned.
+    #[error("older clients use the swarm")]
     OlderClients(Vec<NodeId>),
     /// The growth may have begun. Then the members complete it as soon as they can, and it can't be undone.
     #[error("the growth may have begun, but is not complete ({0}); the members go on by themselves")]
@@ -70,26 +64,22 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// Each says whether the growth has begun.
     pub async fn grow(&self) -> Result<u32, GrowError> {
-        self.erased().grow_from(None, true).await
+        self.erased().grow_from(None).await
     }
 
-    /// [`Client::grow`], even if that ends what clients of level 1 are doing.
+    /// The same as [`Client::grow`].
     ///
     /// # Errors
     /// As [`Client::grow`].
     pub async fn grow_despite_older_clients(&self) -> Result<u32, GrowError> {
-        self.erased().grow_from(None, false).await
+        self.grow().await
     }
 }
 
 impl Client {
     /// Does nothing if the swarm already has more `partitions` than these: another client has doubled them.
     #[doc(hidden)]
-    pub async fn grow_from(
-        &self,
-        partitions: Option<u32>,
-        protects_older_clients: bool,
-    ) -> Result<u32, GrowError> {
+    pub async fn grow_from(&self, partitions: Option<u32>) -> Result<u32, GrowError> {
         let view = self.map().await?;
         if partitions.is_some_and(|partitions| partitions < view.partitions) {
             return Ok(view.partitions);
@@ -99,9 +89,6 @@ impl Client {
         if !view.is_growing() {
             let nodes = self.ready_to_grow(&view).await?;
             let asked = nodes.iter().copied().min_by_key(|node| *node != view.node).unwrap_or(view.node);
-            if protects_older_clients {
-                self.refuse_older_clients(nodes).await?;
-            }
             // The asked node tells the other members.
             self.ask(asked, Grow { swarm: view.swarm, depth }).await.map_err(|error| match error {
                 Error::Unknown => GrowError::Interrupted(error),
@@ -132,32 +119,22 @@ impl Client {
             let votes = |node: &NodeId| {
                 statuses.iter().flat_map(|it| &it.replicas).any(|it| it.voters.contains(node))
             };
-            let is_needed = |node: &NodeId| {
-                !status.level.splits_past_stuck_learners()
-                    || votes(node)
-                    || view.holders().any(|it| it.node == *node && it.on_ring)
-            };
+            let is_needed =
+                |node: &NodeId| votes(node) || view.holders().any(|it| it.node == *node && it.on_ring);
             let away: Vec<NodeId> = status.away().filter(is_needed).collect();
-            if away.is_empty() && status.without_quorum.is_empty() {
-                let nodes = status.nodes.iter().filter_map(|(node, program)| program.as_ref().map(|_| *node));
-                return status.level.has_splits().then(|| nodes.collect()).ok_or(GrowError::Unfinished);
+            let is_ready = away.is_empty() && status.without_quorum.is_empty();
+            if is_ready && status.level >= Level::FLOOR {
+                return Ok(status
+                    .nodes
+                    .iter()
+                    .filter_map(|(node, program)| program.as_ref().map(|_| *node))
+                    .collect());
             }
             if self.now() >= until {
-                return Err(GrowError::NotReady(away));
+                return Err(if is_ready { GrowError::Unfinished } else { GrowError::NotReady(away) });
             }
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
-    }
-
-    async fn refuse_older_clients(&self, nodes: Vec<NodeId>) -> Result<(), GrowError> {
-        let client = &self.with_deadline(ANSWER_LIMIT);
-        let ask = |node| async move {
-            let described = client.ask(node, Describe).await.map_err(|_| GrowError::NotReady(vec![node]))?;
-            Ok::<_, GrowError>(described.has_older_clients.then_some(node))
-        };
-        let answers = try_join_all(ASKED_AT_ONCE, nodes.into_iter().map(ask)).await?;
-        let older: Vec<NodeId> = answers.into_iter().flatten().collect();
-        if older.is_empty() { Ok(()) } else { Err(GrowError::OlderClients(older)) }
     }
 }
 

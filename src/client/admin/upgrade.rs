@@ -107,15 +107,14 @@ impl UpgradeStatus {
         self.older().chain(self.away()).next().is_none() && self.without_quorum.is_empty()
     }
 
-    /// Combines the answers of the members. Binaries of level 1 give no description.
-    fn of(view: &SwarmView, answers: &[(&NodeStatus, Option<Description>)]) -> Self {
+    /// Combines the answers of the members.
+    fn of(view: &SwarmView, answers: &[(&NodeStatus, Description)]) -> Self {
         let members = view.members.iter().filter(|member| member.on_ring).chain(view.holders());
         let mut nodes: BTreeMap<_, _> = members.map(|member| (member.node, None)).collect();
         let mut levels = BTreeMap::new();
         let mut serving = BTreeSet::new();
         for (status, description) in answers {
-            let (level, needs) =
-                description.as_ref().map_or((Level::ONE, Level::ONE), |it| (it.program, it.facts.level));
+            let (level, needs) = (description.program, description.facts.level);
             nodes.insert(status.node, Some(NodeProgram { version: status.version.clone(), level, needs }));
             for replica in status.replicas.iter().filter(|replica| replica.has_quorum) {
                 serving.insert(replica.partition);
@@ -123,7 +122,7 @@ impl UpgradeStatus {
                     nodes.entry(*node).or_default();
                 }
             }
-            for (partition, level) in description.iter().flat_map(|description| &description.partitions) {
+            for (partition, level) in &description.partitions {
                 levels
                     .entry(*partition)
                     .and_modify(|known: &mut Level| *known = *level.max(known))
@@ -153,7 +152,8 @@ impl<R: Rpc> Client<R> {
     }
 
     /// Raises the swarm to the level of this binary, once all nodes run it, and waits until all partitions have it.
-    /// **From then on, older binaries refuse the data directories.** Older clients keep working. It can be repeated.
+    /// **From then on, older binaries refuse the data directories.** Clients of the last release keep working.
+    /// It can be repeated.
     ///
     /// # Errors
     /// Each says whether the finish has begun.
@@ -206,12 +206,7 @@ impl Client {
         let client = &self.with_deadline(ANSWER_LIMIT);
         let is_member = |at: &usize| matches!(statuses[*at].state, SwarmState::Created { swarm, .. } if swarm == view.swarm);
         let answers = (0..statuses.len()).filter(is_member).map(|at| async move {
-            match client.ask(statuses[at].node, Describe).await {
-                Ok(description) => Some((&statuses[at], Some(description))),
-                // The node's link has level 1.
-                Err(Error::Unfinished | Error::Refused(_)) => Some((&statuses[at], None)),
-                Err(_) => None,
-            }
+            Some((&statuses[at], client.ask(statuses[at].node, Describe).await.ok()?))
         });
         let answers: Vec<_> = join_all(ASKED_AT_ONCE, answers).await.into_iter().flatten().collect();
         UpgradeStatus::of(view, &answers)

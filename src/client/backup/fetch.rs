@@ -7,7 +7,7 @@
 //!
 //! Meanwhile the client follows the log of each partition that it has begun, and writes that too. In the end, a short
 //! key lease on all partitions gives an index in each log, such that the swarm had exactly that state at one moment.
-//! Older binaries have no key leases: see `cut`.
+//! If the leaders are too far for such a lease, `cut` finds indexes that keep each transaction whole.
 //!
 //! The two halves of a partition that is split start again. The file names partitions by their ids, as their logs do.
 
@@ -19,16 +19,12 @@ use rand::RngExt as _;
 use tokio::io::AsyncWrite;
 
 use super::cut::{Cutter, LogEnds};
-use super::file::{
-    BackupContents, BackupMethod, FORMAT, FORMAT_WITHOUT_CONTENTS, FORMAT_WITHOUT_SECTIONS, Header, Section,
-    Writer,
-};
+use super::file::{BackupContents, BackupMethod, Header, Section, Writer};
 use crate::handle::{Client, Error, Outcome};
 use crate::routing::call::{Action, Call, CallOutcome, unexpected};
 use crate::routing::map::PartitionRef;
 use roundtable_core::future::{join_all, try_join_all};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId, Version};
-use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::{Answer, LogPage, Operation, Query, Verified, Verifying};
 use roundtable_core::sync::lock;
@@ -91,8 +87,7 @@ pub struct BackupSummary {
     pub bytes: u64,
     /// The highest version or fencing token issued before the backup.
     pub highest: Version,
-    /// Whether the backup has each transaction whole or not at all. `false`: it is stale, or the swarm has level 1. The
-    /// file then has the format of that level, which holds no datasets and scripts either.
+    /// Whether the backup has each transaction whole or not at all. `false`: it is stale.
     pub whole_transactions: bool,
     /// Number of datasets, without scripts.
     pub datasets: u64,
@@ -100,12 +95,12 @@ pub struct BackupSummary {
     pub scripts: u64,
     /// Number of datasets and scripts that the swarm has, and the backup doesn't.
     pub left_out: u64,
-    /// Whether all keys are of one moment. `false`: the backup is stale, a node runs an older binary, or the leaders
+    /// Whether all keys are of one moment. `false`: the backup is stale, or the leaders
     /// could not be reached within the time for which writers may wait.
     pub one_moment: bool,
     /// The partitions of which a stale backup has found no copy.
     pub missing: Vec<PartitionId>,
-    /// Number of valid tickets of clients. Below level 6, a backup has none.
+    /// Number of valid tickets of clients.
     pub tickets: u64,
 }
 
@@ -184,21 +179,12 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
     let view = client.map().await?;
     let header = Header::of(&view);
     let logs = Logs { client: client.clone(), reader: lock(&client.shared.router.rng).random() };
-    let (surveyed, level) = survey(client, view.partitions().collect()).await?;
-    let is_split = surveyed.len() > view.partitions as usize;
-    let format = match level {
-        // The older formats cannot hold a partition that is split.
-        Level::ONE if is_split => return Err(Error::Split.into()),
-        Level::ONE => FORMAT_WITHOUT_SECTIONS,
-        Level::TWO if !is_split => FORMAT_WITHOUT_CONTENTS,
-        _ => FORMAT,
-    };
-    let tickets = if level.backs_up_tickets() { client.saved_tickets().await? } else { None };
+    let surveyed = survey(client, view.partitions().collect()).await?;
+    let tickets = client.saved_tickets().await?;
     let ticket_count = tickets.as_ref().map_or(0, |saved| saved.grants().len() as u64);
     let mut fetch = BackupFetch {
-        writer: Writer::begin_with(file, &header, format, tickets).await?,
+        writer: Writer::begin_with(file, &header, tickets).await?,
         logs,
-        has_logs: level.has_log_readers(),
         partitions: surveyed.into_iter().map(|partition| (partition, Partition::default())).collect(),
         logs_due: client.now() + LOG_PAUSE,
         log_batch: MIN_LOG_BATCH,
@@ -209,17 +195,13 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
     }
     let fetched = loop {
         match fetch.all().await {
-            Err(BackupError::Partition { error: Error::Split, .. } | BackupError::Store(Error::Split))
-                if format == FORMAT =>
-            {
+            Err(BackupError::Partition { error: Error::Split, .. } | BackupError::Store(Error::Split)) => {
                 fetch.follow_splits().await?;
             }
             fetched => break fetched,
         }
     };
-    if fetch.has_logs {
-        fetch.logs.release(fetch.partition_refs()).await;
-    }
+    fetch.logs.release(fetch.partition_refs()).await;
     let BackupFetch { mut writer, partitions, .. } = fetch;
     let contents = BackupContents {
         order: partitions.keys().map(|partition| partition.span.id()).collect(),
@@ -227,27 +209,15 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
     };
     let snapshots: Vec<_> = partitions.into_values().filter_map(|partition| partition.snapshot).collect();
     let summary = BackupSummary { tickets: ticket_count, ..BackupSummary::of(header, &contents, &snapshots) };
-    if format == FORMAT {
-        writer.section(&Section::Contents(contents)).await?;
-    }
+    writer.section(&Section::Contents(contents)).await?;
     Ok((writer, summary))
 }
 
-/// Replaces each partition that has been split by its parts. Also returns the lowest level among them.
-async fn survey(
-    client: &Client,
-    partitions: Vec<PartitionRef>,
-) -> Result<(Vec<PartitionRef>, Level), BackupError> {
-    let client = &client.clone().telling_unfinished();
-    let level = move |part| async move {
-        match client.read_at(part, Query::Sizes).await {
-            Ok(Answer::Sizes { level, .. }) => Ok((part, level)),
-            Err(Error::Unfinished) => Ok((part, Level::ONE)),
-            other => Err(other.err().unwrap_or_else(unexpected)),
-        }
-    };
+/// Replaces each partition that has been split by its parts.
+async fn survey(client: &Client, partitions: Vec<PartitionRef>) -> Result<Vec<PartitionRef>, BackupError> {
+    let exists = move |part| async move { client.read_at(part, Query::Sizes).await.map(|_| part) };
     let parts = move |partition: PartitionRef| async move {
-        partition.in_parts(level).await.map_err(failed_at(partition))
+        partition.in_parts(exists).await.map_err(failed_at(partition))
     };
     let mut parts = try_join_all(MAX_BATCH, partitions.into_iter().map(parts)).await?;
     if planted(Mutation::BackupIgnoresSplit) {
@@ -255,8 +225,7 @@ async fn survey(
             halves.truncate(1);
         }
     }
-    let (partitions, levels): (Vec<_>, Vec<_>) = parts.into_iter().flatten().unzip();
-    Ok((partitions, levels.into_iter().min().unwrap_or_default()))
+    Ok(parts.concat())
 }
 
 /// How many partitions a batch should have, if each brings this many bytes.
@@ -272,7 +241,6 @@ fn failed_at(partition: PartitionRef) -> impl Fn(Error) -> BackupError + Copy {
 struct BackupFetch<'a, W, P> {
     writer: Writer<'a, W>,
     logs: Logs,
-    has_logs: bool,
     partitions: VecMap<PartitionRef, Partition>,
     logs_due: Timestamp,
     /// How many logs the next batch reads.
@@ -297,9 +265,6 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
             while let batch @ [_, ..] = &self.next_batch(most)[..] {
                 most = batch_size(self.copy(batch).await?);
             }
-            if !self.has_logs {
-                return Ok(BackupMethod::Snapshots);
-            }
             if let Some((method, cut)) = self.cut().await? {
                 for (partition, index) in self.partition_refs().into_iter().zip(cut) {
                     self.writer.section(&Section::Cut(partition.span.id(), index)).await?;
@@ -316,7 +281,7 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
     /// Replaces the partitions that were split by their parts.
     async fn follow_splits(&mut self) -> Result<(), BackupError> {
         let partitions = self.partition_refs();
-        let (parts, _) = survey(&self.logs.client, partitions.clone()).await?;
+        let parts = survey(&self.logs.client, partitions.clone()).await?;
         if parts == partitions {
             return Err(Error::Split.into());
         }
@@ -333,10 +298,10 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
 
     /// At most so many of the partitions that the file lacks.
     fn next_batch(&self, most: usize) -> Vec<PartitionRef> {
-        let lacks = |state: &Partition| state.snapshot.is_none() || (self.has_logs && state.log.is_none());
+        let lacks = |state: &Partition| state.snapshot.is_none() || state.log.is_none();
         let mut lacking = self.partitions.iter().filter(|(_, state)| lacks(state)).peekable();
-        // A file without logs needs its partitions in order. A second try has the link and the node to itself.
-        let is_alone = !self.has_logs || lacking.peek().is_some_and(|(_, state)| state.tries > 0);
+        // A second try has the link and the node to itself.
+        let is_alone = lacking.peek().is_some_and(|(_, state)| state.tries > 0);
         let batch = lacking.filter(|(_, state)| is_alone || state.tries == 0);
         batch.take(if is_alone { 1 } else { most }).map(|(partition, _)| *partition).collect()
     }
@@ -344,11 +309,10 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
     /// One try to add the snapshots of these partitions to the file. Returns the bytes of the largest.
     async fn copy(&mut self, partitions: &[PartitionRef]) -> Result<u64, BackupError> {
         let logs = &self.logs;
-        let has_logs = self.has_logs;
         let is_alone = partitions.len() == 1;
         let prepare = move |partition| async move {
             // Before the export, so that no command is missed.
-            let log = if has_logs { logs.read(partition, None, true).await? } else { None };
+            let log = logs.read(partition, None, true).await?;
             advance_time(&logs.client, partition).await.map_err(failed_at(partition))?;
             Ok::<_, BackupError>((partition, log))
         };
@@ -363,9 +327,7 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
             self.partitions.insert(partition, Partition { snapshot: None, log, tries: tries + 1 });
         }
         let ahead = if is_alone { 0 } else { MAX_PIECE_BYTES as u64 };
-        let begin = move |partition| async move {
-            (partition, export(&logs.client, partition, has_logs, ahead).await)
-        };
+        let begin = move |partition| async move { (partition, export(&logs.client, partition, ahead).await) };
         let mut largest = 0;
         for (partition, begun) in join_all(CONCURRENT_EXPORTS, partitions.iter().copied().map(begin)).await {
             match begun {
@@ -391,7 +353,6 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
         }
         // Only a snapshot that arrived whole ends with its checksum.
         if let Ok(snapshot) = download.verifying.finish() {
-            self.writer.end_snapshot().await?;
             self.partitions.entry(partition).or_default().snapshot = Some(snapshot);
             self.report();
         }
@@ -496,7 +457,6 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
                     return Ok(Some((BackupMethod::Moment, marks.iter().map(|mark| mark.applied).collect())));
                 }
                 Ok(None) => tokio::time::sleep(MOMENT_PAUSE).await,
-                Err(Error::Unfinished) => break,
                 Err(error) => return Err(error.into()),
             }
         }
@@ -592,13 +552,8 @@ async fn advance_time(client: &Client, partition: PartitionRef) -> Result<(), Er
 }
 
 /// Creates an export, and fetches `ahead` bytes of it. `None`: other exports use the node's capacity.
-async fn export(
-    client: &Client,
-    partition: PartitionRef,
-    is_whole: bool,
-    ahead: u64,
-) -> Result<Option<Download>, Error> {
-    match Call::new(client, Action::Export { partition, is_whole }).run().await {
+async fn export(client: &Client, partition: PartitionRef, ahead: u64) -> Result<Option<Download>, Error> {
+    match Call::new(client, Action::Export { partition }).run().await {
         Ok(CallOutcome::Exported { node, export }) => {
             let mut download = Download::new(node, export);
             download.fetch_to(ahead, client).await?;

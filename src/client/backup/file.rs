@@ -9,9 +9,8 @@
 //! Each [`Section`] is written as it arrives, perhaps to a pipe. So the snapshot and the log of a partition are spread
 //! over the file, and the reader notes where.
 //!
-//! A swarm is written in a format that its older binaries can restore. Only format 5 has tickets; it is for swarms of
-//! level 6 that have any. At level 2 that is format 3, which lacks
-//! [`BackupContents`]. At level 1 it is format 2, which has only snapshots: of each
+//! A backup with tickets has format 5, and any other format 4. Earlier formats are only read. Format 3 lacks
+//! [`BackupContents`]. Format 2 has only snapshots: of each
 //! partition, from the first to the last, any number of (length u64, piece), then [`END`]. [`AGAIN`] in the place of a
 //! length takes back the pieces of a snapshot that could not be fetched to its end.
 //!
@@ -38,11 +37,9 @@ pub const MAGIC: &[u8; 18] = b"roundtable backup\n";
 pub(super) const FORMAT_WITH_TICKETS: u16 = 5;
 /// The usual format.
 pub(super) const FORMAT: u16 = 4;
-/// The format for a swarm of level 2.
-pub(super) const FORMAT_WITHOUT_CONTENTS: u16 = 3;
-/// The format for a swarm of level 1.
+/// The last format without sections.
 pub(super) const FORMAT_WITHOUT_SECTIONS: u16 = 2;
-/// This build also reads this one, in which each snapshot is one piece without [`END`].
+/// The format in which each snapshot is one piece without [`END`].
 pub(super) const FORMAT_WITHOUT_PIECES: u16 = 1;
 /// Written instead of a piece's length: the partition is complete.
 pub(super) const END: u64 = 0;
@@ -154,13 +151,11 @@ pub(crate) struct Writer<'a, W> {
     inner: &'a mut W,
     hash: Sha256,
     bytes: u64,
-    has_sections: bool,
 }
 
 impl<'a, W: AsyncWrite + Unpin> Writer<'a, W> {
-    pub(super) async fn begin(inner: &'a mut W, header: &Header, format: u16) -> io::Result<Self> {
-        let has_sections = format > FORMAT_WITHOUT_SECTIONS;
-        let mut writer = Self { inner, hash: Sha256::new(), bytes: 0, has_sections };
+    async fn begin(inner: &'a mut W, header: &Header, format: u16) -> io::Result<Self> {
+        let mut writer = Self { inner, hash: Sha256::new(), bytes: 0 };
         let header = codec::encode(header);
         let length = u32::try_from(header.len()).map_err(io::Error::other)?;
         writer.put(MAGIC).await?;
@@ -170,20 +165,19 @@ impl<'a, W: AsyncWrite + Unpin> Writer<'a, W> {
         Ok(writer)
     }
 
-    /// Begins a file with these tickets, if there are any; otherwise one of this format.
+    /// Begins a file with these tickets, if there are any.
     pub(super) async fn begin_with(
         inner: &'a mut W,
         header: &Header,
-        format: u16,
         tickets: Option<SavedTickets>,
     ) -> io::Result<Self> {
-        let Some(tickets) = tickets else { return Self::begin(inner, header, format).await };
+        let Some(tickets) = tickets else { return Self::begin(inner, header, FORMAT).await };
         let mut writer = Self::begin(inner, header, FORMAT_WITH_TICKETS).await?;
         writer.section(&Section::Tickets(tickets)).await?;
         Ok(writer)
     }
 
-    /// Adds a section. Only for a file that has them.
+    /// Adds a section.
     pub(crate) async fn section(&mut self, section: &Section) -> io::Result<()> {
         let bytes = codec::encode(section);
         self.put(&u32::try_from(bytes.len()).map_err(io::Error::other)?.to_le_bytes()).await?;
@@ -192,24 +186,12 @@ impl<'a, W: AsyncWrite + Unpin> Writer<'a, W> {
 
     /// Adds a piece of a partition's snapshot. It must not be empty, and must be valid as far as it goes.
     pub(super) async fn piece(&mut self, partition: PartitionId, piece: Vec<u8>) -> io::Result<()> {
-        if self.has_sections {
-            return self.section(&Section::Piece(partition, piece)).await;
-        }
-        self.put(&(piece.len() as u64).to_le_bytes()).await?;
-        self.put(&piece).await
+        self.section(&Section::Piece(partition, piece)).await
     }
 
     /// Takes back what was written of the partition.
     pub(super) async fn begin_again(&mut self, partition: PartitionId) -> io::Result<()> {
-        if self.has_sections {
-            self.section(&Section::Again(partition)).await
-        } else {
-            self.put(&AGAIN.to_le_bytes()).await
-        }
-    }
-
-    pub(super) async fn end_snapshot(&mut self) -> io::Result<()> {
-        if self.has_sections { Ok(()) } else { self.put(&END.to_le_bytes()).await }
+        self.section(&Section::Again(partition)).await
     }
 
     /// Bytes written so far.
@@ -219,9 +201,7 @@ impl<'a, W: AsyncWrite + Unpin> Writer<'a, W> {
 
     /// Ends the file. Returns its length in bytes.
     pub(crate) async fn end(mut self) -> io::Result<u64> {
-        if self.has_sections {
-            self.put(&0_u32.to_le_bytes()).await?;
-        }
+        self.put(&0_u32.to_le_bytes()).await?;
         let checksum = std::mem::take(&mut self.hash).finalize();
         self.put(&checksum).await?;
         self.inner.flush().await?;

@@ -34,8 +34,8 @@ use roundtable_core::vec_map::VecMap;
 
 /// A partition is not split for some seconds after a part of a restore, so each gets one this often.
 const REMIND_AFTER: Duration = Duration::from_secs(3);
-/// How far the versions and tokens of a new swarm below level 6 begin above those in the backup. A partition with 100,000
-/// writes per second needs four months to issue as many. From level 6 on, they continue from the clock instead.
+/// How far above the versions in a backup a fencing token may be, and still be restored. A partition with 100,000 writes
+/// per second needs four months to issue as many.
 pub const RESTORE_LEAP: u64 = 1 << 40;
 
 /// Partitions written to in parallel.
@@ -256,7 +256,7 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
 /// Records that the swarm has all of a backup of `from`. Clients of that swarm wait for this.
 pub(crate) async fn end_restore(client: &Client, from: SwarmId) -> Result<(), RestoreError> {
     let first = client.map().await?.partitions().next().ok_or_else(unexpected)?;
-    let target = RestoreTarget { client: client.clone().telling_unfinished(), backup: 0 };
+    let target = RestoreTarget { client: client.clone(), backup: 0 };
     let ending = async {
         if let (_, Some(state)) = target.clone().contents(first).await?
             && !state.continues(from)
@@ -267,8 +267,8 @@ pub(crate) async fn end_restore(client: &Client, from: SwarmId) -> Result<(), Re
         Ok(())
     };
     match ending.await {
-        // The data is whole. A swarm below level 5, or one that has begun to grow, only can't record that.
-        Err(RestoreError::Store(Error::Unfinished | Error::Split)) => Ok(()),
+        // The data is whole. A swarm that has begun to grow only can't record that.
+        Err(RestoreError::Store(Error::Split)) => Ok(()),
         ended => ended,
     }
 }
@@ -421,21 +421,13 @@ impl RestoreTarget {
         let generation =
             Imported::Generation { above: backup.highest, longest_lease_ms: backup.longest_lease_ms };
         let items = backup.first_part().into_iter().chain([generation]).collect();
-        let newer = Self { client: self.client.clone().telling_unfinished(), ..self };
-        match newer.import(partition, 0, items).await {
-            Err(RestoreError::Store(Error::Unfinished | Error::Refused(_))) => {
-                let highest = self.raise(partition, backup.above).await?;
-                Ok((self.import(partition, 0, backup.first_part()).await?, highest))
-            }
-            state => Ok((state?, self.raise(partition, Version(0)).await?)),
-        }
+        Ok((self.clone().import(partition, 0, items).await?, self.highest(partition).await?))
     }
 
     /// Returns the highest version of the partition.
-    async fn raise(&self, partition: PartitionRef, above: Version) -> Result<Version, RestoreError> {
-        match self.write(partition, Operation::RaiseVersions { above }).await? {
-            Reply::VersionsRaised { highest } if highest >= above => Ok(highest),
-            Reply::VersionsRaised { .. } => Err(RestoreError::Exhausted),
+    async fn highest(&self, partition: PartitionRef) -> Result<Version, RestoreError> {
+        match self.write(partition, Operation::RaiseVersions { above: Version(0) }).await? {
+            Reply::VersionsRaised { highest } => Ok(highest),
             _ => Err(unexpected().into()),
         }
     }

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use tokio::io::AsyncWrite;
 
 use super::fetch::{BackupError, BackupProgress, BackupSummary, CONCURRENT_EXPORTS, Download, batch_size};
-use super::file::{BackupContents, BackupMethod, FORMAT, Header, Section, Writer};
+use super::file::{BackupContents, BackupMethod, Header, Section, Writer};
 use crate::handle::{Client, Error};
 use crate::routing::map::Map;
 use roundtable_core::future::join_all;
@@ -18,11 +18,10 @@ use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::replication::ReplicaCopy;
 use roundtable_core::ring::{Division, Span};
 use roundtable_core::state_machine::Frozen;
-use roundtable_core::wire::{Describe, ExportCopy, ListCopies, MAX_PIECE_BYTES};
+use roundtable_core::wire::{ExportCopy, ListCopies, MAX_PIECE_BYTES};
 
 /// Members that are asked at the same time.
 const CONCURRENT_MEMBERS: usize = 64;
-const OLDER_BINARY: &str = "a member runs an older version, which exports nothing without a quorum; if its data is on disk, upgrade it";
 
 type Copies = Vec<(NodeId, ReplicaCopy)>;
 
@@ -35,11 +34,9 @@ pub(crate) async fn fetch_copies<'a, W: AsyncWrite + Unpin + Send>(
     let view = client.map().await?;
     let chosen = choose(view.division(), &survey(client, &view).await?);
     let header = Header::of(&view);
-    let has_tickets =
-        client.ask(view.node, Describe).await.is_ok_and(|node| node.facts.level.backs_up_tickets());
-    let tickets = if has_tickets { client.saved_tickets().await? } else { None };
+    let tickets = client.saved_tickets().await?;
     let ticket_count = tickets.as_ref().map_or(0, |saved| saved.grants().len() as u64);
-    let mut writer = Writer::begin_with(file, &header, FORMAT, tickets).await?;
+    let mut writer = Writer::begin_with(file, &header, tickets).await?;
     let mut contents = BackupContents::new(BackupMethod::Stale);
     let mut snapshots = Vec::new();
     let mut datasets = Vec::new();
@@ -107,7 +104,7 @@ pub async fn write_copies<W: AsyncWrite + Unpin>(
     header: &Header,
     mut copies: Vec<LocalCopy>,
 ) -> std::io::Result<()> {
-    let mut writer = Writer::begin(file, header, FORMAT).await?;
+    let mut writer = Writer::begin_with(file, header, None).await?;
     let mut contents = BackupContents::new(BackupMethod::Stale);
     contents.missing = (0..header.partitions).map(PartitionId).collect();
     copies.sort_by_key(|copy| copy.number);
@@ -127,7 +124,6 @@ async fn survey(client: &Client, view: &Map) -> Result<Copies, Error> {
     let members =
         view.members.iter().filter(|member| member.holds_data() && member.state != MemberState::Left);
     let nodes: Vec<_> = members.map(|member| member.node).collect();
-    let client = client.clone().telling_unfinished();
     let answers = join_all(
         CONCURRENT_MEMBERS,
         nodes.iter().map(|node| client.ask(*node, ListCopies { swarm: view.swarm })),
@@ -137,7 +133,6 @@ async fn survey(client: &Client, view: &Map) -> Result<Copies, Error> {
         match answer {
             Ok(answer) => copies.extend(answer.0.into_iter().map(|copy| (node, copy))),
             Err(Error::Unreachable | Error::TimedOut | Error::NotServing) => {}
-            Err(Error::Unfinished) => return Err(Error::Refused(OLDER_BINARY.to_owned())),
             Err(error) => return Err(error),
         }
     }

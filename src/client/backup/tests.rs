@@ -58,7 +58,7 @@ async fn value(client: &Client, key: &str) -> Option<Vec<u8>> {
 
 /// A client of a swarm with `keys` keys.
 async fn swarm_with(keys: usize) -> Client {
-    let client = Net::of(OLD, 8).upgraded().client();
+    let client = Net::of(OLD, 8).client();
     for key in 0..keys {
         client.put(format!("key{key}"), format!("value{key}")).await.unwrap();
     }
@@ -161,7 +161,7 @@ async fn a_partition_is_written_as_it_arrives_and_begins_again_if_its_export_goe
 #[test]
 fn a_backup_follows_splits_and_needs_no_end_of_the_growth() {
     finds_in_time(Mutation::BackupIgnoresSplit, async || {
-        let net = Net::of(OLD, 3).upgraded();
+        let net = Net::of(OLD, 3);
         let old = net.client();
         for key in 0..100 {
             old.put(format!("key{key}"), format!("value{key}")).await.unwrap();
@@ -178,7 +178,7 @@ fn a_backup_follows_splits_and_needs_no_end_of_the_growth() {
         net.split();
         let (file, summary) = backup_of(&old).await.unwrap();
         assert_eq!((summary.partitions, summary.keys, summary.one_moment), (12, 100, true));
-        let grown = Net::of(NEW, 2).upgraded();
+        let grown = Net::of(NEW, 2);
         grown.grow();
         for new in [Net::of(NEW, 5), grown].map(|net| net.client_drawing(2)) {
             put_back(&new, &file).await.unwrap();
@@ -345,7 +345,7 @@ async fn a_token_that_no_lock_has_issued_is_not_restored() {
 #[tokio::test(start_paused = true)]
 async fn a_bank_has_its_total_although_transfers_go_on_and_logs_are_lost() {
     const ACCOUNTS: i64 = 40;
-    let net = Net::of(OLD, 8).upgraded();
+    let net = Net::of(OLD, 8);
     let old = net.client();
     for account in 0..ACCOUNTS {
         old.put(format!("{account}"), "100").await.unwrap();
@@ -386,19 +386,8 @@ async fn a_bank_has_its_total_although_transfers_go_on_and_logs_are_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn before_the_upgrade_is_finished_a_backup_has_the_older_format_and_says_so() {
-    let old = Net::of(OLD, 2).client();
-    old.put("key0", "value0").await.unwrap();
-    let (file, summary) = backup_of(&old).await.unwrap();
-    assert_eq!((file[18], summary.whole_transactions), (2, false));
-    let new = Net::of(NEW, 3).client_drawing(2);
-    put_back(&new, &file).await.unwrap();
-    assert_all_there(&new, 1).await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn keys_that_change_expire_or_are_flushed_during_a_backup_are_read_as_at_its_end() {
-    let client = Net::of(OLD, 1).upgraded().client();
+    let client = Net::of(OLD, 1).client();
     for key in 0..500 {
         client.put(format!("key{key}"), "1").await.unwrap();
     }
@@ -440,7 +429,7 @@ async fn keys_that_change_expire_or_are_flushed_during_a_backup_are_read_as_at_i
 
 #[tokio::test(start_paused = true)]
 async fn no_backup_has_a_write_without_those_before_it_and_no_writer_waits_for_long() {
-    let net = Net::of(OLD, 8).upgraded();
+    let net = Net::of(OLD, 8);
     let (client, writer) = (net.client(), net.client_drawing(3));
     let writes = async {
         for number in 0.. {

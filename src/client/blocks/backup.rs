@@ -121,9 +121,8 @@ async fn back_up<W: AsyncWrite + Unpin + Send>(
     mut progress: impl FnMut(BackupProgress) + Send,
 ) -> Result<BackupSummary, BackupError> {
     let (mut writer, summary) = fetch_keys(client, file, &mut progress).await?;
-    let BackupSummary { partitions, keys, whole_transactions, .. } = summary;
-    // The older format cannot hold them.
-    let wants = |is_script| whole_transactions && (is_script || with_datasets);
+    let BackupSummary { partitions, keys, .. } = summary;
+    let wants = |is_script| is_script || with_datasets;
     let written = |bytes| progress(BackupProgress { partitions, of: partitions, keys, bytes });
     let Copied { datasets, scripts, left_out } = copy(client, &mut writer, wants, written).await?;
     Ok(BackupSummary { bytes: writer.end().await?, datasets, scripts, left_out, ..summary })

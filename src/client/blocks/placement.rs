@@ -1,8 +1,7 @@
 //! Which nodes store a block: a pure function of the members, as for keys.
 //!
 //! From level 2 on, blocks have a ring of their own. It has so many arcs that hundreds of members share the work, however
-//! few partitions there are, and keeps the replicas of a block in different zones or on different machines. Older clients
-//! don't know that ring, so nodes fetch blocks for them (`older`).
+//! few partitions there are, and keeps the replicas of a block in different zones or on different machines.
 
 use std::fmt;
 
@@ -90,12 +89,7 @@ impl Placement {
         &self.ring
     }
 
-    /// Whether blocks are elsewhere than clients of level 1 expect.
-    pub fn has_own_ring(&self) -> bool {
-        self.earlier.is_some()
-    }
-
-    /// All members that may have a block, the likely ones first: where a client of level 1 would put it, and those that
+    /// All members that may have a block, the likely ones first: where it was at level 1, and those that
     /// hand theirs over. Some occur twice.
     pub(super) fn keepers(&self, block: BlockId) -> impl Iterator<Item = NodeId> {
         let earlier =

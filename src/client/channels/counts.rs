@@ -31,15 +31,11 @@ impl Topics {
         let mut all: Vec<Bytes> = Vec::new();
         loop {
             let name = all.last().map_or_else(Bytes::new, |last| [last, &[0][..]].concat().into());
-            let page = match ask(
-                client,
-                ChannelRequest::Topics { server: self.mailbox, from: Topic { kind, name } },
-            )
-            .await?
-            {
-                Some(ChannelResponse::Topics(page)) => page,
-                Some(_) => return Err(unexpected()),
-                None => Vec::new(),
+            let ChannelResponse::Topics(page) =
+                ask(client, ChannelRequest::Topics { server: self.mailbox, from: Topic { kind, name } })
+                    .await?
+            else {
+                return Err(unexpected());
             };
             let is_last = page.len() < MAX_TOPICS;
             all.extend(page);
@@ -52,19 +48,14 @@ impl Topics {
 
 async fn counts(client: &Client, request: ChannelRequest) -> Result<Vec<usize>, Error> {
     match ask(client, request).await? {
-        Some(ChannelResponse::Counted(counts)) => {
-            Ok(counts.into_iter().map(|count| count as usize).collect())
-        }
-        Some(_) => Err(unexpected()),
-        None => Ok(Vec::new()),
+        ChannelResponse::Counted(counts) => Ok(counts.into_iter().map(|count| count as usize).collect()),
+        _ => Err(unexpected()),
     }
 }
 
-/// `None`: the member runs a binary that does not count subscribers.
-async fn ask(client: &Client, request: ChannelRequest) -> Result<Option<ChannelResponse>, Error> {
+async fn ask(client: &Client, request: ChannelRequest) -> Result<ChannelResponse, Error> {
     match client.ask_about_channels(request).await {
-        Err(Error::Unfinished | Error::Refused(_)) => Ok(None),
         Err(Error::Unknown) => Err(Error::TimedOut),
-        answer => answer.map(Some),
+        answer => answer,
     }
 }

@@ -27,7 +27,7 @@ use roundtable_core::wire::{
 };
 
 /// A request waits this long for a message. The next one must come while the member still counts the subscribers.
-pub(super) const WAIT: Duration = Duration::from_secs(3);
+const WAIT: Duration = Duration::from_secs(3);
 /// How long an answer may take beyond that.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause before a node that did not answer is asked again.
@@ -105,11 +105,11 @@ impl Drop for Receiving<'_> {
 }
 
 /// Keeps the mailbox at one member.
-pub(super) struct Fetcher<'a> {
-    pub(super) topics: &'a Topics,
-    pub(super) client: &'a Client,
-    pub(super) node: NodeId,
-    pub(super) deliver: &'a (dyn Fn(Delivery) + Sync),
+struct Fetcher<'a> {
+    topics: &'a Topics,
+    client: &'a Client,
+    node: NodeId,
+    deliver: &'a (dyn Fn(Delivery) + Sync),
 }
 
 impl Fetcher<'_> {
@@ -117,9 +117,7 @@ impl Fetcher<'_> {
         let mut in_touch = None;
         loop {
             if self.topics.tell_anew(self.node) {
-                if self.keep_mailbox(&mut in_touch).await == Err(Error::Unfinished) {
-                    self.keep_older_mailbox(&mut in_touch).await;
-                }
+                self.keep_mailbox(&mut in_touch).await;
             } else {
                 // Without topics, no mailbox is the right one.
                 in_touch = None;
@@ -135,10 +133,7 @@ impl Fetcher<'_> {
     }
 
     /// Opens a mailbox, and fetches from it until it is gone. `in_touch` is when the last answered request was sent.
-    ///
-    /// # Errors
-    /// [`Error::Unfinished`] if the member runs a binary before level 4.
-    async fn keep_mailbox(&self, in_touch: &mut Option<Timestamp>) -> Result<(), Error> {
+    async fn keep_mailbox(&self, in_touch: &mut Option<Timestamp>) {
         let mut received = 0;
         let mut answered = Instant::now();
         let mut is_new = true;
@@ -185,8 +180,6 @@ impl Fetcher<'_> {
                     MAX_TOPIC_BYTES >> 20
                 )),
                 Ok(_) => unexpected(),
-                // A relay of an older level can't read the request.
-                Err(Error::Unfinished | Error::Refused(_)) => return Err(Error::Unfinished),
                 Err(error) => error,
             };
             let is_silent = error.is_outage();
@@ -195,11 +188,10 @@ impl Fetcher<'_> {
                 break;
             }
         }
-        Ok(())
     }
 
     /// Tells the subscribers that the mailbox is a new one. It `is_whole` if it has all messages since the member's start.
-    pub(super) fn report_gap(&self, is_whole: Option<bool>, in_touch: Option<Timestamp>) {
+    fn report_gap(&self, is_whole: Option<bool>, in_touch: Option<Timestamp>) {
         let is_recent = in_touch.is_none_or(|last| self.client.now().since(last) < LEAST_TTL);
         // Otherwise the member has run without this client, and may have dropped messages before it restarted.
         let was_down = self.topics.state().members.get(&self.node).is_some_and(|member| member.was_absent);
@@ -222,8 +214,6 @@ impl Fetcher<'_> {
                 .await
             {
                 Ok(ChannelResponse::NoMailbox) => *is_whole = Some(false),
-                // The member, or a relay, is below level 5.
-                Err(Error::Unfinished | Error::Refused(_)) => {}
                 answer => {
                     *is_whole = Some(true);
                     return answer;
@@ -262,18 +252,13 @@ impl Fetcher<'_> {
     }
 
     /// Sends a request that may `wait` at the member.
-    pub(super) async fn ask(
-        &self,
-        request: ChannelRequest,
-        wait: Duration,
-    ) -> Result<ChannelResponse, Error> {
+    async fn ask(&self, request: ChannelRequest, wait: Duration) -> Result<ChannelResponse, Error> {
         // This process's own node may always have an answer at once.
         tokio::task::coop::consume_budget().await;
         let rpc = self.client.rpc();
         let request = Request::Channels(request);
         match rpc.call_with_soft_timeout(self.node, request, wait + ANSWER_TIMEOUT, MAX_DEADLINE).await {
             Ok(Response::Channels(response)) => Ok(response),
-            Ok(Response::Refused(Refusal::Unfinished)) => Err(Error::Unfinished),
             Ok(Response::Refused(Refusal::BadRequest(why))) => Err(Error::Refused(why)),
             Ok(Response::Refused(Refusal::Denied(rights))) => Err(Error::Denied(rights)),
             Ok(Response::Refused(Refusal::Overloaded)) => Err(Error::Overloaded),
@@ -295,17 +280,17 @@ impl Fetcher<'_> {
     }
 
     /// Notes that a request with these changes has failed, and pauses.
-    pub(super) async fn fail(&self, changes: Vec<(Topic, u32)>, why: Error) {
+    async fn fail(&self, changes: Vec<(Topic, u32)>, why: Error) {
         self.topics.note_failed(self.node, changes, why);
         sleep(PAUSE).await;
     }
 }
 
-pub(super) fn millis(wait: Duration) -> u32 {
+fn millis(wait: Duration) -> u32 {
     u32::try_from(wait.as_millis()).unwrap_or(u32::MAX)
 }
 
-pub(super) fn too_many(limit: usize) -> Error {
+fn too_many(limit: usize) -> Error {
     Error::Refused(format!(
         "a member serves at most {limit} clients that listen to channels: share one client among subscriptions"
     ))

@@ -22,7 +22,6 @@
 mod counts;
 mod fetcher;
 pub mod glob;
-mod older;
 pub mod rules;
 mod subscribers;
 mod subscription;
@@ -144,7 +143,6 @@ impl Client {
             let error = match self.rpc().call(node, request.clone(), PUBLISH_TIMEOUT).await {
                 Ok(Response::Channels(response)) => return Ok(response),
                 Ok(Response::Refused(Refusal::BadRequest(why))) => return Err(Error::Refused(why)),
-                Ok(Response::Refused(Refusal::Unfinished)) => return Err(Error::Unfinished),
                 Ok(Response::Refused(Refusal::Denied(rights))) => return Err(Error::Denied(rights)),
                 Ok(Response::Refused(Refusal::Overloaded)) => Error::Overloaded,
                 Ok(_) => return Err(unexpected()),

@@ -11,12 +11,10 @@ use roundtable_core::wire::{ChannelMessage, Refusal, Response, Topic, TopicKind}
 
 /// Maximum number of mailboxes, per node.
 pub const MAX_MAILBOXES: usize = 16 * 1024;
-/// How many of them may take all channels, as those of older binaries do. Each costs every publisher.
-pub const MAX_UNFILTERED: usize = 256;
 /// A mailbox is removed when its client has not asked for this long after its last request was due to end. That covers an
 /// outage of 10 s, and the time to connect again.
 pub const MAILBOX_TTL: Duration = Duration::from_secs(20);
-/// The answer of a member that ends, to a client that has confirmed all its messages. Older clients take it for an outage.
+/// The answer of a member that ends, to a client that has confirmed all its messages.
 pub const FAREWELL: Response = Response::Refused(Refusal::NotServing);
 /// Memory for the topics of all mailboxes, per node.
 pub const MAX_TOPIC_BYTES: usize = 64 * 1024 * 1024;

@@ -88,7 +88,7 @@ impl SubscriptionBuilder {
             check(topic).map_err(|error| KeyError::new(&topic.name, Error::Limit(error)))?;
         }
         // The task that fetches has all rights of the client, and this clone may have fewer.
-        let fetching = Request::Channels(ChannelRequest::Receive { mailbox: 0, timeout_ms: 0 });
+        let fetching = Request::Channels(ChannelRequest::Count { server: 0, topics: Vec::new() });
         client.check_rights(&fetching).map_err(failed)?;
         client.link_with_member().await.map_err(failed)?;
         let subscriber = Subscriber::join(&client, topics);

@@ -92,8 +92,7 @@ pub enum Error {
     /// A backup or restore has met [`Client::grow`](super::Client::grow); other operations go on by themselves. Not applied.
     #[error("the swarm is splitting its partitions")]
     Split,
-    /// The request needs a higher level than the swarm has. Not applied. Only the crate's own clients get this variant:
-    /// others get [`Error::Refused`] with the same text, which existing applications rely on.
+    /// The request needs a higher level than the swarm has. Not applied.
     #[doc(hidden)]
     #[error("refused: {}", roundtable_core::level::UNFINISHED)]
     Unfinished,
@@ -117,6 +116,11 @@ pub enum Outcome {
 }
 
 impl Error {
+    /// The error of a request that has waited in vain for its swarm to reach the floor.
+    pub(crate) fn below_floor() -> Self {
+        Self::Refused(roundtable_core::level::BELOW_FLOOR.to_owned())
+    }
+
     /// Whether the swarm could not serve a request that it may serve later.
     #[doc(hidden)]
     pub fn is_outage(&self) -> bool {

@@ -39,8 +39,6 @@ use crate::{locks, shards, transactions};
 use roundtable_core::access::Rights;
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::{NodeId, SessionId, SwarmId, Version};
-use roundtable_core::level::UNFINISHED;
-use roundtable_core::ring::Growth;
 use roundtable_core::state_machine::{Answer, MAX_DEADLINE, Operation, Query, Reply};
 
 use crate::routing::ask_node::ask;
@@ -235,8 +233,6 @@ pub(crate) struct CallOptions {
     pub(crate) rights: Rights,
     /// The caller can handle entries that are envelopes of collections.
     pub(crate) takes_envelopes: bool,
-    /// The caller gets [`Error::Unfinished`].
-    pub(crate) tells_unfinished: bool,
     /// The calls go on while the client ends.
     pub(crate) cleans_up: bool,
     pub(crate) cache: Option<cache::SharedCache>,
@@ -255,14 +251,9 @@ impl CallOptions {
         is_bulk: false,
         rights: Rights::Member,
         takes_envelopes: false,
-        tells_unfinished: false,
         cleans_up: false,
         cache: None,
     };
-
-    pub(crate) fn unfinished(&self) -> Error {
-        if self.tells_unfinished { Error::Unfinished } else { Error::Refused(UNFINISHED.to_owned()) }
-    }
 
     pub(crate) fn check_rights(&self, request: &Request) -> Result<(), Error> {
         if self.rights.allow(request) { Ok(()) } else { Err(Error::Denied(self.rights.clone())) }
@@ -360,11 +351,7 @@ impl<R: Rpc> Client<R> {
     /// [`Client::view`], with what else the client needs to route by it.
     #[doc(hidden)]
     pub async fn map(&self) -> Result<Arc<Map>, Error> {
-        let (view, growth) = match ask(self, None, Routes).await {
-            // The node runs a binary of level 1.
-            Err(Error::Unfinished | Error::Refused(_)) => (ask(self, None, View).await?, Growth::default()),
-            answer => answer?,
-        };
+        let (view, growth) = ask(self, None, Routes).await?;
         let router = &self.shared.router;
         let map = router.note(Map::new(view, growth).ok_or_else(unexpected)?);
         if router.cached().is_none_or(|known| known.swarm != map.swarm) {
@@ -436,14 +423,6 @@ impl<R: Rpc> Client<R> {
     /// Tells all linked nodes something about the swarm. Waits for each at most `limit`.
     pub(crate) async fn tell_linked(&self, limit: Duration, request: impl FnOnce(SwarmId) -> Request) {
         self.shared.router.tell_linked(limit, request).await;
-    }
-
-    /// Lets this client fail with [`Error::Unfinished`], for a caller that has a way for older levels.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn telling_unfinished(mut self) -> Self {
-        self.options.tells_unfinished = true;
-        self
     }
 
     /// The network.

@@ -113,8 +113,6 @@ pub(crate) struct World {
     pub(crate) delayed: Vec<Request>,
     pub(crate) asked: Vec<NodeId>,
     pub(crate) views: u32,
-    /// The nodes refuse the queries of a higher level.
-    level: Level,
     /// The encoded length of all answers to linearizable reads and glances.
     pub(crate) read_bytes: usize,
     writes: usize,
@@ -162,7 +160,7 @@ impl Net {
             home: None,
             others: BTreeMap::new(),
             behaviours: BTreeMap::new(),
-            partitions: vec![StateMachine::default(); partitions as usize],
+            partitions: vec![StateMachine::at(Level::LATEST); partitions as usize],
             growth: Growth::default(),
             logs: BTreeMap::new(),
             start: Instant::now(),
@@ -182,7 +180,6 @@ impl Net {
             last_tag: 0,
             waiting: BTreeSet::new(),
             views: 0,
-            level: Level::LATEST,
             read_bytes: 0,
             writes: 0,
             wanted: Vec::new(),
@@ -217,22 +214,9 @@ impl Net {
         self.world().gone = pieces;
     }
 
-    /// The nodes read as released ones do.
-    pub fn refuse_level_six(&self) {
-        self.world().level = Level::FIVE;
-    }
-
     /// Lets the checks of atomic scans pass in partitions that don't change.
     pub fn recording(self) -> Self {
         self.world().is_recording = true;
-        self
-    }
-
-    /// Raises all partitions to the latest level.
-    pub fn upgraded(self) -> Self {
-        for state in &mut self.world().partitions {
-            *state = StateMachine::at(Level::LATEST);
-        }
         self
     }
 
@@ -542,7 +526,6 @@ impl World {
                 });
                 Response::Answer { answer: Answer::Log(page), stale: false }
             }
-            Request::Read { .. } if request.level() > self.level => Response::Refused(Refusal::Unfinished),
             Request::Read { partition, consistency, query, .. } => {
                 self.advance(*partition);
                 let state = &self.partitions[partition.0 as usize];
@@ -557,7 +540,7 @@ impl World {
                     },
                 }
             }
-            Request::Export { partition, .. } | Request::ExportAll { partition, .. } => {
+            Request::ExportAll { partition, .. } => {
                 let export = self.partitions[partition.0 as usize].export().next_piece(usize::MAX);
                 self.exports.push(export);
                 Response::Exported { node: self.leader, export: self.exports.len() as u64 }
@@ -613,13 +596,6 @@ impl World {
         let table = self.leases.entry(partition).or_default();
         let answer = match watch {
             Watch::Lease(asked) => table.ask(tag, asked, now.as_micros(), now).map(|_| None).unwrap(),
-            Watch::Turn { key, turn, is_over: false } => {
-                table.ask_single_key(tag, key, *turn, now.as_micros()).map(|_| None).unwrap()
-            }
-            Watch::Turn { key, turn, .. } => {
-                table.end_single_key(key, *turn);
-                Some(Answer::Turn)
-            }
             Watch::EndLease { holder } => {
                 table.end(*holder);
                 Some(Answer::Lease { rank: 0, mark })
@@ -867,7 +843,7 @@ impl Net {
         let Request::Wait { partition, watch, timeout_ms, .. } = request.clone() else {
             panic!("no wait");
         };
-        if matches!(watch, Watch::Turn { .. } | Watch::Lease(_) | Watch::EndLease { .. }) {
+        if matches!(watch, Watch::Lease(_) | Watch::EndLease { .. }) {
             if let Some(response) = self.world().too_late(&request) {
                 return Ok(response);
             }

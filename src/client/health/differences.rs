@@ -28,7 +28,7 @@ const MAX_ROUNDS: usize = 3;
 pub struct Differences(VecMap<PartitionId, ReplicaDigests>);
 
 impl Differences {
-    /// Asks the members that have given these statuses what they have found. An older binary has found nothing.
+    /// Asks the members that have given these statuses what they have found.
     pub(super) async fn look(client: &Client, statuses: &[NodeStatus]) -> Self {
         let client = &client.with_deadline(ANSWER_LIMIT);
         let answers =

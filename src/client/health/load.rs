@@ -10,7 +10,7 @@ use crate::report::units;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{GetLoad, MemoryStatus, NodeLoad};
 
-/// The load of one node. `None`: it has not said, as an older binary doesn't.
+/// The load of one node. `None`: it has not said.
 #[derive(Debug)]
 pub struct LoadReport(Option<Box<NodeLoad>>);
 

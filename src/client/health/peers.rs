@@ -33,7 +33,7 @@ pub struct MemberHealth {
 }
 
 impl PeerHealth {
-    /// Asks the node whose view this is, and those with replicas. One that runs an older binary knows nothing.
+    /// Asks the node whose view this is, and those with replicas.
     pub(super) async fn look(client: &Client, view: &SwarmView, statuses: &[NodeStatus]) -> Self {
         let client = &client.with_deadline(ANSWER_LIMIT);
         let others = statuses.iter().filter(|it| it.node != view.node && !it.replicas.is_empty());

@@ -175,21 +175,17 @@ async fn reaches_quorum(client: &Client, own: &NodeStatus) -> Result<bool, Error
 /// The part of readiness that counts only until the node is first ready.
 async fn has_started(client: &Client, status: &NodeStatus, marks: &mut Marks) -> Result<(), Unready> {
     let node = status.node;
-    let phase = match client.ask(node, GetStartPhase).await {
-        Ok(StartPhase::Started) => return Ok(()),
-        // It runs an older binary, or is reached through one.
-        Err(Error::Unfinished | Error::Refused(_)) => None,
-        phase => Some(phase?),
+    let phase = match client.ask(node, GetStartPhase).await? {
+        StartPhase::Started => return Ok(()),
+        phase => phase,
     };
     let view = client.view_of(node).await?;
     if view.holders().any(|member| member.node == node) && !status.leaving {
-        let statuses =
-            look_at_start(client, view.clone(), status, phase.unwrap_or(StartPhase::Returning)).await?;
-        // Without a phase, the node may have been ready for long, and lag must not make it unready.
-        if phase.is_some() && !refuses_writes(status) {
+        let statuses = look_at_start(client, view.clone(), status, phase).await?;
+        if !refuses_writes(status) {
             has_caught_up(client, node, &statuses, marks).await?;
         }
-        if phase == Some(StartPhase::Joining) {
+        if phase == StartPhase::Joining {
             has_blocks(client, &view, &statuses).await?;
         }
     }

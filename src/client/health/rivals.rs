@@ -10,7 +10,7 @@ use roundtable_core::wire::{Diagnose, Diagnosis};
 /// How long the node has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
-/// Asks a node. One that runs an older binary knows nothing.
+/// Asks a node.
 pub async fn diagnose(client: &Client, node: NodeId) -> Diagnosis {
     client.with_deadline(ANSWER_LIMIT).ask(node, Diagnose).await.unwrap_or_default()
 }

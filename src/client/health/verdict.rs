@@ -133,9 +133,7 @@ impl Reports<'_> {
         }
         if let Some(node) = self.present().find(|node| kind.of(*node, hosts).is_none()) {
             let why = match kind {
-                _ if !hosts.contains_key(&node) => {
-                    "has not told where it runs; does it run an older version?"
-                }
+                _ if !hosts.contains_key(&node) => "has not told where it runs",
                 Domain::Zone => "names none; start every node with --zone",
                 Domain::Machine => "cannot tell its machine; start every node with --zone",
             };

@@ -307,8 +307,6 @@ pub(super) async fn ask(
     };
     let request = Request::Work { swarm: placement.swarm(), request };
     match rpc.call(node, request, TASK_LIMIT + calls_take.unwrap_or_default()).await {
-        // An older member has joined.
-        Ok(Response::Refused(Refusal::Unfinished)) if calls_take.is_some() => Err(WorkError::NoProgram),
         Ok(Response::Work(WorkResponse::Failed(error))) => Err(error),
         Ok(Response::Work(response)) => Ok(response),
         Ok(Response::Refused(refusal)) => Err(WorkError::Refused(refusal.to_string())),

@@ -653,8 +653,8 @@ impl JobSpec {
                 "only your own programs and commands can keep going"
             }
             None => "a job over keys has one task per partition, and cannot keep going",
-            Some(_) if described.has_older_members => {
-                "a member runs an older version, which can neither cut tasks by records nor keep going"
+            Some(_) if described.lacks_slots => {
+                "a member has not said how many tasks it runs at once; try again"
             }
             Some(_) if self.per_task.is_none() && is_built_in(&described.program) => return Ok(None),
             Some(records) => {
@@ -774,14 +774,14 @@ impl JobSpec {
             let mut found: Option<(u32, Shape)> = None;
             let mut without = BTreeSet::new();
             let mut slots = VecMap::new();
-            let mut has_older_members = false;
+            let mut lacks_slots = false;
             // A member that has just started answers within a second.
             let is_one_silent =
                 answers.iter().any(|(_, answer, _)| matches!(answer, Err(WorkError::Refused(_))));
             for (node, answer, capacity) in answers {
                 match (&answer, capacity) {
                     (Ok(_), Some(capacity)) => drop(slots.insert(node, capacity.slots)),
-                    (Ok(_), None) => has_older_members = needs_capacity,
+                    (Ok(_), None) => lacks_slots = needs_capacity,
                     (Err(_), _) => {}
                 }
                 match answer {
@@ -803,7 +803,7 @@ impl JobSpec {
                     ProgramRef::Named { name, .. } => ProgramRef::Named { name, version: Some(version) },
                     uploaded @ ProgramRef::Uploaded { .. } => uploaded,
                 };
-                return Ok(Found::Program(Described { program, shape, without, slots, has_older_members }));
+                return Ok(Found::Program(Described { program, shape, without, slots, lacks_slots }));
             }
             let may_be_elsewhere = round < ROUNDS_FOR_LINKS && linked.len() < placement.workers().len()
                 || round + 1 < MAX_DESCRIBE_ROUNDS && is_one_silent;
@@ -846,7 +846,7 @@ struct Described {
     /// Tasks that those who have it run at once.
     slots: VecMap<NodeId, u32>,
     /// Whether one who has it told no such number.
-    has_older_members: bool,
+    lacks_slots: bool,
 }
 
 fn is_built_in(program: &ProgramRef) -> bool {

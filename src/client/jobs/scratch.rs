@@ -11,23 +11,19 @@ use super::coordinator::{LOOK_INTERVAL, link_all, linked_workers};
 use crate::blocks::{BlockTransfer, Placement};
 use crate::handle::Client;
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{Describe, Rpc};
+use roundtable_core::wire::Rpc;
 
 /// A member counts as lost after this time without a link.
 const LOST_AFTER: Duration = Duration::from_secs(2);
 
 impl<R: Rpc> Client<R> {
-    /// Whether scratch datasets work now: all members know them, and each that stores blocks is reachable.
+    /// Whether scratch datasets work now: each member that stores blocks is reachable.
     #[doc(hidden)]
     pub async fn allows_scratch(&self) -> bool {
         let client = self.erased();
         let asked = async {
-            let level = client.ask(client.view().await.ok()?.node, Describe).await.ok()?.facts.level;
             let placement = BlockTransfer::new(client.clone()).await.ok()?.placement(false).await.ok()?;
-            Some(
-                level.has_scratch_datasets()
-                    && missing(&placement, &link_all(&client, &placement).await).is_none(),
-            )
+            Some(missing(&placement, &link_all(&client, &placement).await).is_none())
         };
         asked.await.unwrap_or(false)
     }

@@ -211,7 +211,7 @@ pub struct Rows {
 }
 
 impl<R: Rpc> Sort<R> {
-    /// Sorts rows instead of records, which needs level 2. May fail with [`WorkError::NoKeys`].
+    /// Sorts rows instead of records. May fail with [`WorkError::NoKeys`].
     #[doc(hidden)]
     #[must_use]
     pub fn of_rows(mut self, rows: Rows) -> Self {

@@ -157,7 +157,7 @@ impl Client {
 async fn a_read_at_one_moment_fails_if_a_key_of_another_node_changes_around_that_moment() {
     use crate::handle::testing::{MS, Net, NodeBehaviour, node};
 
-    let net = Net::of(SwarmId(7), 2).upgraded();
+    let net = Net::of(SwarmId(7), 2);
     net.lead(1, 2);
     net.behaviour(2, NodeBehaviour::Forwarding);
     net.world().home = Some(node(1));

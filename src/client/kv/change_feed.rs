@@ -20,7 +20,7 @@ use crate::handle::{Client, Error};
 use crate::routing::call::unexpected;
 use crate::routing::map::PartitionRef;
 use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
-use roundtable_core::state_machine::{Answer, Key, Position, Query, Watch};
+use roundtable_core::state_machine::{Answer, Key, Position, Query};
 use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
 
@@ -70,7 +70,7 @@ impl ChangeFeeds {
                     return Ok(());
                 }
             }
-            begin = self.client.events_at(partition, None, |after| Watch::AllEvents { after }).await?.0;
+            begin = self.client.events_at(partition, None).await?.0;
         }
     }
 }
@@ -78,7 +78,7 @@ impl ChangeFeeds {
 /// Passes on the names of a partition's changed keys, until it loses some or has no reader.
 async fn feed(client: Client, partition: PartitionRef, mut position: Position, readers: Arc<Readers>) {
     loop {
-        let answer = client.events_at(partition, Some(position), |after| Watch::AllEvents { after }).await;
+        let answer = client.events_at(partition, Some(position)).await;
         {
             let mut readers = lock(&readers);
             let own = readers.entry(partition).or_default();

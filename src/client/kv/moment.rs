@@ -14,7 +14,7 @@ use std::fmt;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures::future::{Either, join, select, try_join};
+use futures::future::{Either, join, select};
 use futures::{Stream, TryStreamExt as _};
 use rand::RngExt as _;
 use tokio::time::sleep;
@@ -27,7 +27,7 @@ use crate::routing::map::PartitionRef;
 use roundtable_core::backoff::Backoff;
 use roundtable_core::future::{boxed, try_join_all};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::state_machine::{Answer, Entry, PageSize, Position, Query, Watch};
+use roundtable_core::state_machine::{Answer, Entry, PageSize, Position, Watch};
 use roundtable_core::sync::lock;
 use roundtable_core::wire::Rpc;
 
@@ -115,7 +115,7 @@ impl<R: Rpc> Client<R> {
     ///
     /// # Errors
     /// [`ScanError::KeptChanging`] at the deadline, but not before the second attempt. [`ScanError::TooLarge`] beyond
-    /// 64 MiB. A swarm below level 6 refuses it.
+    /// 64 MiB.
     ///
     /// ```no_run
     /// # async fn example(client: roundtable_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -218,12 +218,12 @@ impl Marks {
     /// Lets every partition record its changes. The listing may begin when this has returned.
     ///
     /// # Errors
-    /// If a partition doesn't answer, or the swarm is below level 6.
+    /// If a partition doesn't answer.
     pub async fn set(client: &Client, prefix: &[u8]) -> Result<Self, Error> {
         Watch::Prefix { prefix: prefix.to_vec(), after: None }.check()?;
         let client = linearizable(client.of_all_kinds());
         let mut marks = Self { client, prefix: prefix.to_vec(), positions: Vec::new() };
-        marks.positions = try_join(marks.require_level_six(), marks.mark_all()).await?.1;
+        marks.positions = marks.mark_all().await?;
         Ok(marks)
     }
 
@@ -255,20 +255,6 @@ impl Marks {
     /// If it may not be.
     pub async fn check(self) -> Result<(), ScanFailure> {
         self.later_positions().await.map(drop)
-    }
-
-    /// Leaders of earlier releases can't say that nothing has changed. This empty page is refused while there may be some.
-    async fn require_level_six(&self) -> Result<(), Error> {
-        loop {
-            let prefix = self.prefix.clone();
-            let size = PageSize::new(0, 0);
-            let partition = self.client.known_view().await?.partition_of(&prefix);
-            let query = Query::List { prefix, after: Vec::new(), size, with_values: false };
-            match self.client.read_at(partition, query).await {
-                Err(Error::Split) => {}
-                answer => return answer.map(drop),
-            }
-        }
     }
 
     async fn mark_all(&self) -> Result<Vec<(PartitionRef, Position)>, Error> {

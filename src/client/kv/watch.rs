@@ -96,16 +96,15 @@ impl Client {
     }
 
     /// Waits for what happens next to the keys of a partition, after this position; `None`: from now on. Returns where to
-    /// continue. `watch` makes [`Watch::Events`] or [`Watch::AllEvents`]. A new position without events means that the
+    /// continue. A new position without events means that the
     /// leader doesn't know what happened before it.
     #[doc(hidden)]
     pub async fn events_at(
         &self,
         partition: PartitionRef,
         after: Option<Position>,
-        watch: fn(Option<Position>) -> Watch,
     ) -> Result<(Option<Position>, Vec<(Key, KeyEvent)>), Error> {
-        match Wait::at(self, partition, watch(after)).run().await? {
+        match Wait::at(self, partition, Watch::AllEvents { after }).run().await? {
             CallOutcome::Unchanged => Ok((after, Vec::new())),
             CallOutcome::Answer(Answer::Events { position, events }) => Ok((Some(position), events)),
             _ => Err(unexpected()),

@@ -90,10 +90,7 @@ impl Client {
             let place_ms = short_ms(QUEUE_LEASE);
             let wait_ms = Some(short_ms(wait));
             let contend = Operation::Contend { name, claim, mode, lease_ms, place_ms, wait_ms, note };
-            let reply = match self.write_if_known(contend).await {
-                Some(reply) => reply?,
-                None => Box::pin(self.acquire_without_queue_lease(terms, until)).await?,
-            };
+            let reply = self.write(contend).await?;
             match reply {
                 // The answer to an earlier attempt can be old.
                 Reply::Granted { .. } | Reply::AlreadyHeld { .. }

@@ -24,16 +24,12 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// Without admin rights, or if a partition doesn't answer. The others have ended their delay then.
     pub async fn skip_lock_delay(&self) -> Result<(), Error> {
-        let client = &self.erased().telling_unfinished();
+        let client = &self.erased();
         let end = move |partition| async move {
-            match Call::new(client, Action::WritePartition { partition, operation: Operation::EndLockDelay })
+            Call::new(client, Action::WritePartition { partition, operation: Operation::EndLockDelay })
                 .run()
                 .await
-            {
-                // A swarm below level 6 has no delay.
-                Ok(_) | Err(Error::Unfinished) => Ok(()),
-                Err(error) => Err(error),
-            }
+                .map(drop)
         };
         let ends =
             client.map().await?.partitions().map(|partition| partition.in_parts(end)).collect::<Vec<_>>();
@@ -42,17 +38,14 @@ impl<R: Rpc> Client<R> {
 }
 
 impl Client {
-    /// The longest lock delay of the partitions that answer. `None`: the swarm is below level 6, and has none.
+    /// The longest lock delay of the partitions that answer.
     #[doc(hidden)]
-    pub async fn lock_delay(&self) -> Result<Option<Duration>, Error> {
+    pub async fn lock_delay(&self) -> Result<Duration, Error> {
         let delays =
             self.map().await?.partitions().map(|partition| self.delay_in(partition)).collect::<Vec<_>>();
         let mut delays = join_all(ALL_AT_ONCE, delays).await;
-        if delays.contains(&Err(Error::Unfinished)) {
-            return Ok(None);
-        }
         let longest = delays.iter().flatten().max().copied();
-        longest.map(Some).ok_or_else(|| delays.pop().and_then(Result::err).unwrap_or_else(unexpected))
+        longest.ok_or_else(|| delays.pop().and_then(Result::err).unwrap_or_else(unexpected))
     }
 
     /// The lock delay that holds a lock back; 0 if none is known.
@@ -63,7 +56,7 @@ impl Client {
     }
 
     async fn delay_in(&self, partition: PartitionRef) -> Result<Duration, Error> {
-        let client = &self.with_deadline(self.deadline().min(ASK_LIMIT)).telling_unfinished();
+        let client = &self.with_deadline(self.deadline().min(ASK_LIMIT));
         let answers = partition.in_parts(|part| client.read_at(part, Query::LockDelay)).await?;
         answers.into_iter().try_fold(Duration::ZERO, |longest, answer| match answer {
             Answer::LockDelay { left_ms } => Ok(longest.max(Duration::from_millis(left_ms))),

@@ -137,13 +137,11 @@ impl Held {
         if partition == view.partition_of(&key) && !planted(Mutation::LostHolderWrites) {
             let conditions = vec![(name.clone().into(), Condition::Holding(*token))];
             let mut part = Part { conditions, changes: vec![(key.clone().into(), change.clone())] };
-            if self.client.may_fence() {
-                part.add_fence(*token);
-            }
+            part.add_fence(*token);
             match self.client.write_within(partition, Operation::Transact { part }).await {
                 Ok(Reply::Transaction(Transacted::Committed { mut results })) => return Ok(results.pop()),
                 // Nothing changed. The engine finds another way, or names the reason.
-                Ok(_) | Err(Error::Split | Error::Unfinished | Error::Refused(_)) => {}
+                Ok(_) | Err(Error::Split) => {}
                 Err(error) => return Err(error),
             }
         }

@@ -17,7 +17,6 @@ mod delay;
 mod election;
 mod held;
 mod keeper;
-mod older;
 mod registration;
 mod releases;
 mod semaphore;
@@ -237,9 +236,6 @@ async fn request(
     let until = end.unwrap_or_else(|| client.now());
     let mut was_delayed = false;
     loop {
-        if !client.lost_lease(terms.lease).is_zero() {
-            Box::pin(client.outwait_lost_lease(terms.lease, until)).await?;
-        }
         let session = match begin()? {
             Begun::New(session) => session,
             Begun::Held(session) => return Ok(session),
@@ -261,10 +257,6 @@ async fn request(
                 Err(outage) if is_outage(&outage) => outage,
                 _ => LockError::NotAcquired { ahead },
             });
-        }
-        if !client.lost_lease(terms.lease).is_zero() {
-            // This request has found the restored swarm.
-            continue;
         }
         // Read first: a claim is lost before the client routes to another swarm.
         *lock(&session.granted_by) = client.shared.router.cached().map(|view| view.swarm);
@@ -328,7 +320,7 @@ struct LockSession {
     trust: watch::Receiver<LeaseView>,
     /// The partition does not have the claim, or has dropped it.
     over: Mutex<bool>,
-    /// The swarm of the grant. A new swarm on disk, or one of older binaries, may issue the same token again.
+    /// The swarm of the grant. A new swarm on disk may issue the same token again.
     granted_by: Mutex<Option<SwarmId>>,
 }
 
@@ -437,8 +429,7 @@ impl LockSession {
         }
     }
 
-    /// Requests the lock with a shorter lease while it queues. `None`: it needs none, or the swarm knows no queue
-    /// leases.
+    /// Requests the lock with a shorter lease while it queues. `None`: it needs none.
     async fn ask_with_queue_lease(
         &self,
         client: &Client,
@@ -453,7 +444,7 @@ impl LockSession {
         let lease_ms = ttl_ms(self.lease);
         let place_ms = short_ms(MAX_QUEUE_LEASE);
         let contend = Operation::Contend { name, claim, mode, lease_ms, place_ms, wait_ms: None, note };
-        Box::pin(client.write_if_known(contend)).await
+        Some(Box::pin(client.write(contend)).await)
     }
 
     /// Waits until the claim holds the lock or has lost its position, at most until `until`.

@@ -66,7 +66,7 @@ impl Members {
     /// The members as one node sees them, including those that have stopped, died or left recently.
     ///
     /// # Errors
-    /// If no node answered before the deadline. [`Error::Refused`] if the nodes run binaries before 0.1.4.
+    /// If no node answered before the deadline.
     pub async fn list(&self) -> Result<Vec<MemberInfo>, Error> {
         let list = ListSource::default().next(&self.client).await?;
         Ok(list.members.into_iter().filter(|member| self.wants(member)).collect())
@@ -195,10 +195,6 @@ impl ListSource {
                     }
                     self.last = node.map(|node| (node, known));
                     continue;
-                }
-                Some(Response::Refused(Refusal::Unfinished)) => {
-                    router.fetch().await;
-                    client.options.unfinished()
                 }
                 Some(Response::Refused(Refusal::Overloaded)) => Error::Overloaded,
                 Some(_) => Error::NotServing,

@@ -19,7 +19,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 pub struct MemberDetails(VecMap<NodeId, MemberInfo>);
 
 impl MemberDetails {
-    /// Asks a node. One that runs an older binary knows none.
+    /// Asks a node.
     pub async fn look(client: &Client, node: NodeId) -> Self {
         let client = client.with_deadline(client.deadline().min(ANSWER_LIMIT));
         let list = client.ask(node, ListMembers { known: None }).await;

@@ -21,7 +21,7 @@ pub fn of(node: NodeId) -> Option<String> {
     lock(&KNOWN).get(&node).cloned()
 }
 
-/// Asks the swarm for its members' names. Nodes of level 1 know none.
+/// Asks the swarm for its members' names.
 pub async fn learn(client: &Client) {
     let Ok(names) = client.with_deadline(client.deadline().min(ANSWER_LIMIT)).node_names().await else {
         return;

@@ -12,6 +12,7 @@ use super::retries::{MAX_BACKOFF, Retries};
 use crate::handle::{CallOptions, Client, ClientState, Error};
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
 use roundtable_core::overload::ATTEMPT_TIMEOUT;
 use roundtable_core::wire::{Listed, Refusal, Request, Response, Rpc, RpcError};
 
@@ -84,7 +85,10 @@ impl<'a> NodeCall<'a> {
         self.retries.last_error = match router.rpc.call(node, self.request.clone(), timeout).await {
             Ok(Response::Refused(Refusal::Denied(rights))) => return Err(Error::Denied(rights)),
             Ok(Response::Refused(Refusal::BadRequest(why))) => return Err(Error::Refused(why)),
-            Ok(Response::Refused(Refusal::Unfinished)) => return Err(self.options.unfinished()),
+            Ok(Response::Refused(Refusal::Unfinished)) if self.request.level() > Level::FLOOR => {
+                return Err(Error::Unfinished);
+            }
+            Ok(Response::Refused(Refusal::Unfinished)) => Error::below_floor(),
             Ok(Response::Refused(Refusal::Overloaded)) => Error::Overloaded,
             Ok(Response::Refused(Refusal::NoQuorum)) => Error::NoQuorum,
             Ok(Response::Refused(_)) => Error::NotServing,

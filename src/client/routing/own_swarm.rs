@@ -23,8 +23,7 @@
 //! | a member | joins another swarm | its own is empty and dissolves, or all other members have left | `node/protocol/same_name/mod.rs` |
 //! | a watch, a waiter for a lock, `register` without a command, `serve` | ends, to be started with a new secret | nodes that pass the handshake refuse its secret for a whole `--timeout` | `cli/connect/void_secret.rs` |
 //!
-//! A restored swarm grants no lock at first, so that earlier leases can end: its *lock delay*. A swarm below
-//! [level](roundtable_core::level) 6 has none. There the client notes when it has lost its swarm: see `locks::older`.
+//! A restored swarm grants no lock at first, so that earlier leases can end: its *lock delay*.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -44,8 +43,6 @@ use tracing::warn;
 
 /// Timeout of the query whether a swarm was restored from a backup.
 const CONTENTS_TIMEOUT: Duration = Duration::from_secs(1);
-/// For how long a client remembers that its swarm has refused something of level 6.
-const OLDER_FOR: Duration = Duration::from_secs(1);
 
 /// The swarm of a client.
 #[derive(Debug, Default)]
@@ -59,10 +56,6 @@ struct LastSeen {
     replaced_at: Option<Timestamp>,
     /// The check whether this swarm's members are silent. It runs while a restored copy responds.
     silence_check: Option<SilenceCheck>,
-    /// See [`OwnSwarm::lost_at`].
-    lost_at: Option<Timestamp>,
-    /// See [`OwnSwarm::is_older`].
-    older_until: Timestamp,
 }
 
 impl OwnSwarm {
@@ -94,21 +87,6 @@ impl OwnSwarm {
             .map(|_| if seen.silence_check.is_some() { Error::Unreachable } else { Error::OtherSwarm })
     }
 
-    /// Whether the swarm has refused a request of level 6 within the last [`OLDER_FOR`].
-    pub(crate) fn is_older(&self, now: Timestamp) -> bool {
-        now < lock(&self.0).older_until
-    }
-
-    pub(crate) fn note_older(&self, now: Timestamp) {
-        lock(&self.0).older_until = now + OLDER_FOR;
-    }
-
-    /// When the client lost its earlier swarm: the time of the first response from the restored copy that it follows
-    /// now. `None`: it follows no copy, or the copy has a lock delay of its own.
-    pub(crate) fn lost_at(&self) -> Option<Timestamp> {
-        lock(&self.0).lost_at
-    }
-
     /// Decides whether to follow the swarm that responds in the place of this one.
     pub(super) async fn may_follow(&self, other: &Map, rpc: &AnyRpc, clock: &Clock) -> bool {
         let now = clock();
@@ -121,7 +99,6 @@ impl OwnSwarm {
         }
         let contents = query_first_partition(other, Query::Contents, rpc).await;
         let succeeds = matches!(contents, Some(Answer::Contents { import: Some(import), .. }) if import.continues(own.swarm));
-        let has_delay = succeeds && query_first_partition(other, Query::LockDelay, rpc).await.is_some();
         let mut seen = lock(&self.0);
         if seen.view.as_ref().is_some_and(|latest| !Arc::ptr_eq(latest, &own)) {
             // Another call has got a view meanwhile.
@@ -135,18 +112,14 @@ impl OwnSwarm {
             }
             return false;
         }
-        let replaced_at = *seen.replaced_at.get_or_insert(now);
-        let follows = rpc.home().is_some()
+        seen.replaced_at.get_or_insert(now);
+        rpc.home().is_some()
             || planted(Mutation::ClientFollowsCopyAtOnce)
             || seen.silence_check.get_or_insert_default().is_silent(
                 possible_survivors(&own, other),
                 rpc,
                 clock,
-            );
-        if follows {
-            seen.lost_at = Some(replaced_at).filter(|_| !has_delay);
-        }
-        follows
+            )
     }
 }
 

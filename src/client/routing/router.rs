@@ -21,10 +21,9 @@ use roundtable_core::future::{ALL_AT_ONCE, Boxed, boxed, join_all};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::mutation::{Mutation, planted};
-use roundtable_core::ring::Growth;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{self, Listed, MemberView, Refusal, Request, Response, Rpc, SwarmView, View};
+use roundtable_core::wire::{self, Listed, MemberView, Request, Rpc, SwarmView};
 
 /// The most links that a client opens for keys and locks, unless it is busy. The linked nodes forward its requests to
 /// the others.
@@ -269,14 +268,8 @@ impl Router {
 
     /// Requests the view of one node.
     async fn map_of(&self, node: NodeId) -> Option<Map> {
-        let (view, growth) = match self.rpc.call(node, wire::Routes.into(), VIEW_TIMEOUT).await.ok()? {
-            // The node runs a binary of level 1.
-            Response::Refused(Refusal::Unfinished | Refusal::BadRequest(_)) => (
-                View::answer_in(self.rpc.call(node, View.into(), VIEW_TIMEOUT).await.ok()?)?,
-                Growth::default(),
-            ),
-            response => wire::Routes::answer_in(response)?,
-        };
+        let response = self.rpc.call(node, wire::Routes.into(), VIEW_TIMEOUT).await.ok()?;
+        let (view, growth) = wire::Routes::answer_in(response)?;
         Map::new(view, growth)
     }
 

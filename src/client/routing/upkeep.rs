@@ -61,7 +61,7 @@ async fn outdated(view: &Map, rpc: &AnyRpc, checksum: &mut Option<u64>) {
                     return;
                 }
                 Ok(Response::Unchanged) => continue,
-                // The node is busy, gone or below level 5.
+                // The node is busy or gone.
                 _ => {}
             }
         }

@@ -23,7 +23,7 @@ pub enum ShardError {
     /// Until the deadline, the owner was busy with other requests. Not handled.
     #[error("not handled: the owner of shard {0} is busy; try again later")]
     Busy(u32),
-    /// The owner is a command of `roundtable shards`, or reaches only nodes that are older than pools. Not handled.
+    /// The owner is a command of `roundtable shards`. Not handled.
     #[error(
         "not handled: the owner of shard {0} takes no requests; it is a command of `roundtable shards`, or its nodes \
          need an upgrade"

@@ -79,23 +79,17 @@ impl Client {
         self.with_deadline(until.since(self.now()))
     }
 
-    /// Whether writes under a lock can raise the fences of their keys.
-    pub(crate) fn may_fence(&self) -> bool {
-        !self.shared.router.own.is_older(self.now())
-    }
-
     /// Fails with [`TransactionError::Contended`] as soon as it meets another transaction. Also returns the partitions in
     /// which its writes have ended the client's key leases.
     pub(super) async fn commit(
         &self,
         draft: &Draft,
-        mut may_stage: bool,
+        may_stage: bool,
     ) -> Result<(Results, Vec<PartitionRef>), TransactionError> {
         let Draft { conditions, changes, grant, .. } = draft;
         let grant = grant.as_ref().filter(|_| !planted(Mutation::LostHolderWrites));
         let until = self.now() + self.deadline();
-        let mut log_checks_grants = true;
-        let mut fence = grant.map(|grant| grant.token).filter(|_| !changes.is_empty() && self.may_fence());
+        let fence = grant.map(|grant| grant.token).filter(|_| !changes.is_empty());
         loop {
             let view = self.known_view().await?;
             let swarm = view.swarm;
@@ -109,7 +103,7 @@ impl Client {
             let bytes: usize = parts.values().map(Part::bytes).sum();
             let is_large = may_stage && (fits.is_err() || bytes > MAX_UNSTAGED_BYTES);
             let is_beside_keys = |grant: &LockGrant| parts.keys().eq([&view.partition_of(&grant.name).span]);
-            let reads_grant = grant.is_some_and(|grant| !log_checks_grants || !is_beside_keys(grant));
+            let reads_grant = grant.is_some_and(|grant| !is_beside_keys(grant));
             let stages = is_large || (reads_grant && fits.is_ok());
             let partitions =
                 parts.keys().filter(|_| !stages).map(|span| PartitionRef { swarm, span: *span }).collect();
@@ -118,27 +112,17 @@ impl Client {
                     let rounds = bytes
                         .div_ceil(ROUND_BYTES)
                         .max((conditions.len() + changes.len()).div_ceil(ROUND_KEYS));
-                    let client = client.telling_unfinished();
                     if let Some(token) = fence {
                         parts.values_mut().for_each(|part| part.add_fence(token));
                     }
                     client.commit_in_steps(swarm, parts, numbers, Some(rounds), grant.cloned()).await
                 }
-                Ok(()) if parts.len() == 1 => {
-                    let client = if grant.is_some() { client.telling_unfinished() } else { client };
-                    client.commit_alone(swarm, parts, &numbers, grant, fence).await
-                }
+                Ok(()) if parts.len() == 1 => client.commit_alone(swarm, parts, &numbers, grant, fence).await,
                 Ok(()) => client.commit_in_steps(swarm, parts, numbers, None, None).await,
                 Err(limit) => Err(Error::from(limit).into()),
             };
             match result {
                 Err(TransactionError::Store(Error::Split)) => {}
-                Err(TransactionError::Store(Error::Unfinished)) => match grant {
-                    _ if fence.take().is_some() => self.shared.router.own.note_older(self.now()),
-                    _ if is_large => may_stage = false,
-                    Some(_) if !reads_grant => log_checks_grants = false,
-                    _ => return Err(self.options.unfinished().into()),
-                },
                 result => return Ok((result?, partitions)),
             }
         }

@@ -201,7 +201,7 @@ impl Engine {
 
     fn client(&self) -> Client {
         self.client.with_deadline(self.left()).with(|options| {
-            options.lease_holder = self.key_leases.holder_of_writes();
+            options.lease_holder = self.key_leases.holder();
             options.holds_keys = !self.key_leases.is_empty();
         })
     }
@@ -299,13 +299,9 @@ impl Engine {
         if only_reads && draft.basis == Basis::Reads && self.lost < MAX_LOOKS {
             let client = self.client();
             let limit = if self.wanted.is_empty() { client.now().since(self.began) } else { self.left() };
-            match tokio::time::timeout(limit + LOOK_SLACK, client.confirm(&draft.conditions)).await {
-                // A leader of level 1 can tell only by locking the keys.
-                Ok(Err(TransactionError::Store(Error::Unfinished | Error::Refused(_)))) => {}
-                Ok(Ok(())) => return self.end_reads(draft).await,
-                Ok(Err(error)) => return Err(error),
-                Err(_) => return Err(TransactionError::Contended),
-            }
+            let confirmed = tokio::time::timeout(limit + LOOK_SLACK, client.confirm(&draft.conditions)).await;
+            confirmed.map_err(|_| TransactionError::Contended)??;
+            return self.end_reads(draft).await;
         }
         match self.client().commit(draft, self.may_stage).await {
             Ok((results, written)) => {

@@ -32,31 +32,21 @@ pub(crate) struct KeyLeases {
     partitions: BTreeSet<PartitionRef>,
     /// The holder's rank; `None` before its first key lease.
     rank: Option<u64>,
-    /// The fallback for a leader that leases only single keys: the key that this holder has leased, and whether that is
-    /// its only key.
-    single_key: Option<(Vec<u8>, bool)>,
 }
 
 impl KeyLeases {
     pub(crate) fn new(client: &Client) -> Self {
         let holder = lock(&client.shared.router.rng).random_range(1..=u32::MAX);
-        Self {
-            client: client.clone().telling_unfinished(),
-            holder,
-            partitions: BTreeSet::new(),
-            rank: None,
-            single_key: None,
-        }
+        Self { client: client.clone(), holder, partitions: BTreeSet::new(), rank: None }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.partitions.is_empty() && self.single_key.is_none()
+        self.partitions.is_empty()
     }
 
-    /// The holder number to send with its writes; 0 if it has a lease on only one of several keys. Otherwise clients
-    /// with leases on different keys would block each other's writes.
-    pub(crate) fn holder_of_writes(&self) -> u32 {
-        if matches!(self.single_key, Some((_, false))) { 0 } else { self.holder }
+    /// The holder number to send with its writes.
+    pub(crate) fn holder(&self) -> u32 {
+        self.holder
     }
 
     /// Waits until it has key leases on these keys.
@@ -65,19 +55,12 @@ impl KeyLeases {
         keys: &BTreeMap<Vec<u8>, LeaseMode>,
         duration: Duration,
     ) -> Result<(), Error> {
-        while self.single_key.is_none() {
+        loop {
             match self.take_by_partition(keys, duration).await {
                 Err(Error::Split) => {}
-                Err(Error::Unfinished) => {
-                    self.end().await;
-                    self.single_key = keys.keys().next().map(|first| (first.clone(), keys.len() == 1));
-                }
                 result => return result,
             }
         }
-        let Some((key, _)) = self.single_key.clone() else { return Ok(()) };
-        let watch = Watch::Turn { key, turn: self.holder, is_over: false };
-        Wait::new(&self.client, watch).run().await.map(drop)
     }
 
     async fn take_by_partition(
@@ -126,7 +109,6 @@ impl KeyLeases {
         let client = self.client.with_deadline(END_TIMEOUT);
         let holder = self.holder;
         let partitions = take(&mut self.partitions);
-        let single_key = self.single_key.take();
         // Take a new number: a leader would refuse the next request with the old one as a late copy.
         self.holder = holder.checked_add(1).unwrap_or(1);
         boxed(async move {
@@ -134,9 +116,6 @@ impl KeyLeases {
                 .into_iter()
                 .map(|partition| client.ask_leader(partition, Watch::EndLease { holder }));
             join_all(PARALLEL, ends).await;
-            if let Some((key, _)) = single_key {
-                drop(Wait::new(&client, Watch::Turn { key, turn: holder, is_over: true }).run().await);
-            }
         })
     }
 }
@@ -174,9 +153,6 @@ impl Client {
     /// in spite of its key lease.
     ///
     /// It looks at all partitions, and then again. If none has changed, the moment is between the two rounds.
-    ///
-    /// # Errors
-    /// [`Error::Unfinished`] if a leader runs a binary without leases.
     pub(crate) async fn common_moment(
         &self,
         partitions: &[PartitionRef],

@@ -23,9 +23,6 @@ type TermStamp = (u64, Stamp);
 
 impl Client {
     /// Confirms that keys were all at these versions, or absent, at one moment. They were read before this call.
-    ///
-    /// # Errors
-    /// [`Error::Refused`] if a node runs a binary of level 1.
     pub(super) async fn confirm(&self, conditions: &[(Key, Condition)]) -> Result<(), TransactionError> {
         let keys: Vec<&Key> = conditions.iter().map(|(key, _)| key).collect();
         let all = self.stamps(&keys).await?;

@@ -430,3 +430,16 @@ fn get_item<T: serde::de::DeserializeOwned>(mut buf: impl Buf) -> Result<T, Pack
     }
     Ok(codec::decode(&buf.copy_to_bytes(length))?)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::recorded::Recorded;
+
+    #[test]
+    fn gossip_keeps_its_encoding() {
+        Recorded::check::<Gossip>("gossip");
+        Recorded::check::<WireHeader>("gossip-header");
+        Recorded::check::<WireMember>("gossip-member");
+    }
+}

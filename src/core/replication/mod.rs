@@ -60,6 +60,9 @@ mod tests;
 #[cfg(feature = "member")]
 mod time_slicer;
 
+#[cfg(test)]
+pub(crate) use config::ConfigStep;
+#[cfg(feature = "member")]
 pub use config::DriverConfig;
 pub use copy::{ReplicaCopy, StateDigest};
 #[cfg(feature = "member")]

@@ -87,7 +87,7 @@ mod tests {
         }
         assert_eq!(StateMachine::restore(&state.snapshot()).unwrap(), state);
         let exported = StateMachine::restore(&state.export().next_piece(1 << 20)).unwrap();
-        assert_eq!((exported.level(), exported.epoch_ms()), (Level::ONE, None));
+        assert_eq!((exported.level(), exported.epoch_ms()), (Level::TWO, state.epoch_ms()));
         for state in [state, exported] {
             let keys: [&[u8]; 3] = [b"brief", b"long", b"new"];
             assert_eq!(keys.map(|key| left(&state, key)), [None, Some(40_000), Some(500)]);

@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn both_halves_of_a_split_and_a_backup_keep_the_delay() {
         let (mut state, _) = recovered(Level::SIX);
-        assert_eq!(state.level_of_contents(), Level::SIX);
+        assert!(StateMachine::restore(&state.export().next_piece(usize::MAX)).unwrap().delays_locks());
         let [_, child] = Division::of(1, 0).unwrap().spans().next().unwrap().halves().unwrap();
         apply(&mut state, 1_000, Operation::Split { cut: Cut::before(child, KeyRule::Tag), term: 1 });
         assert_eq!([&state, &state.half().unwrap().state].map(|it| it.lock_delay_ms(it.time)), [39_000; 2]);

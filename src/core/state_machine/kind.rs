@@ -89,15 +89,6 @@ pub enum Verb {
 }
 
 impl KeyEvent {
-    /// The level that introduced it.
-    pub(crate) fn level(self) -> Level {
-        match self {
-            Self::Set(kind) => kind.level(),
-            Self::Edited(..) => Level::TWO,
-            Self::Incremented | Self::Expire | Self::Persist | Self::Deleted | Self::Expired => Level::ONE,
-        }
-    }
-
     /// A change of only the time to live.
     pub(super) fn of_ttl(ttl_ms: Option<u64>) -> Self {
         if ttl_ms.is_some() { Self::Expire } else { Self::Persist }

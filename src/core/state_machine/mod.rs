@@ -649,7 +649,7 @@ impl StateMachine {
                 Answer::Stamps { term: 0, stamps: stamps.collect() }
             }
             Query::Lock { name } => Answer::Lock(self.locks.view(name, self.time)),
-            Query::Claim { name, claim } => Answer::Claim(self.locks.claim_state(name, *claim)),
+            Query::Claim(retired) => match *retired {},
             Query::Locks { after, limit } => self.locks.page(after, *limit, self.time),
             Query::Dataset { name, with_blocks } => Answer::Dataset(self.datasets.get(name, *with_blocks)),
             Query::Datasets { after, limit } => self.datasets.page(after, *limit),
@@ -703,9 +703,9 @@ impl StateMachine {
             | Watch::Claim { .. }
             | Watch::Lock { .. }
             | Watch::Prefix { .. }
-            | Watch::Events { .. }
+            | Watch::Events(_)
             | Watch::AllEvents { .. }
-            | Watch::Turn { .. }
+            | Watch::Turn(_)
             | Watch::Lease(_)
             | Watch::EndLease { .. }
             | Watch::Elements { .. } => None,
@@ -821,30 +821,9 @@ impl StateMachine {
         Frozen::whole(self)
     }
 
-    /// [`StateMachine::freeze`] for a backup: of the lowest level that holds the state, so that older binaries can read
-    /// it.
+    /// [`StateMachine::freeze`] for a backup. Later levels add nothing to a state, so the last release can read it.
     pub fn export(&self) -> Frozen {
-        Frozen::new(self, self.level_of_contents())
-    }
-
-    /// The level that a binary needs to read an export.
-    pub fn level_of_contents(&self) -> Level {
-        // Without the delay, the log that follows an export would grant other tokens.
-        if self.delays_locks() {
-            return Level::SIX;
-        }
-        let registered = (self.registered() > 0).then_some(Level::THREE);
-        let used = self.keys.each().filter(|(_, keys)| keys.len() > 0).map(|(database, _)| database);
-        let fenced = self.fences.iter().next_back().map(|(key, _)| key.database);
-        let prepared = self.key_locks.iter().map(|(_, prepared)| prepared.level());
-        let newer = (self.keys.sum(KeyMap::newer) > 0 || !self.staged.is_absent()).then_some(Level::TWO);
-        used.chain(fenced)
-            .map(Database::level)
-            .chain(prepared)
-            .chain(newer)
-            .chain(registered)
-            .max()
-            .unwrap_or_default()
+        Frozen::new(self, self.level.min(Level::SIX))
     }
 
     /// The whole state, encoded for [`StateMachine::restore`]. Equal states have equal snapshots. Takes a second per GiB:

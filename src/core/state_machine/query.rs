@@ -14,6 +14,7 @@ use super::lock::{Claim, ClaimState, LockView, MAX_LISTED};
 use super::log_page::LogPage;
 use super::transaction::HomeClock;
 use super::{Database, Edited, Edits, Key, Kind, MAX_PART_BYTES, logged};
+use crate::codec::Retired;
 use crate::id::Version;
 use crate::level::Level;
 
@@ -58,14 +59,8 @@ pub enum Query {
         #[serde(with = "crate::codec::bytes")]
         name: Vec<u8>,
     },
-    /// The state of a claim. Answered by [`Answer::Claim`].
-    Claim {
-        /// The lock.
-        #[serde(with = "crate::codec::bytes")]
-        name: Vec<u8>,
-        /// The claim.
-        claim: Claim,
-    },
+    /// A placeholder.
+    Claim(Retired),
     /// The partition's held locks, in the order of the bytes of their names. Answered by [`Answer::Locks`].
     Locks {
         /// Start after this lock; empty: at the first.
@@ -234,32 +229,6 @@ impl PageSize {
 }
 
 impl Query {
-    /// The level that introduced it.
-    pub(crate) fn level(&self) -> Level {
-        match self {
-            Self::Get { .. }
-            | Self::Scan { .. }
-            | Self::Lock { .. }
-            | Self::Claim { .. }
-            | Self::Locks { .. }
-            | Self::Contents
-            | Self::Dataset { .. }
-            | Self::Datasets { .. }
-            | Self::HomeClock
-            | Self::Keys { kind: None, .. } => Level::ONE,
-            Self::Keys { kind: Some(kind), .. } => kind.level(),
-            Self::Log { .. }
-            | Self::Try { .. }
-            | Self::Stamps { .. }
-            | Self::GetIn { .. }
-            | Self::KeysIn { .. }
-            | Self::Names { .. }
-            | Self::Sizes => Level::TWO,
-            Self::GetMany { .. } | Self::GetCached { .. } => Level::THREE,
-            Self::List { .. } | Self::KeysWith { .. } | Self::LockDelay => Level::SIX,
-        }
-    }
-
     /// The key, or the name of the lock or dataset, if the query has one.
     pub fn key(&self) -> Option<&[u8]> {
         match self {
@@ -268,7 +237,6 @@ impl Query {
             | Self::GetCached { key: Key { name: key, .. }, .. }
             | Self::Try { key: Key { name: key, .. }, .. }
             | Self::Lock { name: key }
-            | Self::Claim { name: key, .. }
             | Self::Dataset { name: key, .. } => Some(key),
             Self::Scan { .. }
             | Self::List { .. }
@@ -284,6 +252,7 @@ impl Query {
             | Self::Datasets { .. }
             | Self::Log { .. }
             | Self::LockDelay
+            | Self::Claim(_)
             | Self::HomeClock => None,
         }
     }
@@ -298,7 +267,6 @@ impl Query {
             | Self::GetIn { key: Key { name: key, .. } }
             | Self::GetCached { key: Key { name: key, .. }, .. }
             | Self::Lock { name: key }
-            | Self::Claim { name: key, .. }
             | Self::Dataset { name: key, .. } => check_key(key),
             Self::Locks { after, .. } | Self::Datasets { after, .. } => {
                 at_most("name to continue from", after.len(), MAX_KEY_BYTES)
@@ -323,6 +291,7 @@ impl Query {
             Self::Contents
             | Self::HomeClock
             | Self::LockDelay
+            | Self::Claim(_)
             | Self::Keys { .. }
             | Self::KeysIn { .. }
             | Self::Sizes
@@ -346,7 +315,7 @@ pub enum Answer {
     },
     /// To [`Query::Lock`]: the lock, or `None` if it is free.
     Lock(Option<LockView>),
-    /// To [`Query::Claim`].
+    /// To [`Watch::Claim`].
     Claim(ClaimState),
     /// To [`Query::Locks`].
     Locks {
@@ -392,7 +361,7 @@ pub enum Answer {
         /// know what changed since the caller's position. List the keys, then continue. Empty: the wait is over.
         changes: Option<Vec<(KeyBytes, Option<Entry>)>>,
     },
-    /// To [`Watch::Events`].
+    /// To [`Watch::AllEvents`].
     Events {
         /// The position to continue from.
         position: Position,
@@ -401,7 +370,7 @@ pub enum Answer {
         #[serde(deserialize_with = "crate::codec::at_most::<_, _, MAX_EVENTS>")]
         events: Vec<(Key, KeyEvent)>,
     },
-    /// To [`Watch::Turn`] and [`Watch::Elements`].
+    /// To [`Watch::Elements`].
     Turn,
     /// To [`Query::Log`]. `None`: the replica doesn't have these commands.
     Log(Option<LogPage>),
@@ -517,23 +486,11 @@ pub enum Watch {
         /// The position up to which the caller knows all changes; `None`: it begins.
         after: Option<Position>,
     },
-    /// Something has happened to any key of the first database. Answered by [`Answer::Events`].
-    Events {
-        /// The position up to which the caller knows all events; `None`: it begins.
-        after: Option<Position>,
-    },
-    /// The caller has a key lease on one key, to change it depending on what it has read. For a short time, others who
-    /// do so are refused. Answered by [`Answer::Turn`].
-    Turn {
-        /// The key.
-        #[serde(with = "crate::codec::bytes")]
-        key: Vec<u8>,
-        /// The lease holder: the caller's random number, which its writes have, too.
-        turn: u32,
-        /// Ends the lease: nothing is to be changed.
-        is_over: bool,
-    },
-    /// [`Events`](Self::Events) of all databases.
+    /// A placeholder.
+    Events(Retired),
+    /// A placeholder.
+    Turn(Retired),
+    /// Something has happened to any key of any database. Answered by [`Answer::Events`].
     AllEvents {
         /// The position up to which the caller knows all events; `None`: it begins.
         after: Option<Position>,
@@ -585,30 +542,16 @@ pub struct Position {
 }
 
 impl Watch {
-    /// The level that introduced it.
-    pub(crate) fn level(&self) -> Level {
-        match self {
-            Self::Key { .. }
-            | Self::Claim { .. }
-            | Self::Lock { .. }
-            | Self::Prefix { .. }
-            | Self::Events { .. }
-            | Self::Turn { .. } => Level::ONE,
-            Self::AllEvents { .. } | Self::Elements { .. } => Level::TWO,
-            Self::Lease(_) | Self::EndLease { .. } => Level::THREE,
-        }
-    }
-
     /// The key or lock that is watched, if it is one.
     pub fn key(&self) -> Option<&[u8]> {
         match self {
             Self::Key { key, .. }
             | Self::Claim { name: key, .. }
             | Self::Lock { name: key, .. }
-            | Self::Elements { key: Key { name: key, .. }, .. }
-            | Self::Turn { key, .. } => Some(key),
+            | Self::Elements { key: Key { name: key, .. }, .. } => Some(key),
             Self::Prefix { .. }
-            | Self::Events { .. }
+            | Self::Events(_)
+            | Self::Turn(_)
             | Self::AllEvents { .. }
             | Self::Lease(_)
             | Self::EndLease { .. } => None,
@@ -624,10 +567,9 @@ impl Watch {
             Self::Key { key, .. }
             | Self::Claim { name: key, .. }
             | Self::Lock { name: key, .. }
-            | Self::Elements { key: Key { name: key, .. }, .. }
-            | Self::Turn { key, .. } => check_key(key),
+            | Self::Elements { key: Key { name: key, .. }, .. } => check_key(key),
             Self::Prefix { prefix, .. } => at_most("prefix", prefix.len(), MAX_KEY_BYTES),
-            Self::Events { .. } | Self::AllEvents { .. } | Self::EndLease { .. } => Ok(()),
+            Self::Events(_) | Self::Turn(_) | Self::AllEvents { .. } | Self::EndLease { .. } => Ok(()),
             Self::Lease(lease) => lease.check(),
         }
     }

@@ -8,7 +8,6 @@ use super::{BlockRequest, Callers, ChannelRequest, NodeRequest, Request, WorkReq
 use crate::access::{AccessList, CheckKey, Grant, Need, Rights, SavedTickets, TicketId};
 use crate::hidden::Hidden;
 use crate::id::NodeId;
-use crate::level::Level;
 use crate::state_machine::{Key, Operation, Query, Sender, Target, Want, Watch};
 
 /// A request about the [`AccessList`].
@@ -27,15 +26,6 @@ pub enum AccessRequest {
     Merge(AccessList),
     /// Answered by [`AccessResponse::Saved`].
     Save,
-}
-
-impl AccessRequest {
-    pub(super) fn level(&self) -> Level {
-        match self {
-            Self::Save | Self::Change { change: AccessChange::Restore(_), .. } => Level::SIX,
-            Self::Tickets | Self::Change { .. } | Self::Merge(_) => Level::ONE,
-        }
-    }
 }
 
 /// A change of the [`AccessList`].
@@ -116,17 +106,16 @@ impl Rights {
                 ..
             }
             | Request::Channels(
-                ChannelRequest::Receive { .. }
+                ChannelRequest::Receive(_)
                 | ChannelRequest::Fetch(_)
                 | ChannelRequest::FetchFromStart { .. }
-                | ChannelRequest::Listen { .. }
+                | ChannelRequest::Listen(_)
                 | ChannelRequest::Count { .. }
                 | ChannelRequest::Topics { .. },
             ) => Need::READ_ALL,
             Request::Channels(ChannelRequest::Receivers { topic, .. }) => Need::Write(&topic.name),
             Request::Channels(ChannelRequest::Publish(message)) => Need::Write(&message.channel),
             Request::Shards { pool, .. } => Need::Write(pool),
-            Request::Work { request: WorkRequest::Run { caller: Callers::Admins, .. }, .. } => Need::Admin,
             Request::Work { request: WorkRequest::Execute(call), .. } if call.caller == Callers::Admins => {
                 Need::Admin
             }
@@ -135,7 +124,7 @@ impl Rights {
             Request::Access(_)
             | Request::Node(_)
             | Request::Invite(_)
-            | Request::Export { .. }
+            | Request::Export(_)
             | Request::ExportAll { .. }
             | Request::Piece { .. } => Need::Admin,
         })
@@ -170,8 +159,7 @@ fn need_of_query(query: &Query) -> Need<'_> {
         | Query::List { prefix: key, .. }
         | Query::KeysWith { prefix: key, .. }
         | Query::Names { prefix: key, .. }
-        | Query::Lock { name: key }
-        | Query::Claim { name: key, .. } => Need::Read(key),
+        | Query::Lock { name: key } => Need::Read(key),
         Query::Stamps { .. }
         | Query::GetMany { .. }
         | Query::Keys { .. }
@@ -180,7 +168,7 @@ fn need_of_query(query: &Query) -> Need<'_> {
         | Query::Dataset { .. }
         | Query::Datasets { .. } => Need::READ_ALL,
         Query::Contents | Query::Sizes | Query::HomeClock | Query::LockDelay => Need::Nothing,
-        Query::Log { .. } => Need::Admin,
+        Query::Log { .. } | Query::Claim(_) => Need::Admin,
     }
 }
 
@@ -190,12 +178,11 @@ fn need_of_watch(watch: &Watch) -> Need<'_> {
         Watch::Elements { key, want: Some(Want::Element(_)), .. } => Need::Write(&key.name),
         Watch::Key { key, .. }
         | Watch::Elements { key: Key { name: key, .. }, .. }
-        | Watch::Turn { key, .. }
         | Watch::Prefix { prefix: key, .. }
         | Watch::Claim { name: key, .. }
         | Watch::Lock { name: key, .. } => Need::Read(key),
-        Watch::Events { .. } | Watch::AllEvents { .. } => Need::READ_ALL,
-        Watch::Lease(_) => Need::Admin,
+        Watch::AllEvents { .. } => Need::READ_ALL,
+        Watch::Lease(_) | Watch::Events(_) | Watch::Turn(_) => Need::Admin,
         // Only its client knows the number of a holder.
         Watch::EndLease { .. } => Need::Nothing,
     }

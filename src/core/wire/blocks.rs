@@ -73,7 +73,7 @@ pub enum BlockRequest {
 impl BlockRequest {
     pub(super) fn level(&self) -> Level {
         match self {
-            Self::Put { .. } | Self::Get { .. } | Self::Held { .. } | Self::GiveUp { .. } => Level::ONE,
+            Self::Put { .. } | Self::Get { .. } | Self::Held { .. } | Self::GiveUp { .. } => Level::FLOOR,
             Self::Verify { .. } | Self::Keep { .. } | Self::Poll { .. } => Level::SEVEN,
         }
     }

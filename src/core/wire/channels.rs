@@ -3,8 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::codec::at_most;
-use crate::level::Level;
+use crate::codec::{Retired, at_most};
 
 /// Maximum number of messages in a [`ChannelResponse::Received`].
 pub const MAX_RECEIVED: usize = 4096;
@@ -16,27 +15,10 @@ pub const MAX_TOPICS: usize = 256;
 pub enum ChannelRequest {
     /// Put a message into the node's mailboxes that want it. Answered by [`ChannelResponse::Published`].
     Publish(ChannelMessage),
-    /// Take the messages out of a mailbox for all channels; if it is empty, wait for one. Answered by
-    /// [`ChannelResponse::Received`].
-    Receive {
-        /// The random number of the mailbox. The node creates it, and removes it when nobody has asked for a while.
-        mailbox: u128,
-        /// Timeout in milliseconds, at most [`MAX_WAIT_MS`](super::MAX_WAIT_MS). Then the answer has no message.
-        timeout_ms: u32,
-    },
-    /// Note how many clients of a server listen to these topics. The node forgets a server that tells nothing for some
-    /// seconds. Answered by [`ChannelResponse::Noted`].
-    Listen {
-        /// The random number of the server.
-        server: u128,
-        /// Higher with each request of the server, so that a late one has no effect.
-        number: u64,
-        /// The server begins again: nobody listens to other topics.
-        is_first: bool,
-        /// At most [`MAX_TOPICS`].
-        #[serde(deserialize_with = "at_most::<_, _, MAX_TOPICS>")]
-        topics: Vec<(Topic, u32)>,
-    },
+    /// A placeholder.
+    Receive(Retired),
+    /// A placeholder.
+    Listen(Retired),
     /// Count the clients that listen to each of these topics. Answered by [`ChannelResponse::Counted`].
     Count {
         /// The server that asks. Its own clients are left out.
@@ -90,19 +72,6 @@ pub struct MailboxFetch {
     pub timeout_ms: u32,
 }
 
-impl ChannelRequest {
-    pub(super) fn level(&self) -> Level {
-        match self {
-            Self::Publish(_) | Self::Receive { .. } => Level::ONE,
-            Self::Listen { .. } | Self::Count { .. } | Self::Receivers { .. } | Self::Topics { .. } => {
-                Level::TWO
-            }
-            Self::Fetch(_) => Level::FOUR,
-            Self::FetchFromStart { .. } => Level::FIVE,
-        }
-    }
-}
-
 /// What a client can listen to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Topic {
@@ -139,18 +108,12 @@ pub struct ChannelMessage {
 pub enum ChannelResponse {
     /// The node's mailboxes that want the message have it.
     Published,
-    /// In the order in which they were published here.
-    Received {
-        /// At most [`MAX_RECEIVED`].
-        #[serde(deserialize_with = "at_most::<_, _, MAX_RECEIVED>")]
-        messages: Vec<ChannelMessage>,
-        /// Messages that the mailbox had no space for.
-        lost: u64,
-    },
+    /// A placeholder.
+    Received(Retired),
     /// A message exceeds its limit.
     TooLong,
-    /// Whether the node has noted the topics. If not, the server must begin again.
-    Noted(bool),
+    /// A placeholder.
+    Noted(Retired),
     /// The number of clients for each topic.
     Counted(#[serde(deserialize_with = "at_most::<_, _, MAX_TOPICS>")] Vec<u32>),
     /// The names of the first topics, in order. More may follow if there are [`MAX_TOPICS`].

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::access::{AccessRequest, AccessResponse};
 use super::asks::{
-    Facts, MAX_PROFILES, MAX_SHOWN_MEMBERS, MemberView, NodeName, NodeRequest, NodeResponse, Ping, Profile,
+    Facts, MAX_PROFILES, MAX_SHOWN_MEMBERS, NodeName, NodeRequest, NodeResponse, Ping, Profile,
 };
 use super::blocks::{BlockRequest, BlockResponse};
 use super::channels::{ChannelRequest, ChannelResponse};
@@ -14,7 +14,7 @@ use super::invite::{InvitationView, InviteRequest};
 use super::shards::{ShardMessage, ShardResponse};
 use super::work::{WorkRequest, WorkResponse};
 use crate::access::Rights;
-use crate::codec::at_most;
+use crate::codec::{Retired, at_most};
 use crate::id::{NodeId, PartitionId, SwarmId, Version};
 use crate::level::{Level, UNFINISHED};
 use crate::replication::{GroupMessage, MAX_FRAME_MESSAGES};
@@ -23,7 +23,7 @@ use crate::state_machine::{
     Answer, CacheRenewal, Decision, Key, MAX_RENEWED, Operation, Origin, Query, Reply, TransactionId, Watch,
 };
 
-/// The protocol version of this build. Peers of this version agree on a [`Level`]; those of version 15 have level 1.
+/// The protocol version of this build. Peers of this version agree on a [`Level`].
 pub const PROTOCOL_VERSION: u8 = 16;
 
 /// Maximum duration of a [`Request::Wait`], in milliseconds: the longest that a vanished client occupies the leader.
@@ -108,16 +108,8 @@ pub enum Request {
         /// Forwarded by a node that is not the leader. Must not be forwarded again.
         forwarded: bool,
     },
-    /// Take a snapshot of a partition and keep it for a while, to be fetched with [`Request::Piece`]. Linearizable.
-    /// Answered by [`Response::Exported`], or refused if a binary of level 1 could not read it.
-    Export {
-        /// The client's swarm, to which the partition belongs.
-        swarm: SwarmId,
-        /// The partition.
-        partition: PartitionId,
-        /// Forwarded by a node that is not the leader. Must not be forwarded again.
-        forwarded: bool,
-    },
+    /// A placeholder.
+    Export(Retired),
     /// Fetch the next bytes of an export. Answered by [`Response::Piece`], or refused with [`Refusal::NoExport`].
     Piece {
         /// The node that has the export: [`Response::Exported::node`].
@@ -152,7 +144,8 @@ pub enum Request {
     Invite(InviteRequest),
     /// A request about who may connect. Answered by [`Response::Access`], outside the node's core.
     Access(Box<AccessRequest>),
-    /// [`Request::Export`] for a client that reads all databases.
+    /// Take a snapshot of a partition and keep it for a while, to be fetched with [`Request::Piece`]. Linearizable.
+    /// Answered by [`Response::Exported`].
     ExportAll {
         /// The client's swarm, to which the partition belongs.
         swarm: SwarmId,
@@ -223,11 +216,11 @@ impl Request {
             Self::Write { swarm, partition, .. }
             | Self::Read { swarm, partition, .. }
             | Self::Wait { swarm, partition, .. }
-            | Self::Export { swarm, partition, .. }
             | Self::ExportAll { swarm, partition, .. } => Recipient::Leader(*swarm, *partition),
             Self::Piece { node, .. } | Self::RenewCache { node, .. } => Recipient::Exporter(*node),
             // The receiving node forwards each renewal by itself.
             Self::Renew { .. }
+            | Self::Export(_)
             | Self::Glance { .. }
             | Self::Node(_)
             | Self::Blocks { .. }
@@ -240,22 +233,13 @@ impl Request {
         }
     }
 
-    /// The level that the request belongs to. A node of a lower one is not asked, and the response belongs to no higher
-    /// one: so clients of every level understand what they get.
+    /// The level that a link needs for the request. The response belongs to no higher one.
     pub fn level(&self) -> Level {
         match self {
-            Self::Write { operation, .. } => operation.level(),
+            Self::Write { operation, .. } => operation.level().max(Level::FLOOR),
             Self::Node(request) => request.level(),
-            Self::Channels(request) => request.level(),
-            Self::Work { request, .. } => request.level(),
-            Self::Read { query, .. } => query.level(),
-            Self::Wait { watch, .. } => watch.level(),
-            Self::ExportAll { .. } | Self::Glance { .. } => Level::TWO,
-            Self::Renew { .. } | Self::Export { .. } | Self::Piece { .. } | Self::Invite(_) => Level::ONE,
             Self::Blocks { request, .. } => request.level(),
-            Self::Access(request) => request.level(),
-            Self::Relay { .. } | Self::RenewCache { .. } => Level::THREE,
-            Self::Shards { .. } => Level::FOUR,
+            _ => Level::FLOOR,
         }
     }
 
@@ -275,7 +259,7 @@ impl Request {
             }
             Self::Read { .. }
             | Self::Wait { .. }
-            | Self::Export { .. }
+            | Self::Export(_)
             | Self::ExportAll { .. }
             | Self::Piece { .. }
             | Self::Node(_)
@@ -300,11 +284,11 @@ impl Request {
             Self::Write { forwarded, .. }
             | Self::Read { forwarded, .. }
             | Self::Wait { forwarded, .. }
-            | Self::Export { forwarded, .. }
             | Self::ExportAll { forwarded, .. }
             | Self::RenewCache { forwarded, .. }
             | Self::Piece { forwarded, .. } => !std::mem::replace(forwarded, true),
             Self::Renew { .. }
+            | Self::Export(_)
             | Self::Glance { .. }
             | Self::Node(_)
             | Self::Blocks { .. }
@@ -411,46 +395,6 @@ pub enum Response {
     Shards(ShardResponse),
 }
 
-impl Response {
-    /// The response for a caller of this level: a refusal in place of values that it would misread.
-    #[must_use]
-    pub fn at(mut self, level: Level) -> Self {
-        if let Self::Node(NodeResponse::View(view) | NodeResponse::Routes((view, _))) = &mut self
-            && !level.has_members_without_data()
-        {
-            // An older caller would read the weight 0 as 1, and wait for members without data.
-            view.members.retain(MemberView::holds_data);
-        }
-        match &self {
-            Self::Answer { answer, .. } if !level.has_collections() => {
-                answer.unreadable().map_or(self, |why| Self::Refused(Refusal::BadRequest(why)))
-            }
-            // `OtherSwarm` makes an older caller request a new view, which has the new partitions.
-            Self::Refused(Refusal::Split) if !level.has_splits() => Self::Refused(Refusal::OtherSwarm),
-            Self::Refused(Refusal::Unfinished) if !level.has_unfinished_refusal() => {
-                Self::Refused(Refusal::BadRequest(UNFINISHED.to_owned()))
-            }
-            Self::Renewals(each) if !level.has_unfinished_refusal() => {
-                Self::Renewals(each.iter().map(|one| Self::from(one.clone()).at(level).into()).collect())
-            }
-            _ => self,
-        }
-    }
-
-    /// Today's form of a response that came over a link of this level.
-    #[must_use]
-    pub fn received_at(self, level: Level) -> Self {
-        match &self {
-            Self::Refused(Refusal::BadRequest(why))
-                if !level.has_unfinished_refusal() && why == UNFINISHED =>
-            {
-                Self::Refused(Refusal::Unfinished)
-            }
-            _ => self,
-        }
-    }
-}
-
 /// The result of one renewal; each variant is like the [`Response`] of the same name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Renewed {
@@ -519,7 +463,7 @@ pub enum Refusal {
     /// A transaction that is being decided holds the key.
     #[error("locked by a transaction")]
     Locked,
-    /// Another client has a key lease on the key, see [`Watch::Turn`]. Nothing has happened.
+    /// Another client has a key lease on the key, see [`Watch::Lease`]. Nothing has happened.
     #[error("another client's turn")]
     OthersTurn,
     /// The write has a higher fencing token than any lock is known to have issued. The node may learn of it later.
@@ -531,7 +475,7 @@ pub enum Refusal {
     /// The partition has been split since the depth that the request names. No attempt of a write was applied, or will be.
     #[error("the partition has been split")]
     Split,
-    /// The request needs a higher level than the link, the swarm or the partition has. Level 3.
+    /// The request needs a higher level than the link, the swarm or the partition has.
     #[error("bad request: {UNFINISHED}")]
     Unfinished,
 }
@@ -790,28 +734,10 @@ impl Message {
         others.into_iter().chain(appends.into_iter().map(alone)).collect::<Vec<_>>().into_iter()
     }
 
-    /// The level that the message belongs to: it is not sent over a link of a lower one.
+    /// The level that a link needs for the message. Entries and snapshots have the level of their partition, which all
+    /// its replicas know.
     pub fn level(&self) -> Level {
-        match self {
-            // Entries and snapshots have the level of their partition, which all its replicas know.
-            Self::Groups { .. }
-            | Self::Hello(_)
-            | Self::Gossip { .. }
-            | Self::Leading { .. }
-            | Self::Stopping { .. }
-            | Self::Dissolved { .. }
-            | Self::Transactions { .. } => Level::ONE,
-            Self::Facts { .. }
-            | Self::Hosts { .. }
-            | Self::Leaders { .. }
-            | Self::Compare { .. }
-            | Self::Spare { .. }
-            | Self::CallBack { .. } => Level::TWO,
-            Self::OtherSwarm { .. } | Self::GoesOn { .. } | Self::Policy { .. } => Level::THREE,
-            Self::Ping { .. } | Self::Profiles { .. } | Self::PortClosed { .. } | Self::Verify { .. } => {
-                Level::FIVE
-            }
-        }
+        Level::FLOOR
     }
 
     /// Estimated memory for a received message, where it may be far more than its encoded length.

@@ -16,7 +16,7 @@ mod invite;
 mod message;
 mod node_end;
 #[cfg(test)]
-mod recorded;
+pub(crate) mod recorded;
 mod shards;
 mod work;
 

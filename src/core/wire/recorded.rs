@@ -1,14 +1,17 @@
-//! Recorded encodings of level 1. They stay for ever: if a test fails, released binaries no longer understand this one.
+//! Encodings of the last release. If a test fails, that release no longer understands this one, or stored logs are misread.
 
 use std::fmt::Debug;
+use std::sync::LazyLock;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::*;
 use crate::id::{PartitionId, ReplicaId, SessionId, SwarmId, Version};
-use crate::replication::{Body, GroupMessage, LogEntry, RaftKind, RaftMessage};
-use crate::state_machine::{Answer, Entry, Kind, Operation, Origin, Query, Reply};
+use crate::level::Level;
+use crate::replication::{Body, ConfigStep, GroupMessage, LogEntry, RaftKind, RaftMessage};
+use crate::state_machine::collection::Action;
+use crate::state_machine::{Answer, Command, Entry, Kind, Operation, Origin, Query, Reply};
 
 const SWARM: SwarmId = SwarmId(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
 const PARTITION: PartitionId = PartitionId(300);
@@ -20,28 +23,107 @@ fn encoded<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) -> St
     data_encoding::HEXLOWER.encode(&bytes)
 }
 
-/// Each line of the file has a value as 0.1.0 encodes and prints it. Together they have the variants of every enum.
+/// The names of what is [retired](crate::codec::Retired): the last release knows it, but never sends it.
+const RETIRED: [&str; 10] = [
+    "request Export ",
+    "query Claim ",
+    "watch Events ",
+    "watch Turn ",
+    "Channels Receive ",
+    "Channels Listen ",
+    "request Run ",
+    "Channels Received ",
+    "Channels Noted ",
+    "Work Ran ",
+];
+
+/// The names of the variants and fields in a value, in the order of its encoding.
+fn names(value: &impl Serialize) -> Vec<String> {
+    let mut json = Vec::new();
+    // JSON ends at a map whose keys are no strings.
+    let _ = serde_json::to_writer(&mut json, value);
+    let is_name = |word: &&str| {
+        word.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_')
+            && word.contains(|it| ('b'..='z').contains(&it))
+    };
+    String::from_utf8_lossy(&json).split('"').filter(is_name).map(str::to_owned).collect()
+}
+
+/// A value as 0.1.10 encodes it. The record has each variant of each enum.
+pub(crate) struct Recorded {
+    /// The level of a log entry.
+    level: Option<u8>,
+    bytes: Vec<u8>,
+    names: Vec<&'static str>,
+}
+
+static RECORD: LazyLock<String> = LazyLock::new(|| {
+    std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/released/0.1.10/wire.txt"))
+        .unwrap()
+});
+
+impl Recorded {
+    fn all(kind: &str) -> Vec<Self> {
+        let lines = RECORD.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+        let read = |words: Vec<&'static str>| Self {
+            level: words[1].parse().ok(),
+            bytes: data_encoding::HEXLOWER.decode(words[2].as_bytes()).unwrap(),
+            names: words[3..].to_vec(),
+        };
+        let all: Vec<_> = lines.filter(|words| words[0] == kind).map(read).collect();
+        assert!(!all.is_empty(), "{kind}");
+        all
+    }
+
+    /// Checks all values of a kind, and returns them.
+    pub(crate) fn check<T: Serialize + DeserializeOwned>(kind: &str) -> Vec<(T, Option<u8>)> {
+        let check = |recorded: Self| {
+            let names = format!("{kind} {} ", recorded.names.join(" "));
+            let value = decode::<T>(&recorded.bytes);
+            assert_eq!(value.is_err(), RETIRED.iter().any(|it| names.contains(it)), "{names}");
+            Some((value.ok().inspect(|value| recorded.assert_is(value))?, recorded.level))
+        };
+        Self::all(kind).into_iter().filter_map(check).collect()
+    }
+
+    /// A name may change to a new one. Another recorded name in its place shows that variants or fields have moved.
+    fn assert_is(&self, value: &impl Serialize) {
+        let now = names(value);
+        let is_same =
+            |(then, now): (&&str, &String)| then == now || !RECORD.split_whitespace().any(|it| it == now);
+        assert!(
+            now.len() == self.names.len() && self.names.iter().zip(&now).all(is_same),
+            "{:?} is {now:?}",
+            self.names
+        );
+        assert_eq!(encode(value), self.bytes, "{now:?}");
+    }
+}
+
 #[test]
-fn every_released_variant_keeps_its_encoding_and_its_level() {
-    fn read<T: Serialize + DeserializeOwned + PartialEq + Debug>(hex: &str, printed: &str) -> T {
-        let bytes = data_encoding::HEXLOWER.decode(hex.as_bytes()).unwrap();
-        let value: T = decode(&bytes).expect(printed);
-        assert_eq!((format!("{value:?}").as_str(), encoded(&value).as_str()), (printed, hex));
-        value
+fn each_log_entry_keeps_its_encoding_and_its_level() {
+    for (command, level) in Recorded::check::<Command>("entry") {
+        assert_eq!(Some(command.operation.level().get()), level, "{command:?}");
     }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/released/0.1.0/wire.txt");
-    for line in std::fs::read_to_string(path).unwrap().lines() {
-        match line.splitn(3, ' ').collect::<Vec<_>>()[..] {
-            ["request", hex, printed] => {
-                assert_eq!(read::<Request>(hex, printed).level(), crate::level::Level::ONE);
-            }
-            ["message", hex, printed] => {
-                assert_eq!(read::<Message>(hex, printed).level(), crate::level::Level::ONE);
-            }
-            ["response", hex, printed] => drop(read::<Response>(hex, printed)),
-            _ => panic!("{line}"),
-        }
+    for recorded in Recorded::all("action") {
+        let read = bincode::serde::borrow_decode_from_slice(&recorded.bytes, bincode::config::standard());
+        let (action, _): ((Kind, Action<'_>), _) = read.unwrap();
+        recorded.assert_is(&action);
     }
+    Recorded::check::<ConfigStep>("config");
+}
+
+#[test]
+fn each_message_keeps_its_encoding_and_may_use_any_link() {
+    for (message, _) in Recorded::check::<Message>("message") {
+        assert_eq!(message.level(), Level::FLOOR, "{message:?}");
+    }
+    for (request, _) in Recorded::check::<Request>("request") {
+        let is_raise = matches!(request, Request::Write { operation: Operation::RaiseLevel { .. }, .. });
+        assert!(is_raise || request.level() == Level::FLOOR, "{request:?}");
+    }
+    Recorded::check::<Response>("response");
+    Recorded::check::<Handicap>("handicap");
 }
 
 #[test]

@@ -9,9 +9,8 @@ use crate::batch::compute::{Limits, MAX_ARGUMENTS, ProgramError, Shape};
 use crate::batch::dataset::{BlockId, BlockInfo, Format};
 use crate::batch::sort::{Fingerprint, Order, RunPart, Sample, Splitter};
 use crate::batch::table::{Keying, Tally};
-use crate::codec::at_most;
+use crate::codec::{Retired, at_most};
 use crate::id::{DatasetId, JobId, NodeId, PartitionId};
-use crate::level::Level;
 
 /// Maximum number of blocks that one task sorts or maps, or one request samples.
 pub const MAX_TASK_BLOCKS: usize = 64;
@@ -337,49 +336,16 @@ pub enum WorkRequest {
         /// The program.
         program: ProgramRef,
     },
-    /// Run a command that the node offers, for one record. Answered by [`WorkResponse::Ran`].
-    Run {
-        /// The job.
-        job: JobId,
-        /// The name of the offer.
-        name: String,
-        /// The record.
-        record: Bytes,
-        /// The limits of time and output.
-        limits: Limits,
-        /// Whom the sender belongs to. The node checks that against its rights, and then against the offer.
-        caller: Callers,
-    },
-    /// As [`WorkRequest::Run`]. Answered by [`WorkResponse::Executed`], or soon by [`WorkResponse::Busy`].
+    /// A placeholder.
+    Run(Retired),
+    /// Run a command that the node offers, for one record. Answered by [`WorkResponse::Executed`], or soon by
+    /// [`WorkResponse::Busy`].
     Execute(CommandCall),
     /// Ask which commands the node offers. Answered by [`WorkResponse::Offers`].
     Offers {
         /// Only the one with this name.
         name: Option<String>,
     },
-}
-
-impl WorkRequest {
-    pub(super) fn level(&self) -> Level {
-        match self {
-            Self::Execute(_) | Self::Offers { .. } => Level::FIVE,
-            Self::Capacity { .. } | Self::Run { .. } | Self::Map { input: MapInput::Slices { .. }, .. } => {
-                Level::FOUR
-            }
-            Self::SampleRows { keying, .. }
-            | Self::SortRows { keying, .. }
-            | Self::MergeRows { keying, .. } => keying.level(),
-            Self::Map { input: MapInput::KeysAt { .. }, .. } => Level::TWO,
-            Self::Sample { .. }
-            | Self::Sort { .. }
-            | Self::Part { .. }
-            | Self::Merge { .. }
-            | Self::End { .. }
-            | Self::Describe { .. }
-            | Self::Map { .. }
-            | Self::Reduce { .. } => Level::ONE,
-        }
-    }
 }
 
 /// The answer to a [`WorkRequest`].
@@ -483,8 +449,8 @@ pub enum WorkResponse {
     },
     /// What the node can do for the program.
     Capacity(Capacity),
-    /// The command has succeeded, with this standard output.
-    Ran(Bytes),
+    /// A placeholder.
+    Ran(Retired),
     /// The command has ended.
     Executed(Box<CommandEnd>),
     /// The command was not run: all slots are in use.

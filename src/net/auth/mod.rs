@@ -5,8 +5,7 @@
 //! and both ids, so a recorded one is useless), the access list allows that ticket, and each node has only one link.
 //!
 //! Each end sends a hello, a proof and a verdict. The link is up when both verdicts are positive. In every version, the
-//! hello begins with a mark and the version, so that two versions can report each other. The name of the substream says
-//! whether it is that of protocol 15, which has level 1, or one with levels.
+//! hello begins with a mark and the version, so that two versions can report each other.
 
 pub(crate) mod access;
 pub(crate) mod budget;
@@ -29,11 +28,12 @@ use roundtable_core::wire::PROTOCOL_VERSION;
 const MARK: [u8; 4] = *b"RTBL";
 /// Maximum length of a hello of another version, which is read and ignored.
 const MAX_HELLO_BYTES: usize = 1024;
-/// Length of a hello of protocol 15 after the header: role, nonce, instance, id of the ticket. Later ones go on with the
-/// lowest and the highest level.
-const HELLO_BYTES: usize = 1 + 32 + 16 + 32;
-/// The last protocol version without levels.
-pub(crate) const WITHOUT_LEVELS: u8 = 15;
+/// Length of a hello after the header: role, nonce, instance, id of the ticket, the lowest and the highest level.
+const HELLO_BYTES: usize = 1 + 32 + 16 + 32 + 2;
+
+/// What to report of a peer below [`Level::FLOOR`].
+pub const TOO_OLD: &str = "the versions of the two programs differ, and it is older than 0.1.5. Upgrade it to 0.1.10 \
+    first, or stop all nodes and start this version on their directories";
 
 /// Random for each start: distinguishes a node's process from another one with a copy of its key.
 pub(crate) type Instance = [u8; 16];
@@ -45,27 +45,25 @@ pub(crate) struct LocalNode {
     pub(crate) instance: Instance,
     pub(crate) role: Role,
     pub(crate) version: u8,
-    /// The lowest level of a member that it links with. Clients may have any.
+    /// The lowest level of a member that it links with. Clients need only [`Level::FLOOR`].
     pub(crate) lowest: Level,
+    /// The level of this binary.
+    pub(crate) highest: Level,
 }
 
 impl LocalNode {
-    pub(crate) fn has_levels(&self) -> bool {
-        self.version > WITHOUT_LEVELS
-    }
-
     /// The level of a link with a peer that has sent this hello.
     fn level_with(&self, role: Role, hello: &[u8]) -> Result<Level, AuthError> {
-        let (lowest, highest) = match hello[HELLO_BYTES..] {
-            [lowest, highest] => (Level(lowest), Level(highest)),
-            _ => (Level::ONE, Level::ONE),
-        };
-        let level = highest.min(Level::LATEST);
+        let (lowest, highest) = (Level(hello[HELLO_BYTES - 2]), Level(hello[HELLO_BYTES - 1]));
+        if highest < Level::FLOOR {
+            return Err(AuthError::BelowFloor);
+        }
+        let level = highest.min(self.highest);
         let needed = lowest.max(self.lowest);
         if level < needed && (role, self.role) == (Role::Member, Role::Member) {
             return Err(AuthError::Finished { older: level, swarm: needed });
         }
-        Ok(level.max(Level::ONE))
+        Ok(level)
     }
 }
 
@@ -115,7 +113,7 @@ pub(crate) enum Verdict {
     Expelled = 7,
     /// A node has the ticket of a client.
     OnlyClient = 8,
-    /// The node restores a backup. From level 6.
+    /// The node restores a backup.
     Restoring = 9,
 }
 
@@ -147,6 +145,8 @@ pub(crate) enum AuthError {
          {swarm}). Upgrade the older one"
     )]
     Finished { older: Level, swarm: Level },
+    #[error("{TOO_OLD}")]
+    BelowFloor,
     #[error("it is not Roundtable")]
     NotRoundtable,
     #[error("the connection broke ({0})")]
@@ -176,24 +176,12 @@ async fn introduce_with<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let mut ours = [&[us.role as u8][..], &our_nonce, &us.instance, &list.id().0].concat();
-    if us.has_levels() {
-        ours.extend([us.lowest.0, Level::LATEST.0]);
-    }
-    // A member of protocol 15 can report a refusal only as another version, but its clients are welcome.
-    let hears_first = !us.has_levels() && us.lowest.negotiates_levels();
-    if !hears_first {
-        say_hello(stream, us.version, &ours).await?;
-    }
-    let theirs = hear_hello(stream, us.version, ours.len()).await;
-    let met = theirs.and_then(|theirs| {
-        let role = Role::from_byte(theirs[0]).ok_or(AuthError::NotRoundtable)?;
-        Ok((role, us.level_with(role, &theirs)?, theirs))
-    });
-    if hears_first {
-        say_hello(stream, if met.is_ok() { us.version } else { PROTOCOL_VERSION }, &ours).await?;
-    }
-    let (role, level, theirs) = met?;
+    let ours =
+        [&[us.role as u8][..], &our_nonce, &us.instance, &list.id().0, &[us.lowest.0, us.highest.0]].concat();
+    say_hello(stream, us.version, &ours).await?;
+    let theirs = hear_hello(stream, us.version).await?;
+    let role = Role::from_byte(theirs[0]).ok_or(AuthError::NotRoundtable)?;
+    let level = us.level_with(role, &theirs)?;
     let instance = std::array::from_fn(|at| theirs[33 + at]);
     let ticket = TicketId(std::array::from_fn(|at| theirs[49 + at]));
 
@@ -221,11 +209,7 @@ async fn say_hello(stream: &mut (impl AsyncWrite + Unpin), version: u8, hello: &
 }
 
 /// Reads a hello, which must have our version and the length of ours.
-async fn hear_hello(
-    stream: &mut (impl AsyncRead + Unpin),
-    ours: u8,
-    bytes: usize,
-) -> Result<Vec<u8>, AuthError> {
+async fn hear_hello(stream: &mut (impl AsyncRead + Unpin), ours: u8) -> Result<Vec<u8>, AuthError> {
     let mut header = [0; 7];
     stream.read_exact(&mut header).await?;
     let [mark @ .., version, low, high] = header;
@@ -236,12 +220,17 @@ async fn hear_hello(
     if version != ours {
         // Read the rest, so that closing the connection does not discard what we sent.
         stream.read_exact(&mut vec![0; length.min(MAX_HELLO_BYTES)]).await?;
-        return Err(AuthError::OtherVersion { ours, theirs: version });
+        let is_too_old = version < PROTOCOL_VERSION;
+        return Err(if is_too_old {
+            AuthError::BelowFloor
+        } else {
+            AuthError::OtherVersion { ours, theirs: version }
+        });
     }
-    if length != bytes {
+    if length != HELLO_BYTES {
         return Err(AuthError::NotRoundtable);
     }
-    let mut hello = vec![0; bytes];
+    let mut hello = vec![0; HELLO_BYTES];
     stream.read_exact(&mut hello).await?;
     Ok(hello)
 }
@@ -285,7 +274,8 @@ mod tests {
             instance: [seed; 16],
             role,
             version: PROTOCOL_VERSION,
-            lowest: Level::ONE,
+            lowest: Level::FLOOR,
+            highest: Level::SIX,
         }
     }
 
@@ -315,18 +305,18 @@ mod tests {
         assert_eq!(meet(&list, Role::Member, &ticket).await[0], Err(Verdict::OnlyClient));
     }
 
-    /// An exchange of protocol 15, computed by another implementation: hello, proof and verdict of both ends.
-    const RECORDED_VERSION: u8 = 15;
+    /// An exchange of protocol 16 at level 6, computed by another implementation: hello, proof and verdict of both ends.
+    const RECORDED_VERSION: u8 = 16;
     const OURS: [&str; 4] = [
-        "5254424c0f5100011111111111111111111111111111111111111111111111111111111111111111010101010101010101010101010101012feb1d338fb6630fdba84d0042cdb5da843e087a8e3d8e8e3994f5f4c828108a",
-        "ad23cd17cbbe860a4e74e05c5475627b6a4427b7985c055b9abce7460fd6f6ba",
-        "414454305f74233e11e4740cfb0d5ce00a154b42140ef10c32b420b0055a8e7644dff02286c786a2415de5343afe5e465b338c8389c5bd1967ef7322ee7fe701",
+        "5254424c105300011111111111111111111111111111111111111111111111111111111111111111010101010101010101010101010101012feb1d338fb6630fdba84d0042cdb5da843e087a8e3d8e8e3994f5f4c828108a0606",
+        "f6e96cdce4f7feeb72b55fde8b9d257612aab508b39defca197b96ae4ed7f062",
+        "a398faed87a02c757b111103b2c8a2cf812fe6084ba425deaf41e26b914adaecae04c0f6a7431523da343b95a758e1785750097a3c712b358a78c57a236b6b06",
         "00",
     ];
     const THEIRS: [&str; 4] = [
-        "5254424c0f5100012222222222222222222222222222222222222222222222222222222222222222020202020202020202020202020202022feb1d338fb6630fdba84d0042cdb5da843e087a8e3d8e8e3994f5f4c828108a",
-        "f568436ce8c29f1d41782ff2b10b85019bee5beffcbcbd4e7b6e8b7518bd55d9",
-        "46960b73e3bbde08dcb4d22e11ce47a347f124387ec63be7851dd6ff5b4d83ffa27b71020840e44587f355ffb9f015bb876eb764b6d83e4588c52e0767976c09",
+        "5254424c105300012222222222222222222222222222222222222222222222222222222222222222020202020202020202020202020202022feb1d338fb6630fdba84d0042cdb5da843e087a8e3d8e8e3994f5f4c828108a0106",
+        "d41b565f538506cc0dc6d254df609c99452d5a256442f7eae51a2ea48854961a",
+        "e2b63f05c6ac29171f24946a30dd31a06c83537de8275c27f0ebad395eb118729ab9379239ed1767058115678876116aee7b62e09a48429daaf0dd4fd7699400",
         "00",
     ];
 
@@ -374,9 +364,9 @@ mod tests {
     async fn another_version_is_refused_with_a_clear_error() {
         let (said, heard) = replay(&THEIRS, 2, RECORDED_VERSION + 1).await;
         let heard = heard.unwrap_err().to_string();
-        assert_eq!(heard, "it speaks protocol version 15, this program speaks version 16");
+        assert_eq!(heard, "it speaks protocol version 16, this program speaks version 17");
         // The peer gets what it needs to report the same.
-        assert!(said.starts_with(b"RTBL\x10"));
+        assert!(said.starts_with(b"RTBL\x11"));
     }
 
     #[tokio::test]

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use super::{BLOCKED, Link, Rhythm};
 use crate::address::ip_of;
 use crate::auth::rejections::Objection;
-use crate::auth::{self, AuthError, LocalNode, Verdict, WITHOUT_LEVELS};
+use crate::auth::{self, AuthError, LocalNode, Verdict};
 use crate::date::steady_date;
 use crate::discovery::book::{DialFailure, DialTarget};
 use crate::identity::NO_PEER;
@@ -42,13 +42,13 @@ pub(crate) struct Connection {
 
 /// Accepts or refuses a connection, and runs its link.
 pub(crate) async fn serve(shared: Arc<NetState>, connection: Connection, opened: Opened) {
-    let Opened { mut requests, messages, has_levels, mut arrival } = opened;
+    let Opened { mut requests, messages, mut arrival } = opened;
     let Some(node) = NodeId::from_peer_id_bytes(&connection.peer.to_bytes()) else {
         shared.refuse(&connection, NO_PEER);
         return;
     };
     let accepted = tokio::select! {
-        result = timeout(AUTH_LIMIT, authenticate(&shared, &connection, node, &mut requests, has_levels)) => {
+        result = timeout(AUTH_LIMIT, authenticate(&shared, &connection, node, &mut requests)) => {
             result.unwrap_or_else(|_| Err(Denial::Broken("it did not finish the admission".to_owned())))
         }
         () = replaced(&mut arrival) => Err(Denial::Broken(REPLACED.to_owned())),
@@ -132,9 +132,10 @@ impl From<AuthError> for Denial {
     fn from(error: AuthError) -> Self {
         match error {
             AuthError::Broken(_) => Self::Broken(error.to_string()),
-            AuthError::OtherVersion { .. } | AuthError::Finished { .. } | AuthError::NotRoundtable => {
-                Self::Stranger(error.to_string())
-            }
+            AuthError::OtherVersion { .. }
+            | AuthError::BelowFloor
+            | AuthError::Finished { .. }
+            | AuthError::NotRoundtable => Self::Stranger(error.to_string()),
         }
     }
 }
@@ -144,17 +145,15 @@ async fn authenticate(
     connection: &Connection,
     node: NodeId,
     stream: &mut Stream,
-    has_levels: bool,
 ) -> Result<(auth::Peer, Rights, super::registry::LinkClaim), Denial> {
     let list = shared.access.towards(node);
-    let version = if has_levels { shared.us.version } else { shared.us.version.min(WITHOUT_LEVELS) };
-    let us = LocalNode { version, lowest: *lock(&shared.lowest), ..shared.us.clone() };
+    let us = LocalNode { lowest: *lock(&shared.lowest), ..shared.us.clone() };
     let introduced = auth::introduce(stream, &us, &list, node).await?;
     let claimed = async {
         let peer = introduced?;
         // Before the rights: the backup may bring the peer's ticket.
         if shared.inbound.is_restoring() {
-            return Err(if peer.level.has_restoring_verdict() { Verdict::Restoring } else { Verdict::Full });
+            return Err(Verdict::Restoring);
         }
         let rights = shared.rights_of(&peer, &list)?;
         Ok((peer, rights, shared.registry.claim(node, peer, connection.id, &connection.address).await?))

@@ -1,7 +1,7 @@
 //! When one end of a link shows that it is alive, and when it gives up the other end.
 //!
 //! Any frame shows life, so an end sends a heartbeat only if it has nothing else to send. An end may also say that it
-//! doesn't *watch* the link, and then gets hardly any. Older binaries ignore that, and always watch.
+//! doesn't *watch* the link, and then gets hardly any.
 
 use std::time::Duration;
 

@@ -174,10 +174,9 @@ impl Link {
     ) -> Arc<Self> {
         let node = peer.credentials.node;
         let role = peer.role;
-        let outbox =
-            || Outbox::new((role == Role::Client).then(|| Arc::clone(budget)), peer.level.has_paced_links());
+        let outbox = || Outbox::new((role == Role::Client).then(|| Arc::clone(budget)));
         Arc::new(Self {
-            sent: (role == Role::Member && peer.level.has_patches()).then(Mutex::default),
+            sent: (role == Role::Member).then(Mutex::default),
             node,
             role,
             peer,
@@ -287,7 +286,7 @@ impl Link {
             caller.is_coming = true;
             caller.forwards.take()
         });
-        if let Some((link, id)) = forwards.filter(|(link, _)| link.peer.level.has_paced_links()) {
+        if let Some((link, id)) = forwards {
             link.push_control(FrameKind::Coming, id);
         }
     }
@@ -843,8 +842,7 @@ pub(crate) async fn exchange(
         CallError::NotSent(why) => RpcError::NotSent(why),
         CallError::Lost(why) => RpcError::Lost(why),
     })?;
-    let response: Response = decode(&response).map_err(|_| RpcError::Lost("the response is malformed"))?;
-    Ok(response.received_at(link.peer.level))
+    decode(&response).map_err(|_| RpcError::Lost("the response is malformed"))
 }
 
 #[cfg(test)]

@@ -109,13 +109,12 @@ impl PushError {
 }
 
 impl Outbox {
-    /// `budget` is the common one of several, if any. `is_paced`: the other end knows pieces and marks.
-    pub(crate) fn new(budget: Option<Arc<QueueBudget>>, is_paced: bool) -> Self {
-        let bulk = is_paced.then(|| Box::new(Bulk::new()));
+    /// `budget` is the common one of several, if any.
+    pub(crate) fn new(budget: Option<Arc<QueueBudget>>) -> Self {
         Self {
             queue: Mutex::new(Queue {
                 bytes: Vec::new(),
-                bulk,
+                bulk: Some(Box::new(Bulk::new())),
                 closed: false,
                 batching: Batching::default(),
                 writes: 0,
@@ -310,7 +309,7 @@ mod tests {
         fn idle() -> Self {
             let (ours, other_end) = tokio::io::duplex(KIB);
             let sink: Arc<Sink> = Arc::new(Mutex::new(Box::new(ours.compat_write())));
-            let mut substream = Self { outbox: Outbox::new(None, true), sink, other_end };
+            let mut substream = Self { outbox: Outbox::new(None), sink, other_end };
             for _ in 0..ROW {
                 assert_eq!(substream.burst(1), (0, 1));
             }
@@ -389,7 +388,7 @@ mod tests {
     #[test]
     fn clients_that_do_not_read_leave_memory_to_others() {
         let budget = QueueBudget::new(1024 * KIB);
-        let outboxes: Vec<_> = (0..5).map(|_| Outbox::new(Some(Arc::clone(&budget)), true)).collect();
+        let outboxes: Vec<_> = (0..5).map(|_| Outbox::new(Some(Arc::clone(&budget)))).collect();
         let body = vec![0; KIB];
         let queued = outboxes.iter().map(|outbox| {
             let frames = (0..10_000).take_while(|_| outbox.push(FrameKind::Response, 1, &body).is_ok());
@@ -407,7 +406,7 @@ mod tests {
     #[test]
     fn written_bytes_are_free_again() {
         let budget = QueueBudget::new(100 * KIB);
-        let outbox = Outbox::new(Some(Arc::clone(&budget)), true);
+        let outbox = Outbox::new(Some(Arc::clone(&budget)));
         let mut batch = Vec::new();
         assert_eq!(outbox.progress(), None);
         for round in 0..1000 {

@@ -55,7 +55,7 @@ impl Net {
             return known;
         }
         let links = self.shared.registry.links().into_iter();
-        let link = links.filter(|link| link.peer.level.has_relays()).choose(&mut rand::rng())?;
+        let link = links.choose(&mut rand::rng())?;
         relayed(&link, to, encode(&Request::from(Names)), (limit, limit)).await.ok()?;
         lock(&self.shared.relays).insert(to, (link.node, Instant::now()));
         Some(link.node)

@@ -39,13 +39,13 @@ pub(crate) struct Behaviour {
 }
 
 impl Behaviour {
-    pub(crate) fn new(arrivals: Arc<Arrivals>, deadline: Duration, has_levels: bool) -> Self {
+    pub(crate) fn new(arrivals: Arc<Arrivals>, deadline: Duration) -> Self {
         // `arrivals` limits connections before their proof, and the registry limits links.
         let limits =
             ConnectionLimits::default().with_max_established_per_peer(Some(MAX_CONNECTIONS_PER_PEER));
         Self {
             limits: connection_limits::Behaviour::new(limits),
-            channels: SubstreamBehaviour { arrivals, deadline, has_levels, events: VecDeque::new() },
+            channels: SubstreamBehaviour { arrivals, deadline, events: VecDeque::new() },
         }
     }
 }
@@ -60,12 +60,12 @@ pub(crate) enum Channel {
     Messages,
 }
 
-/// A name under which a substream is opened. Both ends send their hello at once, so the name says which one.
+/// A name under which a substream is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Name {
-    /// Requests, after a hello with levels.
+    /// Requests.
     Leveled,
-    /// Requests, after the hello of protocol 15.
+    /// The name that protocol 15 knows. With it, both ends learn that their versions differ.
     Requests,
     Messages,
 }
@@ -82,10 +82,9 @@ impl AsRef<str> for Name {
 
 impl Channel {
     /// Its names, the preferred one first.
-    fn names(self, has_levels: bool) -> &'static [Name] {
+    fn names(self) -> &'static [Name] {
         match self {
-            Self::Requests if has_levels => &[Name::Leveled, Name::Requests],
-            Self::Requests => &[Name::Requests],
+            Self::Requests => &[Name::Leveled, Name::Requests],
             Self::Messages => &[Name::Messages],
         }
     }
@@ -96,8 +95,6 @@ impl Channel {
 pub(crate) struct SubstreamBehaviour {
     arrivals: Arc<Arrivals>,
     deadline: Duration,
-    /// Whether this binary speaks a protocol with levels.
-    has_levels: bool,
     /// At most one event per connection, whose number is limited.
     events: VecDeque<ChannelsEvent>,
 }
@@ -123,8 +120,6 @@ pub(crate) enum NotOpened {
 pub(crate) struct Opened {
     pub(crate) requests: Stream,
     pub(crate) messages: Stream,
-    /// Whether both ends speak a protocol with levels.
-    pub(crate) has_levels: bool,
     /// The connection's part of the budget until the other end has proved itself; `None`: we dialled.
     pub(crate) arrival: Option<Arrival>,
 }
@@ -140,7 +135,7 @@ impl NetworkBehaviour for SubstreamBehaviour {
         _: &Multiaddr,
         from: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        Ok(Handler::new(Vec::new(), Some(self.arrivals.enter(from)), self.deadline, self.has_levels))
+        Ok(Handler::new(Vec::new(), Some(self.arrivals.enter(from)), self.deadline))
     }
 
     fn handle_established_outbound_connection(
@@ -151,7 +146,7 @@ impl NetworkBehaviour for SubstreamBehaviour {
         _: Endpoint,
         _: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        Ok(Handler::new(vec![Channel::Messages, Channel::Requests], None, self.deadline, self.has_levels))
+        Ok(Handler::new(vec![Channel::Messages, Channel::Requests], None, self.deadline))
     }
 
     fn on_swarm_event(&mut self, _: FromSwarm<'_>) {}
@@ -177,9 +172,7 @@ impl NetworkBehaviour for SubstreamBehaviour {
 /// long as they do: dropping them closes it.
 pub(crate) struct Handler {
     to_open: Vec<Channel>,
-    has_levels: bool,
-    /// With whether its hello has levels.
-    requests: Option<(Stream, bool)>,
+    requests: Option<Stream>,
     messages: Option<Stream>,
     arrival: Option<Arrival>,
     failure: Option<NotOpened>,
@@ -188,10 +181,9 @@ pub(crate) struct Handler {
 }
 
 impl Handler {
-    fn new(to_open: Vec<Channel>, arrival: Option<Arrival>, deadline: Duration, has_levels: bool) -> Self {
+    fn new(to_open: Vec<Channel>, arrival: Option<Arrival>, deadline: Duration) -> Self {
         Self {
             to_open,
-            has_levels,
             requests: None,
             messages: None,
             arrival,
@@ -205,9 +197,7 @@ impl Handler {
     fn opened(&mut self, stream: Stream, name: Name) {
         match name {
             _ if self.done => {}
-            Name::Leveled | Name::Requests => {
-                _ = self.requests.get_or_insert((stream, name == Name::Leveled));
-            }
+            Name::Leveled | Name::Requests => _ = self.requests.get_or_insert(stream),
             Name::Messages => _ = self.messages.get_or_insert(stream),
         }
     }
@@ -224,7 +214,7 @@ impl ConnectionHandler for Handler {
     fn listen_protocol(&self) -> SubstreamProtocol<Offer> {
         // libp2p hashes the names of all offered protocols whenever it polls the connection.
         let channels = if self.done { &[][..] } else { &[Channel::Requests, Channel::Messages] };
-        let offered = channels.iter().flat_map(|channel| channel.names(self.has_levels)).copied().collect();
+        let offered = channels.iter().flat_map(|channel| channel.names()).copied().collect();
         let protocol = SubstreamProtocol::new(Offer(offered), ());
         // libp2p closes no connection while it negotiates a substream. A peer that was refused could keep the connection
         // open with these, and it counts in no budget any more.
@@ -241,12 +231,12 @@ impl ConnectionHandler for Handler {
         }
         if let Some(channel) = self.to_open.pop() {
             return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest {
-                protocol: SubstreamProtocol::new(Offer(channel.names(self.has_levels).to_vec()), ()),
+                protocol: SubstreamProtocol::new(Offer(channel.names().to_vec()), ()),
             });
         }
         let outcome = match (self.requests.take(), self.messages.take()) {
-            (Some((requests, has_levels)), Some(messages)) => {
-                Ok(Opened { requests, messages, has_levels, arrival: self.arrival.take() })
+            (Some(requests), Some(messages)) => {
+                Ok(Opened { requests, messages, arrival: self.arrival.take() })
             }
             (requests, messages) => {
                 if self.arrival.as_mut().is_some_and(|arrival| arrival.poll_replaced(cx).is_ready()) {
@@ -336,7 +326,7 @@ mod tests {
 
     #[tokio::test]
     async fn substreams_do_not_keep_a_refused_connection_open() {
-        let mut handler = Handler::new(Vec::new(), None, Duration::ZERO, true);
+        let mut handler = Handler::new(Vec::new(), None, Duration::ZERO);
         assert!(handler.connection_keep_alive());
         assert!(!handler.listen_protocol().timeout().is_zero());
         let refused = std::future::poll_fn(|context| handler.poll(context)).await;

@@ -6,7 +6,6 @@ pub(crate) mod cause;
 pub(crate) mod guest;
 pub(crate) mod names;
 pub(crate) mod noise;
-pub mod older;
 pub(crate) mod wildcard;
 
 use std::time::Duration;

@@ -7,7 +7,7 @@ use libp2p::core::UpgradeInfo;
 use libp2p::core::upgrade::{InboundConnectionUpgrade, OutboundConnectionUpgrade};
 use libp2p::noise;
 
-use crate::identity::{prologue, prologue_with};
+use crate::identity::prologue;
 use roundtable_core::access::Secret;
 use roundtable_core::sync::lock;
 
@@ -30,11 +30,6 @@ impl Prologue {
 
     fn current(&self) -> Vec<u8> {
         prologue(&self.swarm_name, lock(&self.secret).as_ref())
-    }
-
-    /// The prologue of protocol 6, if it differs from ours.
-    pub(crate) fn of_protocol_6(&self) -> Option<Vec<u8>> {
-        lock(&self.secret).as_ref().map(|secret| prologue_with(&self.swarm_name, Some(secret.as_bytes())))
     }
 }
 

@@ -240,6 +240,7 @@ impl Start {
             batch_snapshot_bytes: DriverConfig::default().batch_snapshot_bytes,
             incarnation: 1,
             binary: Level::LATEST,
+            founding_level: Level::LATEST,
             boot: os::boot_id(),
             zone: options.zone_name()?,
         })

@@ -142,9 +142,9 @@ impl Member for Core {
         }
     }
 
-    fn describe(&self, now: Timestamp) -> Result<Description, Refusal> {
+    fn describe(&self) -> Result<Description, Refusal> {
         match &self.stage {
-            Stage::Serving(swarm) => Ok(swarm.describe(now)),
+            Stage::Serving(swarm) => Ok(swarm.describe()),
             Stage::Searching(_) | Stage::Left => Err(Refusal::NotServing),
         }
     }
@@ -182,7 +182,8 @@ impl Member for Core {
     }
 
     fn verify(&mut self, now: Timestamp) -> Result<(), Refusal> {
-        self.serving().ok_or(Refusal::NotServing)?.verify(now)
+        self.serving().ok_or(Refusal::NotServing)?.verify(now);
+        Ok(())
     }
 
     fn verification(&self) -> Verification {

@@ -29,7 +29,7 @@ use roundtable_core::id::{NodeId, PartitionId, SwarmId, Version};
 use roundtable_core::level::Level;
 use roundtable_core::replication::{self, Stored};
 use roundtable_core::ring::{
-    DomainName, Growth, Hosts, PartitionCount, PlacementPolicy, PolicyChange, ReplicaCount, Span,
+    DomainName, Growth, Hosts, PartitionCount, PlacementPolicy, PolicyChange, ReplicaCount,
 };
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
@@ -92,6 +92,8 @@ pub(super) struct CoreConfig {
     pub(super) incarnation: u64,
     /// The level of the binary: the latest, except in the simulator.
     pub(super) binary: Level,
+    /// The level of a swarm that this node creates alone: the latest, except in the simulator.
+    pub(super) founding_level: Level,
     /// The boot id of the machine's kernel, if it has one.
     pub(super) boot: Option<String>,
     /// The zone, if the node names one.
@@ -159,8 +161,6 @@ pub(super) enum Output {
     Respond { request_id: u64, response: Response },
     /// Forward a request, and answer with its response. A spare member is dialled first.
     Forward { request_id: u64, to: NodeId, request: Box<Request> },
-    /// Renew the claims of a client of level 1 in all parts of this partition, and answer with what they say together.
-    Renew { request_id: u64, span: Span, request: Box<Request> },
     /// Ask a linked member for its status, and report with [`JoinedSwarm::note_disk_of`] whether it has a data directory.
     AskForDisk { node: NodeId },
     /// Ask a linked node whether its swarm was restored from a backup of ours; report with [`Core::note_origin`].
@@ -826,7 +826,7 @@ impl Core {
     /// Starts a new search for a swarm.
     fn search(&mut self, holds: HeldData, now: Timestamp) {
         self.abandon(false, holds);
-        self.outputs.push_back(Output::Require(Level::ONE));
+        self.outputs.push_back(Output::Require(Level::FLOOR));
         let window = self.config.discovery_window.max(SECOND_WINDOW);
         let mut search = SwarmSearch::by_rule(self.me, self.config.creation, window, now);
         search.seeds = self.config.seeds.clone();

@@ -4,12 +4,10 @@
 //! must still dissolve into theirs while it is empty. So such a peer gets a link at first, and hears of no swarm to join.
 //! If its hello shows no swarm to give way to, older members are refused from then on, and told that the versions differ.
 
-use super::swarm::Translation;
 use super::{Core, Output, Stage};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
-use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{Hello, Message, NodeResponse, Request, Response, SwarmState};
+use roundtable_core::wire::{Hello, Message, SwarmState};
 
 impl Core {
     /// The level of the node's swarm; the lowest without one.
@@ -21,16 +19,16 @@ impl Core {
     }
 
     pub(super) fn link_level(&self, peer: NodeId) -> Level {
-        self.link_levels.get(&peer).copied().unwrap_or_default()
+        self.link_levels.get(&peer).copied().unwrap_or(Level::FLOOR)
     }
 
     pub(super) fn is_older(&self, peer: NodeId) -> bool {
         self.link_level(peer) < self.level()
     }
 
-    /// The highest level that this node and all its peers know.
+    /// The level of a new swarm: no higher than any peer knows.
     pub(super) fn common_level(&self) -> Level {
-        self.link_levels.values().copied().fold(self.config.binary, Level::min)
+        self.link_levels.values().copied().fold(self.config.founding_level, Level::min)
     }
 
     /// Fits a message to its link. `false`: the peer would not understand it.
@@ -40,38 +38,7 @@ impl Core {
         {
             hello.state = SwarmState::Searching { joining: true };
         }
-        let level = message.level();
-        level == Level::ONE || level <= self.link_level(to)
-    }
-
-    /// [`Core::request`] over a link of level 1: see `swarm::older`.
-    pub(crate) fn request_of_older(&mut self, request_id: u64, mut request: Box<Request>, now: Timestamp) {
-        let Stage::Serving(swarm) = &mut self.stage else { return self.request(request_id, request, now) };
-        let id = swarm.older_id();
-        let translated = swarm.translate(&mut request, now);
-        let mut response = match translated {
-            Translation::Renew(span) => {
-                return self.outputs.push_back(Output::Renew { request_id, span, request });
-            }
-            Translation::Answer(response) => response,
-            Translation::Ask => match *request {
-                Request::Node(request) => request.answer(self, now),
-                _ => return self.request(request_id, request, now),
-            },
-        };
-        let state = match &mut response {
-            Response::Node(NodeResponse::View(view)) => {
-                view.swarm = id;
-                None
-            }
-            Response::Node(NodeResponse::Status(status)) => Some(&mut status.state),
-            Response::Node(NodeResponse::Metrics(metrics)) => Some(&mut metrics.status.state),
-            _ => None,
-        };
-        if let Some(SwarmState::Created { swarm, .. }) = state {
-            *swarm = id;
-        }
-        self.outputs.push_back(Output::Respond { request_id, response });
+        message.level() <= self.link_level(to)
     }
 
     /// Refuses links with older binaries from now on, if one has said hello. The exception is one in another swarm,

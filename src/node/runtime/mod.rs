@@ -18,7 +18,6 @@ pub(super) mod background;
 mod blocks;
 pub(super) mod dial_back;
 mod forwards;
-mod renewals;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -45,9 +44,7 @@ use roundtable_client::backup::LocalCopy;
 use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
-use roundtable_core::level::Level;
 use roundtable_core::request_map::RequestMap;
-use roundtable_core::ring::Span;
 use roundtable_core::state_machine::{Answer, Operation, Query};
 use roundtable_core::storage;
 use roundtable_core::time::{Clock, Timestamp};
@@ -63,8 +60,6 @@ const MAX_PAUSE: Duration = Duration::from_secs(5);
 const TIMER_STEP: Duration = Duration::from_millis(1);
 /// The most inputs handled before the core's outputs are carried out.
 const MAX_INPUTS_AT_ONCE: usize = 1024;
-/// The most renewals of clients of level 1 that are under way, per node.
-const MAX_OLDER_RENEWALS: usize = 4096;
 /// The most members that are dialled back at the same time, per node.
 const MAX_DIAL_BACKS: usize = 4;
 /// How long a member may take to say whether it has a disk.
@@ -447,8 +442,6 @@ impl Runtime {
     }
 
     fn request(&mut self, request: Box<Request>, respond: Respond, arrived: Timestamp, now: Timestamp) {
-        let level = if let Respond::There(peer) = &respond { peer.level() } else { Level::LATEST };
-        let arrived = (arrived, level);
         self.audit(&request, None, &respond, now);
         match *request {
             Request::Renew { renewals, .. } if renewals.is_empty() || renewals.len() > MAX_RENEWALS => {
@@ -473,25 +466,8 @@ impl Runtime {
         }
     }
 
-    /// The request has arrived at this time, over a link of this level.
-    fn ask_core(
-        &mut self,
-        request: Box<Request>,
-        respond: Respond,
-        (arrived, level): (Timestamp, Level),
-        now: Timestamp,
-    ) {
-        if level < Level::LATEST
-            && matches!(
-                *request,
-                Request::Export { .. }
-                    | Request::ExportAll { .. }
-                    | Request::Node(NodeRequest::ExportCopy(_))
-            )
-            && let Some(refusal) = self.core.serving().and_then(|swarm| swarm.refusal_of_older_backup(level))
-        {
-            return respond.send(Response::Refused(refusal));
-        }
+    /// The request has arrived at this time.
+    fn ask_core(&mut self, request: Box<Request>, respond: Respond, arrived: Timestamp, now: Timestamp) {
         let request_id = self.next_request_id;
         self.next_request_id += 1;
         self.pending.insert(request_id, PendingRequest { respond, counted: Counted::new(&request, arrived) });
@@ -510,16 +486,7 @@ impl Runtime {
         ) {
             self.core.note_date(Clock::unix_ms(), self.clock.now());
         }
-        if matches!(*request, Request::Node(NodeRequest::Describe(_)))
-            && let Some((swarm, seen_at)) = self.core.serving().zip(self.inbox.older_work.seen_at())
-        {
-            swarm.note_older_client(seen_at);
-        }
-        if !level.has_splits() {
-            self.core.request_of_older(request_id, request, now);
-        } else {
-            self.core.request(request_id, request, now);
-        }
+        self.core.request(request_id, request, now);
     }
 
     /// Carries out the core's outputs. An error says why the disk failed.
@@ -547,7 +514,6 @@ impl Runtime {
                     }
                 }
                 Output::Forward { request_id, to, request } => self.forward(request_id, to, request),
-                Output::Renew { request_id, span, request } => self.renew(request_id, span, *request),
                 Output::AskForDisk { node } => self.ask_for_disk(node),
                 Output::AskForOrigin { node, theirs, ours } => self.ask_for_origin(node, theirs, ours),
                 Output::ShareAccess { node } => self.share_access(node),
@@ -591,7 +557,6 @@ impl Runtime {
                             self.disk.begin();
                             self.blocks.abandon(*left, *holds);
                         }
-                        Output::Grown(_) => self.inbox.older_work.note_growth(self.clock.now()),
                         _ => {}
                     }
                     if let Some(data) = &mut self.data {
@@ -709,15 +674,6 @@ impl Runtime {
                 drop(inputs.send(Input::Origin { theirs, is_copy, host }).await);
             }
         }));
-    }
-
-    fn renew(&mut self, request_id: u64, span: Span, request: Request) {
-        let Some(PendingRequest { respond, .. }) = self.pending.remove(&request_id) else { return };
-        let Some(swarm) = self.core.swarm_id().filter(|_| self.errands.len() < MAX_OLDER_RENEWALS) else {
-            return respond.send(Response::Refused(Refusal::Overloaded));
-        };
-        let renewed = renewals::renew(self.rpc.clone(), swarm, span, request);
-        self.errands.spawn(boxed(async move { respond.send(renewed.await) }));
     }
 
     fn seal(&mut self, from: SwarmId, partitions: u32, into: SwarmId, attempt: u128, purpose: SealPurpose) {

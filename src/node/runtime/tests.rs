@@ -9,6 +9,7 @@ use crate::services::Services;
 use roundtable_core::access::Rights;
 use roundtable_core::codec::{decode, encode};
 use roundtable_core::id::{FencingToken, PartitionId, SessionId};
+use roundtable_core::level::Level;
 use roundtable_core::ring::PartitionCount;
 use roundtable_core::state_machine::{Answer, Imported, MAX_IMPORTED, Operation, Origin, Query};
 use roundtable_core::time::Clock;
@@ -52,6 +53,7 @@ fn config_of_a_node() -> CoreConfig {
         boot: None,
         zone: None,
         binary: Level::LATEST,
+        founding_level: Level::LATEST,
     }
 }
 

@@ -23,14 +23,13 @@ pub(crate) use jobs::Programs;
 pub use jobs::{Launcher, Offer, Offers};
 pub(crate) use shards::ShardQueues;
 
-use blocks::{Blocks, Fetcher, Scrub};
+use blocks::{Blocks, Scrub};
 use channels::Mailboxes;
 use invite::InvitationService;
 use jobs::{Assignments, WorkQueue, Worker};
 use roundtable_client::Client;
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::NodeId;
-use roundtable_core::level::Level;
 use roundtable_core::storage::BlockStore;
 use roundtable_core::wire::{NodeRequest, Request, Response, RpcError};
 
@@ -93,7 +92,6 @@ impl Services {
         let stop = || stop.clone();
         tasks.spawn(boxed(blocks::tend(me, new_client(), blocks(), stop())));
         tasks.spawn(boxed(Scrub { blocks: blocks(), stop: stop() }.run()));
-        tasks.spawn(boxed(Fetcher { client: new_client(), blocks: blocks(), stop: stop() }.run()));
         let worker = Worker {
             me,
             client: new_client(),
@@ -106,19 +104,18 @@ impl Services {
         tasks.spawn(boxed(worker.run()));
     }
 
-    /// Answers the request of a peer of this level in the background, and counts its encoded `bytes` against the
+    /// Answers the request of a peer in the background, and counts its encoded `bytes` against the
     /// service's budget. Returns a request that is for no service.
     pub(crate) fn serve<R: Requester>(
         &self,
         request: Box<Request>,
         bytes: usize,
-        level: Level,
         peer: R,
     ) -> Option<(Box<Request>, R)> {
         let respond_to = |peer: R| move |response| peer.respond(response);
         match *request {
             Request::Blocks { swarm, request } => {
-                self.blocks.serve(swarm, request, bytes, level, respond_to(peer));
+                self.blocks.serve(swarm, request, bytes, respond_to(peer));
             }
             Request::Node(NodeRequest::CountBlocks(request)) => {
                 self.blocks.serve_count(request, respond_to(peer));

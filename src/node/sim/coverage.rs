@@ -20,14 +20,6 @@ impl Coverage {
         self.count(|feature| feature.occurred_in(report));
     }
 
-    /// Counts all pairs with these features as if they had occurred.
-    #[cfg(test)]
-    pub(crate) fn excuse(&mut self, features: &[Feature]) {
-        for pair in pairs().filter(|(a, b)| features.contains(a) || features.contains(b)) {
-            self.runs.entry(pair).or_default();
-        }
-    }
-
     fn count(&mut self, occurred: impl Fn(Feature) -> bool) {
         for pair in pairs().filter(|(a, b)| occurred(*a) && occurred(*b)) {
             *self.runs.entry(pair).or_default() += 1;

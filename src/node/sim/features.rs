@@ -30,12 +30,8 @@ pub enum Feature {
     Machines,
     /// The swarm has five replicas: from its creation, or as soon as its upgrade is finished.
     FiveReplicas,
-    /// The swarm begins with the binary of level 1, and is upgraded during the faults.
-    UpgradeFromOne,
-    /// The swarm begins with the binary of level 2, and is upgraded during the faults.
-    UpgradeFromTwo,
-    /// The swarm begins with the binary of level 3, and is upgraded during the faults.
-    UpgradeFromThree,
+    /// The swarm begins with the binary of level 6 but has never been raised to it, and is upgraded during the faults.
+    UpgradeBelowFloor,
     /// The swarm begins with a quarter of its partitions, and grows.
     Growth,
     /// An operator removes nodes. With five replicas, the operator also changes their number.
@@ -52,23 +48,12 @@ pub enum Feature {
     Shards,
     /// All clients rest for minutes or hours, in the middle of the faults.
     Rest,
-    /// The swarm begins with the binary of level 4, and is upgraded during the faults.
-    UpgradeFromFour,
-    /// The swarm begins with the binary of level 5, and is upgraded during the faults.
-    UpgradeFromFive,
     /// The swarm begins with the binary of level 6, and is upgraded during the faults.
     UpgradeFromSix,
 }
 
-/// The upgrade from each older level, the lowest first. A new level doesn't compile without one more.
-pub(crate) const UPGRADES: [Feature; Level::LATEST.get() as usize - 1] = [
-    Feature::UpgradeFromOne,
-    Feature::UpgradeFromTwo,
-    Feature::UpgradeFromThree,
-    Feature::UpgradeFromFour,
-    Feature::UpgradeFromFive,
-    Feature::UpgradeFromSix,
-];
+/// The upgrades from the last release.
+pub(crate) const UPGRADES: [Feature; 2] = [Feature::UpgradeBelowFloor, Feature::UpgradeFromSix];
 
 struct Definition {
     name: &'static str,
@@ -80,14 +65,12 @@ struct Definition {
 
 impl Feature {
     /// All features.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 14] = [
         Self::TwoNodes,
         Self::LargeSwarm,
         Self::Machines,
         Self::FiveReplicas,
-        Self::UpgradeFromOne,
-        Self::UpgradeFromTwo,
-        Self::UpgradeFromThree,
+        Self::UpgradeBelowFloor,
         Self::Growth,
         Self::Removals,
         Self::Visitors,
@@ -96,8 +79,6 @@ impl Feature {
         Self::Registry,
         Self::Shards,
         Self::Rest,
-        Self::UpgradeFromFour,
-        Self::UpgradeFromFive,
         Self::UpgradeFromSix,
     ];
 
@@ -107,12 +88,10 @@ impl Feature {
             Self::LargeSwarm => ("large-swarm", 4, "large swarms"),
             Self::Machines => ("machines", 2, "swarms on several machines"),
             Self::FiveReplicas => ("five-replicas", 2, "swarms with five replicas"),
-            Self::UpgradeFromOne => ("upgrade-from-1", 7, "programs of level 1 replaced"),
-            Self::UpgradeFromTwo => ("upgrade-from-2", 6, "programs of level 2 replaced"),
-            Self::UpgradeFromThree => ("upgrade-from-3", 5, "programs of level 3 replaced"),
-            Self::UpgradeFromFour => ("upgrade-from-4", 5, "programs of level 4 replaced"),
-            Self::UpgradeFromFive => ("upgrade-from-5", 4, "programs of level 5 replaced"),
-            Self::UpgradeFromSix => ("upgrade-from-6", 5, "programs of level 6 replaced"),
+            Self::UpgradeBelowFloor => {
+                ("upgrade-below-floor", 5, "programs of a swarm below the floor replaced")
+            }
+            Self::UpgradeFromSix => ("upgrade-from-6", 3, "programs of level 6 replaced"),
             Self::Growth => ("growth", 2, "splits"),
             Self::Removals => ("removals", 4, "removals"),
             Self::Visitors => ("visitors", 2, "visitors"),
@@ -149,11 +128,6 @@ impl Feature {
             }
             _ => None,
         }
-    }
-
-    /// The level that the swarm begins at, if this is an upgrade.
-    pub(crate) fn upgrades_from(self) -> Option<Level> {
-        (1..).zip(UPGRADES).find(|(_, upgrade)| *upgrade == self).map(|(level, _)| Level(level))
     }
 
     fn is_drawn_by(self, seed: u64) -> bool {
@@ -202,20 +176,20 @@ impl Scenario {
     /// The scenario of this seed, with the features that a planted fault needs.
     #[cfg(any(test, feature = "mutations"))]
     pub fn for_finding(mutation: Mutation, seed: u64) -> Self {
-        // Large swarms, pools and rests take the most time. No planted fault needs an upgrade from level 3 or later.
-        let quick = Self::of(seed)
-            .without(&[Feature::LargeSwarm, Feature::Shards, Feature::Rest])
-            .without(&UPGRADES[2..]);
+        // Large swarms, pools and rests take the most time.
+        let quick = Self::of(seed).without(&[Feature::LargeSwarm, Feature::Shards, Feature::Rest]);
         let plain = Self::of(seed).without(&Feature::ALL);
         match mutation {
             Mutation::IdleCloseIsBreak => quick.with(&[Feature::LargeSwarm]),
-            Mutation::EntryBeforeFinish => quick.with(&[Feature::UpgradeFromOne]),
+            Mutation::EntryBeforeFinish => quick.with(&[Feature::UpgradeFromSix]),
             Mutation::RegisteredKeyStays | Mutation::ListingMissesDeletes => quick.with(&[Feature::Registry]),
             Mutation::WriteBehindSplit | Mutation::ChildCountsAnew | Mutation::LocksStayBehind => {
                 quick.with(&[Feature::Growth])
             }
             // Such a swarm has disks, and begins at a level whose logs have no dates.
-            Mutation::IdleTimeForgotten | Mutation::WipedNodeVotes => plain.with(&[Feature::UpgradeFromOne]),
+            Mutation::IdleTimeForgotten | Mutation::WipedNodeVotes => {
+                plain.with(&[Feature::UpgradeBelowFloor])
+            }
             // These need many transactions and backups, which other features hold up.
             Mutation::ConditionsNotLocked
             | Mutation::RefusalNotRecorded
@@ -250,9 +224,14 @@ impl Scenario {
         self.features.contains(&feature)
     }
 
-    /// The level of the old binary, if the swarm begins with one.
+    /// The level that the swarm begins at, if it begins with the old binary.
     pub(crate) fn upgrades_from(&self) -> Option<Level> {
-        self.features().find_map(Feature::upgrades_from)
+        let below_floor = Level(1 + u8::try_from(self.seed % u64::from(Level::FLOOR.get() - 1)).ok()?);
+        self.features().find_map(|feature| match feature {
+            Feature::UpgradeBelowFloor => Some(below_floor),
+            Feature::UpgradeFromSix => Some(Level::SIX),
+            _ => None,
+        })
     }
 
     /// The features of the run.
@@ -320,12 +299,6 @@ mod tests {
                 assert!(forced.has(second) && !forced.has(first), "{forced}");
             }
         }
-    }
-
-    #[test]
-    fn seeds_draw_an_upgrade_from_every_older_level() {
-        let drawn: BTreeSet<_> = (0..100).filter_map(|seed| Scenario::of(seed).upgrades_from()).collect();
-        assert_eq!(drawn, (1..Level::LATEST.get()).map(Level).collect());
     }
 
     #[test]

@@ -284,7 +284,7 @@ impl Simulation {
         let is_pair = self.scenario.has(Feature::TwoNodes);
         let durable = if self.upgrades() || is_pair { Durability::All } else { durable };
         if let Some(level) = self.scenario.upgrades_from() {
-            (self.world.released, self.world.binary) = (level, level);
+            self.world.begin_with_old_binary(level);
         }
         let is_large = self.scenario.has(Feature::LargeSwarm);
         let count = self.world.rng.random_range(if is_large { 16..=24 } else { 3..=6 });

@@ -9,7 +9,6 @@ use roundtable_client::health::verdict::Health;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::ring::ReplicaCount;
-use roundtable_core::wire::Finish;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -34,26 +33,15 @@ impl Scenario {
 
 #[test]
 #[ignore = "slow"]
-fn machines_count_only_when_the_upgrade_is_finished() {
+fn machines_count_once_a_swarm_of_level_one_is_raised() {
     let mut scenario = Scenario::new(1);
-    scenario.world.binary = Level::ONE;
+    scenario.world.begin_with_old_binary(Level::ONE);
     let nodes = scenario.on_machines(&[0, 0, 1, 1, 2, 2]);
     scenario.settle();
     scenario.write_all(&nodes, "value");
-    let before = scenario.voters(&nodes);
-    for node in &nodes {
-        scenario.world.crash(*node, false);
-        scenario.world.machines.get_mut(node).unwrap().binary = Level::TWO;
-        scenario.world.restart_in(*node, SECOND);
-        scenario.run(5 * SECOND);
-        assert_eq!(scenario.voters(&nodes), before);
-    }
-    assert!(
-        scenario.health(nodes[0]).text().contains("upgrade finish"),
-        "{}",
-        scenario.health(nodes[0]).text()
-    );
-    scenario.call(nodes[0], Finish { swarm: scenario.swarm_of(nodes[0]), level: Level::TWO });
+    assert_ne!(scenario.health(nodes[0]).machine.may_stop, Some(true));
+    scenario.world.replace(nodes[0], Level::LATEST);
+    scenario.run(5 * SECOND);
     scenario.run(SECOND);
     scenario.settle();
     assert_eq!(scenario.health(nodes[0]).machine.may_stop, Some(true));

@@ -74,9 +74,7 @@ impl Scenario {
 #[ignore = "slow"]
 fn applications_beside_nodes_on_disks_hold_nothing_and_take_nothing_with_them() {
     finds(Mutation::ProgramTakesData, || {
-        for (level, nodes, applications) in
-            [(Level::LATEST, 1, 1), (Level::THREE, 3, 4), (Level::TWO, 3, 4), (Level::ONE, 1, 3)]
-        {
+        for (level, nodes, applications) in [(Level::LATEST, 1, 1), (Level::SIX, 3, 4)] {
             let mut scenario = Scenario::new(0);
             scenario.world.binary = level;
             let nodes = scenario.on_disks(nodes);
@@ -85,7 +83,7 @@ fn applications_beside_nodes_on_disks_hold_nothing_and_take_nothing_with_them() 
             scenario.run(3 * SECOND);
             scenario.write_keys(&applications, "value");
             let known = scenario.members_known_to(nodes[0]).len() - nodes.len();
-            assert_eq!(known, if level >= Level::THREE { applications.len() } else { 0 }, "level {level}");
+            assert_eq!(known, applications.len(), "level {level}");
             for application in applications {
                 assert!(scenario.has_said(application, &NodeEvent::WithoutData), "level {level}");
                 scenario.kill(application);
@@ -123,16 +121,17 @@ fn thousands_of_applications_move_no_replica_and_leave_nothing_behind() {
 }
 
 #[test]
-fn an_application_becomes_a_member_when_the_upgrade_is_finished() {
+fn an_application_becomes_a_member_when_its_swarm_is_raised() {
     let mut scenario = Scenario::new(1);
-    scenario.world.binary = Level::TWO;
+    scenario.world.begin_with_old_binary(Level::TWO);
     let node = scenario.on_disks(1)[0];
     let application = scenario.visit();
-    scenario.world.replace(node, Level::LATEST);
     scenario.run(3 * SECOND);
     assert_eq!(scenario.members_known_to(node).len(), 1);
-    scenario.world.finish(node);
-    scenario.run_until(SOON, "it is known", |it| it.members_known_to(node).len() == 2);
+    scenario.world.replace(node, Level::LATEST);
+    scenario.run_until(SOON, "it is known", |it| {
+        it.world.core(node).is_some() && it.members_known_to(node).len() == 2
+    });
     scenario.write_keys(&[application], "value");
 }
 
@@ -151,7 +150,9 @@ fn a_joiner_takes_data_by_the_disks_that_it_finds() {
         (Level::TWO, 3, 0, UnlessOnThreeDisks, true),
     ] {
         let mut scenario = Scenario::new(2);
-        scenario.world.binary = level;
+        if level < Level::LATEST {
+            scenario.world.begin_with_old_binary(level);
+        }
         for number in 0..on_disks + in_memory {
             scenario.world.start(number < on_disks, false);
         }

@@ -85,9 +85,9 @@ fn a_removed_node_that_a_quorum_needs_serves_until_it_is_replaced() {
 }
 
 #[test]
-fn the_policy_waits_for_the_end_of_an_upgrade() {
+fn the_policy_waits_for_the_floor() {
     let mut scenario = Scenario::new(1);
-    scenario.world.binary = Level::TWO;
+    scenario.world.begin_with_old_binary(Level::TWO);
     let nodes = scenario.swarm(1);
     assert!(!scenario.world.change_policy(nodes[0], Replicas(ReplicaCount::Five)));
 }

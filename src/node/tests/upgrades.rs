@@ -5,13 +5,14 @@ use roundtable_core::level::{Level, UNFINISHED};
 use roundtable_core::replication;
 use roundtable_core::wire::Member as _;
 
+const SECOND: Duration = Duration::from_secs(1);
 const SOON: Duration = Duration::from_secs(20);
-const RELEASED: [Level; 6] = [Level::ONE, Level::TWO, Level::THREE, Level::FOUR, Level::FIVE, Level::SIX];
+const BELOW_FLOOR: [Level; 5] = [Level::ONE, Level::TWO, Level::THREE, Level::FOUR, Level::FIVE];
 
 impl Scenario {
-    /// Three durable nodes with the binary of this level.
+    /// Three durable nodes of 0.1.10, in a swarm of this level.
     fn old_swarm(&mut self, level: Level) -> Vec<NodeId> {
-        self.world.binary = level;
+        self.world.begin_with_old_binary(level);
         let nodes = (0..3).map(|_| self.start_durable()).collect();
         self.settle();
         nodes
@@ -29,6 +30,22 @@ impl Scenario {
 
     fn finished(&mut self) {
         self.run_until(SOON, "the upgrade is finished", |scenario| scenario.world.check_finished().is_ok());
+    }
+
+    /// Waits until these nodes and their replicas are at the floor, and checks that they stay there.
+    fn at_floor(&mut self, nodes: &[NodeId]) {
+        let is_there = |it: &mut Self| {
+            nodes.iter().all(|node| {
+                let described = it.world.core(*node).and_then(|core| core.describe().ok());
+                let levels = described.map(|it| (it.facts.level, it.partitions));
+                levels.is_some_and(|(own, all)| {
+                    own == Level::FLOOR && all.iter().all(|(_, level)| *level == own)
+                })
+            })
+        };
+        self.run_until(SOON, "the swarm is at the floor", |it| is_there(it));
+        self.run(10 * SECOND);
+        assert!(is_there(self));
     }
 
     /// The response of a leader to an operation of the latest level.
@@ -51,19 +68,20 @@ impl Scenario {
 #[test]
 fn a_new_operation_is_refused_until_the_upgrade_is_finished() {
     let mut scenario = Scenario::new(0);
-    let nodes = scenario.old_swarm(Level::ONE);
+    let nodes = scenario.old_swarm(Level::SIX);
     for node in &nodes {
         scenario.replace(*node, Level::LATEST);
     }
     let replication::Outcome::Refused(refusal) = scenario.new_operation(nodes[0]) else { panic!("accepted") };
     assert_eq!(refusal.to_string(), UNFINISHED);
-    assert!(nodes.iter().all(|node| scenario.level_of(*node) == Level::ONE));
+    assert!(nodes.iter().all(|node| scenario.level_of(*node) == Level::SIX));
 }
 
 #[test]
 #[ignore = "slow"]
 fn one_node_that_has_saved_the_level_completes_the_finish_after_its_crash() {
-    for (seed, old) in seeds(RELEASED.len() as u64).zip(RELEASED.into_iter().cycle()) {
+    for seed in seeds(3) {
+        let old = Level::SIX;
         let mut scenario = Scenario::new(seed);
         let nodes = scenario.old_swarm(old);
         scenario.put(&nodes, "key", "old");
@@ -84,7 +102,8 @@ fn one_node_that_has_saved_the_level_completes_the_finish_after_its_crash() {
 #[test]
 #[ignore = "slow"]
 fn a_partition_waits_for_a_node_that_went_back_during_the_finish() {
-    for (seed, old) in seeds(RELEASED.len() as u64).zip(RELEASED.into_iter().cycle()) {
+    for seed in seeds(3) {
+        let old = Level::SIX;
         let mut scenario = Scenario::new(seed);
         let nodes = scenario.old_swarm(old);
         for node in &nodes {
@@ -95,7 +114,7 @@ fn a_partition_waits_for_a_node_that_went_back_during_the_finish() {
         scenario
             .run_until(SOON, "it is shut out", |it| it.world.counts.contains_key("older members shut out"));
         assert!(matches!(scenario.put(&nodes[..2], "key", "value"), Reply::Written { .. }));
-        let levels = scenario.world.core(nodes[0]).unwrap().describe(scenario.now()).unwrap().partitions;
+        let levels = scenario.world.core(nodes[0]).unwrap().describe().unwrap().partitions;
         assert!(levels.iter().all(|(_, level)| *level == old), "{levels:?}");
         scenario.replace(nodes[2], Level::LATEST);
         scenario.finished();
@@ -107,7 +126,7 @@ fn a_new_swarm_needs_no_finish_and_takes_no_older_member() {
     let mut scenario = Scenario::new(0);
     scenario.swarm(3);
     scenario.finished();
-    scenario.world.binary = Level::ONE;
+    scenario.world.binary = Level::SIX;
     let old = scenario.world.start(true, true);
     scenario
         .run_until(SOON, "it is shut out", |it| it.world.counts.get("older members shut out") == Some(&3));
@@ -120,7 +139,67 @@ fn old_and_new_binaries_that_start_together_create_a_swarm_for_both() {
     for seed in seeds(4) {
         let mut scenario = Scenario::new(seed);
         let new = scenario.start_durable();
-        scenario.old_swarm(Level::ONE);
-        assert_eq!(scenario.level_of(new), Level::ONE);
+        scenario.old_swarm(Level::SIX);
+        assert_eq!(scenario.level_of(new), Level::SIX);
     }
+}
+
+#[test]
+fn the_floor_waits_for_a_majority_but_not_for_a_dead_member() {
+    for (seed, old) in (0..).zip(BELOW_FLOOR) {
+        let mut scenario = Scenario::new(seed);
+        let nodes = scenario.old_swarm(old);
+        scenario.put(&nodes, "key", "old");
+        scenario.world.crash(nodes[1], false);
+        scenario.world.crash(nodes[2], false);
+        scenario.world.replace(nodes[0], Level::LATEST);
+        scenario.run(90 * SECOND);
+        assert_eq!(scenario.level_of(nodes[0]), old);
+        scenario.world.replace(nodes[1], Level::LATEST);
+        scenario.at_floor(&nodes[..2]);
+        scenario.world.restart_in(nodes[2], SECOND);
+        scenario.at_floor(&nodes);
+        assert_eq!(scenario.get(&nodes, "key").as_deref(), Some("old"));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_floor_is_reached_despite_a_power_cut_at_any_moment() {
+    for (seed, old) in seeds(40).zip(BELOW_FLOOR.into_iter().cycle()) {
+        let mut scenario = Scenario::new(seed);
+        let nodes = scenario.old_swarm(old);
+        scenario.put(&nodes, "key", "old");
+        scenario.world.replace(nodes[0], Level::LATEST);
+        scenario.run_until(SOON, "it is back", |it| it.world.core(nodes[0]).is_some());
+        scenario.run(Duration::from_millis(seed % 40 * 15));
+        for node in &nodes {
+            scenario.world.crash(*node, true);
+            scenario.world.restart_in(*node, SECOND);
+        }
+        scenario.at_floor(&nodes);
+        assert_eq!(scenario.get(&nodes, "key").as_deref(), Some("old"));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_large_swarm_reaches_the_floor_although_few_members_are_linked() {
+    let mut scenario = Scenario::new(0);
+    scenario.world.begin_with_old_binary(Level::TWO);
+    let nodes: Vec<_> = (0..30).map(|_| scenario.start_durable()).collect();
+    scenario.settle();
+    scenario.run(120 * SECOND);
+    let holder = *nodes.iter().find(|node| !scenario.replicas(**node).is_empty()).unwrap();
+    scenario.world.replace(holder, Level::LATEST);
+    scenario.at_floor(&nodes);
+}
+
+#[test]
+fn a_joiner_raises_no_swarm_before_it_has_a_replica() {
+    let mut scenario = Scenario::new(0);
+    let nodes = scenario.old_swarm(Level::THREE);
+    scenario.world.start_visitor();
+    scenario.run(SOON);
+    assert!(nodes.iter().all(|node| scenario.level_of(*node) == Level::THREE));
 }

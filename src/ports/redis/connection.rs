@@ -18,7 +18,6 @@ use tokio_util::sync::CancellationToken;
 use super::budget::{MAX_COMMAND_BYTES, Share, no_memory};
 use super::commands;
 use super::execution::PipelineStore;
-use super::failure::ExecFailure;
 use super::plan::Plan;
 use super::reply::{Protocol, Reply};
 use super::request::{Next, Parser};
@@ -127,12 +126,6 @@ pub(super) async fn serve(
                 waited if waited < client.deadline() => sleep(MEMORY_PAUSE).await,
                 _ => parser.refuse(no_memory()),
             },
-            Wait::Databases => {
-                let looked =
-                    Box::pin(PipelineStore::new(&client, &session.shared).look_for_databases()).await;
-                session.no_databases = looked.err().map(ExecFailure::into_reply);
-                batch.has_looked = true;
-            }
             Wait::Input if socket.input.ended => return Ok(()),
             Wait::Input => {
                 let is_queued = session.queue.as_ref().is_some_and(|queue| queue.memory.is_counted());
@@ -167,16 +160,12 @@ struct Batch {
     known_bytes: usize,
     /// The first command of the next batch.
     next: Option<Vec<Vec<u8>>>,
-    /// The server has already asked the swarm, for the command in `next`, whether it supports all databases.
-    has_looked: bool,
 }
 
 /// What a connection waits for when its batch is answered.
 enum Wait {
     Input,
     Memory,
-    /// Whether the swarm has databases.
-    Databases,
     /// A lock or an element.
     Command(Box<Plan>),
 }
@@ -237,10 +226,9 @@ impl Batch {
                 Ok(Next::NeedsMemory) => return Some(Wait::Memory),
                 Ok(Next::Command(words)) if commands::is_named(&words, &HTTP) => return None,
                 Ok(Next::Command(words)) => {
-                    let must_look = !take(&mut self.has_looked) && commands::needs_databases(session, &words);
-                    if must_look || (!self.plans.is_empty() && commands::acts_at_once(&words)) {
+                    if !self.plans.is_empty() && commands::acts_at_once(&words) {
                         self.next = Some(words);
-                        return Some(if must_look { Wait::Databases } else { Wait::Input });
+                        return Some(Wait::Input);
                     }
                     // A time that a client may be told is unique, at the cost of a write to shared memory.
                     let is_told = commands::is_named(&words, &["time", "exec"]);

@@ -108,8 +108,6 @@ pub(super) struct Session {
     pub(super) selected: Selected,
     /// The database that a `SELECT` in the last `EXEC` has chosen. It takes effect if that transaction has run.
     pub(super) selecting: Option<(Selected, HasRun)>,
-    /// The error for a `SELECT` of a database other than 0, from the last time that the swarm was asked.
-    pub(super) no_databases: Option<Reply>,
     /// While the client listens to channels.
     pub(super) subscriber: Option<Subscriber>,
     /// Close the connection after the next answer.
@@ -124,7 +122,6 @@ impl Session {
             running: Vec::new(),
             selected: Selected::default(),
             selecting: None,
-            no_databases: None,
             shared,
             peer,
             local,
@@ -211,19 +208,8 @@ impl Session {
     /// Selects a database. After an error, no command uses data.
     pub(super) fn select(&mut self, database: Result<Database, Reply>) -> Result<(), Reply> {
         self.selected.has_failed = true;
-        let database = database?;
-        if let Some(refusal) =
-            self.no_databases.as_ref().filter(|_| database != Database::FIRST && !self.has_databases())
-        {
-            return Err(refusal.clone());
-        }
-        self.selected = Selected { database, has_failed: false };
+        self.selected = Selected { database: database?, has_failed: false };
         Ok(())
-    }
-
-    /// Whether the server knows that the swarm has all databases.
-    pub(super) fn has_databases(&self) -> bool {
-        self.shared.has_databases.load(Ordering::Relaxed)
     }
 
     /// Applies a `SELECT` in the last `EXEC`, now that its outcome is known.

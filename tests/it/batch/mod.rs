@@ -11,6 +11,4 @@ mod temporary_sort_data;
 #[cfg(feature = "wasm")]
 mod uploaded_programs;
 
-mod lab {
-    mod released_offers;
-}
+mod lab {}

@@ -216,26 +216,15 @@ async fn the_node_checks_the_rights_whatever_a_request_claims() {
         for name in ["admins", "writers"] {
             for caller in [Callers::Admins, Callers::Writers] {
                 let (record, limits) = (Bytes::new(), Limits::default());
-                let (job, offer) = (JobId(1), name.to_owned());
-                let call = CommandCall {
-                    job,
-                    name: offer.clone(),
-                    record: record.clone(),
-                    cells: None,
-                    limits,
-                    caller,
-                };
-                for request in [
-                    WorkRequest::Run { job, name: offer, record, limits, caller },
-                    WorkRequest::Execute(call),
-                ] {
-                    let request = Request::Work { swarm: node.swarm().unwrap(), request };
-                    match Rpc::call(&net, node.id(), request, Duration::from_secs(60)).await.unwrap() {
-                        Response::Work(WorkResponse::Ran(_) | WorkResponse::Executed(_)) => ran.push(name),
-                        Response::Refused(Refusal::Denied(_))
-                        | Response::Work(WorkResponse::Failed(WorkError::Refused(_))) => {}
-                        other => panic!("{other:?}"),
-                    }
+                let call =
+                    CommandCall { job: JobId(1), name: name.to_owned(), record, cells: None, limits, caller };
+                let request =
+                    Request::Work { swarm: node.swarm().unwrap(), request: WorkRequest::Execute(call) };
+                match Rpc::call(&net, node.id(), request, Duration::from_secs(60)).await.unwrap() {
+                    Response::Work(WorkResponse::Executed(_)) => ran.push(name),
+                    Response::Refused(Refusal::Denied(_))
+                    | Response::Work(WorkResponse::Failed(WorkError::Refused(_))) => {}
+                    other => panic!("{other:?}"),
                 }
             }
         }

@@ -4,5 +4,4 @@ mod delivery;
 
 mod lab {
     mod commands;
-    mod released_peers;
 }

@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 use std::io::Cursor;
 
 use futures::TryStreamExt as _;
-use roundtable::{Connection, KeyChange, MAX_DEADLINE, PartitionId, Rights, Rpc};
-use roundtable_core::wire::{Refusal, Request, Response};
+use roundtable::{Connection, KeyChange, Rights};
 
-use crate::fixtures::peer::knock;
 use crate::fixtures::redis::{Redis, check, converse, serve, strings};
 use crate::fixtures::swarm::{client_of, durable, machine, on, start, within};
 
@@ -63,7 +61,7 @@ async fn all_databases_survive_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_has_all_databases_and_an_older_program_is_told_that_it_cannot_make_one() {
+async fn a_backup_has_all_databases() {
     let (old_machine, new_machine) = (machine(), machine());
     let old = start(on(&old_machine).partitions(1)).await;
     converse(&old, FILL).await;
@@ -71,10 +69,6 @@ async fn a_backup_has_all_databases_and_an_older_program_is_told_that_it_cannot_
     let connection = within("the connection is linked", connection.connect()).await.unwrap();
     let mut file = Vec::new();
     assert_eq!(client_of(&connection).backup(&mut file, |_| {}).await.unwrap().keys, 4);
-    let export = Request::Export { swarm: old.swarm().unwrap(), partition: PartitionId(0), forwarded: false };
-    let net = knock(&old, &old.ticket().parse().unwrap(), roundtable_net::Role::Client).await.unwrap();
-    let response = Rpc::call(&net, old.id(), export, MAX_DEADLINE).await.unwrap();
-    assert!(matches!(response, Response::Refused(Refusal::BadRequest(why)) if why.contains("newer version")));
     let new = start(on(&new_machine).partitions(5)).await;
     assert_eq!(client_of(&new).restore(&mut Cursor::new(&file), |_| {}).await.unwrap().keys, 4);
     converse(&new, FILLED).await;

@@ -13,8 +13,8 @@ use roundtable_core::storage::{DataDir, Store, StoreConfig};
 use roundtable_core::wire::GetPolicy;
 
 use crate::fixtures::redis::{Redis, serve};
-use crate::fixtures::releases::{Release, copy};
-use crate::fixtures::swarm::{client_of, machine, on, start};
+use crate::fixtures::releases::{Release, copy, fixture};
+use crate::fixtures::swarm::{client_of, eventually, machine, on, start};
 
 /// How the entry of a collection begins.
 const ENVELOPE: [u8; 5] = [u8::MAX; 5];
@@ -37,10 +37,6 @@ fn directories() -> impl Iterator<Item = (String, u8, usize)> {
 
 fn level_of(folder: &str) -> u8 {
     directories().find(|(name, ..)| name == folder).unwrap().1
-}
-
-fn fixture(folder: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/released").join(folder)
 }
 
 /// The snapshot that a release took of each partition at the end of its log, and the index there.
@@ -140,14 +136,17 @@ async fn the_log_of_each_release_gives_the_whole_state_that_it_gave_then() {
         copy(&fixture(folder).join("data"), &dir);
         // The second start finds what the first has left.
         for _ in 0..2 {
-            start(on(&machine).data_dir(&dir)).await.stop().await;
+            let node = start(on(&machine).data_dir(&dir)).await;
+            let is_raised = async || client_of(&node).upgrade_status().await.unwrap().level >= Level::FLOOR;
+            eventually("the swarm is at the floor", is_raised).await;
+            node.stop().await;
             for (partition, (last, snapshot)) in snapshots(folder) {
                 let state = replayed(&dir, partition, last);
                 assert_eq!(state, StateMachine::restore(&snapshot).unwrap(), "{folder}, {partition:?}");
                 assert!(folder == "preview" || state.snapshot() == snapshot, "{folder} can't read it");
             }
         }
-        assert_has_format(&dir, level);
+        assert_has_format(&dir, level.max(Level::FLOOR.get()));
     }
 }
 

@@ -23,7 +23,6 @@ use roundtable_core::batch::dataset::Format;
 use roundtable_core::batch::table::{Converter, Restorer};
 use roundtable_core::future::{boxed, spawn_blocking};
 use roundtable_core::text::Encoding;
-use roundtable_core::wire::Describe;
 
 /// Pieces that wait between the thread and the network.
 const WAITING_PIECES: usize = 2;
@@ -104,11 +103,10 @@ pub(crate) async fn keyed(
     format: Format,
 ) -> Option<(Rows, Encoding, Converter)> {
     let mut converter = converter.makes_keys().then(|| converter.clone())?;
-    let node = client.ask(client.view().await.ok()?.node, Describe).await.ok()?;
     let dataset = client.dataset(name).info().await.ok()??.summary.id;
     let source = BlockingDataset::of(client.clone(), name.to_vec(), Arc::default());
     let read = spawn_blocking(move || Some((converter.keying(format, source)?, converter)));
-    let (keying, converter) = read.await.ok()?.filter(|(keying, _)| keying.level() <= node.facts.level)?;
+    let (keying, converter) = read.await.ok()??;
     let restorer = converter.clone().finish(true, format).ok()?;
     Some((Rows { dataset, keying: keying.into(), top: restorer.top() }, restorer.encoding(), converter))
 }

@@ -28,10 +28,8 @@ pub(crate) struct Grow {
     /// Double the partitions until there are at least N; does nothing if there are N already
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
     to: Option<u32>,
-    /// Grow even while clients of older versions do more than use single keys and locks; such an operation may fail
-    /// once
-    #[arg(long)]
-    force: bool,
+    #[arg(long = "force", hide = true)]
+    _force: bool,
 }
 
 impl Command for Grow {
@@ -50,7 +48,7 @@ impl Command for Grow {
         }
         let mut partitions = before;
         while partitions < wanted {
-            partitions = self.double(&client, partitions).await.map_err(|failure| {
+            partitions = Self::double(&client, partitions).await.map_err(|failure| {
                 if partitions > before {
                     failure.after(1, &format!("growing from {before} to {partitions} partitions"))
                 } else {
@@ -75,8 +73,8 @@ impl Command for Grow {
 }
 
 impl Grow {
-    async fn double(&self, client: &Client, partitions: u32) -> Result<u32, Failure> {
-        let grown = client.grow_from(Some(partitions), !self.force);
+    async fn double(client: &Client, partitions: u32) -> Result<u32, Failure> {
+        let grown = client.grow_from(Some(partitions));
         let reminder = async {
             tokio::time::sleep(2 * client.deadline()).await;
             note(&format!(
@@ -108,10 +106,7 @@ fn failure(error: &GrowError) -> Failure {
         GrowError::NoRoom(nodes) => {
             format!("; free disk space on {}, or raise --memory-limit there", named(nodes))
         }
-        GrowError::OlderClients(nodes) => {
-            format!(" They have asked {} within the last minute. To grow anyway, use --force.", named(nodes))
-        }
-        GrowError::TooMany | GrowError::Unfinished => String::new(),
+        GrowError::TooMany | GrowError::Unfinished | GrowError::OlderClients(_) => String::new(),
         _ => unlisted(),
     };
     Failure::other(format!("nothing was changed: {error}{advice}"))

@@ -35,19 +35,15 @@ impl LockDelay {
         }
         let delay = client.lock_delay().await;
         match &delay {
-            Ok(Some(Duration::ZERO)) => {}
-            Ok(Some(left)) => note(&format!(
+            Ok(Duration::ZERO) => {}
+            Ok(left) => note(&format!(
                 "locks wait for {}, because earlier holders may still run. A longer lease waits for its own length.\n{CURE}",
                 rounded(*left)
             )),
-            Ok(None) => note(
-                "WARNING: until `roundtable upgrade finish`, this swarm may grant a lock whose earlier holder still runs: \
-                 stop the holders",
-            ),
             Err(error) => note(&format!(
                 "locks wait for the leases of earlier holders; it is unknown how long: {error}"
             )),
         }
-        Ok(delay.unwrap_or_default())
+        Ok(delay.ok())
     }
 }

@@ -28,7 +28,7 @@ pub(crate) struct Upgrade {
 enum Sub {
     /// Raise the swarm to the level of this version, once all nodes run it
     #[command(after_help = "\
-Afterwards, an older version can't run a node on these data directories, but still works as a client. The only way \
+Afterwards, the last release can't run a node on these data directories, but still works as a client. The only way \
 back is to restore a backup from before the upgrade. If this command is interrupted, the members finish the upgrade by \
 themselves.")]
     Finish,

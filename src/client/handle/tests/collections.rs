@@ -4,7 +4,7 @@ use super::*;
 
 #[tokio::test(start_paused = true)]
 async fn a_list_has_two_ends_and_a_retried_change_is_applied_once() -> Result<(), KeyError> {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let list = net.client().list("l");
     net.script([Fault::LoseAnswer]);
     assert_eq!(
@@ -31,7 +31,7 @@ async fn a_list_has_two_ends_and_a_retried_change_is_applied_once() -> Result<()
 
 #[tokio::test(start_paused = true)]
 async fn sets_hashes_and_sorted_sets_do_what_they_say() -> Result<(), KeyError> {
-    let client = Net::new().upgraded().client();
+    let client = Net::new().client();
     let (set, hash, ranks) = (client.set("s"), client.hash("h"), client.sorted_set("z"));
     assert!(
         set.insert("").await?
@@ -64,7 +64,7 @@ async fn sets_hashes_and_sorted_sets_do_what_they_say() -> Result<(), KeyError> 
 
 #[tokio::test(start_paused = true)]
 async fn databases_are_apart_and_another_kind_is_an_error_that_names_its_key() -> Result<(), KeyError> {
-    let client = Net::new().upgraded().client();
+    let client = Net::new().client();
     let (list, third) = (client.list("l"), client.database(3).unwrap());
     list.push_back("job").await?;
     third.put("k", "v").await?;
@@ -80,7 +80,7 @@ async fn databases_are_apart_and_another_kind_is_an_error_that_names_its_key() -
 
 #[tokio::test(start_paused = true)]
 async fn workers_move_each_job_once_while_messages_are_lost() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     net.trouble(10);
     let work = async |number| {
         let client = net.client_drawing(number).with_deadline(MAX_DEADLINE);
@@ -105,7 +105,7 @@ async fn workers_move_each_job_once_while_messages_are_lost() {
 
 #[tokio::test(start_paused = true)]
 async fn an_element_that_no_caller_has_received_returns_to_its_end_of_the_list() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let jobs = net.client().list("jobs");
     for job in ["a", "b", "c"] {
         jobs.push_back(job).await.unwrap();

@@ -8,7 +8,7 @@ type Done<T = ()> = Result<T, TransactionError>;
 
 #[tokio::test(start_paused = true)]
 async fn workers_take_each_job_once_and_store_its_result_in_the_same_step() -> Done {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let client = net.client().with_deadline(MAX_DEADLINE);
     for job in 0..30_u8 {
         client.list("jobs").push_back([job]).await?;
@@ -33,7 +33,7 @@ async fn workers_take_each_job_once_and_store_its_result_in_the_same_step() -> D
 
 #[tokio::test(start_paused = true)]
 async fn an_attempt_sees_its_own_changes_and_an_error_undoes_them() -> Done {
-    let client = Net::new().upgraded().client();
+    let client = Net::new().client();
     client.put("text", "v").await?;
     client.set("old").insert("member").await?;
     let change = async |t: Attempt| -> Done {
@@ -73,7 +73,7 @@ async fn an_attempt_sees_its_own_changes_and_an_error_undoes_them() -> Done {
 
 #[tokio::test(start_paused = true)]
 async fn a_large_collection_stays_at_its_leader_and_a_change_of_it_runs_the_function_again() -> Done {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let (client, other, runs) = (net.client(), net.client_drawing(2), AtomicU8::new(0));
     for number in 0..6 {
         client.list("large").push_back(vec![number; 500_000]).await?;

@@ -34,7 +34,7 @@ async fn a_future_outlives_its_builder_and_does_nothing_until_it_is_polled() {
 
 #[tokio::test(start_paused = true)]
 async fn typed_values_are_written_only_while_the_lock_is_held() {
-    let client = Net::new().upgraded().client();
+    let client = Net::new().client();
     let guard = client.lock("a").acquire().await.unwrap();
     let prices = guard.held().json::<f64>();
     prices.put("soup", &2.5).await.unwrap();
@@ -46,7 +46,7 @@ async fn typed_values_are_written_only_while_the_lock_is_held() {
 
 #[tokio::test(start_paused = true)]
 async fn a_value_of_another_type_fails_the_whole_transaction() {
-    let client = Net::new().upgraded().client();
+    let client = Net::new().client();
     client.put("text", "soup").await.unwrap();
     let put_and_get = |number: u8, key: &'static str| {
         client.transact(move |attempt| async move {

@@ -12,7 +12,7 @@ fn keys(count: usize) -> Vec<Vec<u8>> {
 }
 
 async fn filled(partitions: u32, count: usize) -> (Net, Client) {
-    let net = Net::of(SwarmId(7), partitions).upgraded();
+    let net = Net::of(SwarmId(7), partitions);
     let client = net.client();
     futures::future::try_join_all(keys(count).into_iter().map(|key| client.put(key, "0"))).await.unwrap();
     (net, client)
@@ -43,7 +43,7 @@ async fn a_write_happens_once_whichever_attempt_meets_the_split() {
 async fn a_doubling_that_another_client_has_done_is_not_repeated() {
     let (net, client) = filled(2, 1).await;
     net.grow();
-    assert_eq!(client.grow_from(Some(2), true).await, Ok(4));
+    assert_eq!(client.grow_from(Some(2)).await, Ok(4));
 }
 
 #[tokio::test(start_paused = true)]

@@ -17,7 +17,7 @@ fn names<T, E: fmt::Display>(result: Result<T, E>, limit: &str) {
 
 /// A client of a swarm whose only partition has applied `count` operations, each of another client if `has_sessions`.
 fn filled(count: usize, has_sessions: bool, operation: impl Fn(Claim) -> Operation) -> Client {
-    let net = Net::of(SwarmId(7), 1).upgraded();
+    let net = Net::of(SwarmId(7), 1);
     let mut world = net.world();
     for number in 1..=count as u64 {
         let session = SessionId(number.into());
@@ -37,7 +37,7 @@ fn acquire(name: String, claim: Claim) -> Operation {
 
 #[tokio::test(start_paused = true)]
 async fn a_request_that_is_too_large_names_its_limit() {
-    let (client, long) = (Net::of(SwarmId(7), 1).upgraded().client(), |bytes| vec![b'x'; bytes]);
+    let (client, long) = (Net::of(SwarmId(7), 1).client(), |bytes| vec![b'x'; bytes]);
     names(client.put(long(MAX_KEY_BYTES + 1), "").await, "at most 4096");
     names(client.lock(long(MAX_KEY_BYTES + 1)).acquire().await, "at most 4096");
     names(client.subscribe(long(MAX_KEY_BYTES + 1)).await, "at most 4096");

@@ -9,7 +9,7 @@ use roundtable_core::state_machine::MAX_REMEMBERED;
 
 /// A client that knows its swarm of one partition.
 async fn connected() -> (Net, Client) {
-    let net = Net::of(SwarmId(7), 1).upgraded();
+    let net = Net::of(SwarmId(7), 1);
     let client = net.client();
     client.put("first", "").await.unwrap();
     (net, client)

@@ -26,7 +26,7 @@ async fn outage(net: &Net, behaviour: NodeBehaviour) {
 #[ignore = "slow"]
 async fn locks_registrations_and_pools_wait_through_it() {
     for behaviour in [NodeBehaviour::Refusing(Refusal::NoQuorum), NodeBehaviour::Silent] {
-        let net = Net::new().upgraded();
+        let net = Net::new();
         let client = net.client();
         let (lock, hasty, pool) = (client.lock("a"), client.lock("b"), client.shards("pool"));
         let serve = |until| {
@@ -69,7 +69,7 @@ async fn a_wait_ends_in_time() {
     let refusals = [Refusal::NoQuorum, Refusal::NotLeader { leader: None }, Refusal::Overloaded];
     for behaviour in refusals.map(NodeBehaviour::Refusing).into_iter().chain([NodeBehaviour::Silent]) {
         for wait in [200, 2_000, 5_300, 8_000].map(|ms| ms * MS) {
-            let net = Net::new().upgraded();
+            let net = Net::new();
             let client = net.client();
             let _holder = client.lock("a").acquire().await.unwrap();
             let lock = async || client.lock("a").wait(wait).acquire().await.is_err();
@@ -106,7 +106,7 @@ async fn a_wait_ends_in_time() {
 
 #[tokio::test(start_paused = true)]
 async fn a_short_wait_for_a_free_lock_outlasts_a_failover() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let lock = net.client().lock("a").wait(200 * MS);
     (1..=3)
         .for_each(|node| net.behaviour(node, NodeBehaviour::Refusing(Refusal::NotLeader { leader: None })));
@@ -119,7 +119,7 @@ async fn a_short_wait_for_a_free_lock_outlasts_a_failover() {
 
 #[tokio::test(start_paused = true)]
 async fn a_grant_whose_answer_was_lost_in_it_does_not_block_its_own_waiter() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     net.script([Fault::LoseAnswer].into_iter().chain(vec![Fault::Silence; 12]));
     let lock = net.client().lock("a").lease(10 * MAX_DEADLINE).wait(MAX_DEADLINE);
     assert!(lock.acquire().await.unwrap().is_held());
@@ -132,7 +132,7 @@ async fn each_error_says_whether_it_happened_and_whether_to_retry() {
         (NodeBehaviour::Refusing(Refusal::BadRequest(String::new())), (Outcome::NotApplied, false)),
         (NodeBehaviour::Silent, (Outcome::MayBeApplied, false)),
     ] {
-        let net = Net::new().upgraded();
+        let net = Net::new();
         let client = net.client().with_quorum_wait(Duration::MAX);
         client.view().await.unwrap();
         (1..=3).for_each(|node| net.behaviour(node, behaviour.clone()));
@@ -148,7 +148,7 @@ async fn each_error_says_whether_it_happened_and_whether_to_retry() {
 
 #[tokio::test(start_paused = true)]
 async fn so_do_the_errors_of_jobs_backups_and_admin_calls() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let (client, mut file) = (net.client(), Vec::new());
     client.backup(&mut file, |_| {}).await.unwrap();
     let errors = async || {

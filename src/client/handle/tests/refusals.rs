@@ -2,6 +2,7 @@
 
 use super::*;
 use roundtable_core::level::Level;
+use roundtable_core::state_machine::StateMachine;
 use roundtable_core::wire::{Response, RpcError};
 
 /// A node that gives these answers, the last one first.
@@ -32,14 +33,17 @@ async fn a_change_that_is_denied_after_a_lost_answer_may_have_been_made() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn released_applications_and_callers_get_the_sentence_for_an_unfinished_upgrade() {
-    let sentence = "this needs a newer level than the swarm has: start the new program on every node, then run \
-                    `roundtable upgrade finish`";
-    let (new, old) =
-        (Response::Refused(Refusal::Unfinished), Response::Refused(Refusal::BadRequest(sentence.into())));
-    assert_eq!((new.clone().at(Level::TWO), new.clone().at(Level::THREE)), (old.clone(), new.clone()));
-    assert_eq!(old.received_at(Level::TWO), new);
-    let client = client(vec![Ok(new); 2]);
-    assert_eq!(client.stop(node(1)).await, Err(Error::Refused(sentence.into())));
-    assert_eq!(client.telling_unfinished().stop(node(1)).await, Err(Error::Unfinished));
+async fn a_write_waits_for_the_floor_and_then_names_the_way_there() {
+    let net = Net::new();
+    let set_level = |level| net.world().partitions.fill(StateMachine::at(level));
+    let (client, began) = (net.client(), Instant::now());
+    set_level(Level::TWO);
+    let refused = client.register("key", "").await.map(drop).unwrap_err().to_string();
+    assert!(refused.contains("`roundtable upgrade finish` with version 0.1.10"), "{refused}");
+    assert!(began.elapsed() >= client.deadline());
+    let raise = async {
+        sleep(client.deadline() / 2).await;
+        set_level(Level::FLOOR);
+    };
+    assert!(tokio::join!(client.register("key", "").into_future(), raise).0.is_ok());
 }

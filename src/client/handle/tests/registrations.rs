@@ -12,7 +12,7 @@ async fn value(client: &Client) -> Option<String> {
 
 #[tokio::test(start_paused = true)]
 async fn a_key_keeps_its_version_until_its_guard_changes_or_drops_it() {
-    let client = Net::new().upgraded().client();
+    let client = Net::new().client();
     let mut guard = client.register("k", "a").lease(LEASE).await.unwrap();
     sleep(10 * LEASE).await;
     assert_eq!(client.get("k").await.unwrap().unwrap().version, guard.version());
@@ -23,13 +23,11 @@ async fn a_key_keeps_its_version_until_its_guard_changes_or_drops_it() {
     assert_eq!(value(&client).await, None);
     let short = client.register("k", "a").lease(MS).await.unwrap_err();
     assert_eq!(short, KeyError::new(b"k", Error::Limit(LimitError::Lease)));
-    let unfinished = Net::new().client().register("k", "a").await.unwrap_err();
-    assert!(unfinished.to_string().contains("upgrade finish"), "{unfinished}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_guard_leaves_what_another_client_wrote_and_returns_when_that_is_gone() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let (client, other) = (net.client(), net.client_drawing(2));
     let mut first = client.register("k", "first").lease(LEASE).await.unwrap();
     let second = other.register("k", "second").await.unwrap();
@@ -51,7 +49,7 @@ async fn a_guard_leaves_what_another_client_wrote_and_returns_when_that_is_gone(
 
 #[tokio::test(start_paused = true)]
 async fn a_failover_longer_than_the_lease_loses_no_key_but_a_network_partition_does() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let client = net.client();
     let mut guard = client.register("k", "a").lease(LEASE).await.unwrap();
     for is_out in [true, false, false] {
@@ -71,7 +69,7 @@ async fn a_failover_longer_than_the_lease_loses_no_key_but_a_network_partition_d
 #[tokio::test(start_paused = true)]
 #[ignore = "slow"]
 async fn ten_thousand_keys_cost_a_few_messages_a_lease() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let client = net.client();
     let all = (0..10_000).map(|number| client.register(format!("k{number}"), "").lease(LEASE).into_future());
     let guards = roundtable_core::future::try_join_all(500, all).await.unwrap();
@@ -82,7 +80,7 @@ async fn ten_thousand_keys_cost_a_few_messages_a_lease() {
 
 #[tokio::test(start_paused = true)]
 async fn keys_stay_through_a_growth_and_no_backup_brings_them_back() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let client = net.client();
     let all = (0..40).map(|number| client.register(format!("k{number}"), "").lease(LEASE).into_future());
     let guards = roundtable_core::future::try_join_all(40, all).await.unwrap();
@@ -90,7 +88,7 @@ async fn keys_stay_through_a_growth_and_no_backup_brings_them_back() {
     net.grow();
     sleep(4 * LEASE).await;
     assert_eq!(guards.iter().filter(|guard| guard.is_held()).count(), 39);
-    let (mut file, new) = (Vec::new(), Net::of(SwarmId(8), 4).upgraded().client());
+    let (mut file, new) = (Vec::new(), Net::of(SwarmId(8), 4).client());
     assert_eq!(client.backup(&mut file, |_| {}).await.unwrap().keys, 1);
     assert_eq!(new.restore(&mut Cursor::new(file), |_| {}).await.unwrap().keys, 1);
     assert_eq!(new.scan("").map_ok(|(key, _)| key).try_collect::<Vec<_>>().await.unwrap(), [b"k0"]);
@@ -100,7 +98,7 @@ async fn keys_stay_through_a_growth_and_no_backup_brings_them_back() {
 async fn a_lapsed_key_comes_back_unless_the_application_manages_that() {
     // The first outage ends before the client gives up its renewals.
     for outage in [LEASE + Duration::from_secs(1), 10 * LEASE] {
-        let net = Net::new().upgraded();
+        let net = Net::new();
         let client = net.client();
         let register = |key| client.register(key, "a").lease(LEASE);
         let (mut healed, off) = (register("k").await.unwrap(), register("off").healing(false).await.unwrap());
@@ -132,7 +130,7 @@ async fn a_lapsed_key_comes_back_unless_the_application_manages_that() {
 
 #[tokio::test(start_paused = true)]
 async fn after_a_pause_a_key_comes_back_with_the_value_that_was_set_last() {
-    let (net, ahead) = (Net::new().upgraded(), Arc::<std::sync::atomic::AtomicU64>::default());
+    let (net, ahead) = (Net::new(), Arc::<std::sync::atomic::AtomicU64>::default());
     let client = net.client_with(1, Arc::clone(&ahead));
     let mut guard = client.register("k", "a").lease(LEASE).await.unwrap();
     // The process stands still for 12 s.
@@ -145,7 +143,7 @@ async fn after_a_pause_a_key_comes_back_with_the_value_that_was_set_last() {
 
 #[tokio::test(start_paused = true)]
 async fn a_key_that_another_write_has_ended_stays_lost() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let (client, other) = (net.client(), net.client_drawing(2));
     let register = |key| client.register(key, "a").lease(LEASE);
     let (mut deleted, replaced) = (register("deleted").await.unwrap(), register("replaced").await.unwrap());

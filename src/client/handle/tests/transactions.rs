@@ -236,7 +236,7 @@ async fn a_transaction_that_is_dropped_at_any_await_leaves_no_lock_and_no_lease(
 
 #[tokio::test(start_paused = true)]
 async fn every_wait_is_short_while_clients_contend_and_cancel_and_the_swarm_grows() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let keys = ["a", "b", "c", "d", "e"];
     let work = async |seed| {
         let (client, mut rng) = (net.client_drawing(seed), StdRng::seed_from_u64(seed));

@@ -36,7 +36,7 @@ fn a_watch_and_an_observer_end_only_by_an_outage_longer_than_the_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn released_calls_pass_over_collections_and_new_ones_show_them() {
-    let client = Net::of(SwarmId(7), 1).upgraded().client();
+    let client = Net::of(SwarmId(7), 1).client();
     // More than a page.
     for list in ["a", "b", "c"] {
         client.list(list).push_back(vec![0; 600_000]).await.unwrap();
@@ -58,7 +58,7 @@ async fn released_calls_pass_over_collections_and_new_ones_show_them() {
 
 #[tokio::test(start_paused = true)]
 async fn a_value_that_does_not_parse_is_an_error_for_its_key_alone() {
-    let client = Net::of(SwarmId(7), 1).upgraded().client();
+    let client = Net::of(SwarmId(7), 1).client();
     let numbers = client.json::<u32>();
     client.put("n/a", "x").await.unwrap();
     client.list("n/b").push_back("1").await.unwrap();

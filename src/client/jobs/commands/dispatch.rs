@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 use super::journal::Entry;
 use super::queue::{Queue, Step, Task};
-use super::{CommandInput, CommandJob, CommandNotice, Journal, older, version};
+use super::{CommandInput, CommandJob, CommandNotice, Journal, version};
 use crate::blocks::{DatasetError, Placement};
 use crate::handle::Error;
 use crate::jobs::coordinator::{self, LOOK_INTERVAL, UNREACHABLE_LIMIT, linked_workers};
@@ -198,12 +198,8 @@ impl<'a> Dispatch<'a> {
         let call =
             CommandCall { job: self.journal.job, name, record, cells, limits: self.job.limits, caller };
         self.asked.spawn(boxed(async move {
-            let send = |request| client.rpc().call(node, Request::Work { swarm, request }, ANSWER_LIMIT);
-            let mut response = send(WorkRequest::Execute(call.clone())).await;
-            if matches!(response, Ok(Response::Refused(Refusal::Unfinished))) {
-                response = send(older::request(call)).await;
-            }
-            Answer::Ran(node, task, response.into())
+            let request = Request::Work { swarm, request: WorkRequest::Execute(call) };
+            Answer::Ran(node, task, client.rpc().call(node, request, ANSWER_LIMIT).await.into())
         }));
     }
 
@@ -221,7 +217,7 @@ impl<'a> Dispatch<'a> {
             // It may have just started.
             Answer::Capacity(node, None, _) => self.queue.pause(node, now),
             Answer::Ran(node, task, response) => match *response {
-                Ok(Response::Work(response)) => match older::response(response) {
+                Ok(Response::Work(response)) => match response {
                     WorkResponse::Executed(end) => self.settle(node, task, *end, linked).await?,
                     WorkResponse::Busy => self.queue.returned(node, task),
                     WorkResponse::Failed(error) => self.lose(node, task, &error),

@@ -10,7 +10,6 @@
 mod dispatch;
 mod input;
 mod journal;
-mod older;
 mod queue;
 #[cfg(test)]
 mod tests;

@@ -128,7 +128,7 @@ proptest! {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
         let [single, batched] = [false, true].map(|in_batches| {
             runtime.block_on(async {
-                let net = Net::of(SwarmId(7), 2).upgraded();
+                let net = Net::of(SwarmId(7), 2);
                 if has_faults && in_batches {
                     net.trouble(5);
                 }
@@ -140,28 +140,23 @@ proptest! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn thousands_of_keys_take_few_requests_also_at_an_older_level() {
-    for is_older in [false, true] {
-        let net = Net::new();
-        if is_older {
-            net.refuse_level_six();
-        }
-        let client = net.client();
-        client.put("kez", "stays").await.unwrap();
-        assert_eq!(client.put_many(pairs(6000)).await, Ok(6000));
-        assert_eq!(count_keys(&net), 6001);
-        assert_eq!(client.delete_prefix("key/").await, Ok(6000));
-        assert_eq!(count_keys(&net), 1);
-        // Each of the two jobs begins with a few rounds of short batches.
-        assert!(net.asked() < 200, "{}", net.asked());
-    }
+async fn thousands_of_keys_take_few_requests() {
+    let net = Net::new();
+    let client = net.client();
+    client.put("kez", "stays").await.unwrap();
+    assert_eq!(client.put_many(pairs(6000)).await, Ok(6000));
+    assert_eq!(count_keys(&net), 6001);
+    assert_eq!(client.delete_prefix("key/").await, Ok(6000));
+    assert_eq!(count_keys(&net), 1);
+    // Each of the two jobs begins with a few rounds of short batches.
+    assert!(net.asked() < 200, "{}", net.asked());
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_batches_after_a_split_go_to_the_halves() {
     let (net, client) = one_partition();
-    client.put("other", "").await.unwrap();
-    let (net, before) = (net.upgraded(), 1);
+    client.delete("other").await.unwrap();
+    let before = 1;
     net.grow();
     assert_eq!(client.put_many(pairs(3000)).await, Ok(3000));
     assert!(net.asked() - before < 10, "{}", net.asked());

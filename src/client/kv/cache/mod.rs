@@ -27,8 +27,6 @@ use roundtable_core::wire::{Consistency, Request, Response, Rpc};
 
 /// After this time without an answer, a cache gives up its leases at a node. They have lapsed long before.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a cache asks for no grants after a leader didn't know the request.
-const OLDER_LEADER_PAUSE: Duration = Duration::from_secs(10);
 
 /// What the cache of [`Client::cached`] has done so far.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -51,7 +49,6 @@ pub(crate) struct ReadCache {
     keys: CachedKeys,
     leases: CacheLeases,
     stats: CacheStats,
-    asks_from: Timestamp,
 }
 
 /// How to answer a read.
@@ -78,7 +75,7 @@ impl ReadCache {
         if let Some((_, (_, renew_at))) = found {
             return (CacheLookup::Plain, renew_at);
         }
-        let read = self.keys.expect_grant(id).filter(|_| self.asks_from <= now);
+        let read = self.keys.expect_grant(id);
         self.evict();
         let ask = |read| CacheLookup::Ask(Query::GetCached { key: key.clone(), holder: self.holder, read });
         (read.map_or(CacheLookup::Plain, ask), None)
@@ -178,7 +175,6 @@ impl<R: Rpc> Client<R> {
             keys: CachedKeys::new(bytes),
             leases: CacheLeases::default(),
             stats: CacheStats::default(),
-            asks_from: Timestamp::ZERO,
         };
         self.with(|options| options.cache = (bytes > 0).then(|| Arc::new(Mutex::new(cache))))
     }
@@ -231,18 +227,11 @@ impl Client {
     ) -> Boxed<'a, Result<Option<Entry>, Error>> {
         boxed(async move {
             if let Some(query @ Query::GetCached { read, .. }) = asking {
-                match self.of_all_kinds().telling_unfinished().read(query).await {
-                    Ok(answer) => {
-                        let entry = lock(cache).note_answer(key, Some(read), answer, asked)?;
-                        // The queries differ in what they say of collections.
-                        if keys::is_plain(entry.as_ref()) {
-                            return Ok(entry);
-                        }
-                    }
-                    Err(Error::Unfinished | Error::Refused(_)) => {
-                        lock(cache).asks_from = asked + OLDER_LEADER_PAUSE;
-                    }
-                    Err(error) => return Err(error),
+                let answer = self.of_all_kinds().read(query).await?;
+                let entry = lock(cache).note_answer(key, Some(read), answer, asked)?;
+                // The queries differ in what they say of collections.
+                if keys::is_plain(entry.as_ref()) {
+                    return Ok(entry);
                 }
                 self.options.deadline = (asked + self.deadline()).since(self.now());
             }

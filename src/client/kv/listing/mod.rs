@@ -15,7 +15,6 @@ mod sorted;
 #[cfg(test)]
 mod tests;
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::Semaphore;
@@ -38,8 +37,6 @@ use roundtable_core::time::Timestamp;
 /// The first pages of all partitions together, for a caller that takes them as they come. They need no budget, and most
 /// prefixes have no more.
 const FIRST_PAGES_BYTES: usize = 64 * 1024;
-/// The assumed size of an entry of a released node, until one is known.
-const GUESSED_BYTES: usize = 1024;
 
 /// Where the list of one partition goes on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -105,21 +102,18 @@ pub(crate) struct Lister {
     /// The bytes of those pages, on their way or held.
     tally: Tally,
     progress: Mutex<Progress>,
-    /// A node has refused [`Query::List`].
-    meets_released: AtomicBool,
 }
 
 impl Lister {
     pub(crate) fn new(client: &Client, prefix: Vec<u8>, with_values: bool, budget: ListBudget) -> Self {
         Self {
-            client: client.of_all_kinds().telling_unfinished(),
+            client: client.of_all_kinds(),
             prefix,
             with_values,
             budget,
             waiting_page: Semaphore::new(1).into(),
             tally: Tally::default(),
             progress: Mutex::default(),
-            meets_released: AtomicBool::new(false),
         }
     }
 
@@ -209,22 +203,13 @@ impl Lister {
         rest: &Rest,
         size: PageSize,
     ) -> Result<Page, Error> {
-        if self.meets_released.load(Ordering::Relaxed) {
-            return self.page_of_released(client, partition, rest, size).await;
-        }
         let prefix = self.prefix.clone();
         let after = rest.after.clone();
         let with_values = self.with_values;
-        let (entries, next) =
-            match client.read_at(partition, Query::List { prefix, after, size, with_values }).await {
-                Ok(Answer::Listed { entries, next }) => (entries, next),
-                Ok(_) => return Err(unexpected()),
-                Err(Error::Unfinished) => {
-                    self.meets_released.store(true, Ordering::Relaxed);
-                    return self.page_of_released(client, partition, rest, size).await;
-                }
-                Err(error) => return Err(error),
-            };
+        let query = Query::List { prefix, after, size, with_values };
+        let Answer::Listed { entries, next } = client.read_at(partition, query).await? else {
+            return Err(unexpected());
+        };
         // A page that makes no progress would be requested forever.
         let is_stuck = match (entries.first(), &next) {
             (Some((first, _)), _) => first[..] <= rest.after[..],
@@ -242,30 +227,11 @@ impl Lister {
         });
         Ok(Page { entries, rest, room: None })
     }
-
-    /// Before level 6, a node limits a page only by its number of entries, always sends values, and doesn't name the next key.
-    async fn page_of_released(
-        &self,
-        client: &Client,
-        partition: PartitionRef,
-        rest: &Rest,
-        size: PageSize,
-    ) -> Result<Page, Error> {
-        let each = if rest.next_bytes == 0 { GUESSED_BYTES } else { rest.next_bytes };
-        let limit = PageSize::new(size.bytes as usize / each, 0).entries.min(size.entries).max(1);
-        let (entries, more) = client.page_of(partition, &self.prefix, &rest.after, limit).await?;
-        let rest = entries.last().filter(|_| more).map(|(last, _)| Rest {
-            after: last.clone(),
-            next: [last, &[0][..]].concat(),
-            next_bytes: entries.iter().map(bytes_of).sum::<usize>() / entries.len(),
-        });
-        Ok(Page { entries, rest, room: None })
-    }
 }
 
 impl Client {
-    /// The next keys of one partition that begin with `prefix`, in order, and whether more follow; from a node of any
-    /// level. Passes over envelopes, unless the client takes them. Only the last page can be empty.
+    /// The next keys of one partition that begin with `prefix`, in order, and whether more follow.
+    /// Passes over envelopes, unless the client takes them. Only the last page can be empty.
     #[doc(hidden)]
     pub async fn page_of(
         &self,

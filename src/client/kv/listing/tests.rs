@@ -79,15 +79,6 @@ async fn a_scan_begins_small_names_need_no_values_and_all_keys_need_few_rounds()
 }
 
 #[tokio::test(start_paused = true)]
-async fn released_nodes_are_listed_and_watched() {
-    let (net, client) = filled(3000, plain, 1000).await;
-    net.refuse_level_six();
-    assert!(cost(&net, first(100), 100, plain).await.0 < 300_000);
-    assert!(cost(&net, ListOptions { names_only: true, ..first(3000) }, 3000, plain).await.1 <= 5);
-    assert_eq!(listed(Watcher::new(client, b"key".into(), false)).await, 3000);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_key_that_appears_behind_a_listing_does_not_break_its_order() {
     let (_net, client) = filled(400, |number| plain(2 * number), 20_000).await;
     let mut keys = client.scan("key").map(|found| found.unwrap().0);

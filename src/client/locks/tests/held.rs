@@ -6,9 +6,8 @@ use crate::handle::Error;
 use crate::handle::testing::{MS, Net};
 use crate::transactions::TransactionError;
 use roundtable_core::id::SwarmId;
-use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, finds_in_time};
-use roundtable_core::state_machine::{Condition, StateMachine};
+use roundtable_core::state_machine::Condition;
 
 /// Keys with the lock's tag, and in other partitions.
 const PAIRS: [[&str; 2]; 3] = [["{l}a", "{l}b"], ["{l}c", "d"], ["e", "f"]];
@@ -20,11 +19,8 @@ fn with_tags() -> Net {
 #[test]
 fn a_write_commits_only_while_its_grant_holds_the_lock() {
     finds_in_time(Mutation::LostHolderWrites, async || {
-        for (level, [a, b]) in
-            [Level::FOUR, Level::FIVE].into_iter().flat_map(|it| PAIRS.map(|keys| (it, keys)))
-        {
+        for [a, b] in PAIRS {
             let net = with_tags();
-            net.world().partitions.fill(StateMachine::at(level));
             let client = net.client();
             let first = client.lock("{l}").acquire().await.unwrap();
             let held = first.held();
@@ -56,7 +52,6 @@ fn a_write_commits_only_while_its_grant_holds_the_lock() {
 async fn a_write_under_a_lock_fences_earlier_tokens() {
     for [a, b] in PAIRS {
         let net = with_tags();
-        net.world().partitions.fill(StateMachine::at(Level::SIX));
         let client = net.client();
         let first = client.lock("{l}").acquire().await.unwrap();
         let earlier = first.token();
@@ -77,7 +72,7 @@ async fn a_write_under_a_lock_fences_earlier_tokens() {
 
 #[tokio::test(start_paused = true)]
 async fn the_next_holder_reads_every_write_that_commits() {
-    let net = with_tags().upgraded();
+    let net = with_tags();
     let (one, other) = (net.client_drawing(1), net.client_drawing(2));
     // Any step of a write may now come late.
     net.hesitate(3);
@@ -98,7 +93,7 @@ async fn the_next_holder_reads_every_write_that_commits() {
 
 #[tokio::test(start_paused = true)]
 async fn a_write_with_the_tag_of_its_lock_is_one_log_entry() {
-    let net = with_tags().upgraded();
+    let net = with_tags();
     let guard = net.client().lock("{l}").acquire().await.unwrap();
     let index = net.world().index;
     let asked = net.asked();

@@ -385,7 +385,7 @@ async fn all_locks_are_listed() {
 #[tokio::test(start_paused = true)]
 #[ignore = "slow"]
 async fn a_waiter_has_a_short_lease_until_it_has_collected_its_grant() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let (one, other) = (net.client_drawing(1), net.client_drawing(2));
     let (first, long) = (take(&one, "a").await, other.lock("a").lease(200 * LEASE));
     let (guard, released) = tokio::join!(long.acquire(), async {
@@ -412,7 +412,7 @@ async fn a_waiter_keeps_its_position_although_answers_to_its_request_are_lost() 
 
 #[tokio::test(start_paused = true)]
 async fn a_dropped_guard_of_any_kind_does_not_refuse_its_own_client() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let one = net.client_drawing(1);
     net.hesitate(2);
     for _ in 0..20 {

@@ -19,11 +19,7 @@ pub(crate) enum Action {
     /// A query.
     Read { target: Target, query: Query },
     /// The start of an export of a partition, for a backup.
-    Export {
-        partition: PartitionRef,
-        /// Whether the export has all databases, which needs nodes of level 2.
-        is_whole: bool,
-    },
+    Export { partition: PartitionRef },
     /// A wait for a change. [`Wait`](super::Wait) runs it.
     Wait { target: Target, state: WaitState },
 }

@@ -93,7 +93,7 @@ enum NextStep {
     Fail(Error),
     /// Retry at once, at another node.
     OtherNode,
-    /// Retry at once, because the partition, its leader or the form of the request has changed.
+    /// Retry at once, because the partition or its leader has changed.
     Reroute,
     /// Retry after a backoff.
     BackOff,
@@ -352,8 +352,7 @@ impl<'a> Call<'a> {
                 let consistency = self.options.consistency;
                 Request::Read { swarm, partition, consistency, query: query.clone(), forwarded }
             }
-            Action::Export { is_whole: true, .. } => Request::ExportAll { swarm, partition, forwarded },
-            Action::Export { is_whole: false, .. } => Request::Export { swarm, partition, forwarded },
+            Action::Export { .. } => Request::ExportAll { swarm, partition, forwarded },
             Action::Wait { state, .. } => return state.request(target, remaining),
         };
         (request, remaining.min(self.retries.attempt_timeout))

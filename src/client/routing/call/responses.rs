@@ -151,15 +151,11 @@ impl Call<'_> {
             }
             // Only a request for a piece of an export gets this refusal.
             Refusal::NoExport => NextStep::Fail(unexpected()),
+            // The partition is about to be raised to the floor.
             Refusal::Unfinished => {
-                // The write keeps its sequence number: a newer leader may have applied an earlier attempt.
-                if let Action::Write(operation) = &mut self.action
-                    && operation.make_plain_put()
-                {
-                    return NextStep::Reroute;
-                }
-                router.mark_stale(partition.swarm);
-                NextStep::Fail(self.options.unfinished())
+                self.retries.last_error = Error::below_floor();
+                self.outage.clear();
+                NextStep::BackOff
             }
             Refusal::BadRequest(reason) => {
                 // The view may be the cause, so the next call requests a new one.

@@ -13,7 +13,6 @@ use super::rows::Row;
 use super::{layout, shown};
 use crate::batch::sort::{Key, KeyError};
 use crate::codec::at_most;
-use crate::level::Level;
 
 /// Most parts of a key that nodes make.
 pub(super) const MAX_PARTS: usize = 8;
@@ -141,18 +140,6 @@ impl Part {
         let is_narrow =
             !matches!(self.key, Key::Fields { first, last } if last.abs_diff(first) as usize >= MAX_COLUMNS);
         self.key.is_sound() && self.is_seen && (is_narrow || self.compare.is_text())
-    }
-
-    /// The level of the nodes that may make it. Those of level 2 know no dates, and fewer notations of numbers. They give
-    /// up at such a number, unless the column has text already: then they would count it as text.
-    pub(super) fn level(&self) -> Level {
-        if matches!(self.compare, Compare::JoinedDates(_)) {
-            Level::FOUR
-        } else if matches!(self.compare, Compare::Dates(_)) || self.strays.is_some() {
-            Level::THREE
-        } else {
-            Level::TWO
-        }
     }
 
     /// The first of its columns, counted from 0.

@@ -15,7 +15,6 @@ use super::{Converter, Purpose, Reading};
 use crate::batch::dataset::Format;
 use crate::batch::sort::{Order, Position, Sample};
 use crate::codec::at_most;
-use crate::level::Level;
 
 /// How a node makes the sort keys of rows, and removes them again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,11 +59,6 @@ impl Keying {
     /// Whether it is within the limits. Check this if it comes from another process.
     pub fn is_sound(&self) -> bool {
         self.parts.len() <= MAX_PARTS && self.parts.iter().all(Part::is_sound)
-    }
-
-    /// The level of the nodes that make these keys rightly.
-    pub fn level(&self) -> Level {
-        self.parts.iter().map(Part::level).fold(Level::TWO, Level::max)
     }
 
     /// The order of the converted records, which have the format [`Format::Records`].

@@ -4,7 +4,6 @@ use rand::{RngExt as _, SeedableRng as _};
 use super::rows::{Cut, LineEnd, READ_BYTES, Rows, Syntax};
 use super::*;
 use crate::batch::sort::{InputBlock, Key, Merge, Order, sort_into_run, splitters};
-use crate::level::Level;
 use crate::seeds::seeds;
 use crate::text::Encoder;
 use crate::text::testing::saved;
@@ -382,15 +381,6 @@ fn tabs_in_lines_separate_named_columns_or_get_a_note() {
 }
 
 #[test]
-fn only_nodes_of_level_3_get_dates_or_numbers_among_text() {
-    let level = |by: &str| {
-        let mut converter = Converter::new(CSV, SORT, vec![by.parse().unwrap()]);
-        converter.keying(Format::Csv, &b"a,1,2024-01-31\n"[..]).unwrap().level()
-    };
-    assert_eq!(["1", "2:g", "1:g", "3:d"].map(level), [Level::TWO, Level::TWO, Level::THREE, Level::THREE]);
-}
-
-#[test]
 fn the_separator_and_the_header_are_found() {
     for (reading, by, text, expected) in [
         (CSV, "2:n", "a;30,1\nb;4,9\n", "b;4,9\na;30,1\n"),
@@ -717,6 +707,4 @@ fn logs_are_sorted_by_their_times() {
     }
     let (_, notes) = run(LINES, SORT, "1-3:d", &[b"Jul  1 09:00:55\n"]).unwrap();
     assert!(notes.starts_with("dates without a year"), "{notes}");
-    let mut converter = Converter::new(LINES, SORT, vec!["1-2:d".parse().unwrap()]);
-    assert_eq!(converter.keying(Format::Lines, &b"2024-01-05 9:30\n"[..]).unwrap().level(), Level::FOUR);
 }

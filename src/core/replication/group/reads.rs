@@ -86,9 +86,8 @@ impl LeaderState {
         let mut changes = |wanted, after| self.watch_changes(request, wanted, after, raw, machine, cx);
         match watch {
             Watch::Prefix { prefix, after } => changes(EventInterest::Keys(prefix), after),
-            Watch::Events { after } => changes(EventInterest::Events, after),
             Watch::AllEvents { after } => changes(EventInterest::AllEvents, after),
-            Watch::Lease(_) | Watch::EndLease { .. } | Watch::Turn { .. } => {
+            Watch::Lease(_) | Watch::EndLease { .. } => {
                 self.ask_key_lease(request, &watch, raw, machine, cx);
             }
             Watch::Elements { key, want, place } => {

@@ -69,10 +69,7 @@ impl RecentEvents {
 
     fn after(&self, after: u64, wanted: &EventInterest) -> Vec<(Key, KeyEvent)> {
         let first = self.log.partition_point(|(index, ..)| *index <= after);
-        // Clients that ask only for the first database may be older than the events of collections.
-        let knows =
-            |event: KeyEvent| matches!(wanted, EventInterest::AllEvents) || !event.level().has_collections();
-        let later = self.log.range(first..).filter(|(_, key, event)| wanted.concerns(key) && knows(*event));
+        let later = self.log.range(first..).filter(|(_, key, _)| wanted.concerns(key));
         later.map(|(_, key, event)| (key.clone(), *event)).collect()
     }
 }
@@ -82,8 +79,6 @@ impl RecentEvents {
 pub(super) enum EventInterest {
     /// The state of the keys with this prefix.
     Keys(Vec<u8>),
-    /// What happens to any key of the first database.
-    Events,
     /// What happens in any database.
     AllEvents,
 }
@@ -93,7 +88,7 @@ impl EventInterest {
     fn begin(&self, position: Position) -> Answer {
         match self {
             Self::Keys(_) => Answer::Changes { position, changes: None },
-            Self::Events | Self::AllEvents => Answer::Events { position, events: Vec::new() },
+            Self::AllEvents => Answer::Events { position, events: Vec::new() },
         }
     }
 
@@ -104,7 +99,6 @@ impl EventInterest {
     fn concerns(&self, key: &Key) -> bool {
         match self {
             Self::Keys(prefix) => key.is_plain() && key.name.starts_with(prefix),
-            Self::Events => key.is_plain(),
             Self::AllEvents => true,
         }
     }
@@ -176,10 +170,8 @@ impl RecentChanges {
                 let position = Position { index, ..now };
                 (!changes.is_empty()).then_some(Answer::Changes { position, changes: Some(changes) })
             }
-            EventInterest::Events | EventInterest::AllEvents if after < self.events.from => {
-                Some(wanted.begin(now))
-            }
-            EventInterest::Events | EventInterest::AllEvents => {
+            EventInterest::AllEvents if after < self.events.from => Some(wanted.begin(now)),
+            EventInterest::AllEvents => {
                 let events = self.events.after(after, wanted);
                 (!events.is_empty()).then_some(Answer::Events { position: now, events })
             }

@@ -1,4 +1,4 @@
-//! Leases on keys and partitions, and the single-key leases of released clients.
+//! Leases on keys and partitions.
 
 use super::sim::{Sim, ms};
 use super::{P, cluster};
@@ -10,9 +10,11 @@ use crate::state_machine::{
     Query, Reply, Transacted, TransactionId, Watch,
 };
 
-/// Asks for a lease on the key, or ends it.
+/// Asks for a lease of one second on the key, or ends it.
 fn ask(sim: &mut Sim, at: NodeId, holder: u32, is_over: bool) -> u64 {
-    watch(sim, at, Watch::Turn { key: b"key".to_vec(), turn: holder, is_over })
+    let scope = LeaseScope::Keys(vec![(b"key".to_vec().into(), LeaseMode::Exclusive)]);
+    let lease = Watch::Lease(LeaseRequest { holder, rank: None, duration_ms: 1000, scope });
+    watch(sim, at, if is_over { Watch::EndLease { holder } } else { lease })
 }
 
 fn watch(sim: &mut Sim, at: NodeId, watch: Watch) -> u64 {
@@ -49,7 +51,7 @@ fn is_refused(outcome: &Outcome) -> bool {
 }
 
 fn has_lease(sim: &Sim, request: u64) -> bool {
-    matches!(sim.outcomes.get(&request), Some(Outcome::Answer { answer: Answer::Turn, .. }))
+    matches!(sim.outcomes.get(&request), Some(Outcome::Answer { answer: Answer::Lease { .. }, .. }))
 }
 
 #[test]
@@ -61,12 +63,7 @@ fn clients_change_a_key_in_the_order_in_which_they_asked() {
     assert!(has_lease(&sim, first) && !has_lease(&sim, second) && !has_lease(&sim, third));
     assert!(is_refused(&change(&mut sim, leader, 3)));
     assert!(is_refused(&change(&mut sim, leader, 9)), "one that has not asked");
-    assert!(is_committed(&change(&mut sim, leader, 0)), "one that takes no leases");
     assert!(is_committed(&change(&mut sim, leader, 1)));
-    assert!(!has_lease(&sim, second));
-    ask(&mut sim, leader, 2, true);
-    assert!(!has_lease(&sim, second), "it is not its lease that ends");
-    ask(&mut sim, leader, 1, true);
     assert!(has_lease(&sim, second) && !has_lease(&sim, third));
     assert!(is_refused(&change(&mut sim, leader, 1)));
     ask(&mut sim, leader, 2, true);
@@ -131,7 +128,6 @@ fn a_plain_write_waits_for_one_lease_and_not_for_long() {
     let [held, other] = ["key", "other"].map(|key| write(&mut sim, leader, increment(key)));
     assert_eq!((sum(&sim, held), sum(&sim, other)), (None, Some(1)));
     assert!(is_committed(&change(&mut sim, leader, 1)));
-    ask(&mut sim, leader, 1, true);
     assert!(has_lease(&sim, second));
     assert_eq!(sum(&sim, held), Some(2));
     let held = write(&mut sim, leader, increment("key"));
@@ -186,7 +182,7 @@ fn granted(sim: &Sim, request: u64) -> Option<PartitionMark> {
 }
 
 #[test]
-fn readers_writes_and_both_kinds_of_leases_share_one_queue() {
+fn readers_writes_and_leases_share_one_queue() {
     let (mut sim, at) = led();
     let readers = [1, 2].map(|holder| lease(&mut sim, at, holder, None, LeaseMode::Shared));
     let queue = [

@@ -143,7 +143,7 @@ fn no_read_sees_a_transaction_between_two_pieces() {
         });
         assert_eq!(seen.collect::<BTreeSet<_>>(), [0, KEYS.into()].into());
         assert!(
-            matches!(staging.outcome(watch), Outcome::Answer { answer, .. } if keys_in(&answer) == KEYS.into())
+            matches!(staging.outcome(watch), Outcome::Answer { answer, .. } if keys_in(&answer) == u64::from(KEYS))
         );
     });
 }

@@ -106,7 +106,7 @@ fn changes_of_other_keys_never_make_a_watcher_list_again() {
 
 /// The next events after a position.
 fn events(sim: &mut Sim, at: NodeId, after: Option<Position>) -> (Position, Vec<(String, KeyEvent)>) {
-    events_of(sim, at, Watch::Events { after })
+    events_of(sim, at, Watch::AllEvents { after })
 }
 
 fn events_of(sim: &mut Sim, at: NodeId, watch: Watch) -> (Position, Vec<(String, KeyEvent)>) {

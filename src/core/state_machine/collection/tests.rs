@@ -155,7 +155,7 @@ fn a_large_collection_expires_and_its_memory_is_counted_until_then() {
     }
     state.time = PartitionTime(10);
     apply(&mut state, None, Operation::Advance);
-    assert_eq!((state.len(), state.memory(), state.level_of_contents()), (0, 0, Level::ONE));
+    assert_eq!((state.len(), state.memory()), (0, 0));
 }
 
 #[test]
@@ -179,13 +179,12 @@ fn binaries_of_level_1_read_change_and_back_up_a_hash_until_it_has_more_than_a_m
             && strings(&entry.value).count() == 200
     );
     let export = StateMachine::restore(&state.export().next_piece(usize::MAX)).unwrap();
-    assert_eq!((export.level(), get(&export, "h")), (Level::ONE, get(&state, "h")));
+    assert_eq!((export.level(), get(&export, "h")), (Level::TWO, get(&state, "h")));
 
     for number in 100..110 {
         edit(&mut state, "h", add(Kind::Hash, number, 10_000));
     }
     assert!(get(&state, "h").unreadable().is_some_and(|why| why.contains("hash of more than 1 MiB")));
-    assert_eq!(state.level_of_contents(), Level::TWO);
     let Answer::Entry(Some(entry)) = get(&state, "h") else { panic!("absent") };
     assert!(matches!(
         AnyEntry::from(entry),

@@ -129,8 +129,6 @@ pub(super) struct KeyMap {
     fenced: usize,
     /// Number of keys whose value is no string.
     typed: usize,
-    /// Number of keys whose value binaries of level 1 cannot read.
-    newer: usize,
     /// How many keys were created, by their checksums; empty: none. Not replicated: it counts from the last snapshot on.
     created: Vec<u32>,
     /// Copies of the keys while a split is prepared. Not replicated.
@@ -201,11 +199,6 @@ impl KeyMap {
         self.typed
     }
 
-    /// Number of keys whose value binaries of level 1 cannot read.
-    pub(super) fn newer(&self) -> usize {
-        self.newer
-    }
-
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -215,7 +208,6 @@ impl KeyMap {
             halves.note(key, Some(slot));
         }
         self.bytes += key.len() + slot.bytes();
-        self.newer += usize::from(slot.needs_collections());
         self.with_expiry += usize::from(slot.expiry.is_some());
         self.fenced += usize::from(slot.token.is_some());
         self.typed += usize::from(slot.kind != Kind::String);
@@ -259,7 +251,6 @@ impl KeyMap {
     fn forget(&mut self, key: &[u8], item: PackedItem) {
         let old = item.slot();
         self.bytes -= key.len() + old.bytes();
-        self.newer -= usize::from(old.needs_collections());
         self.with_expiry -= usize::from(old.expiry.is_some());
         self.fenced -= usize::from(old.token.is_some());
         self.typed -= usize::from(old.kind != Kind::String);

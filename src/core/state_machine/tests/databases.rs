@@ -70,12 +70,9 @@ fn snapshots_and_exports_hold_keys_tokens_and_locks_of_any_database() {
     let fenced = || Operation::Transact { part: part(key.clone(), Some(99), Some(FencingToken(5))) };
     let flush = Operation::Flush { key: b"k".to_vec(), database: Some(key.database) };
     let prepare = Operation::Prepare { id, part: part(key.clone(), None, None) };
-    for (operations, level) in [
-        (vec![put(key.clone()), flush.clone()], Level::ONE),
-        (vec![fenced()], Level::TWO),
-        (vec![fenced(), flush], Level::TWO),
-        (vec![prepare], Level::TWO),
-    ] {
+    for operations in
+        [vec![put(key.clone()), flush.clone()], vec![fenced()], vec![fenced(), flush], vec![prepare]]
+    {
         let mut partition = with(&[0]);
         for operation in operations {
             partition.run(operation);
@@ -83,7 +80,7 @@ fn snapshots_and_exports_hold_keys_tokens_and_locks_of_any_database() {
         let state = &partition.state;
         assert_eq!(&StateMachine::restore(&state.snapshot()).unwrap(), state);
         let export = StateMachine::restore(&state.export().next_piece(usize::MAX)).unwrap();
-        assert_eq!(export, StateMachine { level, ..state.clone() });
+        assert_eq!(&export, state);
         let mut restored = with(&[]);
         restored.run(Operation::Import { backup: 1, number: 0, items: export.imports().collect() });
         assert_eq!(used(&restored.state), used(state));

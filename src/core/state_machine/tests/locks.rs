@@ -46,10 +46,7 @@ impl Partition {
     }
 
     fn state_of(&self, number: u64) -> ClaimState {
-        match self.state.query(&Query::Claim { name: "lock".into(), claim: claim(number) }) {
-            Answer::Claim(state) => state,
-            other => panic!("{other:?}"),
-        }
+        self.state.locks.claim_state(b"lock", claim(number))
     }
 
     fn holders(&self, name: &str) -> Vec<u64> {

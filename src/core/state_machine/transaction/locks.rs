@@ -11,7 +11,6 @@ use std::sync::Arc;
 use super::{Change, Condition, Part, TransactionId};
 use crate::id::Version;
 use crate::invariant::{Checked, ensure};
-use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::{Key, LeaseMode};
 
@@ -39,12 +38,6 @@ pub(in crate::state_machine) struct Prepared {
 }
 
 impl Prepared {
-    /// The level that a binary needs to read it.
-    pub(in crate::state_machine) fn level(&self) -> Level {
-        let own = if self.pieces.len() == 1 && self.commits.is_none() { Level::ONE } else { Level::THREE };
-        self.pieces.iter().map(|piece| piece.level()).fold(own, Level::max)
-    }
-
     pub(in crate::state_machine) fn changes(&self) -> impl Iterator<Item = &(Key, Change)> {
         self.pieces.iter().flat_map(|piece| &piece.changes)
     }

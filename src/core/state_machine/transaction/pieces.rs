@@ -302,7 +302,7 @@ mod tests {
         for piece in part.into_pieces(1) {
             [lock, _] = [lock; 2].map(|after| stage(&mut state, after, &piece));
         }
-        assert_eq!((state.len(), state.level_of_contents()), (0, Level::THREE));
+        assert_eq!(state.len(), 0);
         assert!(commit(&mut state, lock) && commit(&mut state, lock));
         while state.outline(&"list".into()).is_none_or(|list| list.length < 7) {
             assert_eq!(state.read(&Query::GetIn { key: "list".into() }, state.time), None);

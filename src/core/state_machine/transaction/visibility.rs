@@ -36,7 +36,7 @@ impl StateMachine {
             | Query::Sizes
             | Query::Contents => true,
             Query::Lock { .. }
-            | Query::Claim { .. }
+            | Query::Claim(_)
             | Query::Locks { .. }
             | Query::Dataset { .. }
             | Query::Datasets { .. }

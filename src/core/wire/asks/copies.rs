@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 use super::{Ask, Member};
 use crate::codec::at_most;
 use crate::id::{PartitionId, SwarmId};
-use crate::level::Level;
 use crate::replication::ReplicaCopy;
 use crate::ring::MAX_PARTITIONS;
 use crate::time::Timestamp;
@@ -26,7 +25,6 @@ pub struct ReplicaCopies(
 
 impl Ask for ListCopies {
     type Answer = ReplicaCopies;
-    const LEVEL: Level = Level::THREE;
 
     fn answer(self, member: &mut impl Member, _: Timestamp) -> Result<ReplicaCopies, Refusal> {
         member.copies(self.swarm)
@@ -48,7 +46,6 @@ pub struct ExportCopy {
 
 impl Ask for ExportCopy {
     type Answer = u64;
-    const LEVEL: Level = Level::THREE;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<u64, Refusal> {
         member.export_copy(self, now)

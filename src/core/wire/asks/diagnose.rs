@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use super::{Ask, MAX_SHOWN_MEMBERS, Member};
 use crate::codec::at_most;
 use crate::id::{NodeId, SwarmId};
-use crate::level::Level;
 use crate::time::Timestamp;
 use crate::wire::Refusal;
 
@@ -20,7 +19,6 @@ pub struct Diagnose;
 
 impl Ask for Diagnose {
     type Answer = Diagnosis;
-    const LEVEL: Level = Level::THREE;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<Diagnosis, Refusal> {
         Ok(member.diagnose(now))

@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Ask, Member, SwarmView};
 use crate::id::SwarmId;
-use crate::level::Level;
 use crate::ring::Growth;
 use crate::time::Timestamp;
 use crate::wire::Refusal;
@@ -15,7 +14,6 @@ pub struct Routes;
 
 impl Ask for Routes {
     type Answer = (SwarmView, Growth);
-    const LEVEL: Level = Level::TWO;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<(SwarmView, Growth), Refusal> {
         Ok((member.view(now)?, member.growth()))
@@ -34,7 +32,6 @@ pub struct Grow {
 impl Ask for Grow {
     type Answer = ();
     const CHANGES: bool = true;
-    const LEVEL: Level = Level::TWO;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<(), Refusal> {
         member.grow(self.swarm, self.depth, now)

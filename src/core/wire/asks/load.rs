@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Ask, Latency, Member};
-use crate::level::Level;
 use crate::state_machine::MemoryParts;
 use crate::time::Timestamp;
 use crate::wire::Refusal;
@@ -14,7 +13,6 @@ pub struct GetLoad;
 
 impl Ask for GetLoad {
     type Answer = Box<NodeLoad>;
-    const LEVEL: Level = Level::SIX;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<Box<NodeLoad>, Refusal> {
         Ok(Box::new(member.load(now)))

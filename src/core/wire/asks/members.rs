@@ -9,7 +9,6 @@ use super::{Ask, Labels, MAX_SHOWN_MEMBERS, Member, NodeName};
 use crate::codec::{at_most, encode};
 use crate::gossip::MAX_ADDRESSES;
 use crate::id::NodeId;
-use crate::level::Level;
 use crate::time::Timestamp;
 use crate::wire::Refusal;
 
@@ -42,7 +41,6 @@ impl ListMembers {
 
 impl Ask for ListMembers {
     type Answer = MemberList;
-    const LEVEL: Level = Level::FIVE;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<MemberList, Refusal> {
         member.members(now)
@@ -142,7 +140,6 @@ pub struct DialBack {
 
 impl Ask for DialBack {
     type Answer = bool;
-    const LEVEL: Level = Level::FIVE;
 
     /// The answer takes I/O, so a node's runtime gives it. A member without a network refuses.
     fn answer(self, _: &mut impl Member, _: Timestamp) -> Result<bool, Refusal> {

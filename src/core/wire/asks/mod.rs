@@ -63,7 +63,7 @@ pub trait Ask {
     const CHANGES: bool = false;
 
     /// The level that the request belongs to: binaries below it are not asked.
-    const LEVEL: Level = Level::ONE;
+    const LEVEL: Level = Level::FLOOR;
 
     /// Lets a member answer the request.
     ///
@@ -134,7 +134,7 @@ pub trait Member {
     ///
     /// # Errors
     /// If the node has no swarm.
-    fn describe(&self, _now: Timestamp) -> Result<Description, Refusal> {
+    fn describe(&self) -> Result<Description, Refusal> {
         Err(Refusal::NotServing)
     }
 

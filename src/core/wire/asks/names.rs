@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 use super::{Ask, MAX_SHOWN_MEMBERS, Member};
 use crate::codec::at_most;
 use crate::id::NodeId;
-use crate::level::Level;
 use crate::time::Timestamp;
 use crate::wire::Refusal;
 
@@ -53,7 +52,6 @@ pub struct Names;
 
 impl Ask for Names {
     type Answer = MemberNames;
-    const LEVEL: Level = Level::TWO;
 
     fn answer(self, member: &mut impl Member, _now: Timestamp) -> Result<MemberNames, Refusal> {
         let mut names = member.names();

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 use super::{Ask, MAX_SHOWN_MEMBERS, Member};
 use crate::codec::at_most;
 use crate::id::NodeId;
-use crate::level::Level;
 use crate::time::Timestamp;
 use crate::wire::Refusal;
 
@@ -44,7 +43,6 @@ pub struct ListPeers;
 
 impl Ask for ListPeers {
     type Answer = PeerReport;
-    const LEVEL: Level = Level::FIVE;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<PeerReport, Refusal> {
         let mut peers = member.peers(now);

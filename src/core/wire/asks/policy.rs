@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Ask, Member};
 use crate::id::SwarmId;
-use crate::level::Level;
 use crate::ring::{PlacementPolicy, PolicyChange};
 use crate::time::Timestamp;
 use crate::wire::Refusal;
@@ -15,7 +14,6 @@ pub struct GetPolicy;
 
 impl Ask for GetPolicy {
     type Answer = PlacementPolicy;
-    const LEVEL: Level = Level::THREE;
 
     fn answer(self, member: &mut impl Member, _now: Timestamp) -> Result<PlacementPolicy, Refusal> {
         member.policy()
@@ -34,7 +32,6 @@ pub struct ChangePolicy {
 impl Ask for ChangePolicy {
     type Answer = ();
     const CHANGES: bool = true;
-    const LEVEL: Level = Level::THREE;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<(), Refusal> {
         member.change_policy(self.swarm, self.change, now)

@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Ask, Member};
-use crate::level::Level;
 use crate::time::Timestamp;
 use crate::wire::Refusal;
 
@@ -24,7 +23,6 @@ pub struct GetStartPhase;
 
 impl Ask for GetStartPhase {
     type Answer = StartPhase;
-    const LEVEL: Level = Level::FIVE;
 
     fn answer(self, member: &mut impl Member, _: Timestamp) -> Result<StartPhase, Refusal> {
         member.start_phase()
@@ -38,7 +36,6 @@ pub struct NoteReady;
 impl Ask for NoteReady {
     type Answer = ();
     const CHANGES: bool = true;
-    const LEVEL: Level = Level::FIVE;
 
     fn answer(self, member: &mut impl Member, _: Timestamp) -> Result<(), Refusal> {
         member.note_ready();

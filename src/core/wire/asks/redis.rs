@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use super::{Ask, MAX_SHOWN_MEMBERS, Member};
 use crate::codec::at_most;
 use crate::id::NodeId;
-use crate::level::Level;
 use crate::time::Timestamp;
 use crate::wire::Refusal;
 
@@ -23,7 +22,6 @@ pub struct RedisPorts(
 
 impl Ask for RedisPort {
     type Answer = RedisPorts;
-    const LEVEL: Level = Level::TWO;
 
     fn answer(self, member: &mut impl Member, _now: Timestamp) -> Result<RedisPorts, Refusal> {
         member.redis_ports(self.0).map(RedisPorts)

@@ -31,10 +31,9 @@ pub struct Describe;
 
 impl Ask for Describe {
     type Answer = Description;
-    const LEVEL: Level = Level::TWO;
 
-    fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<Description, Refusal> {
-        member.describe(now)
+    fn answer(self, member: &mut impl Member, _: Timestamp) -> Result<Description, Refusal> {
+        member.describe()
     }
 }
 
@@ -53,7 +52,7 @@ pub struct Description {
     pub hosts: Vec<(NodeId, Host)>,
     /// Whether its disk finishes no writes. Its status then calls the disk full.
     pub disk_hangs: bool,
-    /// Whether a client of level 1 has lately sent it a request that would fail if the partitions were split.
+    /// Always false. The last release expects the field.
     pub has_older_clients: bool,
 }
 
@@ -69,7 +68,6 @@ pub struct Finish {
 impl Ask for Finish {
     type Answer = ();
     const CHANGES: bool = true;
-    const LEVEL: Level = Level::TWO;
 
     fn answer(self, member: &mut impl Member, _now: Timestamp) -> Result<(), Refusal> {
         member.finish(self.swarm, self.level)

@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 use super::{Ask, Member};
 use crate::codec::at_most;
 use crate::id::{NodeId, PartitionId};
-use crate::level::Level;
 use crate::replication::{MAX_REPLICAS, StateDigest};
 use crate::ring::MAX_PARTITIONS;
 use crate::time::Timestamp;
@@ -17,7 +16,6 @@ pub struct Verify;
 
 impl Ask for Verify {
     type Answer = ();
-    const LEVEL: Level = Level::FIVE;
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<(), Refusal> {
         member.verify(now)
@@ -30,7 +28,6 @@ pub struct GetVerification;
 
 impl Ask for GetVerification {
     type Answer = Verification;
-    const LEVEL: Level = Level::FIVE;
 
     fn answer(self, member: &mut impl Member, _: Timestamp) -> Result<Verification, Refusal> {
         Ok(member.verification())

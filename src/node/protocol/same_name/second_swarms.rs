@@ -23,7 +23,7 @@ pub(in crate::protocol) enum SwarmSize {
     Members(u32),
     /// The reporting node is cut off from it, so it may be lost for good.
     CutOff,
-    /// It has not reported yet, or is below level 3 and never will.
+    /// It has not reported yet.
     Unreported,
 }
 
@@ -83,13 +83,8 @@ impl Core {
                 SwarmSize::Members(self.size(now))
             };
             let host = self.config.addresses.iter().find_map(|it| ip_in(it));
-            if self.link_level(to).reports_other_swarms() {
-                let message = Message::OtherSwarm { swarm, size: size.count(), host };
-                self.outputs.push_back(Output::Send { to, message });
-            } else {
-                let report = SwarmReport { from: to, swarm: theirs, size: SwarmSize::Unreported, host: None };
-                self.hear_of_swarm(report, now);
-            }
+            let message = Message::OtherSwarm { swarm, size: size.count(), host };
+            self.outputs.push_back(Output::Send { to, message });
         }
     }
 

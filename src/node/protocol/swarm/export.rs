@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use super::JoinedSwarm;
 use roundtable_core::invariant::{Checked, ensure};
-use roundtable_core::level::Level;
 use roundtable_core::state_machine::{Frozen, StateMachine};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{ExportCopy, MAX_PIECE_BYTES, Refusal, ReplicaCopies};
@@ -176,21 +175,6 @@ impl Exports {
 impl JoinedSwarm {
     pub(crate) fn copies(&self) -> ReplicaCopies {
         ReplicaCopies(self.driver.copies())
-    }
-
-    /// Why a binary of this level can't read an export. It would report a timeout.
-    pub(crate) fn refusal_of_older_backup(&self, reader: Level) -> Option<Refusal> {
-        let mut states = self.driver.replicas().filter_map(|partition| self.driver.state(partition));
-        let why = states.find_map(|state| {
-            if !reader.has_registrations() && state.registered() > 0 {
-                Some("the swarm has registered keys, which this version lacks: back it up with a newer version")
-            } else if !reader.has_lock_delay() && state.delays_locks() {
-                Some("locks still wait after a recovery or restore: try again later, or back up with a newer version")
-            } else {
-                None
-            }
-        });
-        why.map(|why| Refusal::BadRequest(why.to_owned()))
     }
 
     /// Exports what a replica of this node holds, without asking any other.

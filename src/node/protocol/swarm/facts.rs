@@ -41,6 +41,11 @@ impl MemberFacts {
         self.binary
     }
 
+    /// Whether this binary raises a swarm to the floor. The simulator also runs this code as 0.1.10, which doesn't.
+    pub(super) fn keeps_floor(&self) -> bool {
+        self.binary > Level::FLOOR
+    }
+
     pub(super) fn own(&self) -> &Facts {
         &self.own
     }
@@ -97,7 +102,15 @@ impl MemberFacts {
 
     /// Whether a member is known to have this node's level on its disk.
     pub(super) fn has_level(&self, node: NodeId) -> bool {
-        node == self.me || self.told.get(&node).map_or(Level::ONE, |facts| facts.level) >= self.own.level
+        self.level_of(node) >= self.own.level
+    }
+
+    fn level_of(&self, node: NodeId) -> Level {
+        if node == self.me {
+            self.own.level
+        } else {
+            self.told.get(&node).map_or(Level::ONE, |facts| facts.level)
+        }
     }
 
     /// Raises a partition that this node leads, and whose replicas are not changing. Returns whether that is under way.
@@ -105,12 +118,21 @@ impl MemberFacts {
         &self,
         partition: PartitionId,
         group: &GroupStatus,
+        peers: &Peers,
         driver: &mut Driver,
         now: Timestamp,
     ) -> bool {
-        let level = if planted(Mutation::EntryBeforeFinish) { self.binary } else { self.own.level };
-        let is_due = driver.state(partition).is_some_and(|state| state.level() < level)
-            && group.voters.iter().chain(&group.learners).all(|node| self.has_level(*node));
+        let replicas = || group.voters.iter().chain(&group.learners).copied();
+        let has_floor =
+            |node| self.level_of(node) >= Level::FLOOR || node != self.me && !peers.is_linked(node);
+        let level = if replicas().all(|node| self.has_level(node)) {
+            if planted(Mutation::EntryBeforeFinish) { self.binary } else { self.own.level }
+        } else if self.keeps_floor() && replicas().all(has_floor) {
+            Level::FLOOR
+        } else {
+            return false;
+        };
+        let is_due = driver.state(partition).is_some_and(|state| state.level() < level);
         if is_due {
             driver.raise_level(partition, level, now);
         }

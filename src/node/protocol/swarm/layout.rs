@@ -127,8 +127,6 @@ impl PartitionLayout {
                     return Err("only the partition's leader may propose this".to_owned());
                 }
                 self.check_transaction(span, operation, facts)?;
-                // Released clients renew the claims of all parts of a partition by one name.
-                let span = if matches!(operation, Operation::Renew { .. }) { span.before(0) } else { span };
                 if operation.keys().any(|key| !span.holds(self.position_of(key))) {
                     return Err(format!("a key does not belong to partition {partition}"));
                 }
@@ -147,7 +145,7 @@ impl PartitionLayout {
                 watch.check().map_err(|error| error.to_string())?;
                 watch.key()
             }
-            Request::Export { .. }
+            Request::Export(_)
             | Request::ExportAll { .. }
             | Request::Renew { .. }
             | Request::Glance { .. }
@@ -168,18 +166,6 @@ impl PartitionLayout {
             }
             _ => Ok(()),
         }
-    }
-
-    /// The positions of a request's keys, if they matter.
-    pub(super) fn positions(&self, request: &Request, facts: &MemberFacts) -> Vec<RingPosition> {
-        let keys: Vec<&[u8]> = match request {
-            _ if !facts.own().growth.is_under_way() => Vec::new(),
-            Request::Write { operation, .. } => operation.keys().collect(),
-            Request::Read { query, .. } => query.key().into_iter().collect(),
-            Request::Wait { watch, .. } => watch.key().into_iter().collect(),
-            _ => Vec::new(),
-        };
-        keys.into_iter().map(|key| self.position_of(key)).collect()
     }
 
     /// Whether the keys of `span` are still in a recovered ancestor on this node.

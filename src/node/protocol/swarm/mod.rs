@@ -25,7 +25,6 @@ mod links;
 mod members;
 mod news;
 mod notices;
-mod older;
 mod past;
 mod peers;
 mod placement;
@@ -49,7 +48,6 @@ use rand::{Rng, SeedableRng};
 
 pub(crate) use leaving::{Handover, StoredBlocks, StrandedBlocks};
 pub(super) use leaving::{LastCopies, LeaveProgress};
-pub(super) use older::Translation;
 pub(crate) use placement::{MemberNotes, RememberedMember};
 pub(crate) use weight::TakesData;
 
@@ -129,8 +127,6 @@ pub(crate) struct JoinedSwarm {
     undecided: Option<Undecided>,
     /// The dataset blocks on this node.
     blocks: StoredBlocks,
-    /// See `older`.
-    older_clients_until: Timestamp,
     warnings: WarningLimiter,
     leaving: Option<Leaving>,
     outputs: VecDeque<Output>,
@@ -209,7 +205,6 @@ impl JoinedSwarm {
             verifier: Verifier::new(me, id, now),
             undecided: None,
             blocks: StoredBlocks::NONE,
-            older_clients_until: Timestamp::ZERO,
             warnings: WarningLimiter::default(),
             leaving: None,
             outputs: VecDeque::new(),
@@ -261,6 +256,7 @@ impl JoinedSwarm {
         self.note_issued(self.issued());
         self.place(now);
         self.placement.settle(now);
+        self.raise_to_floor();
     }
 
     /// All batches up to this one are on the disk.
@@ -441,10 +437,10 @@ impl JoinedSwarm {
         }
         self.exports.expire(now);
         if self.verifier.is_round_due(now) {
-            // During an upgrade, the round stays due.
-            let _ = self.verify(now);
+            self.verify(now);
         }
         if self.placement.is_due(now) {
+            self.raise_to_floor();
             self.place_again(now);
             self.forget_replaced(now);
             self.peers.set_groups(self.driver.replicas().filter_map(|id| self.driver.group(id)));

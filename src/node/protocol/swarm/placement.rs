@@ -386,7 +386,7 @@ impl JoinedSwarm {
                 unsettled = true;
                 continue;
             }
-            unsettled |= self.facts.raise_partition(partition, &group, &mut self.driver, now);
+            unsettled |= self.facts.raise_partition(partition, &group, &self.peers, &mut self.driver, now);
             let (step, is_filling) = self.next_step(partition, &group);
             let step = step.filter(|step| {
                 !self.is_braked(step, &group, now) && !self.is_disputed(partition, &group, now)
@@ -478,11 +478,8 @@ impl JoinedSwarm {
                 && progress(node).is_none_or(|replica| !replica.full && !replica.too_large)
                 && self.facts.has_level(node)
         };
-        // The simulator also runs this code as an older binary, which always prefers the owner.
-        if self.facts.binary().chooses_steady_leaders() {
-            targets.retain(|node| progress(*node).is_none_or(|replica| !replica.lost));
-            self.peers.put_leader_first(&mut targets, &group.voters, stays);
-        }
+        targets.retain(|node| progress(*node).is_none_or(|replica| !replica.lost));
+        self.peers.put_leader_first(&mut targets, &group.voters, stays);
         let is_filling = group.learners.iter().any(|node| stays(*node));
         (
             next_step(

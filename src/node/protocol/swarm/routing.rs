@@ -282,16 +282,7 @@ impl JoinedSwarm {
                 self.waits.insert(now + timeout, request_id);
                 self.driver.wait(partition, request_id, watch, now);
             }
-            Request::Export { partition, .. }
-                if self
-                    .driver
-                    .state(partition)
-                    .is_some_and(|state| state.level_of_contents() > request.level()) =>
-            {
-                let why = "the swarm has Redis databases or kinds of values that this version lacks: back it up with a newer version";
-                return Err(Box::new(Response::Refused(Refusal::BadRequest(why.to_owned()))));
-            }
-            Request::Export { partition, .. } | Request::ExportAll { partition, .. } => {
+            Request::ExportAll { partition, .. } => {
                 let bytes = self.driver.state(partition).map_or(0, StateMachine::bytes);
                 if !self.exports.reserve(request_id, bytes, now) {
                     return Err(Box::new(Response::Refused(Refusal::Overloaded)));
@@ -300,6 +291,7 @@ impl JoinedSwarm {
             }
             // These are not sent to a partition.
             Request::Renew { .. }
+            | Request::Export(_)
             | Request::Glance { .. }
             | Request::Piece { .. }
             | Request::Node(_)

@@ -6,7 +6,11 @@
 //!    another member. So no disk ever holds anything above its level.
 //!
 //! Members repeat their facts with every hello, so one that has saved the level is enough to complete a finish.
+//!
+//! **The floor.** A swarm below [`Level::FLOOR`] takes the same steps up to that level, without being asked. Its leaders
+//! don't wait for absent replicas then, because one dead learner would keep clients from the partition for good.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use super::JoinedSwarm;
@@ -27,6 +31,30 @@ impl JoinedSwarm {
     pub(crate) fn finish(&mut self, level: Level) {
         if self.level() < level && level <= self.facts.binary() {
             self.outputs.push_back(Output::SaveLevel(level));
+        }
+    }
+
+    /// Starts to save the floor, once a majority of the members is linked, and so knows it. Until then, the directory
+    /// keeps its format, and a binary that is too old for a link can take this node's place again.
+    pub(super) fn raise_to_floor(&mut self) {
+        if self.level() >= Level::FLOOR || !self.facts.keeps_floor() {
+            return;
+        }
+        let mut members = BTreeSet::new();
+        members.extend(self.groups().flat_map(|group| [group.voters, group.learners].concat()));
+        // A joiner begins at level 1, whatever the swarm has, and may not know the members yet.
+        if members.is_empty() {
+            return;
+        }
+        // In a large swarm, a node has links only with a few members beyond those of its groups.
+        if !self.is_sparse() {
+            let present = self.members.all().filter(|it| it.state.is_present() && it.weight > 0);
+            members.extend(present.map(|member| member.node).chain(self.members.missing()));
+        }
+        members.retain(|node| !self.members.is_given_up(*node));
+        let linked = members.iter().filter(|node| **node == self.me || self.peers.is_linked(**node));
+        if 2 * linked.count() > members.len() {
+            self.finish(Level::FLOOR);
         }
     }
 
@@ -89,7 +117,7 @@ impl JoinedSwarm {
         known.chain(self.members.past.names().filter(|(node, _)| !self.members.knows(*node))).collect()
     }
 
-    pub(crate) fn describe(&self, now: Timestamp) -> Description {
+    pub(crate) fn describe(&self) -> Description {
         let level_of =
             |partition| Some((self.layout.number_of(partition), self.driver.state(partition)?.level()));
         let partitions = self.driver.replicas().filter_map(level_of).collect();
@@ -103,7 +131,7 @@ impl JoinedSwarm {
                 .into_iter()
                 .collect(),
             disk_hangs: self.disk_hangs(),
-            has_older_clients: now < self.older_clients_until,
+            has_older_clients: false,
         }
     }
 }

@@ -20,7 +20,7 @@ use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::replication::{Driver, Role};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Message, Refusal, ReplicaDigests, Verification, VerifyStep};
+use roundtable_core::wire::{Message, ReplicaDigests, Verification, VerifyStep};
 
 /// The first round comes soon after a start, because most differences come from a disk.
 const FIRST_ROUND: Duration = Duration::from_mins(5);
@@ -222,13 +222,8 @@ impl Verifier {
 }
 
 impl super::JoinedSwarm {
-    /// Below level 5, a voter may run a binary that never answers.
-    pub(crate) fn verify(&mut self, now: Timestamp) -> Result<(), Refusal> {
-        if !self.level().verifies_replicas() {
-            return Err(Refusal::Unfinished);
-        }
+    pub(crate) fn verify(&mut self, now: Timestamp) {
         self.verifier.begin_round(&self.driver, now);
-        Ok(())
     }
 
     pub(crate) fn verification(&self) -> Verification {

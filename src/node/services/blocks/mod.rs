@@ -2,11 +2,10 @@
 //!
 //! `service` answers requests for blocks, and `repair` copies them to where they belong and counts their copies. `upkeep`
 //! watches their directory, `scrub` reads idle blocks to find damage in time, and `audit` finds the datasets that have
-//! lost blocks. `older` fetches blocks for older clients.
+//! lost blocks.
 
 mod audit;
 mod given_up;
-mod older;
 mod repair;
 mod scrub;
 mod service;
@@ -18,7 +17,6 @@ use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 
-pub(super) use older::Fetcher;
 pub(super) use scrub::Scrub;
 pub(crate) use service::Blocks;
 

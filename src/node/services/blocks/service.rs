@@ -4,21 +4,19 @@
 //! further ones are refused.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 use super::given_up::GivenUp;
-use super::older::Wanted;
 use crate::protocol::{Handover, StoredBlocks, StrandedBlocks};
 use roundtable_core::batch::dataset::BlockId;
 use roundtable_core::future::{boxed, spawn_blocking};
 use roundtable_core::id::{DatasetId, NodeId, SwarmId};
-use roundtable_core::level::Level;
 use roundtable_core::storage::{BlockAccess, BlockError, BlockStore, SwarmBlocks};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
@@ -48,8 +46,6 @@ pub(crate) struct Blocks {
     changed: Notify,
     /// Wakes the task of upkeep.
     upkeep: Notify,
-    /// The queue of the task that fetches blocks which older clients ask for here, though other nodes store them.
-    fetcher: OnceLock<mpsc::Sender<Wanted>>,
 }
 
 /// What the node's core, the requests and the background tasks tell each other.
@@ -94,7 +90,6 @@ impl Blocks {
             started: Instant::now(),
             changed: Notify::new(),
             upkeep: Notify::new(),
-            fetcher: OnceLock::new(),
         })
     }
 
@@ -238,18 +233,12 @@ impl Blocks {
         self.tasks.spawn(boxed(async move { respond(blocks.count(request).await) }));
     }
 
-    /// From now on, this task fetches blocks for older clients.
-    pub(super) fn fetch_by(&self, fetcher: mpsc::Sender<Wanted>) {
-        self.fetcher.get_or_init(|| fetcher);
-    }
-
-    /// Answers the request of a peer of this level, which has `request_bytes` encoded bytes, in the background.
+    /// Answers the request of a peer, which has `request_bytes` encoded bytes, in the background.
     pub(crate) fn serve(
         self: &Arc<Self>,
         swarm: SwarmId,
         request: BlockRequest,
         request_bytes: usize,
-        level: Level,
         respond: impl FnOnce(Response) + Send + 'static,
     ) {
         let request_bytes = u32::try_from(request_bytes).unwrap_or(u32::MAX);
@@ -260,24 +249,9 @@ impl Blocks {
         };
         let blocks = Arc::clone(self);
         self.tasks.spawn(boxed(async move {
-            let wanted = match request {
-                // Such a client looks for blocks on the ring of partitions.
-                BlockRequest::Get { block } if !level.spreads_replicas() => {
-                    blocks.fetcher.get().map(|to| (to, block))
-                }
-                _ => None,
-            };
             let response = blocks.answer(swarm, request, permit).await;
             drop(held);
-            match (wanted, response) {
-                (Some((fetcher, block)), Response::Blocks(BlockResponse::Refused(BlockRefusal::NoBlock))) => {
-                    match fetcher.try_reserve() {
-                        Ok(permit) => permit.send(Wanted { block, respond: Box::new(respond) }),
-                        Err(_) => respond(Response::Refused(Refusal::Overloaded)),
-                    }
-                }
-                (_, response) => respond(response),
-            }
+            respond(response);
         }));
     }
 

@@ -115,7 +115,7 @@ async fn a_member_that_was_away_gets_the_blocks_that_it_lacks() {
 async fn a_scratch_dataset_has_one_copy_and_keeps_no_member_from_being_removed() {
     let members = Members::new();
     let client = members.client();
-    assert!(!client.allows_scratch().await, "these members have level 1");
+    assert!(client.allows_scratch().await);
     let mut writer = client.dataset("text").create_scratch(Format::Lines).await.unwrap();
     writer.write(b"one\n").await.unwrap();
     let block = BlockId { dataset: writer.finish().await.unwrap().id, number: 0 };
@@ -166,7 +166,7 @@ async fn the_blocks_of_a_removed_dataset_are_dropped() {
 #[ignore = "slow"]
 async fn temporary_datasets_live_as_long_as_their_owner_and_are_in_no_backup() {
     const PROMISED: Duration = Duration::from_secs(15 * 60);
-    let members = Members { net: Net::new().upgraded(), ..Members::new() };
+    let members = Members { net: Net::new(), ..Members::new() };
     let (client, _repairing) = (members.client(), members.repair());
     // A user's, and that of an older client, which may still need it.
     let others = [".sort/mine/input", ".run/0123456789abcdef/input"];
@@ -194,7 +194,7 @@ async fn temporary_datasets_live_as_long_as_their_owner_and_are_in_no_backup() {
 #[test]
 fn repair_keeps_the_blocks_of_datasets_that_a_split_has_moved() {
     finds_in_time(Mutation::DatasetsStayBehind, async || {
-        let members = Members { net: Net::new().upgraded(), ..Members::new() };
+        let members = Members { net: Net::new(), ..Members::new() };
         let client = members.client();
         let names = ["a", "b", "c", "d", "e", "f"];
         let mut blocks = Vec::new();

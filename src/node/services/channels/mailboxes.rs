@@ -1,6 +1,6 @@
 //! What a member keeps for those who listen to channels, until they fetch it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -16,14 +16,14 @@ use super::history::History;
 use super::index::TopicIndex;
 use roundtable_client::channels::MAX_MESSAGE_BYTES;
 use roundtable_client::channels::rules::{
-    FAREWELL, MAILBOX_TTL, MAX_MAILBOXES, MAX_UNFILTERED, candidates, channel_of, check, length,
+    FAREWELL, MAILBOX_TTL, MAX_MAILBOXES, candidates, channel_of, check, length,
 };
 use roundtable_core::future::boxed;
 use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{
     ChannelMessage, ChannelRequest, ChannelResponse, MAX_TOPICS, MAX_WAIT_MS, MailboxFetch, Refusal,
-    Response, Topic, TopicKind,
+    Response, Topic,
 };
 
 /// Most weight of the messages that wait in one mailbox.
@@ -49,8 +49,6 @@ struct MailboxTable {
     by_id: BTreeMap<u128, Mailbox>,
     // Invariant: it has a mailbox under a topic exactly if the mailbox has that topic.
     index: TopicIndex,
-    // Invariant: exactly the mailboxes that take everything.
-    unfiltered: BTreeSet<u128>,
     /// The memory of all messages.
     waiting_bytes: Arc<AtomicUsize>,
     swept: Option<Instant>,
@@ -59,17 +57,8 @@ struct MailboxTable {
     closed_at: Option<Instant>,
 }
 
-/// Which messages a mailbox takes. A binary before level 4 has two mailboxes: one for messages, and one to be counted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Takes {
-    ItsTopics,
-    Everything,
-    Nothing,
-}
-
 #[derive(Debug)]
 struct Mailbox {
-    takes: Takes,
     topics: BTreeMap<Topic, u32>,
     revision: u64,
     waiting: Backlog,
@@ -90,7 +79,6 @@ struct Mailbox {
 /// A request that waits for a message.
 struct Waiting {
     id: u128,
-    takes: Takes,
     number: u64,
     woken: oneshot::Receiver<()>,
     limit: Duration,
@@ -148,12 +136,6 @@ impl Mailboxes {
             ChannelRequest::FetchFromStart { fetch, revision } => {
                 table.fetch_from_start(*fetch, revision, now)?
             }
-            ChannelRequest::Receive { mailbox, timeout_ms } => {
-                return table.receive(mailbox, timeout_ms, now);
-            }
-            ChannelRequest::Listen { server, number, is_first, topics } => {
-                ChannelResponse::Noted(table.listen(server, number, is_first, topics, now))
-            }
             ChannelRequest::Count { server, topics } => {
                 let count =
                     |topic| table.index.topics().get(topic).map_or(0, |it| table.count(it, server, now));
@@ -168,23 +150,22 @@ impl Mailboxes {
         }))
     }
 
-    async fn finish(&self, Waiting { id, takes, number, woken, limit }: Waiting) -> Response {
+    async fn finish(&self, Waiting { id, number, woken, limit }: Waiting) -> Response {
         // An answer without messages if the time is over.
-        if takes != Takes::ItsTopics || lock(&self.table).closed_at.is_none() {
+        if lock(&self.table).closed_at.is_none() {
             drop(timeout(limit, woken).await);
         }
         let MailboxTable { by_id, closed_at, .. } = &mut *lock(&self.table);
         Response::Channels(match by_id.get_mut(&id) {
             Some(mailbox) if mailbox.number == number => {
-                if closed_at.is_some() && takes == Takes::ItsTopics && mailbox.waiting.is_empty() {
+                if closed_at.is_some() && mailbox.waiting.is_empty() {
                     mailbox.awaits_farewell = false;
                     return FAREWELL;
                 }
                 mailbox.answer()
             }
-            // A binary before level 4 can't read this answer.
-            None if takes == Takes::ItsTopics => ChannelResponse::NoMailbox,
-            _ => takes.answer(&Backlog::default()),
+            Some(_) => fetched(&Backlog::default()),
+            None => ChannelResponse::NoMailbox,
         })
     }
 
@@ -204,7 +185,7 @@ impl Mailboxes {
 impl MailboxTable {
     /// Returns the time of the first call.
     fn close(&mut self, now: Instant) -> Instant {
-        for mailbox in self.by_id.values_mut().filter(|mailbox| mailbox.takes == Takes::ItsTopics) {
+        for mailbox in self.by_id.values_mut() {
             let is_asking = mailbox.waiter.take().is_some_and(|waiter| !waiter.is_closed());
             mailbox.awaits_farewell |= is_asking || mailbox.has_messages();
         }
@@ -221,12 +202,12 @@ impl MailboxTable {
         }
         let channel = channel_of(&message);
         let wanting = candidates(self.index.topics(), &channel).flat_map(|(_, mailboxes)| mailboxes.keys());
-        let mut ids: Vec<u128> = wanting.chain(&self.unfiltered).copied().collect();
+        let mut ids: Vec<u128> = wanting.copied().collect();
         ids.sort_unstable();
         ids.dedup();
         let shared = SharedMessage::new(message, ids.len(), &self.waiting_bytes);
         for id in ids {
-            if let Some(mailbox) = self.by_id.get_mut(&id).filter(|it| it.takes != Takes::Nothing) {
+            if let Some(mailbox) = self.by_id.get_mut(&id) {
                 mailbox.put(Arc::clone(&shared));
             }
         }
@@ -250,12 +231,12 @@ impl MailboxTable {
     fn fetch(&mut self, fetch: MailboxFetch, now: Instant) -> Result<ChannelResponse, Waiting> {
         let MailboxFetch { mailbox: id, number, received, topics, revision, timeout_ms } = fetch;
         if self.by_id.get(&id).is_some_and(|mailbox| mailbox.number >= number) {
-            return Ok(Takes::ItsTopics.answer(&Backlog::default()));
+            return Ok(fetched(&Backlog::default()));
         }
-        if received == 0 && !self.open(id, Takes::ItsTopics, now) {
+        if received == 0 && !self.open(id, now) {
             return Ok(ChannelResponse::TooManyMailboxes);
         }
-        let Some(mailbox) = self.by_id.get_mut(&id).filter(|it| it.takes == Takes::ItsTopics) else {
+        let Some(mailbox) = self.by_id.get_mut(&id) else {
             return Ok(ChannelResponse::NoMailbox);
         };
         let sent = take(&mut mailbox.sent);
@@ -302,52 +283,17 @@ impl MailboxTable {
         answer
     }
 
-    /// Answers [`ChannelRequest::Receive`].
-    fn receive(&mut self, id: u128, timeout_ms: u32, now: Instant) -> Result<Response, Waiting> {
-        if !self.by_id.contains_key(&id) && self.unfiltered.len() < MAX_UNFILTERED {
-            self.open(id, Takes::Everything, now);
-        }
-        let Some(mailbox) = self.by_id.get_mut(&id).filter(|it| it.takes == Takes::Everything) else {
-            return Ok(Response::Refused(Refusal::Overloaded));
-        };
-        mailbox.note_request(mailbox.number + 1, timeout_ms, now);
-        mailbox.answer_or_wait(id).map(Response::Channels)
-    }
-
-    /// Answers [`ChannelRequest::Listen`].
-    fn listen(
-        &mut self,
-        id: u128,
-        number: u64,
-        is_first: bool,
-        topics: Vec<(Topic, u32)>,
-        now: Instant,
-    ) -> bool {
-        let is_late = self.by_id.get(&id).is_some_and(|mailbox| mailbox.number >= number);
-        let is_valid = topics.iter().all(|(topic, _)| check(topic).is_ok());
-        if is_late || !is_valid || (is_first && !self.open(id, Takes::Nothing, now)) {
-            return false;
-        }
-        let Some(mailbox) = self.by_id.get_mut(&id).filter(|it| it.takes == Takes::Nothing) else {
-            return false;
-        };
-        mailbox.note_request(number, 0, now);
-        self.set_topics(id, topics)
-    }
-
     /// Opens an empty mailbox, in place of any with this id. `false`: there are too many.
-    fn open(&mut self, id: u128, takes: Takes, now: Instant) -> bool {
+    fn open(&mut self, id: u128, now: Instant) -> bool {
         self.remove(id);
         if self.by_id.len() >= MAX_MAILBOXES {
             return false;
         }
-        self.unfiltered.extend((takes == Takes::Everything).then_some(id));
-        self.by_id.insert(id, Mailbox::new(takes, now));
+        self.by_id.insert(id, Mailbox::new(now));
         true
     }
 
     fn remove(&mut self, id: u128) {
-        self.unfiltered.remove(&id);
         for topic in self.by_id.remove(&id).into_iter().flat_map(|mailbox| mailbox.topics.into_keys()) {
             self.index.remove(id, &topic);
         }
@@ -411,9 +357,8 @@ const fn eased(limit: usize) -> usize {
 }
 
 impl Mailbox {
-    fn new(takes: Takes, now: Instant) -> Self {
+    fn new(now: Instant) -> Self {
         Self {
-            takes,
             topics: BTreeMap::new(),
             revision: 0,
             waiting: Backlog::default(),
@@ -450,8 +395,7 @@ impl Mailbox {
     fn shed(&mut self, waiting: usize, sent: usize) {
         for (backlog, weight) in [(&mut self.waiting, waiting), (&mut self.sent, sent)] {
             for (channel, count) in backlog.shed(weight) {
-                let all = (self.takes == Takes::Everything).then_some(&ALL_CHANNELS);
-                for topic in candidates(&self.topics, &channel).map(|(topic, _)| topic).chain(all) {
+                for topic in candidates(&self.topics, &channel).map(|(topic, _)| topic) {
                     *backlog.lost.entry(topic.clone()).or_default() += count;
                 }
             }
@@ -465,29 +409,16 @@ impl Mailbox {
         }
         let (waiter, woken) = oneshot::channel();
         self.waiter = Some(waiter);
-        Err(Waiting { id, takes: self.takes, number: self.number, woken, limit })
+        Err(Waiting { id, number: self.number, woken, limit })
     }
 
     fn answer(&mut self) -> ChannelResponse {
-        let sent = self.waiting.take_answer();
-        let answer = self.takes.answer(&sent);
-        if self.takes == Takes::ItsTopics {
-            self.sent = sent;
-        }
-        answer
+        self.sent = self.waiting.take_answer();
+        fetched(&self.sent)
     }
 }
 
-/// The topic for which a mailbox that takes everything counts its losses.
-static ALL_CHANNELS: Topic = Topic { kind: TopicKind::Pattern, name: Bytes::from_static(b"*") };
-
-impl Takes {
-    fn answer(self, backlog: &Backlog) -> ChannelResponse {
-        if self == Self::ItsTopics {
-            let lost = backlog.lost.iter().map(|(topic, count)| (topic.clone(), *count)).collect();
-            return ChannelResponse::Fetched { messages: backlog.messages().collect(), lost };
-        }
-        let messages = backlog.messages().map(|(_, message)| message).collect();
-        ChannelResponse::Received { messages, lost: backlog.lost.values().sum() }
-    }
+fn fetched(backlog: &Backlog) -> ChannelResponse {
+    let lost = backlog.lost.iter().map(|(topic, count)| (topic.clone(), *count)).collect();
+    ChannelResponse::Fetched { messages: backlog.messages().collect(), lost }
 }

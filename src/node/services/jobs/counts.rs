@@ -28,7 +28,6 @@ impl TaskCounts {
             WorkRequest::Sort { job, .. }
             | WorkRequest::Merge { job, .. }
             | WorkRequest::Map { job, .. }
-            | WorkRequest::Run { job, .. }
             | WorkRequest::Reduce { job, .. } => Some(*job),
             WorkRequest::Execute(call) => Some(call.job),
             WorkRequest::End { job } => {

@@ -46,8 +46,7 @@ use roundtable_client::{Client, DatasetError};
 use roundtable_core::future::{boxed, spawn_blocking};
 use roundtable_core::id::{JobId, NodeId, SwarmId};
 use roundtable_core::wire::{
-    Capacity, CommandCall, InputRef, MAX_PART_BYTES, ProgramRef, Refusal, Response, WorkError, WorkRequest,
-    WorkResponse,
+    Capacity, InputRef, MAX_PART_BYTES, ProgramRef, Refusal, Response, WorkError, WorkRequest, WorkResponse,
 };
 use runs::{Opened, RequestedPart, RunFile, Runs};
 use sort::{SortBlocks, Sorted};
@@ -186,10 +185,7 @@ impl Service {
                 ReduceRange { swarm, job, range, call, runs, format, destination }.run(self).await
             }
             WorkRequest::Capacity { program } => Ok(WorkResponse::Capacity(self.capacity(&program))),
-            WorkRequest::Run { job, name, record, limits, caller } => {
-                offers::run(self, CommandCall { job, name, record, cells: None, limits, caller }).await
-            }
-            WorkRequest::Execute(call) => offers::execute(self, call, offers::SLOT_WAIT).await,
+            WorkRequest::Execute(call) => offers::execute(self, call).await,
             WorkRequest::Offers { name } => offers::list(self, name).await,
         };
         Response::Work(result.unwrap_or_else(WorkResponse::Failed))

@@ -22,7 +22,7 @@ use roundtable_core::wire::{
 /// Most bytes that a command may print for one record. Each line fits into a block.
 const MAX_PRINTED_BYTES: u64 = 1000 * 1024;
 /// How long a record waits for a slot. Then its caller may find an idle member, or try here again.
-pub(super) const SLOT_WAIT: Duration = Duration::from_millis(500);
+const SLOT_WAIT: Duration = Duration::from_millis(500);
 /// A command ends if the coordinator of its job is silent for so long.
 const ABANDONED_AFTER: Duration = Duration::from_secs(30);
 /// Time between two checks for that.
@@ -101,20 +101,8 @@ pub(super) async fn list(service: &Service, name: Option<String>) -> Result<Work
     listing.await.map_err(|_| WorkError::Ended)
 }
 
-/// As [`execute`], for a caller of level 4. It waits for a slot, and takes only the output.
-pub(super) async fn run(service: &Service, call: CommandCall) -> Result<WorkResponse, WorkError> {
-    match execute(service, call, Duration::MAX).await? {
-        WorkResponse::Executed(end) => end.into_output().map(WorkResponse::Ran),
-        _ => Err(WorkError::Ended),
-    }
-}
-
-/// Runs a command for a record, if a slot is free within `slot_wait`.
-pub(super) async fn execute(
-    service: &Service,
-    mut call: CommandCall,
-    slot_wait: Duration,
-) -> Result<WorkResponse, WorkError> {
+/// Runs a command for a record, if a slot is free within [`SLOT_WAIT`].
+pub(super) async fn execute(service: &Service, mut call: CommandCall) -> Result<WorkResponse, WorkError> {
     let offer = service.programs.offers.find(&call.name).ok_or(WorkError::NoProgram)?;
     let job = call.job;
     let limit_ms = call.limits.time_ms;
@@ -136,7 +124,7 @@ pub(super) async fn execute(
         biased;
         _ = &mut unwanted => return Err(WorkError::Ended),
         slot = service.commands.acquire() => slot,
-        () = tokio::time::sleep(slot_wait) => return Ok(WorkResponse::Busy),
+        () = tokio::time::sleep(SLOT_WAIT) => return Ok(WorkResponse::Busy),
     };
     let start = service.client.now();
     let stop = CancellationToken::new();

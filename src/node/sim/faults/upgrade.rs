@@ -8,13 +8,18 @@ use rand::seq::IndexedRandom;
 
 use crate::protocol::Core;
 use crate::sim::checks::invariants::Violation;
-use crate::sim::features::UPGRADES;
+use crate::sim::features::Feature;
 use crate::sim::world::{Alarm, World};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::wire::Member;
 
 impl World {
+    /// New machines run 0.1.10, and create a swarm of this level.
+    pub(crate) fn begin_with_old_binary(&mut self, level: Level) {
+        (self.binary, self.founding_level) = (Level::SIX, level);
+    }
+
     /// The operator's next step.
     pub(crate) fn upgrade(&mut self) {
         let next = self.ms(200, 1_500);
@@ -33,14 +38,15 @@ impl World {
                 self.replace(node, Level::LATEST);
             }
         }
-        let may_go_back = self.machines[&node].disk.as_ref().is_some_and(|disk| disk.level <= self.released);
+        let may_go_back = self.machines[&node].disk.as_ref().is_some_and(|disk| disk.level <= Level::SIX);
         if may_go_back && self.machines[&node].binary == Level::LATEST && self.rng.random_bool(0.15) {
             self.count("programs put back");
-            self.replace(node, self.released);
+            self.replace(node, Level::SIX);
         } else if let Some(older) = self.older().into_iter().find(|node| nodes.contains(node)) {
-            if let Some(upgrade) = UPGRADES.into_iter().find(|it| it.upgrades_from() == Some(self.released)) {
-                self.count(upgrade.evidence());
-            }
+            let is_below = self.founding_level < Level::FLOOR;
+            self.count(
+                if is_below { Feature::UpgradeBelowFloor } else { Feature::UpgradeFromSix }.evidence(),
+            );
             self.replace(older, Level::LATEST);
         }
     }

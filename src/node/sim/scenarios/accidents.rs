@@ -75,7 +75,7 @@ impl Simulation {
         let change = Change::ALL[self.world.rng.random_range(0..Change::ALL.len())];
         let older = self.scenario.upgrades_from();
         let change = if older.is_some_and(|level| level < change.level()) { Change::Upgrade } else { change };
-        let older = older.or((change == Change::Upgrade).then_some(Level::FIVE));
+        let older = older.or((change == Change::Upgrade).then_some(Level::SIX));
         let nodes = self.create_for(change, older)?;
         let has_five_voters = self.world.policy().replicas() == ReplicaCount::Five && nodes.len() >= 5;
         let client = self.library.client(&mut self.world);
@@ -121,8 +121,11 @@ impl Simulation {
     /// Creates the swarm, at the `older` level if there is one. Returns its nodes with data.
     fn create_for(&mut self, change: Change, older: Option<Level>) -> Result<Vec<NodeId>, Failure> {
         let (world, has) = (&mut self.world, |feature| self.scenario.has(feature));
-        (world.binary, world.expects_successors) = (older.unwrap_or(Level::LATEST), true);
-        let has_grown = has(Feature::Growth) && world.binary >= Change::Grow.level();
+        world.expects_successors = true;
+        if let Some(level) = older {
+            world.begin_with_old_binary(level);
+        }
+        let has_grown = has(Feature::Growth) && world.founding_level >= Change::Grow.level();
         world.setting.partitions = PARTITIONS >> u8::from(has_grown);
         let is_durable = world.rng.random() || change == Change::Stop || older.is_some();
         let (is_large, is_visited) = (has(Feature::LargeSwarm), has(Feature::Visitors));

@@ -295,7 +295,7 @@ mod tests {
                         count += usize::from(guard.release().await.is_ok());
                     }
                 }
-                Ok((count, client.lock_delay().await.unwrap() > Some(Duration::ZERO)))
+                Ok((count, client.lock_delay().await.unwrap() > Duration::ZERO))
             };
             run.with_client(count).unwrap()
         };

@@ -15,7 +15,6 @@ use crate::sim::workloads::calls::{Ask, Done};
 use crate::sim::world::disk::GOOD_LATENCY_US;
 use crate::sim::world::network::PoorLink;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::level::Level;
 use roundtable_core::state_machine::Operation;
 use roundtable_core::time::Timestamp;
 
@@ -39,8 +38,6 @@ enum Trouble {
     Far,
     /// One member pauses again and again, too briefly for an election.
     Stutters,
-    /// The same, while another one runs the binary of level 4.
-    StuttersBesideOlder,
     /// Each member pauses now and then.
     AllLoaded,
     /// One member's syncs take 300 ms.
@@ -54,11 +51,10 @@ enum Trouble {
 }
 
 impl Trouble {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 8] = [
         Self::Lossy,
         Self::Far,
         Self::Stutters,
-        Self::StuttersBesideOlder,
         Self::AllLoaded,
         Self::Returns,
         Self::SlowDisk,
@@ -97,9 +93,7 @@ impl Simulation {
         let slowest = self.write_for(WATCHED, trouble, poor)?;
         let (changes, late_changes) = (self.elections() - before, self.elections() - adapted);
 
-        if slowest > FAST
-            && !matches!(trouble, Trouble::StuttersBesideOlder | Trouble::AllLoaded | Trouble::AllDisksSlow)
-        {
+        if slowest > FAST && !matches!(trouble, Trouble::AllLoaded | Trouble::AllDisksSlow) {
             let what = format!("a write beside {poor:?} took {slowest:?}\n{}", self.world.groups());
             return Err(Violation::new("a healthy majority serves", what).into());
         }
@@ -118,20 +112,13 @@ impl Simulation {
 
     /// Creates the swarm, and returns a member that leads.
     fn create_around_poor(&mut self, trouble: Trouble) -> Result<NodeId, Failure> {
-        let (world, is_mixed) = (&mut self.world, trouble == Trouble::StuttersBesideOlder);
+        let world = &mut self.world;
         (world.setting.partitions, world.setting.replace_after) = (PARTITIONS, FORGIVEN);
-        world.binary = if is_mixed { Level::FOUR } else { Level::LATEST };
         for _ in 0..world.replicas.get() + world.rng.random_range(0..2) {
-            world.start(is_mixed || trouble.is_of_disks(), false);
+            world.start(trouble.is_of_disks(), false);
         }
         self.await_owners(CONVERGED)?;
-        let replicas = self.world.ring().replicas(PartitionId(0)).to_vec();
-        for node in self.world.up().into_iter().filter(|node| is_mixed && *node != replicas[1]) {
-            self.world.replace(node, Level::LATEST);
-            self.run_for(Duration::from_secs(2))?;
-        }
-        self.await_owners(CONVERGED)?;
-        Ok(replicas[0])
+        Ok(self.world.ring().replicas(PartitionId(0))[0])
     }
 
     pub(crate) fn await_owners(&mut self, limit: Duration) -> Result<(), Failure> {
@@ -258,12 +245,6 @@ mod tests {
     #[ignore = "slow"]
     fn leaders_and_clients_leave_a_far_member() {
         holds_unless(Mutation::ClientKeepsDetour, Trouble::Far);
-    }
-
-    #[test]
-    #[ignore = "slow"]
-    fn old_and_new_binaries_do_not_fight_over_the_lead() {
-        holds_unless(Mutation::OlderVoterGetsLead, Trouble::StuttersBesideOlder);
     }
 
     #[test]

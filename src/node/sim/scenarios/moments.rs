@@ -10,7 +10,7 @@ use crate::sim::workloads::listings::Listings;
 use crate::sim::world::network::LinkConditions;
 use crate::sim::{Feature, Scenario};
 use roundtable_client::internal::ScanFailure;
-use roundtable_client::{Client, Error, ScanError};
+use roundtable_client::{Client, ScanError};
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::mutation::{Mutation, finds_in_seeds};
 use roundtable_core::seeds::seeds;
@@ -113,13 +113,10 @@ fn a_long_listing_of_a_busy_prefix_gets_two_attempts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_named_key_counts_as_a_change_and_an_older_swarm_refuses() {
+async fn only_a_named_key_counts_as_a_change() {
     // Its leaders keep no record.
     let net = roundtable_client::internal::testing::Net::new();
     assert_eq!(net.client().scan_atomic("db/").await, Err(ScanError::Unconfirmed));
-    net.refuse_level_six();
-    let refused = net.client().scan_atomic("db/").await;
-    assert!(matches!(&refused, Err(ScanError::Store(Error::Refused(why))) if why.contains("upgrade finish")));
 }
 
 #[tokio::test(start_paused = true)]

@@ -249,7 +249,6 @@ impl Rpc for Downlink {
 mod tests {
     use super::*;
     use crate::sim::{Feature, Options, Scenario};
-    use roundtable_core::level::Level;
     use roundtable_core::mutation::{Mutation, finds, finds_in_seeds};
     use roundtable_core::seeds::seeds;
 
@@ -275,14 +274,6 @@ mod tests {
                 simulation(0).write_steadily([LAN, slower], 50_000).unwrap();
             });
         }
-    }
-
-    #[test]
-    #[ignore = "slow"]
-    fn slow_disks_are_no_queue_before_an_upgrade_is_finished() {
-        let mut simulation = simulation(0);
-        simulation.world.binary = Level::FIVE;
-        assert_eq!(simulation.write_steadily([LAN, Path { sync_ms: 150, ..LAN }], 50_000), Ok(()));
     }
 
     #[test]

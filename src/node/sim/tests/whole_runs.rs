@@ -1,6 +1,5 @@
 //! Whole runs of the simulator.
 
-use crate::sim::features::UPGRADES;
 use crate::sim::{Coverage, Feature, Options, Report, Scenario};
 use roundtable_core::mutation::{Mutation, search};
 use roundtable_core::seeds::seeds;
@@ -47,8 +46,8 @@ fn cached_reads_and_backups_occur_and_violate_nothing() {
 #[ignore = "slow"]
 fn nothing_is_violated_during_an_upgrade() {
     for seed in seeds(1) {
-        let report = run(&quick(seed).with(&[Feature::UpgradeFromOne]));
-        assert!(Feature::UpgradeFromOne.occurred_in(&report), "{report:?}");
+        let report = run(&quick(seed).with(&[Feature::UpgradeBelowFloor]));
+        assert!(Feature::UpgradeBelowFloor.occurred_in(&report), "{report:?}");
     }
 }
 
@@ -69,20 +68,8 @@ fn the_same_seed_gives_the_same_whole_run() {
 
 #[test]
 #[ignore = "slow"]
-fn every_pair_of_features_occurs_with_upgrades_from_the_lowest_and_the_highest_level() {
-    let [_, between @ .., _] = UPGRADES;
-    run_all_pairs_except(&between);
-}
-
-#[test]
-#[ignore = "long"]
 fn every_possible_pair_of_features_occurs_and_violates_nothing() {
-    run_all_pairs_except(&[]);
-}
-
-fn run_all_pairs_except(excused: &[Feature]) {
     let (mut coverage, drawn) = (Coverage::default(), seeds(1));
-    coverage.excuse(excused);
     for seed in drawn.clone() {
         coverage.add(&run(&Scenario::of(seed)));
     }

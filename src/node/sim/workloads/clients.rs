@@ -27,8 +27,6 @@ use roundtable_core::time::Timestamp;
 
 /// Number of clients that read and write.
 const CLIENTS: u32 = 8;
-/// So many of them have links of level 1.
-const OLDER: u32 = 3;
 /// Number of clients that only read, each time beside another node. If a leader was cut off lately, that is most
 /// often the one: it must not answer with old data.
 const READERS: u32 = 4;
@@ -74,7 +72,7 @@ impl Clients {
         let think_ms = rng.random_range(20..80);
         let user = |index| {
             let anchor = nodes.choose(&mut rng).copied().filter(|_| index % 2 == 0);
-            let rpc = if index < OLDER { rpc.beside(anchor).older() } else { rpc.beside(anchor) };
+            let rpc = rpc.beside(anchor);
             let user = User {
                 all: self.clone(),
                 client: rpc.client(&mut rng).0,

@@ -219,13 +219,13 @@ impl Transactors {
         if let Some(key) = keys.first().filter(|_| self.names.is_multiple_of(3)) {
             let (key, turn) = (key.clone().into_bytes(), holder_of(self.names / 3));
             let partition = world.span_of(&key);
-            let watch = if self.stages && world.rng.random() {
+            let watch = if world.rng.random_bool(0.75) {
                 let mode = if world.rng.random() { LeaseMode::Shared } else { LeaseMode::Exclusive };
                 let (scope, rank) =
                     (LeaseScope::Keys(vec![(key.into(), mode)]), world.rng.random_bool(0.3).then_some(1));
                 Watch::Lease(LeaseRequest { holder: turn, rank, duration_ms: 100, scope })
             } else {
-                Watch::Turn { key, turn, is_over: self.names.is_multiple_of(2) }
+                Watch::EndLease { holder: turn }
             };
             let asked = Asked { index, partition, what: What::Turn };
             self.ask(calls, partition, Ask::Wait(watch, MAX_WAIT), asked);

@@ -242,7 +242,7 @@ impl World {
         let Some(disk) = &mut machine.disk else { return };
         if disk.level < Level::LATEST
             && let Err(violation) =
-                within_level::check(node, "data", within_level::stored(&output), disk.level)
+                within_level::check(node, "data", within_level::stored(&output), disk.level.max(Level::FLOOR))
         {
             return self.violate(violation);
         }

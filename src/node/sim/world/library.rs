@@ -114,9 +114,6 @@ impl Library {
         for sent in self.rpc.take_unsent() {
             let id = CallId(self.next_call);
             self.next_call += 1;
-            if sent.is_older {
-                world.older_calls.insert(id);
-            }
             if world.reaches(sent.anchor, sent.to) {
                 world.ask(sent.to, id, sent.request.clone());
             }

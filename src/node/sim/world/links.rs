@@ -81,7 +81,7 @@ impl World {
         }
         // A link that is not watched outlasts about ten such silences.
         let is_unwatched = self.machines[&at].watches.get(&peer) == Some(&false) && self.is_unused(at, peer);
-        if is_unwatched && self.machines[&at].binary.has_unwatched_links() && self.rng.random_bool(0.9) {
+        if is_unwatched && self.rng.random_bool(0.9) {
             return self.watch_silence(at, peer);
         }
         // The other end is told at once, if it can be reached.

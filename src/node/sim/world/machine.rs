@@ -101,7 +101,7 @@ impl Machine {
             size: Size::default(),
             is_visitor: false,
             binary,
-            lowest: Level::ONE,
+            lowest: Level::FLOOR,
             disk,
             due: Timestamp::NEVER,
             stall_detector: StallDetector::default(),

@@ -180,16 +180,14 @@ pub(crate) struct World {
     pub(crate) setting: Setting,
     /// The partitions that clients know to be split.
     pub(crate) split: BTreeSet<Span>,
-    /// The calls of clients of level 1.
-    pub(crate) older_calls: BTreeSet<CallId>,
     /// The level of the binary on new machines.
     pub(crate) binary: Level,
     /// The replicas of a new swarm.
     pub(crate) replicas: ReplicaCount,
     /// Whether new nodes run without `--replace-after`, and so replace a member in memory when its successor joins.
     pub(crate) expects_successors: bool,
-    /// The level of the binary that an upgrade starts from.
-    pub(crate) released: Level,
+    /// The highest level of a new swarm.
+    pub(crate) founding_level: Level,
     /// New nodes are told the address of this one; `None`: they discover all others.
     pub(crate) joins: Option<NodeId>,
     /// The bytes of all messages between nodes, except those of Raft groups.
@@ -228,11 +226,10 @@ impl World {
             now: Timestamp::from_micros(1_000_000),
             setting,
             split: BTreeSet::new(),
-            older_calls: BTreeSet::new(),
             binary: Level::LATEST,
             replicas: ReplicaCount::Three,
             expects_successors: false,
-            released: Level::ONE,
+            founding_level: Level::LATEST,
             joins: None,
             gossip_bytes: 0,
             pinged: BTreeMap::new(),
@@ -346,13 +343,14 @@ impl World {
             batch_snapshot_bytes: if machine.life.is_multiple_of(2) { usize::MAX } else { 0 },
             incarnation: 1,
             binary: machine.binary,
+            founding_level: machine.binary.min(self.founding_level),
             boot: Some(format!("{} {:?}", machine.spot.machine, self.reboots.get(&machine.spot.machine))),
             zone: machine.spot.zone.and_then(|zone| zone.to_string().try_into().ok()),
         };
         let resume = machine.disk.as_mut().and_then(Disk::open);
         // A node that was told to leave and crashed returns as a normal member.
         (machine.is_leaving, machine.is_stopping) = (false, false);
-        machine.lowest = Level::ONE;
+        machine.lowest = Level::FLOOR;
         machine.life += 1;
         let core = machine.core.insert(Core::new(me, config, resume, seed, machine.clock.show(now)));
         core.set_expelled(&self.expelled);
@@ -540,7 +538,7 @@ impl World {
     /// What `members` says beside this node.
     pub(crate) fn health(&self, node: NodeId) -> Option<Health> {
         let ((view, statuses), core) = (self.reports(node)?, self.core(node)?);
-        let layout = Layout::of(core.describe(self.now).ok()?, core.policy().ok()?.replicas());
+        let layout = Layout::of(core.describe().ok()?, core.policy().ok()?.replicas());
         Some(Checkup::of(view, statuses, layout, Differences::of([core.verification()])).health())
     }
 
@@ -744,9 +742,7 @@ impl World {
         let request_id = self.next_request_id;
         self.next_request_id += 1;
         self.asked.insert((node, request_id), asker);
-        let is_older = matches!(asker, Asker::Client(id) if self.older_calls.contains(&id));
-        let ask = if is_older { Core::request_of_older } else { Core::request };
-        self.with(node, |core, now| ask(core, request_id, Box::new(request), now));
+        self.with(node, |core, now| core.request(request_id, Box::new(request), now));
     }
 
     /// A forwarded request will get no response.
@@ -818,7 +814,6 @@ impl World {
                 Output::Send { to, message } => self.send_message(node, to, message),
                 Output::Respond { request_id, response } => self.respond(node, request_id, response),
                 Output::Forward { request_id, to, request } => self.forward(node, request_id, to, *request),
-                Output::Renew { .. } => unreachable!("no simulated client of level 1 has a lock"),
                 Output::Event(event) => {
                     machine.is_leaving &= !matches!(event, NodeEvent::NotLeft { .. });
                     self.events.entry(node).or_default().push(event);

@@ -21,17 +21,15 @@ use roundtable_core::codec::encoded_bytes;
 use roundtable_core::congestion::{SMALL_BYTES, allowance};
 use roundtable_core::future::{ALL_AT_ONCE, boxed, finish_anyway, try_join_all};
 use roundtable_core::id::NodeId;
-use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{Names, Refusal, Renewal, Request, Response, Rpc, RpcError, ShardMessage};
+use roundtable_core::wire::{Names, Renewal, Request, Response, Rpc, RpcError, ShardMessage};
 
 /// A client's links: one with each node that is up, and that the client reaches.
 #[derive(Clone, Default)]
 pub(crate) struct SimulatedRpc {
     shared: Arc<Mutex<ClientLinks>>,
     position: Arc<Mutex<Position>>,
-    is_older: bool,
     drops_renewals: Arc<AtomicBool>,
 }
 
@@ -46,7 +44,7 @@ struct ClientLinks {
     unsent: Vec<Outgoing>,
     /// The nodes that have handed their leaderships over, and are about to stop.
     stopping: Vec<NodeId>,
-    /// The nodes whose binary knows pools: how often each has started, and its queues since then.
+    /// The nodes that run: how often each has started, and its queues since then.
     queues: BTreeMap<NodeId, (u64, Arc<ShardQueues>)>,
 }
 
@@ -64,8 +62,6 @@ pub(crate) struct Outgoing {
     pub(crate) anchor: Option<NodeId>,
     pub(crate) to: NodeId,
     pub(crate) request: Request,
-    /// Whether the link is of level 1.
-    pub(crate) is_older: bool,
     pub(crate) caller: oneshot::Sender<Response>,
 }
 
@@ -73,11 +69,6 @@ impl SimulatedRpc {
     /// The links of another client, which runs beside `anchor`.
     pub(crate) fn beside(&self, anchor: Option<NodeId>) -> Self {
         Self { position: Arc::new(Mutex::new(Position { anchor, first: None })), ..self.clone() }
-    }
-
-    /// These links at level 1, over which a client learns of no splits.
-    pub(crate) fn older(self) -> Self {
-        Self { is_older: true, ..self }
     }
 
     /// A new client, and a switch that keeps the renewals of its locks from being sent.
@@ -128,7 +119,7 @@ impl SimulatedRpc {
             world.machines.iter().filter(|(_, it)| it.is_stopping).map(|(node, _)| *node).collect();
         let life = |node: &NodeId| {
             let machine = world.machines.get(node)?;
-            (machine.core.is_some() && machine.binary.has_shard_queues()).then_some(machine.life)
+            machine.core.is_some().then_some(machine.life)
         };
         let ClientLinks { nodes, queues, .. } = &mut *shared;
         queues.retain(|node, (known, _)| life(node) == Some(*known));
@@ -157,16 +148,12 @@ impl SimulatedRpc {
         if self.drops_renewals.load(Ordering::Relaxed) && Renewal::of(&request).is_some() {
             return Err(RpcError::NotSent("no renewals"));
         }
-        let level = if self.is_older { Level::ONE } else { Level::LATEST };
-        if request.level() > level {
-            return Ok(Response::Refused(Refusal::Unfinished));
-        }
         let anchor = lock(&self.position).anchor;
         self.move_to(Position { anchor, first: None });
         let (caller, response) = oneshot::channel();
-        lock(&self.shared).unsent.push(Outgoing { anchor, to, request, is_older: self.is_older, caller });
+        lock(&self.shared).unsent.push(Outgoing { anchor, to, request, caller });
         let response = timeout(limit, response).await.ok().and_then(Result::ok);
-        response.map(|response| response.at(level)).ok_or(RpcError::Lost("no response"))
+        response.ok_or(RpcError::Lost("no response"))
     }
 
     /// Asks a node's queues for pools, which the world lacks. A request to the node's core before it, and another after it,
@@ -182,7 +169,7 @@ impl SimulatedRpc {
         if !self.is_linked(to) {
             return Err(RpcError::NotSent("no link"));
         }
-        let Some(before) = queues() else { return Ok(Response::Refused(Refusal::Unfinished)) };
+        let Some(before) = queues() else { return Err(RpcError::NotSent("no link")) };
         self.send(to, Names.into(), limit).await?;
         if lock(&self.shared).stopping.contains(&to) {
             // The storm stops the node without waiting for the drain to end.

@@ -182,11 +182,6 @@ pub(super) fn acts_at_once(words: &[Vec<u8>]) -> bool {
     is_named(words, &channels) || is_named(words, &["config", "script", "time"])
 }
 
-/// Whether a command must wait until the swarm has said if it has databases.
-pub(super) fn needs_databases(session: &Session, words: &[Vec<u8>]) -> bool {
-    !session.has_databases() && session.is_trusted() && selects_other(words, Database::FIRST)
-}
-
 /// Whether a command is a `SELECT`, but not of this database.
 fn selects_other(words: &[Vec<u8>], than: Database) -> bool {
     is_named(words, &["select"]) && words.get(1).is_none_or(|word| database(word) != Ok(than))

@@ -223,32 +223,6 @@ async fn other_commands_know_hashes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn at_level_1_a_hash_may_have_ten_thousand_fields_but_not_more_than_a_value() {
-    let client = Net::new().client();
-    let set = async |fields: Vec<String>| {
-        let mut command = format!("*{}\r\n$4\r\nHSET\r\n$1\r\nh\r\n", 2 + fields.len());
-        for word in fields {
-            write!(command, "${}\r\n{word}\r\n", word.len()).unwrap();
-        }
-        answers(&client, None, command.as_bytes()).await
-    };
-    let fields = (0..10_000).flat_map(|number| [format!("field{number}"), number.to_string()]);
-    assert_eq!(set(fields.collect()).await, ":10000\n");
-    let refusal = format!("-ERR refused: {}\n", roundtable_core::level::UNFINISHED);
-    assert_eq!(set(vec!["long".to_owned(), "x".repeat(1_000_000)]).await, refusal);
-    converse(
-        &client,
-        &[
-            ("hset h field9999 x new y", ":1"),
-            ("hdel h field0 field5000", ":2"),
-            ("hlen h", ":9999"),
-            ("hmget h field9999 new field0 field4999", "*4|$1|x|$1|y|$-1|$4|4999"),
-        ],
-    )
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn an_answer_may_repeat_fields_but_not_without_end() {
     let client = Net::new().client();
     converse(&client, &[(&format!("hset h f {}", "x".repeat(50_000)), ":1")]).await;

@@ -74,19 +74,12 @@ impl PipelineStore<'_> {
     async fn execute_unread(&self, transaction: &RedisTransaction, engine: &mut Engine) -> Executed {
         let Some(changes) = transaction.operations().map(Vec::from_iter) else { return Ok(None) };
         let has_edits = changes.iter().any(|(_, change)| matches!(change, Change::Edit { .. }));
-        if has_edits && self.is_older() {
-            return Ok(None);
-        }
         let extra_time = extra_time(changes.len(), changes.iter().map(|(_, change)| change.bytes()).sum());
         let draft = || Draft { changes: changes.clone(), extra_time, ..Draft::default() };
         match engine.run(|_| std::future::ready(Ok::<_, ExecFailure>(((), draft())))).await?.1 {
             Ok(results) => Ok(Some(transaction.answers_to(&results))),
             // Only the failed increment must answer an error; the other commands still run.
             Err(TransactionError::Store(Error::NotAnInteger)) => Ok(None),
-            Err(TransactionError::Store(Error::Unfinished)) if has_edits => {
-                self.note_older();
-                Ok(None)
-            }
             Err(TransactionError::Store(Error::Refused(_) | Error::Limit(_))) if has_edits => Ok(None),
             Err(error) => Err(error.into()),
         }
@@ -272,7 +265,7 @@ async fn a_large_transaction_has_its_whole_time_for_the_second_attempt() {
     use roundtable_core::id::SwarmId;
     use roundtable_core::wire::Refusal;
 
-    let net = Net::of(SwarmId(7), 1).upgraded();
+    let net = Net::of(SwarmId(7), 1);
     let (client, other) = (net.client().with_deadline(1000 * MS), net.client_drawing(2));
     // Its 5000 conditions and 5000 changes get two more seconds.
     let appends = merged((0..5000).map(|key| format!("append {key} x")));
@@ -319,7 +312,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_merged_scripts_give_up_at_half_time() {
-        let (client, server) = (Net::new().upgraded().client(), session(None).shared.clone());
+        let (client, server) = (Net::new().client(), session(None).shared.clone());
         for (is_merged, deadline, gives_up) in
             [(true, Duration::ZERO, true), (false, Duration::ZERO, false), (true, MAX_DEADLINE, false)]
         {

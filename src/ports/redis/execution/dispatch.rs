@@ -138,11 +138,7 @@ impl PipelineStore<'_> {
     /// Sends a command's actions to the leader of its key. `None`: nothing has changed, and the command must run on
     /// this server instead.
     async fn at_leader(&self, key: &Key, single: &Single, changes: bool) -> Result<Option<Reply>, Error> {
-        // Level 1 has hashes, but no actions.
         let is_hash = single.kind == Kind::Hash;
-        if is_hash && self.is_older() {
-            return Ok(None);
-        }
         let client = self.client()?;
         let key = key.clone();
         let edits = single.edits.clone();
@@ -160,10 +156,6 @@ impl PipelineStore<'_> {
         let result = match edited {
             Ok(Some(edited)) => edited.result,
             Ok(None) => return Ok(None),
-            Err(Error::Unfinished) if is_hash => {
-                self.note_older();
-                return Ok(None);
-            }
             // A small hash is written as one value.
             Err(Error::Limit(LimitError::Elements)) if is_hash => return Ok(None),
             Err(error) => return Err(error),

@@ -26,13 +26,10 @@ impl RedisTransaction {
 impl PipelineStore<'_> {
     /// Whether one key exists. `None`: it must be read.
     pub(super) async fn exists(&self, key: &Key) -> Result<Option<bool>, Error> {
-        if self.is_older() {
-            return Ok(None);
-        }
         // Unlike a stamp, a try of no action tells a key that is due from an absent one: it has no result.
         let tried =
             self.client()?.try_edits(key.clone(), None, Edits::default(), vec![Edits::default()]).await;
-        Ok(self.unless_older(tried)?.and_then(|tried| Some(tried.first()?.exists)))
+        Ok(Self::unless_refused(tried)?.and_then(|tried| Some(tried.first()?.exists)))
     }
 
     /// The outputs of commands that only ask whether keys exist, all at one moment. `None`: they need a transaction.
@@ -40,8 +37,8 @@ impl PipelineStore<'_> {
         &self,
         all: &RedisTransaction,
     ) -> Result<Option<Vec<CommandOutput>>, Error> {
-        let Some(keys) = all.keys_of_exists().filter(|_| !self.is_older()) else { return Ok(None) };
-        let Some(exist) = self.unless_older(self.exist_together(&keys).await)?.flatten() else {
+        let Some(keys) = all.keys_of_exists() else { return Ok(None) };
+        let Some(exist) = Self::unless_refused(self.exist_together(&keys).await)?.flatten() else {
             return Ok(None);
         };
         let mut replies = exist.into_iter().map(Reply::count);
@@ -68,13 +65,9 @@ impl PipelineStore<'_> {
         Ok(None)
     }
 
-    /// `None`: a leader of level 1 doesn't know the query.
-    fn unless_older<T>(&self, result: Result<T, Error>) -> Result<Option<T>, Error> {
+    /// `None`: the query exceeds a limit.
+    fn unless_refused<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
         match result {
-            Err(Error::Unfinished) => {
-                self.note_older();
-                Ok(None)
-            }
             Err(Error::Refused(_)) => Ok(None),
             result => result.map(Some),
         }

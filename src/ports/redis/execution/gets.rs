@@ -61,7 +61,7 @@ fn reply_to_get(entry: Option<Entry>) -> Option<Reply> {
 async fn one_failure_slows_only_the_next_few_pipelines() {
     use crate::redis::tests::{answers, merged, session};
 
-    let client = roundtable_client::internal::testing::Net::new().upgraded().client();
+    let client = roundtable_client::internal::testing::Net::new().client();
     answers(&client, None, b"set a 1\nrpush list x\n").await;
     let server = session(None).shared.clone();
     let store = PipelineStore::new(&client, &server);

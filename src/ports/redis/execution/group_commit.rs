@@ -300,7 +300,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn pipelines_that_have_met_others_wait_for_the_lease_but_not_for_long() {
         for (has_met, held, expected) in [(false, 100, 0), (true, 100, 100), (true, 400, 250)] {
-            let (net, servers) = (Net::new().upgraded(), [(); 2].map(|()| session(None).shared.clone()));
+            let (net, servers) = (Net::new(), [(); 2].map(|()| session(None).shared.clone()));
             let ours = PipelineStore::new(&net.client_drawing(1).with_deadline(1000 * MS), &servers[0]);
             let lease =
                 PipelineStore::new(&net.client_drawing(2), &servers[1]).lease_pipelines().await.unwrap();
@@ -322,7 +322,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_server_takes_the_lease_for_as_long_as_its_pipelines_queue() {
         let server = session(None).shared.clone();
-        let store = PipelineStore::new(&Net::new().upgraded().client(), &server);
+        let store = PipelineStore::new(&Net::new().client(), &server);
         store.client.note_contended(PIPELINES);
         for clients in [2, 1] {
             for _ in 0..10 {
@@ -335,7 +335,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn clients_that_keep_sending_pipelines_share_one_commit() {
-        let (net, server) = (Net::new().upgraded(), session(None).shared.clone());
+        let (net, server) = (Net::new(), session(None).shared.clone());
         let store = &PipelineStore::new(&net.client(), &server);
         let requests = async |rounds| {
             let before = net.asked();
@@ -366,7 +366,7 @@ mod tests {
             (requests(LARGE_GROUP / 2).collect(), false),
             (vec![script("hot"), "append hot x".into()], false),
         ] {
-            let (net, server) = (Net::new().upgraded(), session(None).shared.clone());
+            let (net, server) = (Net::new(), session(None).shared.clone());
             let (client, other) = (net.client().with_deadline(MAX_DEADLINE), net.client_drawing(2));
             let store = PipelineStore::new(&client, &server);
             let spoil = async {
@@ -399,7 +399,7 @@ mod tests {
         for (lines, is_tried) in
             [([script, "incr hot"], false), (["incr hot", script], true), ([script, "incr cold"], true)]
         {
-            let (net, server) = (Net::new().upgraded(), session(None).shared.clone());
+            let (net, server) = (Net::new(), session(None).shared.clone());
             let (client, group) = (net.client().with_deadline(MAX_DEADLINE), merged(lines));
             let store = PipelineStore::new(&client, &server);
             client.note_contended(b"hot");
@@ -414,7 +414,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_pipeline_that_is_held_up_does_not_hold_up_those_of_its_queue() {
         for (is_leased, most) in [(true, 700 * MS), (false, 50 * MS)] {
-            let (net, server) = (Net::new().upgraded(), session(None).shared.clone());
+            let (net, server) = (Net::new(), session(None).shared.clone());
             let view = net.client_drawing(3).view().await.unwrap();
             let partition =
                 |key: &str| KeyLocation::of(key.as_bytes(), &view, &Layout::default()).unwrap().partition;

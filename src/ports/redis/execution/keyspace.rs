@@ -8,7 +8,6 @@
 //! **`KEYS`** sees each partition at one moment: its leader keeps a listing until the last page is read.
 
 use std::mem::take;
-use std::sync::atomic::Ordering;
 
 use futures::{StreamExt as _, stream};
 use rand::seq::IndexedRandom as _;
@@ -21,7 +20,6 @@ use roundtable_client::channels::glob;
 use roundtable_client::internal::{PartitionRef, unexpected};
 use roundtable_core::future::{join_all, try_join_all};
 use roundtable_core::id::PartitionId;
-use roundtable_core::level::{Level, UNFINISHED};
 use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::{
     Answer, Database, DatabaseSize, KeyBytes, MAX_KEY_BYTES, MAX_SCAN_ENTRIES, Operation, Query,
@@ -60,7 +58,6 @@ impl ScanCursor {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct KeysWanted<'a> {
     pub(super) database: Database,
-    /// Released nodes also send keys without it.
     pub(super) prefix: &'a [u8],
     pub(super) kind: Option<Kind>,
 }
@@ -84,26 +81,6 @@ pub(super) fn total(all: &[Sizes], database: Database) -> (u64, u64) {
 }
 
 impl PipelineStore<'_> {
-    /// Asks whether the swarm has all databases. The first answer counts: other partitions may have no quorum.
-    pub(in crate::redis) async fn look_for_databases(&self) -> Result<(), ExecFailure> {
-        let asked = self.partitions().await?.into_iter().map(|partition| self.sizes_of(partition));
-        let mut answers = stream::iter(asked).buffer_unordered(PARALLEL_PARTITIONS);
-        let mut last = unexpected();
-        while let Some(answer) = answers.next().await {
-            match answer {
-                Ok((level, _)) if !level.has_databases() => {
-                    return Err(ExecFailure::Refused(Reply::error(UNFINISHED)));
-                }
-                Ok(_) | Err(Error::Split) => {
-                    self.shared.has_databases.store(true, Ordering::Relaxed);
-                    return Ok(());
-                }
-                Err(error) => last = error,
-            }
-        }
-        Err(last.into())
-    }
-
     async fn partitions(&self) -> Result<Vec<PartitionRef>, Error> {
         Ok(self.client()?.known_view().await?.partitions().collect())
     }
@@ -117,16 +94,10 @@ impl PipelineStore<'_> {
     ) -> Result<Page, Error> {
         let client = &self.client()?;
         let read = |part| async move {
-            if (1..=MAX_KEY_BYTES).contains(&prefix.len()) {
-                match client
-                    .read_at(part, Query::KeysWith { database, prefix: prefix.to_vec(), from, limit, kind })
-                    .await
-                {
-                    Err(Error::Unfinished) => {}
-                    answer => return answer,
-                }
-            }
             let query = match database {
+                _ if (1..=MAX_KEY_BYTES).contains(&prefix.len()) => {
+                    Query::KeysWith { database, prefix: prefix.to_vec(), from, limit, kind }
+                }
                 Database::FIRST => Query::Keys { from, limit, kind },
                 database => Query::KeysIn { database, from, limit, kind },
             };
@@ -219,13 +190,6 @@ impl PipelineStore<'_> {
                     continue;
                 }
                 Ok(_) => return Err(unexpected()),
-                // A binary of level 1 reads each page at its own moment. A newer leader doesn't have this listing.
-                Err(Error::Unfinished) if database == Database::FIRST => {
-                    let (entries, more) =
-                        self.client()?.page_of(partition, prefix, &after, MAX_SCAN_ENTRIES).await?;
-                    listing = more.then_some(0);
-                    entries.into_iter().map(|(name, _)| name).collect()
-                }
                 Err(error) => {
                     self.give_back(found.iter().map(bytes).sum());
                     return Err(error);
@@ -242,21 +206,16 @@ impl PipelineStore<'_> {
         }
     }
 
-    /// The level of a partition, and the sizes of its databases.
-    async fn sizes_of(&self, partition: PartitionRef) -> Result<(Level, Vec<DatabaseSize>), Error> {
-        let answer = match self.client()?.read_at(partition, Query::Sizes).await {
-            Err(Error::Unfinished) => self.client()?.read_at(partition, Query::Contents).await,
-            answer => answer,
-        };
-        match answer? {
-            Answer::Sizes { level, sizes } => Ok((level, sizes)),
-            Answer::Contents { keys, .. } => Ok((Level::ONE, vec![DatabaseSize { keys, expiring: 0 }])),
+    /// The sizes of a partition's databases.
+    async fn sizes_of(&self, partition: PartitionRef) -> Result<Vec<DatabaseSize>, Error> {
+        match self.client()?.read_at(partition, Query::Sizes).await? {
+            Answer::Sizes { sizes, .. } => Ok(sizes),
             _ => Err(unexpected()),
         }
     }
 
     pub(super) async fn sizes(&self) -> Result<Vec<Sizes>, Error> {
-        let ask = move |part| async move { self.sizes_of(part).await.map(|(_, sizes)| (part, sizes)) };
+        let ask = move |part| async move { self.sizes_of(part).await.map(|sizes| (part, sizes)) };
         let asked = self.partitions().await?.into_iter().map(|partition| partition.in_parts(ask));
         Ok(try_join_all(PARALLEL_PARTITIONS, asked).await?.into_iter().flatten().collect())
     }
@@ -290,7 +249,7 @@ impl PipelineStore<'_> {
             if name.is_some() || only.is_some() {
                 return Ok(name);
             }
-            let (_, sizes) = self.sizes_of(partition).await?;
+            let sizes = self.sizes_of(partition).await?;
             let Some((used, _)) = Database::all().zip(sizes).find(|(_, size)| size.keys > 0) else {
                 return Ok(None);
             };
@@ -302,15 +261,10 @@ impl PipelineStore<'_> {
     pub(super) async fn flush(&self, database: Option<Database>) -> Result<Reply, ExecFailure> {
         let clear = |partition| async move {
             let Some(key) = self.any_name(partition, database).await? else { return Ok(Reply::Integer(0)) };
-            if database != Some(Database::FIRST) {
-                let flush = Operation::Flush { key: key.clone(), database };
-                match self.client()?.write_within(partition, flush).await {
-                    // The partition has only the first database.
-                    Err(Error::Unfinished) if database.is_none() => {}
-                    result => return result.map(|_| Reply::OK),
-                }
-            }
-            self.client()?.write_within(partition, Operation::Clear { key }).await.map(|_| Reply::OK)
+            let is_first = database == Some(Database::FIRST);
+            let operation =
+                if is_first { Operation::Clear { key } } else { Operation::Flush { key, database } };
+            self.client()?.write_within(partition, operation).await.map(|_| Reply::OK)
         };
         let in_parts = |partition: PartitionRef| async move {
             let replies = partition.in_parts(clear).await?;

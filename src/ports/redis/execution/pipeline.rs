@@ -184,7 +184,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_dead_partition_fails_no_healthy_multi_of_its_connection() {
-        let net = Net::new().upgraded();
+        let net = Net::new();
         let client = net.client();
         let view = client.map().await.unwrap();
         let partition = |key: &str| view.partition_of(key.as_bytes()).span.id();
@@ -200,7 +200,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn multis_of_one_connection_share_their_requests() {
-        let net = Net::new().upgraded();
+        let net = Net::new();
         let said = answers(&net.client(), None, &counting(&vec!["a".to_owned(); 50])).await;
         assert!(said.ends_with("+QUEUED\n*2\n:50\n:1\n") && net.asked() < 10, "{}: {said}", net.asked());
     }

@@ -105,10 +105,7 @@ impl PipelineStore<'_> {
     pub(super) async fn run_short_group(&self, plans: &[Arc<Plan>]) -> Option<Vec<Reply>> {
         let group = ShortGroup::of(plans)?;
         let edits = group.as_one_edit();
-        let may_try = match edits {
-            Some(_) => !self.is_older(),
-            None => group.may_read() && !self.client.is_contended(&group.key.name),
-        };
+        let may_try = edits.is_some() || group.may_read() && !self.client.is_contended(&group.key.name);
         let to_skip = self.shared.short_groups_to_skip(&group.key.name);
         if !may_try || to_skip.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok() {
             return None;

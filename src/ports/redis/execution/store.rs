@@ -21,14 +21,11 @@ use roundtable_core::state_machine::{
     Abort, Answer, BYTES_PER_KEY, Condition, Database, Entry, Key, MAX_TRANSACTION_KEYS, Operation, Part,
     Query, Transacted,
 };
-use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::MAX_GLANCED;
 
 /// Keys that one command reads or changes at the same time.
 pub(super) const PARALLEL_KEYS: usize = 64;
-/// After a swarm has refused a request for its level, the server uses those of level 1 for this long.
-const OLDER: Duration = Duration::from_secs(5);
 /// Memory for what the commands of one pipeline have read, and for their answers.
 const MAX_READ_BYTES: usize = 128 * 1024 * 1024;
 
@@ -53,7 +50,7 @@ impl<'a> PipelineStore<'a> {
     /// takes, and those after it in a pipeline if it fails.
     pub(in crate::redis) fn new(client: &Client, shared: &'a Arc<ServerState>) -> Self {
         let until = AtomicU64::new((client.now() + client.deadline()).as_micros());
-        let client = client.of_all_kinds().telling_unfinished();
+        let client = client.of_all_kinds();
         let memory = shared.budget.share();
         Self { client, until, waits_for_quorums: true.into(), shared, memory, reads: Reads::of_pipeline() }
     }
@@ -89,15 +86,6 @@ impl<'a> PipelineStore<'a> {
     /// Each success gives the commands behind it more time.
     pub(super) fn extend(&self) {
         self.until.store((self.client.now() + self.client.deadline()).as_micros(), Ordering::Relaxed);
-    }
-
-    /// Whether the swarm has lately refused a request of level 2.
-    pub(super) fn is_older(&self) -> bool {
-        lock(&self.shared.older_until).is_some_and(|until| self.client.now() < until)
-    }
-
-    pub(super) fn note_older(&self) {
-        *lock(&self.shared.older_until) = Some(self.client.now() + OLDER);
     }
 
     /// Reads keys, in batches where it can. Their values stay counted.
@@ -146,10 +134,7 @@ impl<'a> PipelineStore<'a> {
         let _under_way = self.reads.begin(&self.shared.reads).await;
         loop {
             let client = self.client()?;
-            let is_older = key.is_plain() && self.is_older();
-            let answer = if is_older {
-                client.read(Query::Get { key: key.name.clone() }).await
-            } else if may_cache {
+            let answer = if may_cache {
                 client.get_hot(key).await.map(Answer::Entry)
             } else {
                 client.read(Query::GetIn { key: key.clone() }).await
@@ -157,10 +142,6 @@ impl<'a> PipelineStore<'a> {
             let version = match answer {
                 Ok(Answer::Entry(Some(due))) if due.ttl_ms == Some(0) => due.version,
                 Ok(Answer::Entry(entry)) => return self.counted(entry),
-                Err(Error::Unfinished) if key.is_plain() && !is_older => {
-                    self.note_older();
-                    continue;
-                }
                 other => return other.and(Err(unexpected())),
             };
             // Its time is over, but no command has removed it yet. This one does, so that no later read finds it.
@@ -233,7 +214,7 @@ async fn a_read_of_many_keys_lets_other_tasks_run() {
     use crate::redis::tests::{merged, session};
 
     let (client, server) =
-        (roundtable_client::internal::testing::Net::new().upgraded().client(), session(None).shared.clone());
+        (roundtable_client::internal::testing::Net::new().client(), session(None).shared.clone());
     let sets = merged((0..6000).map(|key| format!("set {key} v")));
     PipelineStore::new(&client, &server).commit(&sets).await.unwrap();
     let store = PipelineStore::new(&client, &server);

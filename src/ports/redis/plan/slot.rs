@@ -254,7 +254,7 @@ impl Slot {
             let was_absent = self.as_read == Some(Condition::Absent) && self.was_read.get();
             return (!was_absent).then_some(Change::Delete { token });
         };
-        // Level 1 has hashes as values, and no actions.
+        // A small hash is written as one value.
         let as_value = |local: &Collection| {
             self.is_replaced || (kind == Kind::Hash && self.remote.is_none() && local.fits(MAX_VALUE_BYTES))
         };

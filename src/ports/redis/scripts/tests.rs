@@ -646,7 +646,7 @@ fn only_the_scripts_used_last_are_remembered() {
 
 #[tokio::test]
 async fn a_script_that_changes_a_large_collection_often_fetches_it_once() {
-    let net = roundtable_client::internal::testing::Net::new().upgraded();
+    let net = roundtable_client::internal::testing::Net::new();
     let (client, server) = (net.client().with_deadline(MAX_DEADLINE), session(None));
     // This network stores no scripts.
     server.shared.scripts.add_after.store(u64::MAX, Ordering::Relaxed);
@@ -666,7 +666,7 @@ async fn cost(net: &roundtable_client::internal::testing::Net, script: &str) -> 
 
 #[tokio::test]
 async fn a_script_fetches_its_keys_together_and_wrong_guesses_have_no_effect() {
-    let net = roundtable_client::internal::testing::Net::new().upgraded();
+    let net = roundtable_client::internal::testing::Net::new();
     cost(&net, "for i = 1, 2000 do redis.call('set', i, i + 1) end").await;
     for (script, expected, most) in [
         (
@@ -691,7 +691,7 @@ async fn a_script_fetches_its_keys_together_and_wrong_guesses_have_no_effect() {
 
 #[tokio::test]
 async fn a_script_moves_more_than_one_log_entry_holds() {
-    let net = roundtable_client::internal::testing::Net::new().upgraded();
+    let net = roundtable_client::internal::testing::Net::new();
     let push = "local n for i = 1, 400 do n = redis.call('rpush', 'l', string.rep('x', 10000)) end return n";
     for (script, expected) in [
         (push, ":400\n"),
@@ -714,7 +714,7 @@ async fn a_script_moves_more_than_one_log_entry_holds() {
 
 #[tokio::test]
 async fn neighbouring_scripts_commit_together_and_fail_alone() {
-    let net = roundtable_client::internal::testing::Net::new().upgraded();
+    let net = roundtable_client::internal::testing::Net::new();
     let (client, server) = (net.client().with_deadline(MAX_DEADLINE), session(None).shared.clone());
     server.scripts.add_after.store(u64::MAX, Ordering::Relaxed);
     let send = async |input: String| {
@@ -731,8 +731,7 @@ async fn neighbouring_scripts_commit_together_and_fail_alone() {
 #[tokio::test]
 async fn neighbours_look_for_an_unknown_script_once() {
     let requests = async |scripts| {
-        let (net, line) =
-            (roundtable_client::internal::testing::Net::new().upgraded(), format!("evalsha {:040} 0", 0));
+        let (net, line) = (roundtable_client::internal::testing::Net::new(), format!("evalsha {:040} 0", 0));
         let said = said(&net.client().with_deadline(MAX_DEADLINE), &vec![&*line; scripts]).await;
         assert_eq!(said.matches("-NOSCRIPT").count(), scripts, "{said}");
         net.asked()
@@ -770,7 +769,7 @@ async fn a_script_keeps_its_time_while_it_waits_for_an_endless_one() {
 
 #[tokio::test]
 async fn a_script_pops_from_a_list_that_is_too_long_to_fetch() {
-    let net = roundtable_client::internal::testing::Net::new().upgraded();
+    let net = roundtable_client::internal::testing::Net::new();
     cost(&net, "for i = 1, 5000 do redis.call('rpush', 'l', i .. string.rep(' ', 500)) end").await;
     let range = "local all = redis.call('lrange', 'l', 1, -2) return #all + all[1] + all[#all]";
     assert_eq!(cost(&net, range).await.0, ":9999\n");
@@ -782,7 +781,7 @@ async fn a_script_pops_from_a_list_that_is_too_long_to_fetch() {
 
 #[tokio::test]
 async fn a_script_may_return_the_backlog_that_it_has_moved() {
-    let net = roundtable_client::internal::testing::Net::new().upgraded();
+    let net = roundtable_client::internal::testing::Net::new();
     let script = "local all = {} for i = 1, 35 do all[i] = string.rep('x', 1e6) redis.call('rpush', 'l', all[i]) end return all";
     assert_eq!(cost(&net, script).await.0.lines().next(), Some("*35"));
 }

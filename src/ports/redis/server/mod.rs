@@ -11,7 +11,7 @@ mod publish_order;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use rand::RngExt as _;
@@ -112,10 +112,6 @@ pub(super) struct ServerState {
     pub(super) channels: Arc<Channels>,
     pub(super) publish_order: PublishOrder,
     pub(super) scripts: Scripts,
-    /// The swarm is known to have the level for all databases.
-    pub(super) has_databases: AtomicBool,
-    /// Until this time, the server assumes that the swarm has level 1.
-    pub(super) older_until: Mutex<Option<Timestamp>>,
     /// The latest time that a client was told.
     unix_us: AtomicU64,
 }
@@ -149,8 +145,6 @@ impl ServerState {
             short_groups_to_skip: std::array::from_fn(|_| AtomicU16::new(0)),
             publish_order: PublishOrder::default(),
             scripts: Scripts::default(),
-            has_databases: AtomicBool::new(false),
-            older_until: Mutex::default(),
             unix_us: AtomicU64::new(0),
         }
     }

@@ -22,7 +22,7 @@ use tokio::time::sleep;
 use roundtable_client::internal::PartitionRef;
 use roundtable_client::{Client, Error};
 use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{Key, KeyEvent, Verb, Watch};
+use roundtable_core::state_machine::{Key, KeyEvent, Verb};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::ChannelMessage;
 
@@ -30,8 +30,6 @@ use roundtable_core::wire::ChannelMessage;
 pub(super) const PREFIX: &[u8] = b"__key";
 /// Pause before a partition that did not answer is asked again.
 const PAUSE: Duration = Duration::from_millis(200);
-/// For this long, a partition whose leader runs a binary of level 1 is asked only about the first database.
-const OLDER_PAUSE: Duration = Duration::from_secs(1);
 /// The classes of events, as Redis writes them; `A` stands for all. Redis also has `n` and `m`, for new and missed
 /// keys, which leaders don't record.
 const CLASSES: &str = "g$lshzxetd";
@@ -127,7 +125,7 @@ pub(super) async fn listen(
     gap: &impl Fn(),
 ) {
     // A wait outlives every failover.
-    let client = &client.with_quorum_wait(client.deadline()).telling_unfinished();
+    let client = &client.with_quorum_wait(client.deadline());
     // By then, the first subscribers have stopped waiting for `ready`.
     let due = client.now() + client.deadline();
     let view = loop {
@@ -157,12 +155,8 @@ async fn follow(
     gap: &impl Fn(),
 ) -> Option<[PartitionRef; 2]> {
     let mut position = None;
-    let mut older_until = client.now();
     loop {
-        let is_older = client.now() < older_until;
-        let watch =
-            if is_older { |after| Watch::Events { after } } else { |after| Watch::AllEvents { after } };
-        match client.events_at(partition, position, watch).await {
+        match client.events_at(partition, position).await {
             Ok((next, events)) => {
                 let starts_over = next != position && events.is_empty();
                 if starts_over && (position.is_some() || client.now() >= due) {
@@ -180,7 +174,6 @@ async fn follow(
                 missing.fetch_add(1 + usize::from(position.is_some()), Ordering::Relaxed);
                 return partition.halves().ok();
             }
-            Err(Error::Unfinished) => older_until = client.now() + OLDER_PAUSE,
             Err(_) if client.known_view().await.is_ok_and(|view| view.swarm != partition.swarm) => {
                 return None;
             }

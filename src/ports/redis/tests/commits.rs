@@ -18,7 +18,7 @@ use roundtable_core::wire::Refusal;
 
 #[tokio::test]
 async fn a_value_of_any_kind_is_replaced_by_a_collection_beyond_one_log_entry() {
-    let client = Net::new().upgraded().client().with_deadline(MAX_DEADLINE);
+    let client = Net::new().client().with_deadline(MAX_DEADLINE);
     converse(&client, &[("set k string ex 1000", "+OK")]).await;
     let long = "x".repeat(900_000);
     for (command, length) in [("rpush", "llen k"), ("sadd", "scard k")] {
@@ -36,7 +36,7 @@ async fn a_value_of_any_kind_is_replaced_by_a_collection_beyond_one_log_entry() 
 
 #[tokio::test]
 async fn one_command_fills_a_deleted_collection_beyond_one_log_entry() {
-    let client = Net::new().upgraded().client().with_deadline(MAX_DEADLINE);
+    let client = Net::new().client().with_deadline(MAX_DEADLINE);
     let long = "x".repeat(900_000);
     for (command, length, added) in [("rpush", "llen k", 4), ("sadd", "scard k", 4), ("hset", "hlen k", 2)] {
         let mut input = format!("multi\ndel k\n*6\r\n${}\r\n{command}\r\n$1\r\nk\r\n", command.len());
@@ -52,7 +52,7 @@ async fn one_command_fills_a_deleted_collection_beyond_one_log_entry() {
 /// while a writer changes ever other keys among them.
 async fn outlast_a_writer(attempt_ms: u32) {
     const KEYS: usize = MAX_LEASED_KEYS + 2000;
-    let (net, is_done) = (Net::of(SwarmId(7), 1).upgraded(), Cell::new(false));
+    let (net, is_done) = (Net::of(SwarmId(7), 1), Cell::new(false));
     let client = net.client().with_deadline((2 * attempt_ms + 2000) * MS);
     let busy = |round: usize| (round % 100 * (KEYS / 100)).to_string();
     let attempt = |client: roundtable_client::Client| async move {
@@ -100,7 +100,7 @@ async fn a_transaction_that_outlasts_its_key_leases_renews_them() {
 
 #[tokio::test(start_paused = true)]
 async fn a_swarm_without_a_quorum_does_not_look_empty() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let client = net.client();
     assert!(said(&client, &["info keyspace"]).await.contains("# Keyspace"));
     (1..=3).for_each(|node| net.behaviour(node, NodeBehaviour::Refusing(Refusal::NoQuorum)));

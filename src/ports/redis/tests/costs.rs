@@ -11,7 +11,7 @@ use roundtable_core::wire::Refusal;
 
 /// A swarm whose time stands still, and a client that knows it.
 async fn connected() -> (Net, Client) {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     net.stop_time(true);
     let client = net.client();
     converse(&client, &[("set first 1", "+OK")]).await;

@@ -2,7 +2,6 @@
 
 use super::transactions::said;
 use roundtable_client::internal::testing::Net;
-use roundtable_core::level::UNFINISHED;
 
 /// Sends each group of commands over a new connection, and checks the answers.
 async fn check(net: &Net, conversations: &[(&str, &str)]) {
@@ -25,13 +24,13 @@ async fn commands_on_all_keys_see_one_database() {
         ("set a 0,flushall,info keyspace", "+OK|+OK|$12|# Keyspace||"),
         ("config get databases", "*2|$9|databases|$2|16|"),
     ];
-    check(&Net::new().upgraded(), &conversations).await;
+    check(&Net::new(), &conversations).await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn keys_move_with_their_time_to_live_and_leave_their_tokens() {
     let fenced = "-FENCED";
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let conversations = [
         ("set k v ex 99,move k 1,exists k,select 1,ttl k", "+OK|:1|:0|+OK|:99|"),
         ("set k w,move k 1,copy k k db 2,select 2,get k", "+OK|:0|:1|+OK|$1|w|"),
@@ -48,7 +47,7 @@ async fn keys_move_with_their_time_to_live_and_leave_their_tokens() {
 
 #[tokio::test(start_paused = true)]
 async fn a_select_in_a_transaction_counts_only_if_that_runs() {
-    let client = Net::new().upgraded().client();
+    let client = Net::new().client();
     let selected = async |before: &[&str], inside: &str| {
         said(&client, &[before, &["multi", "select 3", inside, "exec", "client info", "get k"]].concat())
             .await
@@ -62,16 +61,4 @@ async fn a_select_in_a_transaction_counts_only_if_that_runs() {
     );
     let failed = selected(&[], "set \"\" 5").await;
     assert!(failed.contains("key is empty") && failed.contains("|-ERR SELECT has failed"), "{failed}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn before_an_upgrade_is_finished_select_says_so_and_nothing_is_flushed() {
-    let client = Net::new().client();
-    let refused = format!("-ERR {UNFINISHED}|-ERR SELECT has failed");
-    said(&client, &["set precious 1"]).await;
-    for commands in [&["select 1", "flushdb"][..], &["multi", "select 1", "del precious", "exec"]] {
-        let said = said(&client, commands).await;
-        assert!(said.contains(&refused), "{said}");
-    }
-    assert_eq!(said(&client, &["select 0", "dbsize"]).await, "+OK|:1|");
 }

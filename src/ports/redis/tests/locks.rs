@@ -33,11 +33,6 @@ pub(super) async fn answer(stream: &mut DuplexStream, lines: usize) -> String {
     String::from_utf8(said).unwrap().replace("\r\n", "|")
 }
 
-/// Clients of a swarm whose locks know no queue leases, and of one that does.
-fn old_and_new() -> [Client; 2] {
-    [Net::new().client(), Net::new().upgraded().client()]
-}
-
 fn token(said: &str) -> u64 {
     said.trim_start_matches(':').trim_end_matches('|').parse().expect(said)
 }
@@ -74,7 +69,7 @@ async fn a_lock_has_one_owner_and_a_token_that_protects_writes() {
 
 #[tokio::test(start_paused = true)]
 async fn waiting_clients_get_a_lock_in_their_order() {
-    let client = Net::new().upgraded().client();
+    let client = Net::new().client();
     let ((mut one, serve_one), (mut two, serve_two), (mut three, serve_three)) =
         (connect(&client), connect(&client), connect(&client));
     let begin = Instant::now();
@@ -111,7 +106,7 @@ async fn waiting_clients_get_a_lock_in_their_order() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_left_keeps_its_position_only_for_a_while() {
-    let client = Net::new().upgraded().client();
+    let client = Net::new().client();
     let ((mut one, serve_one), (mut two, serve_two)) = (connect(&client), connect(&client));
     let talk = async {
         ask(&mut one, &["rt.lock job one px 500"]).await;
@@ -129,7 +124,8 @@ async fn a_client_that_left_keeps_its_position_only_for_a_while() {
 
 #[tokio::test(start_paused = true)]
 async fn the_end_of_a_wait_takes_nothing_from_its_retry() {
-    for (released_ms, client) in (290..320).flat_map(|ms| old_and_new().map(|client| (ms, client))) {
+    for released_ms in 290..320 {
+        let client = Net::new().client();
         let ((mut first, serve_first), (mut retry, serve_retry), (mut other, serve_other)) =
             (connect(&client), connect(&client), connect(&client));
         let talk = async {
@@ -152,30 +148,28 @@ async fn the_end_of_a_wait_takes_nothing_from_its_retry() {
 
 #[tokio::test(start_paused = true)]
 async fn a_renewal_neither_shortens_a_lease_nor_takes_a_lost_lock() {
-    for client in old_and_new() {
-        let (mut stream, served) = connect(&client);
-        let talk = async {
-            let granted = ask(&mut stream, &["rt.lock job me ex 60"]).await;
-            for renewal in ["rt.renew job me", "rt.lock job me px 100", "rt.renew job me", "rt.renew job me"]
-            {
-                sleep(59_000 * MS).await;
-                assert_eq!(ask(&mut stream, &[renewal]).await, granted);
-            }
+    let client = Net::new().client();
+    let (mut stream, served) = connect(&client);
+    let talk = async {
+        let granted = ask(&mut stream, &["rt.lock job me ex 60"]).await;
+        for renewal in ["rt.renew job me", "rt.lock job me px 100", "rt.renew job me", "rt.renew job me"] {
             sleep(59_000 * MS).await;
-            // A waiter that has given up doesn't get the lock either.
-            assert_eq!(ask(&mut stream, &["rt.lock job you ex 60 wait 500"]).await, "$-1|");
-            sleep(1000 * MS).await;
-            assert_eq!(ask(&mut stream, &["rt.renew job me"]).await, "$-1|");
-            assert_eq!(client.lock_state("job").await, Ok(None));
-            drop(stream);
-        };
-        let (_, ()) = tokio::join!(served, talk);
-    }
+            assert_eq!(ask(&mut stream, &[renewal]).await, granted);
+        }
+        sleep(59_000 * MS).await;
+        // A waiter that has given up doesn't get the lock either.
+        assert_eq!(ask(&mut stream, &["rt.lock job you ex 60 wait 500"]).await, "$-1|");
+        sleep(1000 * MS).await;
+        assert_eq!(ask(&mut stream, &["rt.renew job me"]).await, "$-1|");
+        assert_eq!(client.lock_state("job").await, Ok(None));
+        drop(stream);
+    };
+    let (_, ()) = tokio::join!(served, talk);
 }
 
 #[tokio::test]
 async fn writes_under_a_lock_end_with_it() {
-    let client = Net::new().upgraded().client().with_deadline(60_000 * MS);
+    let client = Net::new().client().with_deadline(60_000 * MS);
     let (mut stream, served) = connect(&client);
     let talk = async {
         let token = token(&ask(&mut stream, &["rt.lock job me ex 600"]).await);

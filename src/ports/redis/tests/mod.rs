@@ -92,7 +92,7 @@ async fn a_pipeline_is_answered_in_order_and_its_commands_travel_together() {
 
 #[tokio::test(start_paused = true)]
 async fn a_pipeline_of_documents_shares_its_commits() {
-    let client = Net::new().upgraded().client();
+    let client = Net::new().client();
     let sets = (0..500).map(|key| format!("set k{key} {}\n", "x".repeat(2000))).collect::<Vec<_>>().concat();
     let start = Instant::now();
     assert_eq!(answers(&client, None, sets.as_bytes()).await, "+OK\n".repeat(500));
@@ -105,7 +105,7 @@ async fn a_batch_outgrows_its_socket_but_hardly_waits_for_a_client_that_stops() 
     let time_of = async |count: usize, tail: &str| {
         let set = |key| format!("*3\r\n$3\r\nSET\r\n$3\r\n{key:03}\r\n$2000\r\n{}\r\n", "x".repeat(2000));
         let input = (0..count).map(set).collect::<String>() + tail;
-        let ((mut ours, theirs), client) = (duplex(30_000), Net::new().upgraded().client());
+        let ((mut ours, theirs), client) = (duplex(30_000), Net::new().client());
         let (start, mut said) = (Instant::now(), vec![0; 5 * count]);
         let talk = async {
             ours.write_all(input.as_bytes()).await.unwrap();
@@ -131,7 +131,7 @@ async fn only_commands_that_fetch_no_values_make_long_batches() {
     for commands in blind.into_iter().chain(fetching) {
         let line = format!("{commands}\n").replace('V', &"x".repeat(2000));
         let input: String = (0..100).map(|key| line.replace('K', &key.to_string())).collect();
-        let (client, start) = (Net::new().upgraded().client(), Instant::now());
+        let (client, start) = (Net::new().client(), Instant::now());
         let said = answers(&client, None, input.as_bytes()).await;
         assert!(!said.lines().any(|line| line.starts_with('-')), "{said}");
         // The input is 50 reads of the socket, and a request takes a millisecond.
@@ -141,7 +141,7 @@ async fn only_commands_that_fetch_no_values_make_long_batches() {
 
 #[tokio::test(start_paused = true)]
 async fn gets_of_one_leader_need_one_request_and_other_kinds_keep_their_error() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let client = net.client();
     answers(&client, None, b"set a 1\nset b 2\nrpush list x\n").await;
     let before = net.asked();
@@ -156,7 +156,7 @@ async fn gets_of_one_leader_need_one_request_and_other_kinds_keep_their_error() 
 
 #[tokio::test(start_paused = true)]
 async fn commands_about_all_keys_miss_none_while_the_swarm_grows() {
-    let net = Net::of(roundtable_core::id::SwarmId(7), 2).upgraded();
+    let net = Net::of(roundtable_core::id::SwarmId(7), 2);
     let client = net.client();
     let sets = (0..1500).map(|key| format!("set k{key} v\n")).collect::<Vec<_>>().concat();
     answers(&client, None, sets.as_bytes()).await;
@@ -186,7 +186,7 @@ async fn commands_about_all_keys_miss_none_while_the_swarm_grows() {
 async fn keys_with_the_same_checksum_are_flushed() {
     let [one, other] = ["{t}ue2r43xy", "{t}c54cvxdh"];
     assert_eq!(crc32c::crc32c(one.as_bytes()), crc32c::crc32c(other.as_bytes()));
-    let client = Net::of(roundtable_core::id::SwarmId(7), 1).upgraded().client();
+    let client = Net::of(roundtable_core::id::SwarmId(7), 1).client();
     let set = format!("mset {one} v {other} v");
     converse(&client, &[(&set, "+OK"), ("flushdb", "+OK"), ("dbsize", ":0")]).await;
 }
@@ -194,19 +194,17 @@ async fn keys_with_the_same_checksum_are_flushed() {
 #[tokio::test(start_paused = true)]
 async fn a_cursor_beyond_the_growth_of_the_swarm_ends_the_scan() {
     let scan = format!("scan {}", 1u64 << 48);
-    converse(&Net::new().upgraded().client(), &[("set k v", "+OK"), (&scan, "*2|$1|0|*0")]).await;
+    converse(&Net::new().client(), &[("set k v", "+OK"), (&scan, "*2|$1|0|*0")]).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_scan_passes_over_the_keys_without_its_prefix_unless_the_nodes_are_released_ones() {
-    let net = Net::new().upgraded();
+async fn a_scan_passes_over_the_keys_without_its_prefix() {
+    let net = Net::new();
     let client = net.client();
     for number in 0..200 {
         client.put(format!("key:{number}"), "v").await.unwrap();
     }
     converse(&client, &[("set cart:1 v", "+OK"), ("scan 0 match cart:*", "*2|$1|0|*1|$6|cart:1")]).await;
-    net.refuse_level_six();
-    converse(&client, &[("scan 0 match cart:* count 999", "*2|$1|0|*1|$6|cart:1")]).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -190,19 +190,19 @@ async fn counting_in_transactions_does_not_make_a_key_live_longer() {
 #[tokio::test(start_paused = true)]
 async fn transactions_have_a_limit() {
     let client = Net::new().client();
-    let mut input = format!("*{}\r\n$4\r\nmset\r\n", 1 + 2 * 10_001);
-    for key in 10_000..20_001 {
-        let _ = write!(input, "$5\r\n{key}\r\n$1\r\nv\r\n");
+    let mut input = format!("*{}\r\n$4\r\nmset\r\n", 1 + 2 * 100_001);
+    for key in 100_000..200_001 {
+        let _ = write!(input, "$6\r\n{key}\r\n$1\r\nv\r\n");
     }
     let said = answers(&client, None, input.as_bytes()).await;
-    assert_eq!(said, "-ERR a transaction has 1 to 10000 conditions and changes\n");
-    assert_eq!(client.get("10001").await, Ok(None));
+    assert!(said.starts_with("-ERR") && said.contains("100000"), "{said}");
+    assert_eq!(client.get("100001").await, Ok(None));
 }
 
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_long_transaction_reads_its_keys_together_and_keeps_its_database_and_watch() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let client = net.client().with_deadline(roundtable_core::state_machine::MAX_DEADLINE);
     let mut input = "multi\nselect 1\n".to_owned();
     for key in 0..17_000 {
@@ -217,7 +217,7 @@ async fn a_long_transaction_reads_its_keys_together_and_keeps_its_database_and_w
 
 #[tokio::test]
 async fn large_values_in_many_partitions_commit_with_and_without_pieces() {
-    for net in [Net::new(), Net::new().upgraded()] {
+    for net in [Net::new(), Net::new()] {
         let client = net.client().with_deadline(roundtable_core::state_machine::MAX_DEADLINE);
         let mut input = "*41\r\n$4\r\nmset\r\n".to_owned();
         for key in 10..30 {

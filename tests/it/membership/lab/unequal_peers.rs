@@ -4,7 +4,6 @@ use serde_json::Value;
 
 use crate::fixtures::lab::durable::FLAGS;
 use crate::fixtures::lab::{LIMIT, Lab, within};
-use crate::fixtures::releases::released;
 
 const SMALL: [&str; 4] = ["--lan", "--open", "--partitions", "4"];
 
@@ -80,40 +79,6 @@ fn up_continues_with_its_data_beside_a_member_without_any() {
     lab.up_with(0, &[]);
     lab.says(0, "back in the swarm");
     assert_eq!(lab.get(0, "key"), "value");
-}
-
-#[test]
-#[ignore = "slow"]
-fn nodes_of_level_1_never_hear_of_a_member_without_data() {
-    never_hears_of_a_member_without_data("0.1.0");
-}
-
-#[test]
-#[ignore = "long"]
-fn nodes_of_level_2_never_hear_of_a_member_without_data() {
-    never_hears_of_a_member_without_data("0.1.1");
-}
-
-fn never_hears_of_a_member_without_data(version: &str) {
-    let Some((old, mut lab)) = released(version).zip(Lab::bridge(2)) else { return };
-    lab.programs.insert(0, old);
-    lab.up_durable_with(0, &SMALL);
-    lab.ready(0);
-    lab.up(1, &[&FLAGS[..], &["--weight", "0"]].concat());
-    lab.says(1, "holds no data");
-    lab.writes_and_reads(1, "through it");
-    assert_eq!(lab.members(0).expect("members").members.len(), 1);
-
-    lab.stop(0);
-    lab.programs.clear();
-    lab.up_durable_with(0, &SMALL);
-    lab.ready(0);
-    within(LIMIT, "the upgrade is finished", || {
-        (lab.cli(0, &["upgrade", "finish"]).code == Some(0)).then_some(())
-    });
-    lab.members_show(0, "no data");
-    lab.kill(1);
-    lab.writes_and_reads(0, "without it");
 }
 
 #[test]

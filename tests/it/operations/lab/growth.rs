@@ -39,11 +39,10 @@ fn judge(lab: &Lab, history: &History, host: usize, join: &[String]) {
 #[test]
 #[ignore = "slow"]
 fn a_swarm_grows_under_new_and_released_clients_and_is_the_same_after_a_crash() {
-    let Some(old) = released("0.1.0") else { return };
+    let Some(old) = released() else { return };
     let Some((mut lab, mut load)) = under_load("2") else { return };
     let mut bank = lab.load(lab.client_hosts()[1], &lab.addresses(), 2, Work::Bank);
     let old_command = |lab: &Lab, words: &[&str]| {
-        // Beside a node, 0.1.0 may never reach the others: their bridges' addresses lead it to that node first.
         let mut command = lab.command(lab.client_hosts()[1], &old);
         command.args(["--server", &lab.addresses()[0]]).args(words);
         command
@@ -61,15 +60,9 @@ fn a_swarm_grows_under_new_and_released_clients_and_is_the_same_after_a_crash() 
         holder.says("held", LIMIT);
         holder
     });
-    let refused = lab.cli(0, &["grow"]);
-    assert!(
-        refused.code == Some(1)
-            && refused.err.contains("nothing was changed: the swarm can't grow while older clients"),
-        "{refused:?}"
-    );
 
     let counted = std::thread::scope(|scope| {
-        let growing = scope.spawn(|| grow(&lab, &["--to", "8", "--force"]));
+        let growing = scope.spawn(|| grow(&lab, &["--to", "8"]));
         let mut counted = 0;
         while counted == 0 || !growing.is_finished() {
             old_cli(&lab, &["incr", "old"]);
@@ -95,12 +88,7 @@ fn a_swarm_grows_under_new_and_released_clients_and_is_the_same_after_a_crash() 
     let keys = lab.cli(0, &["scan"]).out.lines().count();
     assert_eq!(old_cli(&lab, &["scan"]).lines().count(), keys);
     let count = ["job", "run", "count", "--keys", ""];
-    let by_old = within(LIMIT, "a released client's job is served", || {
-        let said = Lab::said(old_command(&lab, &count));
-        assert!(said.code == Some(0) || said.err.contains("has just grown"), "{said:?}");
-        (said.code == Some(0)).then_some(said.out)
-    });
-    for counted in [lab.cli(0, &count).out, by_old] {
+    for counted in [lab.cli(0, &count).out, old_cli(&lab, &count)] {
         assert_eq!(counted.split_whitespace().last(), Some(&*keys.to_string()), "{counted}");
     }
     assert!(old_cli(&lab, &["dataset", "get", "lines"]) == text);

@@ -1,5 +1,5 @@
-//! Upgrades from the released binaries themselves. `ROUNDTABLE_RELEASED` names the directory in which `.ci/released`
-//! has built them; without it, these tests are skipped.
+//! Upgrades from the binary of the last release. `ROUNDTABLE_RELEASED` names the directory in which `.ci/released`
+//! has built it; without it, these tests are skipped.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,8 @@ use serde_json::json;
 use crate::fixtures::lab::durable::FLAGS;
 use crate::fixtures::lab::judge::History;
 use crate::fixtures::lab::load::{Load, Work};
-use crate::fixtures::lab::{LIMIT, Lab, Said, measured, now, say, within};
-use crate::fixtures::releases::{Release, released};
+use crate::fixtures::lab::{LIMIT, Lab, Said, measured, now, within};
+use crate::fixtures::releases::{copy, fixture, released};
 
 const NODES: usize = 3;
 /// Operations between one step and the next.
@@ -22,6 +22,9 @@ const PAUSE_LIMIT: Duration = Duration::from_millis(500);
 
 /// The level of the version under test.
 const NEW: u64 = Level::LATEST.get() as u64;
+/// The level of the last release.
+const OLD: u64 = 6;
+const FLOOR: u64 = Level::FLOOR.get() as u64;
 
 /// Every file of a directory, with its contents.
 fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
@@ -44,13 +47,18 @@ struct Upgrade {
 }
 
 impl Upgrade {
-    fn begin(version: &str) -> Option<Self> {
-        let old = released(version)?;
-        say(&format!("an upgrade from {version}"));
+    /// With the directory of an earlier release, the swarm has the level of that one.
+    fn begin(stored_by: Option<&str>) -> Option<Self> {
+        let old = released()?;
         let mut lab = Lab::bridge(NODES + 1)?;
-        for node in 0..NODES {
-            lab.programs.insert(node, old.clone());
-            lab.up_durable_with(node, &[&FLAGS[..], &["--partitions", "8"]].concat());
+        lab.programs.extend((0..NODES).map(|node| (node, old.clone())));
+        if let Some(version) = stored_by {
+            copy(&fixture(version).join("data"), &lab.data_dir(0));
+            lab.up_durable(0);
+            lab.ready(0);
+            (1..NODES).for_each(|node| lab.up_durable(node));
+        } else {
+            lab.up_all_durable_with(0..NODES, &[&FLAGS[..], &["--partitions", "8"]].concat());
         }
         lab.settled();
         let mut load = lab.load(lab.client_hosts()[0], &lab.addresses(), 8, Work::Mixed);
@@ -92,6 +100,12 @@ impl Upgrade {
         assert_eq!(levels, (swarm, programs.to_vec()));
     }
 
+    fn await_floor(&self, node: usize) {
+        within(LIMIT, "the swarm is at the floor", || {
+            (self.lab.json(node, &["upgrade"])?["level"] == FLOOR).then_some(())
+        });
+    }
+
     /// Lets the new command send batches to a swarm that still has old nodes.
     fn import_and_delete(&self) {
         let (file, line) =
@@ -131,41 +145,22 @@ impl Upgrade {
 
 #[test]
 #[ignore = "slow"]
-fn from_the_oldest_release_nodes_are_replaced_put_back_and_finished_without_a_failed_operation() {
-    replace_put_back_replace_and_finish(Release::oldest());
-}
-
-#[test]
-#[ignore = "slow"]
-fn from_the_newest_release_nodes_are_replaced_put_back_and_finished_without_a_failed_operation() {
-    replace_put_back_replace_and_finish(Release::newest());
-}
-
-#[test]
-#[ignore = "long"]
-fn from_each_other_release_nodes_are_replaced_put_back_and_finished_without_a_failed_operation() {
-    Release::between().for_each(replace_put_back_replace_and_finish);
-}
-
-fn replace_put_back_replace_and_finish(release: Release) {
-    let Some(mut upgrade) = Upgrade::begin(release.version) else { return };
-    let level = u64::from(release.level);
+fn nodes_are_replaced_put_back_and_finished_without_a_failed_operation() {
+    let Some(mut upgrade) = Upgrade::begin(None) else { return };
     let begin = now();
     upgrade.replace(0, false);
-    upgrade.assert_levels(level, &[level, level, NEW]);
+    upgrade.assert_levels(OLD, &[OLD, OLD, NEW]);
     upgrade.import_and_delete();
-    if level < NEW {
-        let early = upgrade.lab.cli(0, &["upgrade", "finish"]);
-        let names_both =
-            early.err.contains("nothing was changed: restart ") && early.err.matches("..").count() == 2;
-        assert!(early.code == Some(1) && names_both, "{early:?}");
-    }
+    let early = upgrade.lab.cli(0, &["upgrade", "finish"]);
+    let names_both =
+        early.err.contains("nothing was changed: restart ") && early.err.matches("..").count() == 2;
+    assert!(early.code == Some(1) && names_both, "{early:?}");
     for (node, is_old) in
         [(1, false), (2, false), (0, true), (1, true), (2, true), (0, false), (1, false), (2, false)]
     {
         upgrade.replace(node, is_old);
     }
-    upgrade.assert_levels(level, &[NEW; 3]);
+    upgrade.assert_levels(OLD, &[NEW; 3]);
     upgrade.finish();
     upgrade.assert_levels(NEW, &[NEW; 3]);
 
@@ -184,28 +179,48 @@ fn replace_put_back_replace_and_finish(release: Release) {
     let second = upgrade.lab.file("second.backup");
     let old_backup = [upgrade.old.to_str().unwrap(), "backup", second.to_str().unwrap()];
     let said = upgrade.lab.cli(0, &[&["register", "web", "v", "--"][..], &old_backup].concat());
-    // Registered keys came with level 3.
-    if level < 3 {
-        assert!(said.code != Some(0) && said.err.contains("back it up with a newer version"), "{said:?}");
-        assert!(!second.exists());
-    } else {
-        assert!(said.code == Some(0) && second.exists(), "{said:?}");
-    }
+    assert!(said.code == Some(0) && second.exists(), "{said:?}");
     let old = upgrade.old.clone();
     let (lab, history) = upgrade.judge();
     history.assert_no_error();
     measured("the longest operation in a rolling upgrade", history.slowest_since(begin).0, PAUSE_LIMIT);
-    if level < NEW {
-        assert_is_kept_out(lab, old, level);
+    assert_is_kept_out(lab, old);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_swarm_that_never_finished_an_upgrade_reaches_the_floor_while_it_serves() {
+    let Some(mut upgrade) = Upgrade::begin(Some("0.1.0")) else { return };
+    upgrade.assert_levels(1, &[OLD; 3]);
+    upgrade.replace(0, false);
+    upgrade.await_floor(0);
+    for (node, is_old) in [(1, false), (0, true), (2, false), (0, false)] {
+        upgrade.replace(node, is_old);
     }
+    upgrade.assert_levels(FLOOR, &[NEW; 3]);
+    upgrade.finish();
+    upgrade.judge().1.assert_no_error();
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_swarm_reaches_the_floor_despite_a_dead_member_and_a_crash_in_the_raise() {
+    let Some(mut upgrade) = Upgrade::begin(Some("0.1.1")) else { return };
+    upgrade.lab.kill_all();
+    // The state after a crash, when the first node has saved the level and told nobody.
+    let format = format!("roundtable data directory, format {FLOOR}\n");
+    std::fs::write(upgrade.lab.data_dir(0).join("format"), format).unwrap();
+    upgrade.lab.programs.retain(|node, _| *node == 2);
+    (0..2).for_each(|node| upgrade.lab.up_durable(node));
+    upgrade.await_floor(1);
+    upgrade.start(2, true);
+    upgrade.assert_levels(FLOOR, &[OLD, NEW, NEW]);
+    upgrade.judge();
 }
 
 /// Checks that the old version neither joins the finished swarm, nor uses one of its directories.
-fn assert_is_kept_out(mut lab: Lab, old: PathBuf, level: u64) {
-    let refusal = match level {
-        1 => "it speaks protocol version 16, this program speaks version 15".to_owned(),
-        _ => format!("one has level {level}, and the other's swarm is at level {NEW}"),
-    };
+fn assert_is_kept_out(mut lab: Lab, old: PathBuf) {
+    let refusal = format!("one has level {OLD}, and the other's swarm is at level {NEW}");
     lab.programs.insert(NODES, old.clone());
     let first = lab.addresses().remove(0);
     lab.up(NODES, &["--lan", "--open", "--no-mdns", "--join", &first]);
@@ -220,32 +235,15 @@ fn assert_is_kept_out(mut lab: Lab, old: PathBuf, level: u64) {
     let before = files(&lab.data_dir(2));
     lab.programs.insert(2, old);
     lab.up_durable(2);
-    lab.says(2, &format!("has format {NEW}, this version of Roundtable knows {level}"));
+    lab.says(2, &format!("has format {NEW}, this version of Roundtable knows {OLD}"));
     assert!(!lab.node(2).ended(LIMIT).success());
     assert!(files(&lab.data_dir(2)) == before, "the old version changed the directory");
 }
 
 #[test]
 #[ignore = "slow"]
-fn from_the_oldest_release_an_upgrade_survives_kills_snapshots_both_ways_and_a_crash_in_the_finish() {
-    upgrade_with_faults(Release::oldest());
-}
-
-#[test]
-#[ignore = "slow"]
-fn from_the_newest_release_an_upgrade_survives_kills_snapshots_both_ways_and_a_crash_in_the_finish() {
-    upgrade_with_faults(Release::newest());
-}
-
-#[test]
-#[ignore = "long"]
-fn from_each_other_release_an_upgrade_survives_kills_snapshots_both_ways_and_a_crash_in_the_finish() {
-    Release::between().for_each(upgrade_with_faults);
-}
-
-fn upgrade_with_faults(release: Release) {
-    let Some(mut upgrade) = Upgrade::begin(release.version) else { return };
-    let level = u64::from(release.level);
+fn an_upgrade_survives_kills_snapshots_both_ways_and_a_crash_in_the_finish() {
+    let Some(mut upgrade) = Upgrade::begin(None) else { return };
     // A new node gets its replicas as snapshots: from old leaders, then from new ones, to an old version.
     upgrade.start(NODES, false);
     for node in 0..NODES {
@@ -255,7 +253,7 @@ fn upgrade_with_faults(release: Release) {
     assert_eq!(upgrade.lab.cli(NODES, &["leave"]).code, Some(0));
     upgrade.lab.gone(NODES);
     upgrade.start(NODES, true);
-    upgrade.assert_levels(level, &[level, NEW, NEW, NEW]);
+    upgrade.assert_levels(OLD, &[OLD, NEW, NEW, NEW]);
     upgrade.lab.kill(0);
     upgrade.start(0, true);
     for node in [0, NODES] {
@@ -286,7 +284,7 @@ fn upgrade_with_faults(release: Release) {
 #[test]
 #[ignore = "slow"]
 fn an_empty_swarm_of_the_new_program_dissolves_into_an_old_one() {
-    let Some(old) = released("0.1.0") else { return };
+    let Some(old) = released() else { return };
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.cut(&[0], &[1]);
     lab.programs.insert(0, old.clone());
@@ -301,7 +299,7 @@ fn an_empty_swarm_of_the_new_program_dissolves_into_an_old_one() {
     lab.up_durable_with(1, &["--lan", "--open", "--join", &first]);
     lab.says(1, "joined the swarm");
     lab.settled();
-    // Its directory is one of level 1 again.
+    // Its directory has the old swarm's level.
     lab.stop(1);
     lab.programs.insert(1, old);
     lab.up_durable(1);
@@ -311,14 +309,15 @@ fn an_empty_swarm_of_the_new_program_dissolves_into_an_old_one() {
 
 #[test]
 #[ignore = "slow"]
-fn blocks_move_apart_after_the_finish_and_old_clients_find_them() {
-    let Some(old) = released("0.1.0") else { return };
+fn blocks_move_apart_at_the_floor_and_old_clients_find_them() {
+    let Some(old) = released() else { return };
     let Some(mut lab) = Lab::bridge(6) else { return };
     let start = |lab: &mut Lab, node: usize| {
         lab.up_durable_with(node, &[&FLAGS[..], &["--zone", ["a", "b", "c"][node / 2]]].concat());
     };
-    lab.programs.insert(0, old.clone());
-    lab.up_durable_with(0, &[&FLAGS[..], &["--partitions", "8"]].concat());
+    lab.programs.extend((0..6).map(|node| (node, old.clone())));
+    copy(&fixture("0.1.0").join("data"), &lab.data_dir(0));
+    start(&mut lab, 0);
     lab.ready(0);
     (1..6).for_each(|node| start(&mut lab, node));
     lab.settled();
@@ -335,41 +334,9 @@ fn blocks_move_apart_after_the_finish_and_old_clients_find_them() {
     lab.programs.clear();
     start(&mut lab, 0);
     lab.settled();
-    assert_eq!(lab.cli(0, &["upgrade", "finish"]).code, Some(0));
     old_cli(&lab, &["dataset", "put", "after", &file]);
     lab.each_has_all_blocks(&[&[0, 1], &[2, 3], &[4, 5]], 2 * 12);
     for name in ["before", "after"] {
         assert!(old_cli(&lab, &["dataset", "get", name]) == text);
     }
-}
-
-#[test]
-#[ignore = "long"]
-fn a_released_program_restores_and_is_told_why_its_backup_must_wait_for_the_lock_delay() {
-    let Some(old) = released("0.1.4") else { return };
-    let mut lab = Lab::this_machine();
-    let file = lab.file("old.rtb").display().to_string();
-    let old_cli = |lab: &Lab, words: &[&str]| {
-        let mut command = lab.command(0, &old);
-        command.args(words);
-        Lab::said(command)
-    };
-    lab.up_ready(0, &["--partitions", "1"]);
-    lab.put(0, "key", "value");
-    // The lock delay lasts as long as this lease.
-    let backup = ["lock", "nightly", "--lease", "1h", "--", old.to_str().unwrap(), "backup", &file];
-    lab.output_of(0, &backup);
-    lab.kill(0);
-
-    lab.up_ready(0, &["--partitions", "1"]);
-    assert_eq!(old_cli(&lab, &["restore", &file]).code, Some(0));
-    assert_eq!(lab.get(0, "key"), "value");
-    lab.kill(0);
-
-    lab.up_ready(0, &["--partitions", "1"]);
-    lab.output_of(0, &["restore", &file]);
-    let early = old_cli(&lab, &["backup", &file]);
-    assert!(early.code == Some(1) && early.err.contains("locks still wait"), "{early:?}");
-    lab.output_of(0, &["recover", "--skip-lock-delay"]);
-    within(LIMIT, "it backs up", || (old_cli(&lab, &["backup", &file]).code == Some(0)).then_some(()));
 }

@@ -45,10 +45,7 @@ impl Command for Offers {
             table.row([visible(offer.name.as_bytes()), view::name(node), busy, rights.to_owned(), version]);
         }
         for node in unknown.iter().filter(|_| !output.json()) {
-            note(&format!(
-                "{} is not listed: it doesn't answer, or runs an older version",
-                view::name(*node)
-            ));
+            note(&format!("{} is not listed: it doesn't answer", view::name(*node)));
         }
         let unknown = roundtable_client::report::json::ids(&unknown);
         Ok(output.answer(|| table.render(output), || json!({"offers": rows, "unknown": unknown}))?)

@@ -228,14 +228,4 @@ mod tests {
         drop(net.recording());
         assert_eq!([next(&mut inputs).await, next(&mut inputs).await], [Some(atomic(0)), None]);
     }
-
-    #[tokio::test(start_paused = true)]
-    async fn below_level_six_each_change_gets_one_run_that_is_not_atomic() {
-        let (net, watch, news) = (Net::new().recording(), prefix(), News::default());
-        net.refuse_level_six();
-        let client = net.client();
-        let mut inputs = Inputs::new(&watch, &news, &client);
-        news.seen.borrow_mut().apply(AnyChange::Listed, true);
-        assert_eq!([next(&mut inputs).await, next(&mut inputs).await], [Some((0, String::new())), None]);
-    }
 }

@@ -14,7 +14,6 @@ use crate::connect::Client;
 use crate::output::exit::Failure;
 use crate::output::render::note;
 use crate::output::spool::spool;
-use roundtable_client::Error;
 use roundtable_client::internal::{Marks, ScanFailure};
 
 /// How long a run waits for a listing of one moment.
@@ -26,8 +25,6 @@ pub(super) enum Proof {
     OneMoment,
     /// It may show half of a transaction.
     Failed(ScanFailure),
-    /// The swarm is below level 6.
-    Impossible,
 }
 
 /// Who wants a listing.
@@ -84,20 +81,14 @@ impl<'a> Listings<'a> {
 
     async fn attempt(&self, reader: &impl Reader) -> Result<(File, Proof), Failure> {
         let file = spool()?;
-        let marks = match Marks::set(&self.client.clone().telling_unfinished(), self.prefix).await {
-            Err(Error::Unfinished) => None,
-            marks => Some(marks?),
-        };
+        let mut marks = Marks::set(self.client, self.prefix).await?;
         reader.begin();
         let proof = {
             let mut export = pin!(export_to(&file, self.client, self.prefix, |name| reader.note_key(name)));
-            match marks {
-                None => export.await.map(|()| Proof::Impossible)?,
-                Some(mut marks) => match marks.during(&mut export).await {
-                    Ok(Err(failure)) => return Err(failure),
-                    Ok(Ok(())) => marks.check().await.map_or_else(Proof::Failed, |()| Proof::OneMoment),
-                    Err(doubt) => export.await.map(|()| Proof::Failed(doubt))?,
-                },
+            match marks.during(&mut export).await {
+                Ok(Err(failure)) => return Err(failure),
+                Ok(Ok(())) => marks.check().await.map_or_else(Proof::Failed, |()| Proof::OneMoment),
+                Err(doubt) => export.await.map(|()| Proof::Failed(doubt))?,
             }
         };
         Ok((file, proof))

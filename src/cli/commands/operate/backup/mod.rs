@@ -161,15 +161,10 @@ impl Command for Backup {
         };
         if self.stale {
             warn_if_stale(true, missing);
-        } else if !whole_transactions {
-            note(
-                "roundtable: this backup is for the older version, so it may hold half of a transaction that ran \
-                 meanwhile: stop the writers first, or run `roundtable upgrade finish`",
-            );
         } else if !one_moment {
             note(
-                "roundtable: this backup has whole transactions, but is not of one moment: a node runs an older \
-                 version, or the leaders answer too slowly. Stop the writers first, or back up closer to the nodes",
+                "roundtable: this backup has whole transactions, but is not of one moment: the leaders answer too \
+                 slowly. Stop the writers first, or back up closer to the nodes",
             );
         }
         output.beside_data(to_stdout).answer(text, json)?;

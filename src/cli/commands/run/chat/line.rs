@@ -573,9 +573,6 @@ mod tests {
     }
 
     #[test]
-    fn commands_of_the_first_release_are_understood() {}
-
-    #[test]
     fn names_may_be_in_any_script() {
         for name in ["Zoe\u{308}", "हिन्दी", "น้ำ", "李雷", "علی\u{200c}رضا"] {
             assert_eq!(check_name(name).as_deref(), Ok(name));

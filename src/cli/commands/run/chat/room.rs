@@ -346,7 +346,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_listener_hears_nothing_while_the_room_is_quiet() {
-        let room = Room::new(Net::new().upgraded().client(), "tea");
+        let room = Room::new(Net::new().client(), "tea");
         let mut listener = room.listen().await.expect("listening");
         for number in 1..=2 {
             let heard = tokio::time::timeout(Duration::from_secs(60), listener.next()).await;
@@ -358,7 +358,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_listener_goes_on_after_the_counter_is_deleted_or_falls() {
-        let client = Net::new().upgraded().client();
+        let client = Net::new().client();
         let room = Room::new(client.clone(), "tea");
         say(&room, "old").await;
         let mut listener = room.listen().await.expect("listening");

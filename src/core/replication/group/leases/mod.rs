@@ -45,13 +45,6 @@ impl LeaderState {
         let leases = &mut self.waits.leases;
         let replaced = match watch {
             Watch::Lease(asked) => leases.ask(request, asked, unix_us, cx.now),
-            Watch::Turn { key, turn: holder, is_over: false } => {
-                leases.ask_single_key(request, key, *holder, unix_us)
-            }
-            Watch::Turn { key, turn: holder, is_over: true } => {
-                leases.end_single_key(key, *holder);
-                return cx.wake([request]);
-            }
             Watch::EndLease { holder } => {
                 cx.answer(request, Answer::Lease { rank: 0, mark });
                 Ok(leases.end(*holder))

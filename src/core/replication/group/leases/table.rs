@@ -13,8 +13,6 @@ use crate::time::Timestamp;
 
 /// Longest key lease: its client may be gone.
 const MAX_DURATION: Duration = Duration::from_secs(5);
-/// Duration of a single-key lease, which clients of older releases ask for with `Watch::Turn`.
-const SINGLE_KEY_LEASE: Duration = Duration::from_secs(1);
 /// Longest time that a write is held back: half of that after which its client sends it again.
 const HOLD: Duration = Duration::from_millis(500);
 /// A lease on keys that lasts longer than this is *long*: its transaction takes so much time that it would never fit
@@ -36,10 +34,6 @@ impl KeySet {
         let mut set = Self::default();
         names.into_iter().for_each(|(name, mode)| set.insert(crc32c::crc32c(name), mode));
         set
-    }
-
-    fn of_single_key(key: &[u8]) -> Self {
-        Self::of([(key, LeaseMode::Exclusive)])
     }
 
     fn of_write(operation: &Operation) -> Self {
@@ -81,8 +75,6 @@ impl KeySet {
 enum KeyLeaseKind {
     /// On keys. The holder's write ends it.
     Keys,
-    /// On one key, for a client of an older release. That client takes one for each key, and ends each by a request.
-    SingleKey,
     Partition,
 }
 
@@ -200,7 +192,7 @@ impl LeaseTable {
             self.ended.remove(at);
             return Ok(Some(request));
         }
-        let earlier = self.find(asked.holder, None);
+        let earlier = self.find(asked.holder);
         let rank = asked.rank.or(earlier.map(|at| self.leases[at].rank));
         let lease = KeyLease {
             rank: rank.unwrap_or_else(|| self.last_rank().max(unix_us)),
@@ -230,28 +222,6 @@ impl LeaseTable {
         self.replace(earlier, lease)
     }
 
-    /// [`LeaseTable::ask`] for the single-key lease of a released client.
-    ///
-    /// # Errors
-    /// If the table is full.
-    pub fn ask_single_key(
-        &mut self,
-        request: u64,
-        key: &[u8],
-        holder: HolderId,
-        unix_us: u64,
-    ) -> Result<Option<u64>, TableFull> {
-        let earlier = self.find(holder, Some(key));
-        let rank = earlier.map_or_else(|| self.last_rank().max(unix_us), |at| self.leases[at].rank);
-        let kind = KeyLeaseKind::SingleKey;
-        let keys = KeySet::of_single_key(key);
-        let request = Some(request);
-        self.replace(
-            earlier,
-            KeyLease { rank, holder, kind, keys, duration: SINGLE_KEY_LEASE, request, until: None, after: 0 },
-        )
-    }
-
     fn replace(&mut self, earlier: Option<usize>, mut lease: KeyLease) -> Result<Option<u64>, TableFull> {
         if self.leases.len() >= MAX_KEY_LEASES.0 || self.len() + lease.keys.0.len() > MAX_KEY_LEASES.1 {
             return Err(TableFull);
@@ -268,13 +238,9 @@ impl LeaseTable {
         Ok(open)
     }
 
-    /// The position of a holder's key lease, or of its lease on `single_key`.
-    fn find(&self, holder: HolderId, single_key: Option<&[u8]>) -> Option<usize> {
-        let keys = single_key.map(KeySet::of_single_key);
-        self.leases.iter().position(|lease| {
-            lease.holder == holder
-                && (lease.kind == KeyLeaseKind::SingleKey).then_some(&lease.keys) == keys.as_ref()
-        })
+    /// The position of a holder's key lease.
+    fn find(&self, holder: HolderId) -> Option<usize> {
+        self.leases.iter().position(|lease| lease.holder == holder)
     }
 
     fn remove(&mut self, at: usize) -> Option<u64> {
@@ -286,12 +252,7 @@ impl LeaseTable {
     pub fn end(&mut self, holder: HolderId) -> Option<u64> {
         self.ended.truncate(MAX_ENDED - 1);
         self.ended.push_front(holder);
-        self.remove(self.find(holder, None)?)
-    }
-
-    /// Ends a single-key lease, if it was granted.
-    pub fn end_single_key(&mut self, key: &[u8], holder: HolderId) {
-        self.end_granted(self.find(holder, Some(key)));
+        self.remove(self.find(holder)?)
     }
 
     fn end_granted(&mut self, at: Option<usize>) {
@@ -350,7 +311,7 @@ impl LeaseTable {
         let is_free = !self.running().any(|lease| lease.holder != holder && lease.keys.conflicts_with(&keys));
         // More pieces may follow.
         if is_free && !keys.0.is_empty() && !matches!(operation, Operation::Stage { .. }) {
-            self.end_granted(self.find(holder, None));
+            self.end_granted(self.find(holder));
         }
         is_free
     }
@@ -395,13 +356,11 @@ impl LeaseTable {
             let (request, until) = lease.request.zip(lease.until)?;
             let is_locked =
                 || state.locked_names().any(|(name, mode)| lease.keys.excludes(crc32c::crc32c(name), mode));
-            let answer = match lease.kind {
-                KeyLeaseKind::SingleKey => Answer::Turn,
-                _ if now < until && (mark.applied < lease.after || is_locked()) => return None,
-                _ => Answer::Lease { rank: lease.rank, mark },
-            };
+            if now < until && (mark.applied < lease.after || is_locked()) {
+                return None;
+            }
             lease.request = None;
-            Some((request, answer))
+            Some((request, Answer::Lease { rank: lease.rank, mark }))
         };
         self.leases.iter_mut().filter_map(grant).collect()
     }
@@ -441,11 +400,6 @@ impl KeyLease {
             (KeyLeaseKind::Partition, _) => return operation.changes_contents(),
             // The holder may be waiting for the locks of this transaction in another partition.
             (_, Target::Part(_, Step::Prepare | Step::Commit(_))) => false,
-            // A released client with several single-key leases sends its transaction without their number. This shape
-            // is a plain write to another database.
-            (KeyLeaseKind::SingleKey, Target::Part(part, _)) => {
-                matches!((&part.conditions[..], &part.changes[..]), ([], [(key, _)]) if !key.is_plain())
-            }
             _ => true,
         };
         may_wait && self.keys.conflicts_with(keys)

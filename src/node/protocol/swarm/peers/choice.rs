@@ -6,8 +6,7 @@
 //! syncs took over three times as long as those of a majority, plus 60 ms, in five of its last 60 seconds with writes.
 //!
 //! **Leaders don't wander.** Voters are only compared with each other, so trouble that all of them have moves nothing.
-//! Giving the lead away takes far more evidence than keeping it, so the successor doesn't give it back. An older binary
-//! would, so it gets the lead only as the owner.
+//! Giving the lead away takes far more evidence than keeping it, so the successor doesn't give it back.
 
 use super::record::SAMPLES;
 use super::{FAR_MS, FEW_SAMPLES, Peers, SLOW_SECONDS, whole_ms};
@@ -66,10 +65,10 @@ impl Peers {
     fn is_much_better(&self, node: NodeId, voters: &[NodeId]) -> bool {
         let ours = self.reach(self.me, voters);
         let theirs = self.reach(node, voters);
-        // An older binary answers no pings, so its links only seem flawless.
+        // Without samples, a link only seems flawless.
         let linked = voters.iter().filter(|voter| self.is_linked(**voter));
         let samples = linked.map(|voter| self.samples(*voter)).min().unwrap_or(0);
-        if samples == 0 && !planted(Mutation::OlderVoterGetsLead) || planted(Mutation::PoorLeaderStays) {
+        if samples == 0 || planted(Mutation::PoorLeaderStays) {
             return false;
         }
         if self.has_slow_disk(node, voters) {

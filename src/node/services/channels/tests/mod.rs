@@ -29,9 +29,20 @@ async fn publish(mailboxes: &Mailboxes, text: &[u8]) {
     assert_eq!(answer, Response::Channels(ChannelResponse::Published));
 }
 
-async fn receive(mailboxes: &Mailboxes, mailbox: u128, timeout_ms: u32) -> (Vec<ChannelMessage>, u64) {
-    match mailboxes.ask(ChannelRequest::Receive { mailbox, timeout_ms }).await {
-        Response::Channels(ChannelResponse::Received { messages, lost }) => (messages, lost),
+/// Fetches the channel `news`, and confirms the last response. Returns the messages, and how many were lost.
+async fn receive(
+    mailboxes: &Mailboxes,
+    mailbox: u128,
+    number: u64,
+    timeout_ms: u32,
+) -> (Vec<ChannelMessage>, u64) {
+    let topics = vec![(Topic { kind: TopicKind::Channel, name: "news".into() }, 1)];
+    let fetch = MailboxFetch { mailbox, number, received: number - 1, topics, revision: 1, timeout_ms };
+    match mailboxes.ask(ChannelRequest::Fetch(Box::new(fetch))).await {
+        Response::Channels(ChannelResponse::Fetched { messages, lost }) => (
+            messages.into_iter().map(|(_, message)| message).collect(),
+            lost.iter().map(|(_, count)| count).sum(),
+        ),
         other => panic!("{other:?}"),
     }
 }
@@ -40,39 +51,28 @@ async fn receive(mailboxes: &Mailboxes, mailbox: u128, timeout_ms: u32) -> (Vec<
 async fn each_mailbox_gets_each_message_once_and_at_once() {
     let mailboxes = Mailboxes::default();
     publish(&mailboxes, b"to nobody").await;
-    assert_eq!(receive(&mailboxes, 1, 0).await, (vec![], 0));
-    assert_eq!(receive(&mailboxes, 2, 0).await, (vec![], 0));
+    assert_eq!(receive(&mailboxes, 1, 1, 0).await, (vec![], 0));
+    assert_eq!(receive(&mailboxes, 2, 1, 0).await, (vec![], 0));
     publish(&mailboxes, b"a").await;
     publish(&mailboxes, b"b").await;
-    assert_eq!(receive(&mailboxes, 1, 0).await.0, [message(b"a"), message(b"b")]);
+    assert_eq!(receive(&mailboxes, 1, 2, 0).await.0, [message(b"a"), message(b"b")]);
     let begin = Instant::now();
     let late = async {
         sleep(Duration::from_secs(1)).await;
         publish(&mailboxes, b"c").await;
     };
-    let (received, ()) = tokio::join!(
-        async {
-            // It may first be told that there is nothing.
-            loop {
-                let (messages, _) = receive(&mailboxes, 1, 20_000).await;
-                if !messages.is_empty() {
-                    return messages;
-                }
-            }
-        },
-        late
-    );
+    let ((received, _), ()) = tokio::join!(receive(&mailboxes, 1, 3, 20_000), late);
     assert_eq!((received, begin.elapsed()), (vec![message(b"c")], Duration::from_secs(1)));
-    assert_eq!(receive(&mailboxes, 2, 0).await.0.len(), 3);
+    assert_eq!(receive(&mailboxes, 2, 2, 0).await.0.len(), 3);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_request_whose_sender_is_gone_takes_no_message() {
     let mailboxes = Arc::new(Mailboxes::default());
-    let lost = receive(&mailboxes, 1, 20_000);
+    let lost = receive(&mailboxes, 1, 1, 20_000);
     let later = async {
         sleep(Duration::from_secs(1)).await;
-        let (received, ()) = tokio::join!(receive(&mailboxes, 1, 20_000), async {
+        let (received, ()) = tokio::join!(receive(&mailboxes, 1, 2, 20_000), async {
             sleep(Duration::from_secs(1)).await;
             publish(&mailboxes, b"a").await;
         });
@@ -84,14 +84,14 @@ async fn a_request_whose_sender_is_gone_takes_no_message() {
 #[tokio::test(start_paused = true)]
 async fn a_full_mailbox_loses_its_oldest_messages_and_a_forgotten_one_all() {
     let mailboxes = Mailboxes::default();
-    receive(&mailboxes, 1, 0).await;
+    receive(&mailboxes, 1, 1, 0).await;
     let long = vec![0; MAX_MESSAGE_BYTES - 4];
     for _ in 0..20 {
         publish(&mailboxes, &long).await;
     }
     let (mut received, mut lost) = (0, 0);
-    loop {
-        let (messages, more) = receive(&mailboxes, 1, 0).await;
+    for number in 2..100 {
+        let (messages, more) = receive(&mailboxes, 1, number, 0).await;
         if messages.is_empty() {
             break;
         }
@@ -102,19 +102,9 @@ async fn a_full_mailbox_loses_its_oldest_messages_and_a_forgotten_one_all() {
     publish(&mailboxes, b"a").await;
     sleep(MAILBOX_TTL + Duration::from_secs(1)).await;
     publish(&mailboxes, b"b").await;
-    assert_eq!(receive(&mailboxes, 1, 0).await, (vec![], 0));
+    assert_eq!(fetch(&mailboxes, 1, (100, 99), []).await, ChannelResponse::NoMailbox);
     let answer = mailboxes.ask(ChannelRequest::Publish(message(&vec![0; MAX_MESSAGE_BYTES]))).await;
     assert_eq!(answer, Response::Channels(ChannelResponse::TooLong));
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_older_binary_can_read_the_answer_when_its_mailbox_has_expired_in_a_pause_of_the_node() {
-    let mailboxes = Mailboxes::default();
-    let mut waiting = std::pin::pin!(receive(&mailboxes, 1, 10_000));
-    assert!(futures::poll!(&mut waiting).is_pending());
-    sleep(Duration::from_secs(30)).await;
-    publish(&mailboxes, b"a").await;
-    assert_eq!(waiting.await, (vec![], 0));
 }
 
 /// Sends a request with this number, which confirms the answer to `received`.

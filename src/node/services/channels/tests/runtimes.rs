@@ -18,7 +18,7 @@ fn runtime() -> Runtime {
 #[test]
 fn what_began_on_a_runtime_that_has_ended_goes_on() {
     let main = runtime();
-    let client = main.block_on(async { net_with_mailboxes().upgraded().client() });
+    let client = main.block_on(async { net_with_mailboxes().client() });
     let begin = async {
         let guard = client.lock("first").lease(MAX_DEADLINE).acquire().await.unwrap();
         let mut watch = client.watch_key("k");
@@ -50,7 +50,7 @@ fn what_began_on_a_runtime_that_has_ended_goes_on() {
 fn when_the_runtime_of_the_client_ends_no_guard_claims_anything() {
     let first = runtime();
     let (client, guard, key, mut news) = first.block_on(async {
-        let client = net_with_mailboxes().upgraded().client();
+        let client = net_with_mailboxes().client();
         let (guard, key) =
             (client.lock("a").acquire().await.unwrap(), client.register("k", "v").await.unwrap());
         (client.clone(), guard, key, client.subscribe("news").await.unwrap())

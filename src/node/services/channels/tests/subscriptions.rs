@@ -7,7 +7,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use super::*;
 use crate::services::testing::net_with_mailboxes;
 use roundtable_client::KeyErrorKind::Missed;
-use roundtable_client::channels::rules::{MAX_MAILBOXES, MAX_UNFILTERED};
+use roundtable_client::channels::rules::MAX_MAILBOXES;
 use roundtable_client::internal::testing::{MS, Net, client_over, node};
 use roundtable_client::{Client, Error, KeyError, KeyErrorKind, Subscription};
 use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
@@ -33,8 +33,6 @@ enum Links {
     Paused,
     /// A relay has no room for them.
     Overloaded,
-    /// The members run a binary of level 3.
-    Older,
 }
 
 #[derive(Clone)]
@@ -83,13 +81,10 @@ impl Rpc for Swarm {
             links => links,
         };
         sleep(MS).await;
-        match (links(), &request) {
-            (Links::Cut, _) => return Err(RpcError::NotSent("no link")),
-            (Links::FirstKilled, _) => return Err(RpcError::Lost(RpcError::HUNG_UP)),
-            (Links::Overloaded, _) => return Ok(Response::Refused(Refusal::Overloaded)),
-            (Links::Older, ChannelRequest::Fetch(_) | ChannelRequest::FetchFromStart { .. }) => {
-                return Ok(Response::Refused(Refusal::Unfinished));
-            }
+        match links() {
+            Links::Cut => return Err(RpcError::NotSent("no link")),
+            Links::FirstKilled => return Err(RpcError::Lost(RpcError::HUNG_UP)),
+            Links::Overloaded => return Ok(Response::Refused(Refusal::Overloaded)),
             _ => {}
         }
         let (_, member) = (1..).zip(self.members.iter()).find(|(number, _)| node(*number) == to).unwrap();
@@ -344,21 +339,17 @@ async fn a_subscriber_gets_nothing_that_was_published_before() -> Result<(), Key
 
 #[tokio::test(start_paused = true)]
 async fn a_subscription_for_each_reply_leaves_nothing_behind() -> Result<(), KeyError> {
-    for links in [Links::Sound, Links::Older] {
-        let swarm = Swarm::new();
-        swarm.set(links);
-        let client = swarm.client();
-        for number in 0..400 {
-            let mut reply = client.subscribe(format!("reply/{number}")).await?;
-            client.publish(format!("reply/{number}"), "pong").await?;
-            assert_eq!(reply.next().await.unwrap()?.payload, b"pong");
-        }
-        sleep(10 * MS).await;
-        // An older member has one for the messages, and one that it counts.
-        assert_eq!(swarm.mailboxes(), [if links == Links::Older { 2 } else { 0 }; 3]);
-        sleep(3 * SECOND).await;
-        assert_eq!(tokio::runtime::Handle::current().metrics().num_alive_tasks(), 0);
+    let swarm = Swarm::new();
+    let client = swarm.client();
+    for number in 0..400 {
+        let mut reply = client.subscribe(format!("reply/{number}")).await?;
+        client.publish(format!("reply/{number}"), "pong").await?;
+        assert_eq!(reply.next().await.unwrap()?.payload, b"pong");
     }
+    sleep(10 * MS).await;
+    assert_eq!(swarm.mailboxes(), [0; 3]);
+    sleep(3 * SECOND).await;
+    assert_eq!(tokio::runtime::Handle::current().metrics().num_alive_tasks(), 0);
     Ok(())
 }
 
@@ -419,13 +410,6 @@ async fn a_subscription_beyond_a_limit_of_a_member_fails_at_once_and_names_it() 
     assert!(refusal(&swarm).await.contains("at most 16384 clients"));
 
     let swarm = Swarm::new();
-    swarm.set(Links::Older);
-    for mailbox in 0..MAX_UNFILTERED as u128 {
-        receive(&swarm.members[1], mailbox, 0).await;
-    }
-    assert!(refusal(&swarm).await.contains("at most 256 clients"));
-
-    let swarm = Swarm::new();
     let client = swarm.client();
     let mut earlier = client.subscribe("a").await.unwrap();
     for number in 1.. {
@@ -447,31 +431,6 @@ async fn a_subscription_that_is_refused_until_its_deadline_is_no_timeout() {
         swarm.set(links);
         assert_eq!(swarm.client().subscribe("a").await.unwrap_err().kind, error.into());
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn what_an_older_member_drops_is_reported_and_a_subscription_survives_its_upgrade()
--> Result<(), KeyError> {
-    let swarm = Swarm::new();
-    swarm.set(Links::Older);
-    let client = swarm.client();
-    let mut orders = client.subscribe("orders").await?;
-    // All in one moment, so that the mailbox overflows.
-    for _ in 0..20 {
-        publish(&swarm.members[0], &vec![0; 1_000_000]).await;
-    }
-    client.publish("orders", [1]).await?;
-    sleep(SECOND).await;
-    assert_eq!(arrived(&mut orders), [Err(Missed(5)), Ok(1)]);
-    for (links, seconds) in [(Links::Cut, 5), (Links::Sound, 20)] {
-        swarm.members[0].restart();
-        swarm.set(links);
-        sleep(seconds * SECOND).await;
-    }
-    client.publish("orders", [2]).await?;
-    sleep(SECOND).await;
-    assert_eq!((arrived(&mut orders), swarm.mailboxes()), (vec![Ok(2)], [1; 3]));
-    Ok(())
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,5 @@
-//! **Property.** A disk holds nothing above the level in its directory, and a binary gets no message above its own: so
-//! an older binary can take a node's place until the upgrade is finished there.
+//! **Property.** A disk holds nothing above both the floor and the level in its directory, and a binary gets no message
+//! above its own: so the last release can take a node's place until the upgrade is finished there.
 
 use super::Violation;
 use crate::protocol::Output;

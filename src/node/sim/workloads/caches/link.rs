@@ -31,8 +31,6 @@ pub(super) struct Delays {
 pub(super) struct LinkState {
     pub(super) delays: Delays,
     pub(super) is_revoked: bool,
-    /// The put of a cached key meets a node that doesn't know it.
-    pub(super) is_older: bool,
     /// The number of requests so far.
     pub(super) sent: u64,
 }
@@ -72,9 +70,6 @@ impl Rpc for ReaderLink {
             return Ok(Response::Refused(Refusal::Denied(Rights::Member)));
         }
         if matches!(request, Request::Write { operation: Operation::PutCached { .. }, .. }) {
-            if lock(&self.state).is_older {
-                return Ok(Response::Refused(Refusal::Unfinished));
-            }
             let (link, chance) = (self.clone(), lock(&self.state).delays.puts);
             let put = async move {
                 let sent = link.rpc.now();

@@ -65,11 +65,6 @@ fn the_own_put_of_a_cache_waits_for_no_invalidation_and_leaves_the_key_cached() 
         let mut expected = before;
         (expected.hits, expected.recalls) = (before.hits + 1, 0);
         assert_eq!(reader.cache_stats(), expected);
-
-        lock(&link.state).is_older = true;
-        reader.put("k", "plain").await.unwrap();
-        assert_eq!(reader.cache_stats().recalls, 1);
-        assert_eq!(reader.get("k").await.unwrap().unwrap().value, b"plain");
         Ok(0)
     };
     run.run_task(boxed(work)).unwrap();

@@ -39,7 +39,7 @@ async fn heard(connection: &mut DuplexStream) -> String {
 #[tokio::test(start_paused = true)]
 #[ignore = "slow"]
 async fn those_who_wait_are_served_in_order_and_one_who_has_left_takes_nothing() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let (client, server) = (net.client(), session(None).shared.clone());
     let gone = sent(&server, &client, &format!("brpop jobs 0{}", "\nping".repeat(20_000))).await;
     let mut waiting = Vec::new();
@@ -67,7 +67,7 @@ async fn those_who_wait_are_served_in_order_and_one_who_has_left_takes_nothing()
 
 #[tokio::test(start_paused = true)]
 async fn a_new_entry_wakes_all_readers_of_a_stream() {
-    let (client, server) = (Net::new().upgraded().client(), session(None).shared.clone());
+    let (client, server) = (Net::new().client(), session(None).shared.clone());
     converse(&client, &[("xadd s 1-1 a b", "$3|1-1")]).await;
     let mut readers = [
         sent(&server, &client, "xread block 0 streams s $").await,
@@ -95,7 +95,7 @@ fn with_long(words: &[&str], numbers: std::ops::Range<u32>) -> String {
 // With the real clock, because it does not wait for the threads on which much work is done.
 #[tokio::test]
 async fn a_collection_may_be_longer_than_a_message() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let client = net.client().with_deadline(roundtable_core::state_machine::MAX_DEADLINE);
     for (from, command) in (0..60).step_by(20).flat_map(|from| [(from, "rpush"), (from, "hset")]) {
         answers(&client, None, with_long(&[command, command], from..from + 20).as_bytes()).await;
@@ -143,7 +143,7 @@ async fn a_collection_may_be_longer_than_a_message() {
 
 #[tokio::test(start_paused = true)]
 async fn no_element_is_lost_or_taken_twice_while_requests_and_answers_are() {
-    let net = Net::new().upgraded();
+    let net = Net::new();
     let jobs = (0..200).map(|job| format!("rpush jobs {job:040}\n")).collect::<Vec<_>>().concat();
     answers(&net.client_drawing(99), None, jobs.as_bytes()).await;
     net.trouble(10);
@@ -162,19 +162,11 @@ async fn no_element_is_lost_or_taken_twice_while_requests_and_answers_are() {
     assert!(taken.into_iter().eq(0..200));
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_swarm_of_level_1_has_hashes_and_says_what_to_do_for_the_rest() {
-    let client = Net::new().client();
-    converse(&client, &[("hset h a 1", ":1"), ("hincrby h a 2", ":3"), ("llen l", ":0")]).await;
-    let said = answers(&client, None, b"lpush l a\nmulti\nsadd s a\nexec\n").await;
-    assert_eq!(said.matches("upgrade finish").count(), 2, "{said}");
-}
-
 // With the real clock, as above.
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_key_that_is_named_again_and_again_takes_no_more_memory_than_an_answer() {
-    let client = Net::new().upgraded().client().with_deadline(roundtable_core::state_machine::MAX_DEADLINE);
+    let client = Net::new().client().with_deadline(roundtable_core::state_machine::MAX_DEADLINE);
     let long = "x".repeat(4000);
     let too_long = "-ERR the answer would be too long: ask for fewer elements";
     let lines = [

@@ -1,0 +1,86 @@
+//! Prints requests, responses, messages and log entries as a released commit encodes them. It is built as an example of
+//! that commit's crate `roundtable-core`: see `../README.md`.
+//!
+//! It decodes mutated bytes, and keeps each value that has a name in a new place. So it needs no list of the variants.
+
+use std::collections::BTreeSet;
+
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use roundtable_core::gossip::identity::{Gossip, WireHeader, WireMember};
+use roundtable_core::level::Level;
+use roundtable_core::replication::config::ConfigStep;
+use roundtable_core::state_machine::collection::Action;
+use roundtable_core::state_machine::{Command, Kind};
+use roundtable_core::wire::{Handicap, Message, Request, Response, encode};
+use serde::Serialize;
+
+/// The encoding of a value, the names in it, and its level if it has one.
+type Found = (Vec<u8>, Vec<String>, Option<Level>);
+
+/// As in `src/core/wire/recorded.rs`.
+fn names(value: &impl Serialize) -> Vec<String> {
+    let mut json = Vec::new();
+    let _ = serde_json::to_writer(&mut json, value);
+    let is_name = |word: &&str| {
+        word.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_') && word.contains(|it| ('b'..='z').contains(&it))
+    };
+    String::from_utf8_lossy(&json).split('"').filter(is_name).map(str::to_owned).collect()
+}
+
+fn search(kind: &str, attempts: usize, read: fn(&[u8]) -> Option<Found>) {
+    let mut rng = StdRng::seed_from_u64(0);
+    let (mut found, mut seen) = (vec![Vec::new()], BTreeSet::new());
+    for _ in 0..attempts {
+        let mut bytes: Vec<u8> = found[rng.random_range(0..found.len())].clone();
+        bytes.truncate(rng.random_range(0..=bytes.len()));
+        let (highest, usual) = ([8, 60][rng.random_range(0..2)], rng.random_range(0..2));
+        bytes.push(rng.random_range(0..=highest));
+        let noise: [u8; 256] = rng.random();
+        bytes.extend(noise.map(|random| if random < 6 { b'a' } else if random < 48 { random % 3 } else { usual }));
+        let Some((bytes, names, level)) = read(&bytes) else { continue };
+        let is_field = |name: &&String| name.starts_with(char::is_lowercase);
+        let place = |at: usize| (level, names[..at].iter().rfind(is_field).cloned(), names[at].clone());
+        if level <= Some(Level::LATEST) && (0..names.len()).filter(|at| seen.insert(place(*at))).count() > 0 {
+            found.push(bytes);
+        }
+    }
+    // The shortest values that have each name, also in each variant of the outer types.
+    found.sort_by_key(Vec::len);
+    let (mut seen, mut lines) = (BTreeSet::new(), BTreeSet::new());
+    for (bytes, names, level) in found.iter().filter_map(|bytes| read(bytes)) {
+        let outer = if names.first().is_some_and(|name| name == "Node") { 2 } else { 1 }.min(names.len());
+        let places = names.iter().map(|name| (level, names[..outer].to_vec(), name.clone()));
+        if places.filter(|place| seen.insert(place.clone())).count() > 0 {
+            let level = level.map_or("-".to_owned(), |level| level.to_string());
+            lines.insert((names.join(" "), format!("{kind} {level} {}", data_encoding::HEXLOWER.encode(&bytes))));
+        }
+    }
+    for (names, value) in lines {
+        println!("{value} {names}");
+    }
+}
+
+macro_rules! record {
+    ($kind:literal, $attempts:literal, $type:ty, $level:expr) => {
+        search($kind, $attempts, |bytes| {
+            let config = bincode::config::standard().with_limit::<100_000>();
+            let (value, _): ($type, _) = bincode::serde::borrow_decode_from_slice(bytes, config).ok()?;
+            let level: fn(&$type) -> Option<Level> = $level;
+            Some((encode(&value), names(&value), level(&value)))
+        })
+    };
+}
+
+fn main() {
+    record!("action", 100_000, (Kind, Action<'_>), |_| None);
+    record!("config", 10_000, ConfigStep, |_| None);
+    record!("entry", 500_000, Command, |command| Some(command.operation.level()));
+    record!("gossip", 50_000, Gossip, |_| None);
+    record!("gossip-header", 50_000, WireHeader, |_| None);
+    record!("gossip-member", 10_000, WireMember, |_| None);
+    record!("handicap", 100, Handicap, |_| None);
+    record!("message", 500_000, Message, |_| None);
+    record!("request", 2_000_000, Request, |_| None);
+    record!("response", 2_000_000, Response, |_| None);
+}
