@@ -95,8 +95,8 @@ pub struct BackupSummary {
     pub scripts: u64,
     /// Number of datasets and scripts that the swarm has, and the backup doesn't.
     pub left_out: u64,
-    /// Whether all keys are of one moment. `false`: the backup is stale, or the leaders
-    /// could not be reached within the time for which writers may wait.
+    /// Whether all keys are of one moment. `false`: the backup is stale, or the leaders could not be reached within the
+    /// time for which writers may wait.
     pub one_moment: bool,
     /// The partitions of which a stale backup has found no copy.
     pub missing: Vec<PartitionId>,

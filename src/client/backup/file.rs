@@ -10,9 +10,9 @@
 //! over the file, and the reader notes where.
 //!
 //! A backup with tickets has format 5, and any other format 4. Earlier formats are only read. Format 3 lacks
-//! [`BackupContents`]. Format 2 has only snapshots: of each
-//! partition, from the first to the last, any number of (length u64, piece), then [`END`]. [`AGAIN`] in the place of a
-//! length takes back the pieces of a snapshot that could not be fetched to its end.
+//! [`BackupContents`]. Format 2 has only snapshots: of each partition, from the first to the last, any number of
+//! (length u64, piece), then [`END`]. [`AGAIN`] in the place of a length takes back the pieces of a snapshot that could
+//! not be fetched to its end.
 //!
 //! Little endian; header and sections are bincode. Nothing follows the checksum. The reader treats the file as
 //! hostile: it allocates memory for bytes that exist, not for a length that the file claims.

@@ -96,8 +96,7 @@ impl Client {
     }
 
     /// Waits for what happens next to the keys of a partition, after this position; `None`: from now on. Returns where to
-    /// continue. A new position without events means that the
-    /// leader doesn't know what happened before it.
+    /// continue. A new position without events means that the leader doesn't know what happened before it.
     #[doc(hidden)]
     pub async fn events_at(
         &self,

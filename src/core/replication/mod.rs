@@ -62,7 +62,6 @@ mod time_slicer;
 
 #[cfg(test)]
 pub(crate) use config::ConfigStep;
-#[cfg(feature = "member")]
 pub use config::DriverConfig;
 pub use copy::{ReplicaCopy, StateDigest};
 #[cfg(feature = "member")]
