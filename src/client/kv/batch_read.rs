@@ -38,11 +38,10 @@ impl Client {
     #[doc(hidden)]
     pub async fn read_batch(&self, keys: &[&Key], with_values: bool) -> Vec<Option<Answer>> {
         let mut answers = vec![None; keys.len()];
-        let router = &self.shared.router;
-        let Some(view) = router.cached().filter(|_| keys.len() > 1) else { return answers };
         if keys.len() > MAX_GLANCED {
-            return if with_values { self.read_by_partition(&view, keys).await } else { answers };
+            return if with_values { self.read_by_partition(keys).await } else { answers };
         }
+        let Some(view) = self.shared.router.cached().filter(|_| keys.len() > 1) else { return answers };
         for (number, answer) in self.glance(view.swarm, keys, &self.by_leader(&view, keys), with_values).await
         {
             answers[number] = answer;
@@ -124,7 +123,11 @@ impl Client {
         answers
     }
 
-    async fn read_by_partition(&self, view: &Map, keys: &[&Key]) -> Vec<Option<Answer>> {
+    async fn read_by_partition(&self, keys: &[&Key]) -> Vec<Option<Answer>> {
+        // The caller's own reads wait for a failover.
+        let client = &self.with_deadline(self.deadline() / 2).with_quorum_wait(Duration::ZERO);
+        let mut answers = vec![None; keys.len()];
+        let Ok(view) = client.known_view().await else { return answers };
         let mut by_partition = VecMap::<_, Vec<usize>>::new();
         for (number, key) in keys.iter().enumerate().filter(|(_, key)| key.check().is_ok()) {
             by_partition.entry(view.partition_of(&key.name)).or_default().push(number);
@@ -133,13 +136,10 @@ impl Client {
         for (partition, numbers) in by_partition {
             pages.extend(numbers.chunks(MAX_GLANCED).map(|page| (partition, page.to_vec())));
         }
-        // The caller's own reads wait for a failover.
-        let client = &self.with_deadline(self.deadline() / 2).with_quorum_wait(Duration::ZERO);
         let ask = |(partition, page): (PartitionRef, Vec<usize>)| async move {
             let keys = page.iter().map(|number| keys[*number].clone()).collect();
             (page, client.read_at(partition, Query::GetMany { keys }).await)
         };
-        let mut answers = vec![None; keys.len()];
         for (page, answer) in join_all(PARALLEL, pages.into_iter().map(ask)).await {
             let Ok(Answer::Entries(found)) = answer else { continue };
             for (at, entry) in found {

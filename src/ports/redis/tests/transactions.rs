@@ -216,13 +216,11 @@ async fn a_long_transaction_reads_its_keys_together_and_keeps_its_database_and_w
 }
 
 #[tokio::test]
-async fn large_values_in_many_partitions_commit_with_and_without_pieces() {
-    for net in [Net::new(), Net::new()] {
-        let client = net.client().with_deadline(roundtable_core::state_machine::MAX_DEADLINE);
-        let mut input = "*41\r\n$4\r\nmset\r\n".to_owned();
-        for key in 10..30 {
-            let _ = write!(input, "$2\r\n{key}\r\n$250000\r\n{}\r\n", "v".repeat(250_000));
-        }
-        assert_eq!(answers(&client, None, format!("{input}dbsize\n").as_bytes()).await, "+OK\n:20\n");
+async fn large_values_in_many_partitions_commit_in_pieces() {
+    let client = Net::new().client().with_deadline(roundtable_core::state_machine::MAX_DEADLINE);
+    let mut input = "*41\r\n$4\r\nmset\r\n".to_owned();
+    for key in 10..30 {
+        let _ = write!(input, "$2\r\n{key}\r\n$250000\r\n{}\r\n", "v".repeat(250_000));
     }
+    assert_eq!(answers(&client, None, format!("{input}dbsize\n").as_bytes()).await, "+OK\n:20\n");
 }
