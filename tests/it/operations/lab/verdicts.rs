@@ -47,8 +47,8 @@ impl Lab {
         self.try_script(0, r#""$0" import rows --timeout 60s"#).code == Some(0)
     }
 
-    /// The example's alerts that fire if the metrics of these nodes stay as they are, apart from those named `hidden`.
-    fn firing(&mut self, nodes: Range<usize>, hidden: &str) -> BTreeSet<String> {
+    /// The example's alerts that fire if the metrics of these nodes stay as they are.
+    fn firing(&mut self, nodes: Range<usize>) -> BTreeSet<String> {
         let mut series = String::new();
         for node in nodes {
             let labels = format!(r#"job="roundtable",instance="m{node}""#);
@@ -57,7 +57,7 @@ impl Lab {
                 metrics.lines().filter(|it| !it.starts_with('#')).filter_map(|it| it.rsplit_once(' '))
             {
                 let (name, more) = metric.split_once('{').unwrap_or((metric, "}"));
-                if name != hidden && !name.ends_with("_bucket") {
+                if !name.ends_with("_bucket") {
                     let _ =
                         writeln!(series, "{{series: '{name}{{{labels},{more}', values: '{value}+0x30'}},");
                 }
@@ -169,15 +169,17 @@ fn the_alert_for_a_lost_quorum_fires_for_two_crashes_but_not_for_a_broken_link()
     lab.page_is("good");
     lab.cut(&[1], &[2]);
     within(LIMIT, "only the nodes' own counts show the broken link", || {
-        let by_own_counts = lab.firing(0..3, "roundtable_partitions_without_leader").contains(NO_QUORUM);
-        (by_own_counts && !lab.firing(0..3, "").contains(NO_QUORUM)).then_some(())
+        let misses_leaders = |metrics: String| {
+            let mut counts =
+                metrics.lines().filter_map(|it| it.strip_prefix("roundtable_partitions_without_quorum "));
+            counts.any(|count| count != "0")
+        };
+        let by_own_counts = (0..3).any(|node| misses_leaders(lab.fetch(node, "/metrics")));
+        (by_own_counts && !lab.firing(0..3).contains(NO_QUORUM)).then_some(())
     });
     lab.kill(1);
     lab.kill(2);
-    // Nodes up to 0.1.9 lack that metric.
-    for hidden in ["", "roundtable_partitions_without_leader"] {
-        within(LIMIT, "it fires", || lab.firing(0..1, hidden).contains(NO_QUORUM).then_some(()));
-    }
+    within(LIMIT, "it fires", || lab.firing(0..1).contains(NO_QUORUM).then_some(()));
 }
 
 #[test]
@@ -191,7 +193,7 @@ fn an_alert_fires_beside_a_second_swarm() {
         lab.ready(node);
         lab.put(node, "key", "its own");
     }
-    assert!(!lab.firing(0..2, "").contains(ALERT));
+    assert!(!lab.firing(0..2).contains(ALERT));
     lab.heal();
-    within(LIMIT, "it fires", || lab.firing(0..2, "").contains(ALERT).then_some(()));
+    within(LIMIT, "it fires", || lab.firing(0..2).contains(ALERT).then_some(()));
 }
