@@ -42,6 +42,8 @@ const PAUSE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// The part of all commits whose client gives up before they arrive.
 const GIVES_UP: f64 = 0.05;
+/// The part of all commits that are just slow enough for others to meet the locks of their conditions.
+const IS_SLOW: f64 = 0.2;
 /// The part of all answers to commits that get lost, so that the client asks again.
 const ASKS_AGAIN: f64 = 0.1;
 /// The part of all refused commits of which another copy arrives later.
@@ -304,6 +306,9 @@ impl Transactors {
                     Next::Commit if self.all[index].pauses => self.pause(world, index, coordinator),
                     Next::Commit if world.rng.random_bool(GIVES_UP) => {
                         self.given_up(world, calls, index, coordinator);
+                    }
+                    Next::Commit if world.rng.random_bool(IS_SLOW) => {
+                        self.delay(world, index, coordinator, true, SOON_MS);
                     }
                     Next::Commit => {
                         let request = (coordinator.home(), coordinator.commit());
