@@ -196,7 +196,20 @@ fn a_large_swarm_reaches_the_floor_although_few_members_are_linked() {
 }
 
 #[test]
-fn a_joiner_raises_no_swarm_before_it_has_a_replica() {
+#[ignore = "slow"]
+fn a_member_that_holds_no_replica_raises_the_swarm_too() {
+    let mut scenario = Scenario::new(0);
+    scenario.world.begin_with_old_binary(Level::ONE);
+    scenario.world.setting.partitions = 1;
+    let nodes: Vec<_> = (0..5).map(|_| scenario.start_durable()).collect();
+    scenario.settle();
+    let idle = *nodes.iter().find(|node| scenario.replicas(**node).is_empty()).unwrap();
+    scenario.world.replace(idle, Level::LATEST);
+    scenario.at_floor(&nodes);
+}
+
+#[test]
+fn a_visitor_raises_no_swarm() {
     let mut scenario = Scenario::new(0);
     let nodes = scenario.old_swarm(Level::THREE);
     scenario.world.start_visitor();

@@ -256,7 +256,7 @@ impl JoinedSwarm {
         self.note_issued(self.issued());
         self.place(now);
         self.placement.settle(now);
-        self.raise_to_floor();
+        self.raise_to_floor(now);
     }
 
     /// All batches up to this one are on the disk.
@@ -440,7 +440,7 @@ impl JoinedSwarm {
             self.verify(now);
         }
         if self.placement.is_due(now) {
-            self.raise_to_floor();
+            self.raise_to_floor(now);
             self.place_again(now);
             self.forget_replaced(now);
             self.peers.set_groups(self.driver.replicas().filter_map(|id| self.driver.group(id)));

@@ -33,6 +33,8 @@ const SETTLE: Duration = Duration::from_millis(200);
 pub(super) const STEP_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval between checks of the groups while all match the ring.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+/// A ring that has not changed for this long has all the members that gossip can tell of.
+const STEADY_AFTER: Duration = Duration::from_secs(5);
 /// Least time between attempts to transfer the leadership of one group.
 const TRANSFER_INTERVAL: Duration = Duration::from_millis(500);
 /// The most groups led by one node that bring up learners at the same time.
@@ -146,6 +148,11 @@ impl ReplicaPlacement {
     /// Lets the groups wait for another change of the ring.
     pub(super) fn settle(&mut self, now: Timestamp) {
         self.reconcile_at = now + SETTLE;
+    }
+
+    /// Whether the ring has other members too, and no more of them are to be expected.
+    pub(super) fn is_steady(&self, now: Timestamp) -> bool {
+        self.members.len() > 1 && now.since(self.built_at) >= STEADY_AFTER
     }
 
     pub(super) fn is_due(&self, now: Timestamp) -> bool {

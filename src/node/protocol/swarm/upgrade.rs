@@ -36,14 +36,14 @@ impl JoinedSwarm {
 
     /// Starts to save the floor, once a majority of the members is linked, and so knows it. Until then, the directory
     /// keeps its format, and a binary that is too old for a link can take this node's place again.
-    pub(super) fn raise_to_floor(&mut self) {
+    pub(super) fn raise_to_floor(&mut self, now: Timestamp) {
         if self.level() >= Level::FLOOR || !self.facts.keeps_floor() {
             return;
         }
         let mut members = BTreeSet::new();
         members.extend(self.groups().flat_map(|group| [group.voters, group.learners].concat()));
-        // A joiner begins at level 1, whatever the swarm has, and may not know the members yet.
-        if members.is_empty() {
+        // A joiner begins at level 1, whatever the swarm has, and may not know the members yet. A visitor changes nothing.
+        if members.is_empty() && !(self.placement.has(self.me) && self.placement.is_steady(now)) {
             return;
         }
         // In a large swarm, a node has links only with a few members beyond those of its groups.
