@@ -7,8 +7,8 @@
 //! **No guarantee.** Somebody on the same network can keep others out by guessing. A ticket needs no code.
 //!
 //! **Method.** An inviter, which is any client with the secret, gives its ticket to a member and waits for news
-//! ([`Client::invite`](crate::client::Client::invite)). The member draws the code. A guest finds the member by
-//! multicast DNS, talks to it before it knows any secret ([`Guests`](crate::net::Guests)), and exchanges the code for
+//! ([`Client::invite`](crate::Client::invite)). The member draws the code. A guest finds the member by
+//! multicast DNS, talks to it before it knows any secret ([`Guests`](roundtable_net::Guests)), and exchanges the code for
 //! the ticket with SPAKE2 (`exchange`). What happens next is the same as with a ticket that somebody typed.
 //!
 //! The member's side is in `node/services/invite`.
