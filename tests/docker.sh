@@ -101,8 +101,12 @@ on() { D exec "$1" roundtable "${@:2}"; }
 alive() { [ "$(on "$1" members --format json | sed -n 's/.*"alive":\([0-9]*\).*/\1/p')" = "$2" ]; }
 is_healthy() { [ "$(D inspect --format '{{.State.Health.Status}}' "$1")" = healthy ]; }
 
+say "without a volume, a node refuses to start"
+refusal=$(D run --rm roundtable:ci 2>&1) && exit 1
+grep -q -- --in-memory <<<"$refusal"
+
 say "three containers on one bridge"
-for node in one two three; do start "$node" roundtable:ci; done
+for node in one two three; do start "$node" roundtable:ci up --lan --in-memory; done
 for node in one two three; do eventually alive "$node" 3; done
 on one put greeting hello --timeout 30s
 [ "$(on two get greeting)" = hello ]
@@ -124,7 +128,7 @@ D rm --force one two three >/dev/null
 
 say "another user, read-only, with a swarm of another name and a directory of the host"
 install -d -m 0700 -o 1000 "$WORK/host"
-start strict --user 1000 --read-only --volume "$WORK/host:/data" roundtable:ci up --lan --swarm shop
+start strict --user 1000 --read-only --volume "$WORK/host:/data" roundtable:ci up --lan --expect 1 --swarm shop
 eventually is_healthy strict
 on strict put greeting kept
 on strict backup all.rtb

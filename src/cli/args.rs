@@ -99,6 +99,7 @@ const UNLISTED: &[Entry] = &[
     command::<operate::policy::Remove>("remove"),
     command::<operate::policy::Replicas>("replicas"),
     command::<operate::verify::Verify>("verify"),
+    command::<operate::reinstate::Reinstate>("reinstate"),
     command::<help::version::Version>("version"),
     guide::<help::completions::Completions>("completions"),
     guide::<help::man::Man>("man"),

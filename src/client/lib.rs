@@ -160,6 +160,7 @@ pub mod internal {
     pub use crate::locks::{ClaimTerms, LOCK_DELAY, claim_of};
     pub use crate::routing::call::unexpected;
     pub use crate::routing::map::{Map, PartitionRef};
+    pub use crate::routing::own_swarm::descent_at;
     pub use crate::routing::send_windows::{SendPermit, SendWindows};
     pub use crate::shards::{MAX_SHARD_BODY_BYTES, rules as shard_rules};
     pub use crate::transactions::{Basis, Coordinator, Draft, Engine, LockGrant, Next, Parts};

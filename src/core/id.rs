@@ -164,6 +164,12 @@ impl SwarmId {
     pub fn depth_in(self, named: Self) -> Option<u8> {
         u8::try_from((self.0 ^ named.0).rotate_right(u32::BITS)).ok()
     }
+
+    /// Whether one of these ids names this swarm, at any depth.
+    #[doc(hidden)]
+    pub fn is_among<'a>(self, ids: impl IntoIterator<Item = &'a Self>) -> bool {
+        ids.into_iter().any(|id| self.depth_in(*id).is_some())
+    }
 }
 
 impl KeyRule {

@@ -119,6 +119,10 @@ capabilities! {
         /// Snapshots have a faster checksum.
         has_xxh3_snapshots,
     }
+    SEVEN {
+        /// A new swarm records which swarms it continues, and a backup says where it comes from.
+        records_ancestors,
+    }
 }
 
 impl Default for Level {

@@ -23,6 +23,10 @@ pub trait Inbound: Send + Sync + 'static {
     fn is_restoring(&self) -> bool {
         false
     }
+    /// Whether this process has given way to another one with its id, and so takes no link with a member.
+    fn has_given_way(&self) -> bool {
+        false
+    }
 }
 
 /// A snapshot of a link.

@@ -258,6 +258,13 @@ impl Net {
         }
     }
 
+    /// Closes the links with all members, for this reason.
+    pub fn close_member_links(&self, reason: &'static str) {
+        for link in self.shared.registry.links().iter().filter(|link| link.role == Role::Member) {
+            link.close(reason);
+        }
+    }
+
     /// Takes the last address at which another process seemed to have the id of this one.
     pub fn take_suspected_twin(&self) -> Option<String> {
         lock(&self.shared.own_id_at).take()

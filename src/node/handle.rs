@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::builder::NodeBuilder;
-use crate::data::{self, Data};
+use crate::data::Data;
 use crate::ending::Holder;
 use crate::inbox::Input;
 use crate::local_nodes::LocalNodes;
@@ -116,7 +116,6 @@ impl Node {
             stop: parts.signals.stop.clone(),
             tasks: [holding.clone(), parts.rpc.net.tasks()],
         };
-        let deletion = holder.directory.clone().map(|it| boxed(data::deletion::warn_of_deletion(it)));
         holder.note();
         let refusals = parts.runtime.refusals();
         tasks.spawn(boxed(holding.track_future(parts.runtime.run())));
@@ -137,7 +136,7 @@ impl Node {
         client.release_at_exit(parts.rpc.net.clone());
         tasks.spawn(boxed(own_client::end_with_node(client.erased(), Arc::clone(&parts.signals))));
         let views = boxed(own_client::update_views(client.erased(), parts.signals.events.subscribe()));
-        for check in [twins, dial_back, views].into_iter().chain(deletion) {
+        for check in [twins, dial_back, views] {
             let check = parts.signals.stop.clone().run_until_cancelled_owned(check);
             tasks.spawn(boxed(async { check.await.unwrap_or_default() }));
         }
@@ -220,8 +219,8 @@ impl Node {
         first.unwrap_or_else(|| self.signals.events.subscribe())
     }
 
-    /// Waits until the node has a swarm. `None`: the node ended without one, by a call or after
-    /// [`NodeEvent::StorageFailed`].
+    /// Waits until the node has a swarm. `None`: the node ended without one, by a call, or after
+    /// [`NodeEvent::StorageFailed`] or [`NodeEvent::NotCreated`].
     ///
     /// A node whose data directory is in a swarm has it at once. A new one joins or creates one, usually within the
     /// [discovery window](NodeBuilder::discovery_window). But there is no time limit while it waits for:
@@ -230,6 +229,7 @@ impl Node {
     ///   [`only_joining`](NodeBuilder::only_joining), or with the [weight](NodeBuilder::weight) 0;
     /// - the swarm that its [directory](NodeBuilder::data_dir) has left;
     /// - the other new nodes that it [expects](NodeBuilder::expect);
+    /// - a second node, if it was given its [secret](NodeBuilder::secret) and listens on a network;
     /// - a node of its swarm that doesn't let it in: one that is full, hangs, restores a backup or has a newer secret.
     ///
     /// A warning in the log says which, and what to do. Put a timeout around the call if the program must not wait.

@@ -3,7 +3,7 @@
 //! Frames are decoded on the tasks of their links and queued here, bounded in number and bytes. Requests about blocks,
 //! jobs, channels, shards and invitations don't enter the queue: [`Services`] answers them directly.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -63,6 +63,8 @@ pub(super) enum Input {
     HasDisk { node: NodeId, is_durable: bool },
     /// Another swarm has said whether it was restored from a backup of this one.
     Origin { theirs: SwarmId, is_copy: bool, host: Option<std::net::IpAddr> },
+    /// Whether another swarm continues the swarm of the node's ticket.
+    Descent { swarm: SwarmId, descent: roundtable_core::wire::Descent },
     /// Another process has the id of this node.
     Twin(Rival),
     /// Leave the swarm.
@@ -215,6 +217,8 @@ pub(super) struct Inlet {
     last_iteration: Arc<LastIteration>,
     pub(super) services: Arc<Services>,
     pub(super) restoring: Arc<super::restoring::Restoring>,
+    /// Whether the node has given way to a twin.
+    pub(super) has_given_way: Arc<AtomicBool>,
     warnings: Arc<Mutex<WarningLimiter>>,
     refusals: Arc<Refusals>,
 }
@@ -227,6 +231,7 @@ pub(super) struct Inbox {
     pub(super) wake: Arc<Notify>,
     pub(super) last_iteration: Arc<LastIteration>,
     pub(super) refusals: Arc<Refusals>,
+    pub(super) has_given_way: Arc<AtomicBool>,
 }
 
 /// When the node's task last ran, in microseconds of a clock that counts suspended time.
@@ -252,6 +257,7 @@ pub(super) fn inlet(services: Arc<Services>, memory_limit: u64) -> (Inlet, Inbox
     let wake = Arc::new(Notify::new());
     let last_iteration = Arc::new(LastIteration(AtomicU64::new(Clock.now().as_micros())));
     let refusals = Arc::default();
+    let has_given_way = Arc::default();
     let inlet = Inlet {
         inputs: sender,
         links: Arc::clone(&links),
@@ -263,10 +269,11 @@ pub(super) fn inlet(services: Arc<Services>, memory_limit: u64) -> (Inlet, Inbox
         last_iteration: Arc::clone(&last_iteration),
         services,
         restoring: Arc::default(),
+        has_given_way: Arc::clone(&has_given_way),
         warnings: Arc::default(),
         refusals: Arc::clone(&refusals),
     };
-    (inlet, Inbox { inputs: receiver, links, wake, last_iteration, refusals })
+    (inlet, Inbox { inputs: receiver, links, wake, last_iteration, refusals, has_given_way })
 }
 
 impl Inlet {
@@ -377,6 +384,10 @@ pub(super) fn take_share(budget: &Arc<Semaphore>, bytes: usize) -> Option<OwnedS
 impl Inbound for Inlet {
     fn is_restoring(&self) -> bool {
         self.restoring.is_under_way()
+    }
+
+    fn has_given_way(&self) -> bool {
+        self.has_given_way.load(Ordering::Relaxed)
     }
 
     fn link_up(&self, link: &LinkInfo) {

@@ -33,6 +33,7 @@ mod rpc;
 mod services;
 
 // The node's disk, memory, addresses and counters.
+mod account;
 mod counters;
 mod data;
 mod disk_stalls;
@@ -66,6 +67,10 @@ pub use {
 /// What the other crates of Roundtable use of the private modules.
 #[doc(hidden)]
 pub mod internal {
+    /// The user's state directory.
+    pub mod account {
+        pub use crate::account::*;
+    }
     pub use crate::data::KeptNode;
     pub use crate::machine::id as machine_id;
     pub use crate::reach::reach_of;

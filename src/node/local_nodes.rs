@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use super::inbox::Input;
 use super::runtime::NodeSignals;
+use crate::account::without_tests;
 use crate::protocol::NodeEvent;
 use roundtable_client::report;
 use roundtable_core::backoff::Backoff;
@@ -54,6 +55,8 @@ pub(super) struct LocalNodes {
     pub(super) net: Net,
     /// Whether the node creates the swarm if no other node does.
     pub(super) creates: bool,
+    /// Whether it needs links with other new nodes, to create the swarm with them.
+    pub(super) expects_others: bool,
     /// Whether it takes the secret of a member that registers later. That ends when it enters a swarm.
     pub(super) takes_later_secret: bool,
 }
@@ -157,9 +160,11 @@ impl LocalNodes {
         }
     }
 
-    /// Asks members for a link, at first one of each swarm: two swarms of one name should meet.
+    /// Asks members for a link, at first one of each swarm: two swarms of one name should meet. If there is none, a node
+    /// that expects others asks the new nodes.
     fn ask_for_links(&self, others: &[Registration]) {
-        let members: Vec<_> = others.iter().filter(|other| other.is_member()).collect();
+        let asks_new = self.expects_others && !others.iter().any(Registration::is_member);
+        let members: Vec<_> = others.iter().filter(|other| other.is_member() || asks_new).collect();
         let chosen: Vec<_> = members.sample(&mut rand::rng(), MEMBERS_TO_ASK).copied().collect();
         let of_others =
             members.iter().copied().filter(|member| chosen.iter().all(|one| one.stage != member.stage));
@@ -177,7 +182,7 @@ impl LocalNodes {
     async fn take_later_secret(&mut self, inputs: &mpsc::Sender<Input>, passed: &mut BTreeSet<SwarmId>) {
         let us = self.registered.registration().clone();
         let all = self.all();
-        if later_secret_giver(&us, &all).is_none() {
+        if later_secret_giver(&us, &without_tests(all.clone(), self.rendezvous.apart())).is_none() {
             for swarm in passed_over(&us, &all) {
                 if passed.len() < MAX_WARNINGS && passed.insert(swarm) {
                     tracing::warn!(
@@ -191,7 +196,7 @@ impl LocalNodes {
         }
         // So no new node creates a swarm with the old secret meanwhile. If this fails, the node looks again soon.
         let Ok(Some(_lock)) = self.rendezvous.lock(&us.swarm, LOCK_TIMEOUT).await else { return };
-        let all = self.all();
+        let all = without_tests(self.all(), self.rendezvous.apart());
         let Some(giver) = later_secret_giver(&us, &all) else { return };
         let (Some(secret), (done, is_taken)) = (giver.secret(), oneshot::channel()) else { return };
         if inputs.send(Input::TakeSecret(secret, done)).await.is_ok() && is_taken.await.is_ok() {

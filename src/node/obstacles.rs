@@ -16,9 +16,11 @@ use tokio::time::sleep;
 use crate::protocol::NodeEvent;
 use crate::rpc::NodeRpc;
 use crate::runtime::NodeSignals;
+use roundtable_client::StartError;
 use roundtable_client::connection::new_client;
 use roundtable_client::health::rivals::diagnose;
 use roundtable_client::invite::{SwarmNearby, swarm_at};
+use roundtable_client::report::namesakes::stranger;
 use roundtable_client::report::rivals::cause;
 use roundtable_client::report::unreached;
 use roundtable_client::report::view::{link_moved_text, plain_address};
@@ -134,6 +136,8 @@ impl Watch {
                  and `only_joining` out.",
                 plain_address(address)
             ),
+            NodeEvent::NotCreated { directory } => StartError::name_taken(swarm, directory.clone()).to_string(),
+            NodeEvent::OtherSwarm { wanted, found } => format!("{}. This node keeps waiting.", stranger(*wanted, *found)),
             NodeEvent::Expelled => format!(
                 "this node was expelled from the swarm `{swarm}`. To come back as a new node, start with a new \
                  ticket for `NodeBuilder::join`, and with an empty `data_dir` if the node has one."

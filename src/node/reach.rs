@@ -22,6 +22,15 @@ pub fn reach_of(join: &[String]) -> Reach {
     if join.iter().all(|address| is_near(address)) { Reach::ThisMachine } else { Reach::Lan }
 }
 
+/// Whether other machines may reach a node.
+pub(crate) fn is_on_network(reach: &Reach) -> bool {
+    match reach {
+        Reach::ThisMachine => false,
+        Reach::Lan => true,
+        Reach::Exact(addresses) => !addresses.iter().all(|address| is_near(address)),
+    }
+}
+
 /// Whether an address names the loopback interface, in any form that users type.
 pub(crate) fn is_near(address: &str) -> bool {
     let parts = address.trim_start_matches('/').split('/').collect::<Vec<_>>();

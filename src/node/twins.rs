@@ -5,7 +5,8 @@
 //! hides a node's own id from its discovery. So a node without links overhears multicast DNS for its id.
 //!
 //! Anyone can claim an id there, and an address may lead back to this process. So the node connects as a client: the
-//! handshake proves the id, and the node sees whether that client arrives at itself. The twin that started first prevails.
+//! handshake proves the id, and the node sees whether that client arrives at itself. The twin that started first prevails,
+//! unless it has given way before.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use super::NodeRpc;
 use super::inbox::Input;
 use roundtable_client::Connection;
 use roundtable_client::connection::new_client;
-use roundtable_core::wire::{Rival, RivalKind, Rpc};
+use roundtable_core::wire::{Diagnose, Rival, RivalKind, Rpc};
 use roundtable_net::{Ticket, claims_of, ip_in};
 
 /// Pause between two checks.
@@ -77,8 +78,10 @@ async fn twin_at(rpc: &NodeRpc, swarm: &str, address: &str) -> Option<Rival> {
     // In this order, twins that started together both give way, and never neither.
     let ours = new_client(rpc.clone()).status(rpc.me).await.ok()?;
     let theirs = visit.client().status(visit.linked_node().filter(|node| *node == rpc.me)?).await.ok()?;
+    let diagnosis = visit.client().ask(rpc.me, Diagnose).await.ok()?;
+    let has_given_way = diagnosis.rivals.iter().any(|it| it.kind == RivalKind::Twin(rpc.me) && it.prevails);
     let is_other = !rpc.net.is_linked(visit.id());
     visit.close().await;
-    let prevails = theirs.uptime_ms >= ours.uptime_ms;
+    let prevails = theirs.uptime_ms >= ours.uptime_ms && !has_given_way;
     is_other.then(|| Rival { kind: RivalKind::Twin(rpc.me), host: ip_in(address), prevails })
 }

@@ -2,16 +2,19 @@
 //!
 //! 1. An option beats a variable, and that beats the swarm of the command that started this one.
 //! 2. A name and a ticket of equal strength must agree.
-//! 3. Without any of these, the saved choice counts, else the swarm `default`, else the only one.
-//! 4. While a plain node runs, it stands in for a login that the user has not chosen with `login --use`. In the Unix
-//!    session that has started it, it also stands in for such a service, unless that is called `default`.
+//! 3. Without any of these, the [current](super::current) swarm counts, or if there is none, the only one that runs.
+//! 4. A command next to a plain `up` may be meant for that node, or come from cron. So while another swarm `default` runs,
+//!    it fails, unless the user has chosen with `login --use`, or its secret fits only one. The same holds for a name that
+//!    several swarms have.
 //!
 //! A swarm whose node is down stays the choice: the command uses a login to the same swarm, or fails.
 
 use super::known::{Known, Swarm, is_id};
 use super::saved::Saved;
+use crate::output::advice::quoted;
 use crate::output::exit::{Code, Failure};
 use roundtable_client::connection::{DEFAULT_SWARM, split};
+use roundtable_client::report::units::first_few;
 use roundtable_core::access::Secret;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
@@ -52,29 +55,6 @@ pub(crate) struct Choice {
     pub(super) login: Option<Ticket>,
     /// The strongest setting that has named it.
     pub(crate) source: Source,
-    /// What to tell a user who may have meant another swarm.
-    pub(crate) note: Option<String>,
-}
-
-/// Why a swarm is meant, weakest first. This version saves a choice as soon as it meets two swarms, so the claims that
-/// depend on running nodes decide only among the nodes of older versions and of Rust applications.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Claim {
-    /// It has another name, and only nodes without data.
-    None,
-    /// It has another name, or only a login that is not the last one.
-    Known,
-    Stopped,
-    /// A node runs that has no data, or no swarm yet.
-    Transient,
-    LastLogin,
-    /// No node runs, but one has its data here. That of a quick start gives way to the nodes of applications.
-    Data,
-    ChosenLogin,
-    Runs,
-    RunsJoined,
-    Service,
-    Saved,
 }
 
 /// Chooses the swarm of a command.
@@ -128,10 +108,7 @@ pub(super) fn choose(known: &mut Known, asked: Asked) -> Result<Choice, Failure>
     let mut choice = Choice { name: or_default, servers, secret, source, ..Choice::default() };
 
     if choice.servers.0.is_empty() {
-        if let Some(mut swarm) = known.meant(named, choice.secret.as_ref())? {
-            if named.is_none_or(|name| name == DEFAULT_SWARM) {
-                (swarm, choice.note) = known.beside_plain_node(swarm);
-            }
+        if let Some(swarm) = known.meant(named, choice.secret.as_ref())? {
             choice.login = swarm.login.clone().filter(|_| !swarm.is_served());
             choice.name = swarm.name.clone();
             choice.id = swarm.id;
@@ -167,114 +144,78 @@ fn contradiction(one: &str, other: &str) -> Failure {
 }
 
 impl Known {
-    /// The swarm of commands that name none.
-    pub(crate) fn current(&self) -> Option<&Swarm> {
-        self.meant(None, None).ok().flatten()
-    }
-
-    /// The current swarm, or that of a plain node which stands in for it.
-    pub(crate) fn in_use(&self) -> Option<&Swarm> {
-        self.current().map(|current| self.beside_plain_node(current).0)
-    }
-
-    /// The swarm that a command for the `current` one uses, and what to say of that. A command beside a plain `up` may well
-    /// be meant for that node, so it never goes to a login or a service without a word.
-    fn beside_plain_node<'a>(&'a self, current: &'a Swarm) -> (&'a Swarm, Option<String>) {
-        let is_plain = |it: &&Swarm| it.name == DEFAULT_SWARM && it.has_lasting_node() && *it != current;
-        let plain = self.swarms.iter().filter(is_plain).min_by_key(|it| !it.is_of_this_session);
-        let Some(plain) = plain else { return (current, None) };
-        let (used, other, whose) = match (current.is_reached_by_login(), self.is_fixed()) {
-            // The crash of a node here must not send its commands to another swarm.
-            (true, false) if current.is_elsewhere() => {
-                (plain, current, "your node on this machine, not your login to")
-            }
-            _ if plain.live_service().is_some() => return (current, None),
-            (true, _) => (current, plain, "your login, not your node in"),
-            (false, false) if current.is_named_service() && plain.is_of_this_session => {
-                (plain, current, "the node that this session has started, not your service in")
-            }
-            (false, false) if current.live_service().is_some() => {
-                (current, plain, "your service, not your node in")
-            }
-            (false, _) => return (current, None),
-        };
-        let name = other.described();
-        let switch = self.how_to_use(other);
-        (
-            used,
-            Some(format!(
-                "commands use the swarm {} of {whose} {name}. To switch, run {switch}.",
-                used.described()
-            )),
-        )
-    }
-
     /// The swarm that this name or id means, or that no name means. `None`: there is no such swarm here.
     pub(crate) fn meant(
         &self,
         named: Option<&str>,
         secret: Option<&Secret>,
     ) -> Result<Option<&Swarm>, Failure> {
-        let named = named.or(self.saved.as_ref().map(|saved| saved.name.as_str()));
-        let mut fitting = named.map_or_else(|| self.swarms.iter().collect(), |text| self.called(text));
-        let claim = |swarm: &Swarm| self.claim(swarm, named.is_some());
-        fitting.sort_by_key(|swarm| std::cmp::Reverse(claim(swarm)));
-        // A secret tells swarms of one name apart.
-        let name = fitting.first().map(|swarm| swarm.name.clone());
-        let has_secret = |swarm: &&Swarm| {
-            Some(&swarm.name) == name.as_ref() && swarm.nodes.iter().any(|it| it.is_of(secret))
-        };
-        if secret.is_some() && fitting.iter().any(has_secret) {
-            fitting.retain(has_secret);
+        let mut candidates = self.candidates(named);
+        if secret.is_some() && candidates.iter().any(|swarm| swarm.has_secret(secret)) {
+            candidates.retain(|swarm| swarm.has_secret(secret));
         }
-        let best = fitting.first().copied();
+        let first = candidates.first().copied();
+        // The swarm that is meant may be the one whose login or service can't be read.
         let is_sure =
-            best.is_some_and(|it| !it.nodes.is_empty() && (named.is_some() || it.name == DEFAULT_SWARM));
+            first.is_some_and(|it| !it.nodes.is_empty() && (named.is_some() || it.name == DEFAULT_SWARM));
         if let Some(damage) = self.damage.clone().filter(|_| !is_sure) {
             return Err(damage);
         }
-        fitting.retain(|swarm| Some(claim(swarm)) == best.map(claim));
         // If all have one name and are out of reach, the command fails alike with each.
-        let is_down =
-            |it: &&Swarm| it.nodes.is_empty() && it.login.is_none() && Some(&it.name) == name.as_ref();
-        if fitting.len() < 2 || fitting.iter().all(is_down) {
-            return Ok(best);
+        let is_down = |it: &&Swarm| {
+            it.nodes.is_empty() && it.login.is_none() && Some(&it.name) == first.map(|it| &it.name)
+        };
+        if candidates.len() < 2 || candidates.iter().all(is_down) {
+            Ok(first)
+        } else {
+            Err(self.ambiguity(&candidates))
         }
-        let runs = best.map(claim) >= Some(Claim::Transient) && fitting.iter().all(|it| !it.nodes.is_empty());
-        let all: Vec<String> = fitting.iter().map(|swarm| swarm.described()).collect();
+    }
+
+    /// The swarms that a command may mean by this name or id, or by none.
+    fn candidates(&self, named: Option<&str>) -> Vec<&Swarm> {
+        let name = named.or(self.saved.as_ref().map(|saved| saved.name.as_str()));
+        let fitting = name.map_or_else(|| self.swarms.iter().collect(), |text| self.called(text));
+        if let Some(current) = self.current().filter(|current| fitting.contains(current)) {
+            let is_rival =
+                |it: &&Swarm| it.name == named.unwrap_or(DEFAULT_SWARM) && it.has_member() && *it != current;
+            return [current]
+                .into_iter()
+                .chain(self.swarms.iter().filter(is_rival).filter(|_| !self.is_fixed()))
+                .collect();
+        }
+        let tiers: [&dyn Fn(&Swarm) -> bool; 4] = [
+            &|it| it.has_member() || (name.is_some() && self.is_established(it)),
+            &|it| !it.nodes.is_empty(),
+            &|it| self.is_established(it) || (name.is_some() && it.login.is_some()),
+            &|it| it.service.is_some() || name.is_some(),
+        ];
+        let mut tiers =
+            tiers.iter().map(|is_in| fitting.iter().copied().filter(|it| is_in(it)).collect::<Vec<_>>());
+        tiers.find(|swarms| !swarms.is_empty()).unwrap_or_default()
+    }
+
+    /// The failure of a command that may mean any of these swarms.
+    fn ambiguity(&self, swarms: &[&Swarm]) -> Failure {
+        let line = |swarm: &&Swarm| {
+            let current = if self.current() == Some(*swarm) { "is the current swarm, and " } else { "" };
+            let state = match (swarm.nodes.is_empty(), &swarm.login) {
+                (false, _) => "runs here",
+                (true, Some(_)) => "has a login",
+                (true, None) => "doesn't run here",
+            };
+            format!("  --swarm {}: {} {current}{state}", quoted(&self.option_for(swarm)), swarm.described())
+        };
         let message = format!(
-            "no request was sent: this machine knows several swarms, {}. Give --swarm with the name or id of one, \
-             or choose one with `roundtable login --use SWARM`.",
-            all.join(" and ")
+            "no request was sent: this command may mean several swarms. Name one with --swarm, or with the variable \
+             ROUNDTABLE_SWARM:\n{}\nTo choose one for all commands, run `roundtable login --use SWARM`.",
+            first_few(swarms.iter().map(line)).join("\n")
         );
-        Err(Failure::new(if runs { Code::Usage } else { Code::Unreachable }, message))
+        let runs = swarms.iter().any(|swarm| !swarm.nodes.is_empty());
+        Failure::new(if runs { Code::Usage } else { Code::Unreachable }, message)
     }
 
     fn is_last_login(&self, swarm: &Swarm) -> bool {
-        self.last_login.as_ref().is_some_and(|(login, _)| swarm.login.as_ref() == Some(login))
-    }
-
-    fn claim(&self, swarm: &Swarm, is_named: bool) -> Claim {
-        let is_saved = swarm.id.is_some() && self.saved.as_ref().is_some_and(|it| it.swarm == swarm.id);
-        let has_chosen_login = self.saved.is_none() && matches!(self.last_login, Some((_, true)));
-        let runs = !swarm.nodes.is_empty();
-        let lasts = swarm.has_lasting_node();
-        let has_name = is_named || swarm.name == DEFAULT_SWARM;
-        let claims = [
-            (Claim::Saved, is_saved),
-            (Claim::Service, has_name && swarm.live_service().is_some()),
-            (Claim::RunsJoined, has_name && runs && swarm.is_joined && (lasts || !has_chosen_login)),
-            (Claim::Runs, has_name && lasts),
-            (Claim::ChosenLogin, has_chosen_login && self.is_last_login(swarm)),
-            (Claim::Data, has_name && swarm.has_data && (swarm.is_joined || self.last_login.is_some())),
-            (Claim::LastLogin, self.is_last_login(swarm)),
-            (Claim::Transient, has_name && runs),
-            (Claim::Stopped, has_name && (swarm.login.is_none() || !swarm.directories.is_empty())),
-            (
-                Claim::Known,
-                lasts || !runs || swarm.has_data || swarm.service.is_some() || swarm.login.is_some(),
-            ),
-        ];
-        claims.into_iter().find(|(_, holds)| *holds).map_or(Claim::None, |(claim, _)| claim)
+        swarm.login.is_some() && swarm.login == self.last_login
     }
 }

@@ -1,7 +1,6 @@
 //! The one list of the swarms that this user knows on this machine: by running nodes, data directories, services, logins
 //! and the saved choice. What several of these say about one swarm is one entry.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use super::logins::Logins;
@@ -9,10 +8,8 @@ use super::saved::Saved;
 use crate::machine::directories;
 use crate::machine::service::Record;
 use crate::machine::settings::SavedSettings;
-use crate::os::session;
 use crate::output::advice::quoted;
 use crate::output::exit::Failure;
-use roundtable_client::connection::DEFAULT_SWARM;
 use roundtable_core::access::Secret;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_net::rendezvous::{RegisteredStage, Registration, Rendezvous};
@@ -26,7 +23,6 @@ const ID_MARK: &str = "id:";
 
 /// A swarm, and all ways to it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Swarm {
     pub(crate) name: String,
     /// `None`: its node has not found it yet, or only its name was saved.
@@ -37,14 +33,12 @@ pub(crate) struct Swarm {
     pub(crate) directories: Vec<PathBuf>,
     pub(crate) service: Option<Record>,
     pub(crate) login: Option<Ticket>,
-    /// A node here holds data of it, or did.
-    pub(super) has_data: bool,
+    /// A node here has a directory for it, and last ran in this runtime directory.
+    pub(super) is_on_disk: bool,
     /// A node here was told to join it.
     pub(crate) is_joined: bool,
-    /// A node here has listened on the network.
-    pub(super) is_on_network: bool,
-    /// The Unix session of this process has started one of its nodes. Known only beside a named service.
-    pub(super) is_of_this_session: bool,
+    /// A node here holds data of it on disk.
+    has_data: bool,
     secret: Option<Secret>,
 }
 
@@ -53,8 +47,8 @@ pub(crate) struct Swarm {
 pub(crate) struct Known {
     pub(crate) swarms: Vec<Swarm>,
     pub(crate) saved: Option<Saved>,
-    /// The login that was made or chosen last, and whether it counts as a choice where none is saved.
-    pub(super) last_login: Option<(Ticket, bool)>,
+    /// The login that was made or chosen last.
+    pub(super) last_login: Option<Ticket>,
     /// Why a login or a service may be missing from the list.
     pub(crate) damage: Option<Failure>,
     /// The runtime directory, if it keeps its nodes apart from all others.
@@ -112,20 +106,19 @@ impl Swarm {
         self.login.is_some() && self.nodes.is_empty() && self.directories.is_empty() && self.service.is_none()
     }
 
-    /// Whether commands need the login, although a stopped node may have its data here.
-    pub(super) fn is_reached_by_login(&self) -> bool {
-        self.login.is_some() && self.nodes.is_empty() && self.live_service().is_none()
+    /// Whether it has no service, running node or data here.
+    pub(super) fn is_vacant(&self) -> bool {
+        self.live_service().is_none() && self.nodes.is_empty() && !self.has_data
     }
 
-    /// Whether it has only ever been on this machine, and doesn't run.
-    pub(super) fn is_ended_trial(&self) -> bool {
-        let is_used = !self.nodes.is_empty() || self.login.is_some() || self.live_service().is_some();
-        !is_used && !self.is_joined && !self.is_on_network
+    /// Whether a member runs here.
+    pub(super) fn has_member(&self) -> bool {
+        self.nodes.iter().any(Registration::is_member)
     }
 
-    /// Whether this is a service's swarm with another name than `default`.
-    pub(super) fn is_named_service(&self) -> bool {
-        self.live_service().is_some() && self.name != DEFAULT_SWARM
+    /// Whether this is one of its secrets, as far as this machine knows.
+    pub(super) fn has_secret(&self, secret: Option<&Secret>) -> bool {
+        self.secret.as_ref().map(Secret::common_half) == secret.map(Secret::common_half)
     }
 
     /// Whether a member listens here.
@@ -166,7 +159,7 @@ impl Known {
         let (mut services, damage) = Record::of_this_machine();
         services.retain(|it| it.is_in(runtime_dir.as_deref()));
         let logins = Logins::read();
-        let saved = Saved::read(apart.as_deref(), logins.current.as_ref());
+        let saved = Saved::read(apart.as_deref());
         let mut nodes = here.map(|here| here.all_nodes()).unwrap_or_default();
         if let Some((node, swarm)) = member
             && let Some(at) = nodes.iter().position(|it| it.node == node.to_string())
@@ -174,14 +167,8 @@ impl Known {
             nodes[at].stage = RegisteredStage::Member(swarm);
             nodes[..=at].rotate_right(1);
         }
-        let mut known = Self::of(nodes, directories::all(), services, &logins, saved);
-        let has_named_service = known.swarms.iter().any(Swarm::is_named_service);
-        for swarm in &mut known.swarms {
-            swarm.is_of_this_session = has_named_service
-                && swarm.nodes.iter().any(|node| node.started_in.is_some_and(session::is_own));
-            swarm.is_on_network = swarm.directories.iter().any(|it| directories::is_on_network(it));
-        }
-        Self { damage: logins.damage.or(damage), apart, ..known }
+        let known = Self::of(nodes, directories::all(), services, &logins, saved, apart);
+        Self { damage: logins.damage.or(damage), ..known }
     }
 
     /// Joins what each source says. Members come before other `nodes`.
@@ -191,12 +178,15 @@ impl Known {
         services: Vec<Record>,
         logins: &Logins,
         saved: Option<Saved>,
+        apart: Option<PathBuf>,
     ) -> Self {
-        let last_login = logins.current.clone().map(|login| (login, logins.choice.is_chosen));
-        let mut known = Self { last_login, ..Self::default() };
+        let saved = saved.or_else(|| logins.older_choice.clone().filter(|_| apart.is_none()));
+        let mut known = Self { last_login: logins.current.clone(), apart, ..Self::default() };
         for (path, node) in directories {
+            let is_ours = node.ran_in(known.apart.as_deref());
             let swarm = known.entry(&node.swarm_name, node.swarm, node.secret);
-            swarm.has_data |= node.is_weightless != Some(true);
+            swarm.is_on_disk |= is_ours;
+            swarm.has_data |= is_ours && node.is_weightless != Some(true);
             swarm.is_joined |= !node.joined.is_empty();
             swarm.directories.push(path);
         }
@@ -208,12 +198,16 @@ impl Known {
             let swarm = known.entry(&node.swarm, id, node.secret());
             // A node that has only an address may never find a swarm there.
             swarm.is_joined |= node.is_invited && (id.is_some() || node.secret.is_some());
+            swarm.is_on_disk |= node.has_data_on_disk && id.is_some();
             swarm.nodes.push(node);
         }
         for service in services {
-            // A record learns its swarm later than the node, and that of an older unit in memory never does.
-            let running = known.swarms.iter().position(|it| it.name == service.name && it.has_lasting_node());
-            let swarm = match running.filter(|_| service.swarm.is_none()) {
+            // A record learns its swarm later than the node, and a swarm in memory may begin again with a new id.
+            let is_its_node = |it: &Swarm| {
+                let is_new = service.directory.is_none() && it.has_secret(service.secret().as_ref());
+                it.name == service.name && it.has_lasting_node() && (service.swarm.is_none() || is_new)
+            };
+            let swarm = match known.swarms.iter().position(is_its_node) {
                 Some(at) => &mut known.swarms[at],
                 None => known.entry(&service.name, service.swarm, service.secret()),
             };
@@ -223,9 +217,6 @@ impl Known {
         }
         if let Some(saved) = saved {
             known.assume(saved);
-        } else if let Some(id) = logins.choice.beside.get(DEFAULT_SWARM).and_then(|id| id.parse().ok()) {
-            // An older version has noted the swarm that commands stayed with. Its node may have no directory.
-            known.entry(DEFAULT_SWARM, Some(id), None).has_data = true;
         }
         known.swarms.sort_by(|one, other| (&one.name, one.id).cmp(&(&other.name, other.id)));
         known
@@ -241,10 +232,9 @@ impl Known {
 
     /// The entry of a swarm. Without an id, its secret tells it from others of its name.
     fn entry(&mut self, name: &str, id: Option<SwarmId>, secret: Option<Secret>) -> &mut Swarm {
-        let half = secret.as_ref().map(Secret::common_half);
         let is_it = |swarm: &Swarm| match id {
             Some(_) => swarm.id == id,
-            None => swarm.secret.as_ref().map(Secret::common_half) == half,
+            None => swarm.has_secret(secret.as_ref()),
         };
         let fitting = self.swarms.iter().enumerate().filter(|(_, swarm)| swarm.name == name && is_it(swarm));
         let at = fitting.min_by_key(|(_, swarm)| swarm.nodes.is_empty()).map(|(at, _)| at);
@@ -272,11 +262,6 @@ impl Known {
         self.swarms.iter().find(|swarm| swarm.id == Some(id))
     }
 
-    /// Whether the user has chosen the current swarm with `login --use`.
-    pub(crate) fn is_fixed(&self) -> bool {
-        self.saved.as_ref().is_some_and(|saved| saved.is_fixed)
-    }
-
     /// The shortest word that names a swarm, and no other.
     pub(crate) fn word_for(&self, swarm: &Swarm) -> String {
         match swarm.id.filter(|_| self.called(&swarm.name).len() > 1).map(|id| id.to_string()) {
@@ -295,27 +280,5 @@ impl Known {
     /// The command that makes a swarm the current one.
     pub(crate) fn how_to_use(&self, swarm: &Swarm) -> String {
         format!("`roundtable login --use {}`", quoted(&self.word_for(swarm)))
-    }
-
-    /// The choice of a swarm. If its name is enough, the choice outlasts a swarm in memory that begins anew.
-    pub(super) fn to_save(&self, swarm: &Swarm, is_fixed: bool) -> Saved {
-        let has_namesake =
-            self.swarms.iter().any(|it| it.name == swarm.name && it.id != swarm.id && !it.is_gone());
-        let needs_id = swarm.live_service().is_none() && (has_namesake || swarm.login.is_some());
-        Saved { name: swarm.name.clone(), swarm: swarm.id.filter(|_| needs_id), is_fixed }
-    }
-
-    /// Makes a swarm the current one.
-    pub(crate) fn save(&self, swarm: &Swarm, is_fixed: bool) -> io::Result<()> {
-        let saved = self.to_save(swarm, is_fixed);
-        if self.saved.as_ref() == Some(&saved) {
-            return Ok(());
-        }
-        Saved::write(Some(saved), self.apart.as_deref(), self.last_login.as_ref().map(|(login, _)| login))
-    }
-
-    /// Forgets the saved choice.
-    pub(crate) fn unsave(&self) -> io::Result<()> {
-        Saved::write(None, self.apart.as_deref(), None)
     }
 }

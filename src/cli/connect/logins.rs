@@ -1,17 +1,19 @@
 //! The logins of a user.
 //!
-//! The file `login` has the current ticket, as older versions expect it. The others are in `logins`, by their ids.
+//! The file `login` has the ticket that was made or chosen last. The others are in `logins`, by their ids.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::Client;
+use super::saved::Saved;
 use crate::machine::state::{self, write_private};
 use crate::output::exit::Failure;
+use roundtable_client::connection::DEFAULT_SWARM;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
@@ -34,30 +36,36 @@ pub(crate) struct Logins {
     /// The one that was made or chosen last.
     pub(crate) current: Option<Ticket>,
     pub(super) others: Vec<Ticket>,
-    pub(super) choice: Choice,
+    pub(super) older_choice: Option<Saved>,
     /// Why the current one could not be read.
     pub(crate) damage: Option<Failure>,
 }
 
-/// How the current login came to be that. Older versions choose a swarm by it.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Choice {
-    /// The id of its swarm: an older version may have replaced the login since.
-    pub(crate) login: String,
-    /// The user chose it, or made it while no node ran.
-    pub(crate) is_chosen: bool,
-    /// The ids of the swarms whose nodes ran here, by name. Such nodes may have no directory that commands know.
-    pub(crate) beside: BTreeMap<String, String>,
+/// The current swarm, as versions without a [`Saved`] choice have stored it.
+#[derive(Debug, Default, Deserialize)]
+struct OlderChoice {
+    /// The id of the last login at that time.
+    login: String,
+    /// Whether that login was the current swarm.
+    is_chosen: bool,
+    /// Otherwise the ids of the swarms whose nodes ran here, by name.
+    beside: BTreeMap<String, String>,
+}
+
+impl OlderChoice {
+    fn migrated(self, login: &Ticket) -> Option<Saved> {
+        let (name, swarm) = match self.beside.get(DEFAULT_SWARM) {
+            _ if self.login != id(login) => return None,
+            _ if self.is_chosen => (login.name.clone(), login.swarm),
+            beside => (DEFAULT_SWARM.to_owned(), Some(beside?.parse().ok()?)),
+        };
+        Some(Saved { name, swarm, is_fixed: false })
+    }
 }
 
 /// The id of a login's swarm.
 pub(crate) fn id(ticket: &Ticket) -> String {
     ticket.swarm.unwrap_or(SwarmId(0)).to_string()
-}
-
-/// A login's swarm, for people: several may have one name.
-pub(crate) fn described(ticket: &Ticket) -> String {
-    format!("`{}` ({})", ticket.name, id(ticket))
 }
 
 impl Logins {
@@ -82,11 +90,10 @@ impl Logins {
         let mut others: Vec<Ticket> = files.filter_map(|file| ticket_in(&file.path()).ok()?).collect();
         others.retain(|other| current.as_ref().is_none_or(|current| current.swarm != other.swarm));
         others.sort_by_key(id);
-        let choice =
-            fs::read(directory.join(CHOICE)).ok().and_then(|json| serde_json::from_slice(&json).ok());
-        let choice =
-            choice.filter(|choice: &Choice| current.as_ref().is_some_and(|it| id(it) == choice.login));
-        Self { directory, current, others, choice: choice.unwrap_or_default(), damage }
+        let older = fs::read(directory.join(CHOICE)).ok().and_then(|json| serde_json::from_slice(&json).ok());
+        let older_choice =
+            older.zip(current.as_ref()).and_then(|(older, login)| OlderChoice::migrated(older, login));
+        Self { directory, current, others, older_choice, damage }
     }
 
     /// The current login, then the others.
@@ -95,12 +102,11 @@ impl Logins {
     }
 
     /// Makes a login the current one, and keeps the previous one.
-    pub(crate) fn make_current(&self, ticket: &Ticket, choice: &Choice) -> io::Result<()> {
+    pub(crate) fn make_current(&self, ticket: &Ticket) -> io::Result<()> {
         private::make_directory(&self.directory.join(OTHERS))?;
         if let Some(previous) = self.current.as_ref().filter(|previous| previous.swarm != ticket.swarm) {
             write_private(&self.other(previous), &Hidden(previous.to_string()))?;
         }
-        write_private(&self.directory.join(CHOICE), &Hidden(serde_json::to_string(choice)?))?;
         write_private(&self.directory.join(CURRENT), &Hidden(ticket.to_string()))?;
         remove(&self.other(ticket))
     }

@@ -1,9 +1,9 @@
 //! Connects to a swarm as a client, and turns the library's errors into exit codes.
 
-pub(super) mod arrival;
 pub(super) mod cause;
 pub(super) mod choice;
 pub(super) mod code;
+pub(super) mod current;
 pub(super) mod known;
 pub(super) mod logins;
 pub(super) mod outages;
@@ -27,13 +27,12 @@ use clap::Args;
 use tokio::time::{Instant, sleep};
 
 use crate::machine::settings::how_to_start;
-use crate::machine::state;
 use crate::machine::user_file::MAX_TICKET_BYTES;
 use crate::options::variables::bare;
 use crate::output::advice::followed_by;
 use crate::output::exit::{Code, Failure};
-use crate::output::render::{Format, note};
-use choice::{Choice, Source};
+use crate::output::render::Format;
+use choice::Choice;
 use known::{Known, Swarm};
 pub(super) use roundtable_client::Client;
 use roundtable_client::connection::{DEFAULT_SWARM, GIVE_A_TICKET};
@@ -101,6 +100,8 @@ pub(super) struct Session {
     connection: Connection,
     target: Target,
     ticket_files: TicketFiles,
+    /// Whether an option, a variable or a ticket has given the secret, and not a node of this machine.
+    pub(super) is_secret_given: bool,
 }
 
 impl Session {
@@ -146,23 +147,10 @@ async fn connect_picking(
         sleep(POLL_INTERVAL).await;
     };
     let login = choice.login.as_ref().filter(|_| choice.servers.0.is_empty());
-    // The user may mean the node here, and not know that it is down.
-    if let Some(ticket) = login
-        && choice.source == Source::Unset
-        && !known.is_fixed()
-        && known.swarms.iter().all(|swarm| swarm.nodes.is_empty())
-        && state::has_node()
-    {
-        note(&format!(
-            "no node runs on this machine: using the swarm {} of `roundtable login`",
-            logins::described(ticket)
-        ));
-    }
     // The chat stays in its swarm if it fails to reach another.
     let is_first = !CONNECTED.load(Ordering::Relaxed);
     if is_first {
         target.adopt(&choice, &known);
-        choice.note.as_deref().inspect(|text| note(text));
     }
     let picked =
         choice.swarm.as_ref().filter(|_| choice.servers.0.is_empty() && login.is_none()).and_then(pick);
@@ -191,7 +179,9 @@ async fn connect_picking(
         target.adopt(&choice, &known);
     }
     let ticket_files = TicketFiles::of(target, &choice);
-    Ok((Session { client, connection, target: target.clone(), ticket_files }, picked))
+    let has_ticket = choice.servers.0.iter().any(|Hidden(server)| Ticket::looks_like(server));
+    let is_secret_given = choice.secret.is_some() || choice.login.is_some() || has_ticket;
+    Ok((Session { client, connection, target: target.clone(), ticket_files, is_secret_given }, picked))
 }
 
 /// Describes the connection that [`connect`] makes.
@@ -237,8 +227,10 @@ fn how_to_reach(choice: &Choice, known: &Known) -> String {
         }
         _ => "`roundtable up` starts one, `roundtable login` uses a swarm elsewhere".to_owned(),
     };
+    // A node that only waits for the swarm of this name is no other choice.
+    let is_other = |swarm: &&Swarm| swarm.id.is_some() || swarm.name != choice.name;
     let others: Vec<&Swarm> =
-        known.swarms.iter().filter(|swarm| Some(*swarm) != choice.swarm.as_ref()).collect();
+        known.swarms.iter().filter(|swarm| Some(*swarm) != choice.swarm.as_ref()).filter(is_other).collect();
     if others.is_empty() {
         return start;
     }
@@ -317,12 +309,30 @@ impl From<ConnectError> for Failure {
 impl From<StartError> for Failure {
     fn from(error: StartError) -> Self {
         let code = match error {
+            StartError::NameTaken { swarm, directory, .. } => return name_taken(&swarm, &directory),
             StartError::Net(_) | StartError::Data(_) | StartError::HalfRestored { .. } => Code::Failed,
             StartError::OtherData { .. } => Code::Conflict,
             _ => Code::Usage,
         };
         Self::new(code, error.to_string())
     }
+}
+
+/// The failure of a node that would create a swarm, although a stopped node has the data of one with that name.
+pub(crate) fn name_taken(swarm: &str, directory: &Path) -> Failure {
+    let anew = if directory.parent() == crate::machine::state::directory().as_deref() {
+        "run `roundtable up --new`, which sets that data aside"
+    } else {
+        "move that directory away, or give --new instead of --data-dir and --in-memory"
+    };
+    let message = format!(
+        "not started: {} has the data of a swarm `{swarm}`, and this node would create a second one, with its own keys and \
+         locks.\nTo use that swarm, first start its node with {}, or let this node wait for it with --weight 0.\nFor \
+         another swarm, such as a test or a drill, give --swarm with another name. To replace that swarm, {anew}.",
+        directory.display(),
+        how_to_start(directory)
+    );
+    Failure::new(Code::Usage, message)
 }
 
 impl From<LockError> for Failure {

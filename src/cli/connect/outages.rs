@@ -94,7 +94,7 @@ pub(crate) struct Follower<W> {
 
 impl<W: Watching> Follower<W> {
     pub(crate) fn new(watch: W, at_outage: AtOutage, session: &Session) -> Self {
-        let Session { client, connection, target, ticket_files } = session;
+        let Session { client, connection, target, ticket_files, .. } = session;
         let net = connection.net().clone();
         let client = client.clone();
         let target = target.clone();

@@ -23,9 +23,9 @@ const MAX_CHOICES: usize = 256;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Saved {
     pub(crate) name: String,
-    /// `None`: the swarm of that name.
+    /// `None`: the swarm of the service with that name, or else the only swarm with that name.
     pub(crate) swarm: Option<SwarmId>,
-    /// The user has chosen it with `login --use`, so no node changes it.
+    /// The user has chosen it with `login --use`, so commands use it whatever else runs.
     pub(crate) is_fixed: bool,
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct Saved {
 struct Entry {
     machine: Option<String>,
     apart: Option<PathBuf>,
-    /// The id of the last login at that time. An older version logs in without this file, and its choice is newer then.
+    /// The id of the last login at that time. The last release ignores an entry without it.
     login: Option<String>,
     saved: Saved,
 }
@@ -45,9 +45,8 @@ impl Entry {
 }
 
 impl Saved {
-    pub(super) fn read(apart: Option<&Path>, last_login: Option<&Ticket>) -> Option<Self> {
-        let entry = entries().into_iter().find(|entry| entry.is_for(apart))?;
-        last_login.is_none_or(|login| entry.login == Some(id(login))).then_some(entry.saved)
+    pub(super) fn read(apart: Option<&Path>) -> Option<Self> {
+        entries().into_iter().find(|entry| entry.is_for(apart)).map(|entry| entry.saved)
     }
 
     pub(super) fn write(

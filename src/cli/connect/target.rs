@@ -156,11 +156,9 @@ impl Target {
     /// Lets advice and the commands that this process starts mean a choice.
     pub(super) fn adopt(&self, choice: &Choice, known: &Known) {
         let (tickets, addresses) = split(&choice.servers.0).unwrap_or_default();
-        let is_current = known
-            .current()
-            .map_or(known.swarms.is_empty(), |it| it.name == choice.name && it.id == choice.id);
+        let is_only = known.swarms.iter().all(|it| it.name == choice.name && it.id == choice.id);
         // Beside other swarms, advice names this one: the user may switch before pasting it.
-        let is_alone = choice.source == Source::Unset && is_current && known.swarms.len() < 2;
+        let is_alone = choice.source == Source::Unset && is_only;
         let is_plain = choice.name == DEFAULT_SWARM && (!choice.servers.0.is_empty() || is_alone);
         let word = choice.swarm.as_ref().map_or_else(|| choice.name.clone(), |swarm| known.option_for(swarm));
         self.aim_at(Some(word).filter(|_| !is_plain), &choice.name, choice.servers.1);

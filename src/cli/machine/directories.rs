@@ -5,7 +5,7 @@
 //! start at the same time take different ones.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::ops::Range;
@@ -22,16 +22,15 @@ use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::private;
 use roundtable_core::storage::{DataError, OpenError};
-use roundtable_node::internal::{KeptNode, machine_id};
+use roundtable_node::internal::KeptNode;
+pub(crate) use roundtable_node::internal::account::data_directories as all;
+use roundtable_node::internal::account::{LINKS, links};
 use roundtable_node::{NodeBuilder, REPLICAS, Reach};
 
 /// Suffix of a directory that `up` no longer takes.
 const SET_ASIDE: &str = ".kept";
 /// The file in a data directory that its node locks.
 pub(crate) const LOCK_FILE: &str = "lock";
-/// The folder with a link to each `--data-dir`, and the most links that are read.
-const LINKS: &str = "elsewhere";
-const MAX_LINKS: usize = 256;
 /// New directories to try. Only a node that starts at the same time can take one first.
 const MAX_TRIES: u32 = 1000;
 /// What to do if the data can't be written.
@@ -301,17 +300,6 @@ let node = directory.node.as_ref()?;
     }
 }
 
-/// The directories of this user's nodes on this machine that are in a swarm, including those of `--data-dir`.
-pub(crate) fn all() -> Vec<(PathBuf, KeptNode)> {
-    let Some(state) = state::directory() else { return Vec::new() };
-    let linked = links(&state).filter_map(|link| os::linked(&link));
-    let paths: BTreeSet<PathBuf> = state::nodes_in(&state).chain(linked).collect();
-    let machine = machine_id();
-    let is_here = |node: &KeptNode| node.machine.as_ref().zip(machine.as_ref()).is_none_or(|(a, b)| a == b);
-    let nodes = paths.into_iter().filter_map(|path| KeptNode::read(&path).ok().map(|node| (path, node)));
-    nodes.filter(|(_, node)| node.swarm.is_some() && is_here(node)).collect()
-}
-
 /// Whether the node of a directory may have listened on the network.
 pub(crate) fn is_on_network(directory: &Path) -> bool {
     KeptNode::last_reach(directory) != Some(Reach::ThisMachine)
@@ -333,10 +321,6 @@ pub(crate) fn remember(directory: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         linked => linked,
     }
-}
-
-fn links(state: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    fs::read_dir(state.join(LINKS)).into_iter().flatten().flatten().take(MAX_LINKS).map(|link| link.path())
 }
 
 /// Why a node did not start in one of these directories, and what to do.

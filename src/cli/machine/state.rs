@@ -10,45 +10,11 @@ use crate::output::render::note;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::os::{PATIENCE, rename};
 use roundtable_core::private;
-
-/// The id of the user who has run this process as root, by `sudo`.
-pub(super) fn caller_of_sudo() -> Option<u32> {
-    let caller = std::env::var("SUDO_UID").ok()?.parse().ok()?;
-    (caller != 0 && is_root()).then_some(caller)
-}
-
-/// The state directory of this user; `None` if there is no home directory.
-///
-/// `sudo -E` passes on the home of its user. Files of root would lock that user out, so root takes its own home, unless
-/// it has a node there already.
-pub(crate) fn directory() -> Option<PathBuf> {
-    let named = os::state_directory()?;
-    let owner = |path: &Path| os::owner(&path.metadata().ok()?);
-    let caller = caller_of_sudo();
-    let is_of_caller = caller.is_some()
-        && named.ancestors().find_map(owner) == caller
-        && nodes_in(&named).all(|node| owner(&node) != Some(0));
-    if !is_of_caller {
-        return Some(named);
-    }
-    os::state_directory_of_root()
-}
+use roundtable_node::internal::account::nodes_in;
+pub(crate) use roundtable_node::internal::account::{caller_of_sudo, state_directory as directory};
 
 pub(crate) fn is_root() -> bool {
     os::user() == Some(0)
-}
-
-/// Whether a node keeps its data there.
-pub(crate) fn has_node() -> bool {
-    directory().is_some_and(|path| nodes_in(&path).next().is_some())
-}
-
-/// The directories of nodes: their names are numbers.
-pub(super) fn nodes_in(directory: &Path) -> impl Iterator<Item = PathBuf> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    entries
-        .filter(|entry| entry.file_name().as_encoded_bytes().iter().all(u8::is_ascii_digit))
-        .map(|entry| entry.path())
 }
 
 /// Keeps root out of the data of another user, whose node could not read root's files. The system keeps other users out.

@@ -13,6 +13,7 @@ use std::ffi::OsString;
 use std::io;
 use std::time::Duration;
 
+pub(crate) use roundtable_core::os::{link, linked, owner, state_directory, user};
 use roundtable_core::time::Timestamp;
 #[cfg(unix)]
 pub(crate) use unix::*;

@@ -21,6 +21,8 @@ pub(crate) enum EventJson<'a> {
     Unannounced { node: String, host: &'a str },
     JoinsItself { address: &'a str },
     OnlyDialsOut,
+    NotCreated { directory: &'a Path },
+    OtherSwarm { wanted: String, found: String },
     Created { swarm: String },
     Joined { swarm: String },
     Resumed { swarm: String },
@@ -66,6 +68,7 @@ pub(crate) enum EventJson<'a> {
     Code { code: &'a str, left_ms: u64, wrong_from: Option<&'a str>, addresses: &'a [String] },
     Used { host: &'a str, words: &'a str },
     LoggedIn { name: &'a str, swarm: String },
+    Reinstated { had_given_way: bool },
     LoggedOut,
     // Printed by `up --background` and `service`.
     Background { pid: u32, log: &'a Path },

@@ -52,7 +52,7 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// Without admin rights, or if the swarm is open or would have too many tickets.
     pub async fn restore_tickets(&self, backup: &RestoreSummary) -> Result<RestoredTickets, Error> {
-        let Some(saved) = &backup.saved_tickets else {
+        let Some(saved) = backup.saved_tickets.as_ref().filter(|saved| !saved.is_empty()) else {
             return Ok(RestoredTickets {
                 tickets: BTreeMap::new(),
                 has_same_secret: true,
@@ -135,12 +135,12 @@ impl<R: Rpc> Client<R> {
 }
 
 impl Client {
-    /// What a backup keeps of the access list. `None`: the swarm is open, or has had no tickets.
+    /// What a backup keeps of the access list. `None`: the swarm is open.
     pub(crate) async fn saved_tickets(&self) -> Result<Option<SavedTickets>, Error> {
         let until = self.now() + self.deadline();
         loop {
             match self.ask_access(None, |_| AccessRequest::Save).await {
-                Ok(AccessResponse::Saved(saved)) => return Ok(Some(saved).filter(|saved| !saved.is_empty())),
+                Ok(AccessResponse::Saved(saved)) => return Ok(Some(saved)),
                 Ok(_) => return Err(unexpected()),
                 Err(Error::Refused(_)) => return Ok(None),
                 Err(Error::Unknown) if self.now() < until => tokio::time::sleep(PAUSE).await,

@@ -20,6 +20,7 @@ use tokio::io::AsyncWrite;
 
 use super::cut::{Cutter, LogEnds};
 use super::file::{BackupContents, BackupMethod, Header, Section, Writer};
+use super::original::Preamble;
 use crate::handle::{Client, Error, Outcome};
 use crate::routing::call::{Action, Call, CallOutcome, unexpected};
 use crate::routing::map::PartitionRef;
@@ -180,10 +181,10 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
     let header = Header::of(&view);
     let logs = Logs { client: client.clone(), reader: lock(&client.shared.router.rng).random() };
     let surveyed = survey(client, view.partitions().collect()).await?;
-    let tickets = client.saved_tickets().await?;
-    let ticket_count = tickets.as_ref().map_or(0, |saved| saved.grants().len() as u64);
+    let preamble = Preamble::fetch(client, &view).await?;
+    let ticket_count = preamble.ticket_count();
     let mut fetch = BackupFetch {
-        writer: Writer::begin_with(file, &header, tickets).await?,
+        writer: Writer::begin_with(file, &header, preamble).await?,
         logs,
         partitions: surveyed.into_iter().map(|partition| (partition, Partition::default())).collect(),
         logs_due: client.now() + LOG_PAUSE,
@@ -546,9 +547,14 @@ impl Download {
 }
 
 /// Advances the partition's time, which stands still without writes: an export counts the remaining times to live by it.
+///
+/// A partition on full disks is saved as of its last write.
 async fn advance_time(client: &Client, partition: PartitionRef) -> Result<(), Error> {
     let operation = Operation::RaiseVersions { above: Version(0) };
-    Call::new(client, Action::WritePartition { partition, operation }).run().await.map(drop)
+    match Call::new(client, Action::WritePartition { partition, operation }).run().await {
+        Ok(_) | Err(Error::StorageFull) => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 /// Creates an export, and fetches `ahead` bytes of it. `None`: other exports use the node's capacity.

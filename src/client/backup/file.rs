@@ -9,7 +9,8 @@
 //! Each [`Section`] is written as it arrives, perhaps to a pipe. So the snapshot and the log of a partition are spread
 //! over the file, and the reader notes where.
 //!
-//! A backup with tickets has format 5, and any other format 4. Earlier formats are only read. Format 3 lacks
+//! The backup of a swarm of level 7 has format 6. Below that level, it has format 5, which lacks [`Origin`], or if the swarm
+//! is open, format 4, which also lacks tickets. Earlier formats are only read. Format 3 lacks
 //! [`BackupContents`]. Format 2 has only snapshots: of each partition, from the first to the last, any number of
 //! (length u64, piece), then [`END`]. [`AGAIN`] in the place of a length takes back the pieces of a snapshot that could
 //! not be fetched to its end.
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
+use super::original::{Origin, Preamble};
 use roundtable_core::access::SavedTickets;
 use roundtable_core::batch::dataset::Format;
 use roundtable_core::codec::{self, at_most};
@@ -34,8 +36,10 @@ use roundtable_core::wire::SwarmView;
 /// First bytes of every backup.
 pub const MAGIC: &[u8; 18] = b"roundtable backup\n";
 /// The latest format.
+pub(super) const FORMAT_WITH_ORIGIN: u16 = 6;
+/// The first format with a [`Preamble`].
 pub(super) const FORMAT_WITH_TICKETS: u16 = 5;
-/// The usual format.
+/// The format of a backup whose preamble is empty.
 pub(super) const FORMAT: u16 = 4;
 /// The last format without sections.
 pub(super) const FORMAT_WITHOUT_SECTIONS: u16 = 2;
@@ -66,6 +70,7 @@ pub(crate) enum Section {
     /// Follows the partitions.
     Contents(BackupContents),
     Tickets(SavedTickets),
+    Origin(Origin),
 }
 
 /// How the partitions of a backup fit together.
@@ -138,7 +143,7 @@ pub enum FileError {
     NotABackup,
     /// A later version of Roundtable wrote the file.
     #[error(
-        "the backup has format {0}, but this version reads format {FORMAT_WITH_TICKETS}. Use a later version."
+        "the backup has format {0}, but this version reads format {FORMAT_WITH_ORIGIN}. Use a later version."
     )]
     Format(u16),
     /// The file differs from what was written.
@@ -165,15 +170,21 @@ impl<'a, W: AsyncWrite + Unpin> Writer<'a, W> {
         Ok(writer)
     }
 
-    /// Begins a file with these tickets, if there are any.
+    /// Begins a file, in the lowest format that can hold its preamble.
     pub(super) async fn begin_with(
         inner: &'a mut W,
         header: &Header,
-        tickets: Option<SavedTickets>,
+        Preamble { tickets, origin }: Preamble,
     ) -> io::Result<Self> {
-        let Some(tickets) = tickets else { return Self::begin(inner, header, FORMAT).await };
-        let mut writer = Self::begin(inner, header, FORMAT_WITH_TICKETS).await?;
-        writer.section(&Section::Tickets(tickets)).await?;
+        let format = match (&tickets, &origin) {
+            (_, Some(_)) => FORMAT_WITH_ORIGIN,
+            (Some(_), None) => FORMAT_WITH_TICKETS,
+            (None, None) => FORMAT,
+        };
+        let mut writer = Self::begin(inner, header, format).await?;
+        for section in tickets.map(Section::Tickets).into_iter().chain(origin.map(Section::Origin)) {
+            writer.section(&section).await?;
+        }
         Ok(writer)
     }
 

@@ -1,12 +1,14 @@
 //! Writes all keys of a swarm to a file, and restores them into an empty swarm.
 //!
 //! `file` defines the format, and `reader` reads it. `fetch` reads the partitions of a swarm, and `stale` does without a
-//! quorum. `cut` keeps transactions whole, `restore` writes the partitions back. `blocks::backup` adds datasets, and has
+//! quorum. `cut` keeps transactions whole, `restore` writes the partitions back, and `original` decides where it may.
+//! `blocks::backup` adds datasets, and has
 //! the methods of the client.
 
 mod cut;
 mod fetch;
 mod file;
+mod original;
 mod reader;
 mod restore;
 mod stale;
@@ -21,6 +23,7 @@ pub use cut::{Completion, Cutter, LogEnds};
 pub(crate) use fetch::fetch_keys;
 pub use file::{BackupContents, BackupMethod, Header, MAGIC};
 pub(crate) use file::{Section, Writer};
+pub use original::{Original, RestoreMode};
 pub use reader::{BackupReader, Index};
 pub(crate) use restore::{end_restore, restore_keys};
 pub(crate) use stale::fetch_copies;

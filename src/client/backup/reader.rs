@@ -9,10 +9,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncSeek, AsyncSeekExt};
 
 use super::cut::Completion;
 use super::file::{
-    AGAIN, BackupContents, BackupMethod, END, FORMAT, FORMAT_WITH_TICKETS, FORMAT_WITHOUT_PIECES,
-    FORMAT_WITHOUT_SECTIONS, FileError, Header, MAGIC, Section,
+    AGAIN, BackupContents, BackupMethod, END, FORMAT, FORMAT_WITH_ORIGIN, FORMAT_WITH_TICKETS,
+    FORMAT_WITHOUT_PIECES, FORMAT_WITHOUT_SECTIONS, FileError, Header, MAGIC, Section,
 };
-use roundtable_core::access::SavedTickets;
+use super::original::{Original, Preamble};
 use roundtable_core::codec;
 use roundtable_core::id::{PartitionId, SwarmId};
 use roundtable_core::ring::{Division, MAX_PARTITIONS, PartitionCount, Span};
@@ -36,7 +36,7 @@ pub struct Index {
     depth: u8,
     /// The first section of each complete dataset.
     pub datasets: Vec<u64>,
-    pub(super) tickets: Option<SavedTickets>,
+    pub(super) preamble: Preamble,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -108,7 +108,7 @@ impl<'a, R: AsyncRead + AsyncSeek + Unpin> BackupReader<'a, R> {
             return Err(FileError::NotABackup);
         }
         reader.format = u16::from_le_bytes(reader.array().await?);
-        if !(FORMAT_WITHOUT_PIECES..=FORMAT_WITH_TICKETS).contains(&reader.format) {
+        if !(FORMAT_WITHOUT_PIECES..=FORMAT_WITH_ORIGIN).contains(&reader.format) {
             return Err(FileError::Format(reader.format));
         }
         let length = u32::from_le_bytes(reader.array().await?);
@@ -126,6 +126,23 @@ impl<'a, R: AsyncRead + AsyncSeek + Unpin> BackupReader<'a, R> {
 
     pub fn header(&self) -> &Header {
         &self.header
+    }
+
+    /// The swarm that has made the backup. Known when the file is verified.
+    pub(crate) fn original(&self) -> Original {
+        Original::of(&self.header, &self.index.preamble)
+    }
+
+    /// The swarm that has made the backup, if the file is sound. Reads only the file's beginning.
+    pub async fn claimed_original(mut self) -> Result<Original, FileError> {
+        for _ in FORMAT_WITH_TICKETS..=self.format {
+            match self.section().await? {
+                Some(Section::Tickets(tickets)) => self.index.preamble.tickets = Some(tickets),
+                Some(Section::Origin(origin)) => self.index.preamble.origin = Some(origin),
+                _ => {}
+            }
+        }
+        Ok(self.original())
     }
 
     /// Known when the file is verified.
@@ -182,7 +199,8 @@ impl<'a, R: AsyncRead + AsyncSeek + Unpin> BackupReader<'a, R> {
                 Section::Depth(depth) => self.index.depth = depth,
                 Section::EndOfDataset => self.index.datasets.extend(dataset.take()),
                 Section::Contents(contents) => self.contents = contents,
-                Section::Tickets(tickets) => self.index.tickets = Some(tickets),
+                Section::Tickets(tickets) => self.index.preamble.tickets = Some(tickets),
+                Section::Origin(origin) => self.index.preamble.origin = Some(origin),
             }
             progress(self.position);
         }

@@ -19,6 +19,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use tokio::io::{AsyncRead, AsyncSeek};
 
 use super::file::{BackupMethod, FileError};
+use super::original::{Original, RestoreMode};
 use super::reader::BackupReader;
 use crate::handle::{Client, Error, Outcome};
 use crate::routing::call::{Action, Call, unexpected};
@@ -112,6 +113,14 @@ pub enum RestoreError {
         #[source]
         error: Box<RestoreError>,
     },
+    /// The swarm has the name and the secret of the swarm that made the backup. Nothing was restored.
+    #[error(
+        "this swarm has the name and the secret of the swarm that made the backup, so clients could take one for the other"
+    )]
+    SameNameAndSecret,
+    /// The swarm that made the backup responds with a quorum, so a copy must not take over. Nothing was restored.
+    #[error("the swarm that made the backup still responds, and has a quorum")]
+    OriginalServes,
     /// A dataset could not be written. Only as the cause of [`RestoreError::Interrupted`].
     #[error("the dataset `{}` could not be written: {reason}", name.escape_ascii())]
     Dataset {
@@ -127,7 +136,12 @@ impl RestoreError {
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Interrupted { .. } | Self::Dataset { .. } => Outcome::MayBeApplied,
-            Self::File(_) | Self::NotEmpty | Self::Exhausted | Self::Store(_) => Outcome::NotApplied,
+            Self::File(_)
+            | Self::NotEmpty
+            | Self::Exhausted
+            | Self::SameNameAndSecret
+            | Self::OriginalServes
+            | Self::Store(_) => Outcome::NotApplied,
         }
     }
 
@@ -137,7 +151,11 @@ impl RestoreError {
             Self::Store(error) => error.may_pass(),
             Self::Interrupted { error, .. } => error.is_retryable(),
             Self::Dataset { .. } => true,
-            Self::File(_) | Self::NotEmpty | Self::Exhausted => false,
+            Self::File(_)
+            | Self::NotEmpty
+            | Self::Exhausted
+            | Self::SameNameAndSecret
+            | Self::OriginalServes => false,
         }
     }
 }
@@ -173,6 +191,7 @@ impl Verified {
 pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
     client: &Client,
     reader: &mut BackupReader<'_, F>,
+    mode: RestoreMode,
     mut progress: impl FnMut(RestoreProgress) + Send,
 ) -> Result<RestoreSummary, RestoreError> {
     let mut done = RestoreProgress::default();
@@ -195,6 +214,10 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
         .any(|(empty, import)| !empty && import.is_none_or(|import| import.backup != verified.backup))
     {
         return Err(RestoreError::NotEmpty);
+    }
+    // A restore that has begun was allowed, and must be able to end.
+    if contents.iter().all(|(_, import)| import.is_none_or(|import| import.backup != verified.backup)) {
+        reader.original().check_swarm_of(client, &view, mode).await?;
     }
     let begun = target.all(partitions, |target, partition| target.begin(partition, &verified)).await?;
     let (begun, highest): (Vec<_>, Vec<_>) = begun.into_iter().unzip();
@@ -248,13 +271,15 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
         datasets_kept: 0,
         stale: reader.contents().method == BackupMethod::Stale,
         missing: reader.contents().missing.clone(),
-        tickets: reader.index.tickets.as_ref().map_or(0, |saved| saved.grants().len() as u64),
-        saved_tickets: reader.index.tickets.take(),
+        tickets: reader.index.preamble.ticket_count(),
+        saved_tickets: reader.index.preamble.tickets.clone(),
     })
 }
 
-/// Records that the swarm has all of a backup of `from`. Clients of that swarm wait for this.
-pub(crate) async fn end_restore(client: &Client, from: SwarmId) -> Result<(), RestoreError> {
+/// Records that the swarm has all of a backup. Clients of the original wait for this.
+pub(crate) async fn end_restore(client: &Client, original: &Original) -> Result<(), RestoreError> {
+    original.pass_lineage_to(client).await?;
+    let from = original.swarm;
     let first = client.map().await?.partitions().next().ok_or_else(unexpected)?;
     let target = RestoreTarget { client: client.clone(), backup: 0 };
     let ending = async {

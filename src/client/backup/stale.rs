@@ -10,6 +10,7 @@ use tokio::io::AsyncWrite;
 
 use super::fetch::{BackupError, BackupProgress, BackupSummary, CONCURRENT_EXPORTS, Download, batch_size};
 use super::file::{BackupContents, BackupMethod, Header, Section, Writer};
+use super::original::Preamble;
 use crate::handle::{Client, Error};
 use crate::routing::map::Map;
 use roundtable_core::future::join_all;
@@ -34,9 +35,9 @@ pub(crate) async fn fetch_copies<'a, W: AsyncWrite + Unpin + Send>(
     let view = client.map().await?;
     let chosen = choose(view.division(), &survey(client, &view).await?);
     let header = Header::of(&view);
-    let tickets = client.saved_tickets().await?;
-    let ticket_count = tickets.as_ref().map_or(0, |saved| saved.grants().len() as u64);
-    let mut writer = Writer::begin_with(file, &header, tickets).await?;
+    let preamble = Preamble::fetch(client, &view).await?;
+    let ticket_count = preamble.ticket_count();
+    let mut writer = Writer::begin_with(file, &header, preamble).await?;
     let mut contents = BackupContents::new(BackupMethod::Stale);
     let mut snapshots = Vec::new();
     let mut datasets = Vec::new();
@@ -104,7 +105,7 @@ pub async fn write_copies<W: AsyncWrite + Unpin>(
     header: &Header,
     mut copies: Vec<LocalCopy>,
 ) -> std::io::Result<()> {
-    let mut writer = Writer::begin_with(file, header, None).await?;
+    let mut writer = Writer::begin_with(file, header, Preamble::default()).await?;
     let mut contents = BackupContents::new(BackupMethod::Stale);
     contents.missing = (0..header.partitions).map(PartitionId).collect();
     copies.sort_by_key(|copy| copy.number);

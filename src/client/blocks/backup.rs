@@ -8,8 +8,8 @@ use tokio::io::{AsyncRead, AsyncSeek, AsyncWrite};
 use super::temporary::{folder_of, is_temporary};
 use super::{Dataset, DatasetError};
 use crate::backup::{
-    BackupError, BackupProgress, BackupReader, BackupSummary, FileError, RestoreError, RestoreProgress,
-    RestoreSummary, Section, Writer, end_restore, fetch_copies, fetch_keys, restore_keys,
+    BackupError, BackupProgress, BackupReader, BackupSummary, FileError, RestoreError, RestoreMode,
+    RestoreProgress, RestoreSummary, Section, Writer, end_restore, fetch_copies, fetch_keys, restore_keys,
 };
 use crate::handle::{Client, Error};
 use roundtable_core::batch::dataset::SCRIPT_PREFIX;
@@ -90,11 +90,37 @@ impl<R: Rpc> Client<R> {
     /// interruption, any client can restore the same file again: it resumes, and does not undo changes or deletes made
     /// since. The deadline applies to each step.
     ///
+    /// A swarm with the name and the secret of the swarm that made the backup is refused, because it could get that swarm's
+    /// clients. Give a drill another name. To replace a swarm that is lost, use [`Client::take_over`].
+    ///
     /// # Errors
     /// Each says what the swarm then holds.
     pub async fn restore<F: AsyncRead + AsyncSeek + Unpin + Send>(
         &self,
         file: &mut F,
+        progress: impl FnMut(RestoreProgress) + Send,
+    ) -> Result<RestoreSummary, RestoreError> {
+        self.restore_as(file, RestoreMode::Stranger { is_secret_given: false }, progress).await
+    }
+
+    /// [`Client::restore`] into a swarm that replaces the swarm of the backup, and may have its name and secret. The clients
+    /// of that swarm then follow this one.
+    ///
+    /// # Errors
+    /// As [`Client::restore`], and if the swarm of the backup responds with a quorum.
+    pub async fn take_over<F: AsyncRead + AsyncSeek + Unpin + Send>(
+        &self,
+        file: &mut F,
+        progress: impl FnMut(RestoreProgress) + Send,
+    ) -> Result<RestoreSummary, RestoreError> {
+        self.restore_as(file, RestoreMode::TakeOver, progress).await
+    }
+
+    #[doc(hidden)]
+    pub async fn restore_as<F: AsyncRead + AsyncSeek + Unpin + Send>(
+        &self,
+        file: &mut F,
+        mode: RestoreMode,
         progress: impl FnMut(RestoreProgress) + Send,
     ) -> Result<RestoreSummary, RestoreError> {
         let mut reader = BackupReader::begin(file).await?;
@@ -103,13 +129,13 @@ impl<R: Rpc> Client<R> {
             Err(Error::OtherSwarm) => self.for_any_swarm(),
             map => map.map(|_| self.erased())?,
         };
-        let summary = restore_keys(client, &mut reader, progress).await?;
+        let summary = restore_keys(client, &mut reader, mode, progress).await?;
         let keys = summary.keys;
         let of = summary.keys;
         let interrupted = |error| RestoreError::Interrupted { keys, of, error: Box::new(error) };
         let Copied { datasets, scripts, left_out } =
             restore(client, &mut reader).await.map_err(interrupted)?;
-        end_restore(client, summary.swarm).await.map_err(interrupted)?;
+        end_restore(client, &reader.original()).await.map_err(interrupted)?;
         Ok(RestoreSummary { datasets, scripts, datasets_kept: left_out, ..summary })
     }
 }

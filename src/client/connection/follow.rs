@@ -23,7 +23,7 @@ use roundtable_net::{Net, NetEvent, Ticket, nearby};
 /// How long the known addresses have before the client asks by multicast.
 const KNOWN_FIRST: Duration = Duration::from_millis(300);
 /// How long one search by multicast lasts.
-const SEARCH_LIMIT: Duration = Duration::from_secs(3);
+pub(crate) const SEARCH_LIMIT: Duration = Duration::from_secs(3);
 /// The shortest time between two looks at the nodes of this machine.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 /// Pause between two looks at nodes of this machine that wait for their swarm.
@@ -118,14 +118,14 @@ pub(crate) async fn is_at(ticket: &Ticket, addresses: Vec<String>, limit: Durati
 }
 
 /// Those addresses at which a node says that it is in this swarm.
-fn members(
+pub(crate) fn members(
     addresses: impl Stream<Item = String> + Send,
     name: String,
     swarm: SwarmId,
 ) -> impl Stream<Item = String> + Send {
     let answers = addresses.take(MAX_ASKED).map(move |address| {
         let name = name.clone();
-        async move { (swarm_at(&address, &name).await?.swarm == swarm).then_some(address) }
+        async move { swarm_at(&address, &name).await?.swarm.is_among([&swarm]).then_some(address) }
     });
     answers.buffer_unordered(ASKED_AT_ONCE).filter_map(std::future::ready)
 }

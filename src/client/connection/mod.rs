@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::handle::Client;
+use crate::report::namesakes::stranger;
 use crate::report::view::plain_address;
 use crate::routing::any_rpc::Erasable;
 use follow::{follow, follow_local_nodes, follow_waiting_nodes, is_at};
@@ -24,14 +25,14 @@ use rendezvous::{LocalSecret, RegisteredStage, Registration, Rendezvous, meant};
 use roundtable_core::access::Secret;
 use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
-use roundtable_core::id::NodeId;
+use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::time::Clock;
 use roundtable_core::wire::Rpc;
 use roundtable_net::{
     Cause, Identity, Inbound, LinkInfo, Net, NetConfig, NetError, NetEvent, Responder, Role, STRANGER,
     Ticket, Unhandled, canonical, rendezvous,
 };
-pub use start::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES, StartError, addresses_in, split};
+pub use start::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES, StartError, addresses_in, bound_to, split};
 
 /// The default time to try to reach the swarm.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,6 +40,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const NODES_TO_DIAL: usize = 2;
 /// How long to wait for their answer before others are dialled as well.
 const DIAL_MORE_AFTER: Duration = Duration::from_millis(500);
+/// Pause between two looks for the swarm of a ticket, while only another swarm responds.
+const STRANGER_PAUSE: Duration = Duration::from_millis(100);
 /// The most reasons for failed addresses that an error lists.
 const MAX_REASONS: usize = 4;
 /// Why a node refuses a client that has no secret.
@@ -74,6 +77,9 @@ impl ConnectionBuilder {
     }
 
     /// Addresses or tickets of the swarm. Default: the nodes of this user on this machine.
+    ///
+    /// With a ticket, the connection enters only the ticket's swarm, a swarm into which that has dissolved, or a restored
+    /// copy of it.
     pub fn join(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.join = addresses.into_iter().map(|address| Hidden(address.into())).collect();
         self
@@ -213,6 +219,7 @@ impl ConnectionBuilder {
             return Err(ConnectError::Unreachable { swarm, reasons });
         }
         let client = new_client(net.clone());
+        enter_swarm_of(&tickets, &client, &net, began + self.timeout).await?;
         client.keep_view_current();
         client.release_at_exit(net.clone());
         if let Some(rendezvous) = rendezvous {
@@ -229,6 +236,30 @@ impl ConnectionBuilder {
         }
         Ok(Connection { net, client, local, is_local: self.join.is_empty(), _following: following })
     }
+}
+
+/// Binds a new client to the swarm of its tickets. Fails if only another swarm responds `until` then. A node without
+/// a swarm is no obstacle: the client's first operation checks the swarm that it has by then.
+async fn enter_swarm_of(
+    tickets: &[Ticket],
+    client: &Client<Net>,
+    net: &Net,
+    until: Instant,
+) -> Result<(), ConnectError> {
+    let swarms = bound_to(tickets);
+    let Some(&wanted) = swarms.first() else { return Ok(()) };
+    let router = &client.shared.router;
+    router.own.bind(swarms);
+    while router.fetch().await.is_none()
+        && let Some(found) = router.own.stranger()
+    {
+        if Instant::now() >= until {
+            net.shutdown().await;
+            return Err(ConnectError::OtherSwarm { wanted, found });
+        }
+        tokio::time::sleep(STRANGER_PAUSE).await;
+    }
+    Ok(())
 }
 
 /// Those of this machine's nodes that are in the swarm that a client means by these addresses and this secret.
@@ -330,7 +361,10 @@ impl Connection {
 
     /// A node that the connection is currently linked with, if any.
     pub fn linked_node(&self) -> Option<NodeId> {
-        self.net.links().first().map(|link| link.node)
+        // A node of another swarm with the same secret may be linked too.
+        let view = self.client.shared.router.cached();
+        let is_member = |node| view.iter().flat_map(|view| &view.members).any(|member| member.node == node);
+        self.net.links().iter().map(|link| link.node).min_by_key(|node| !is_member(*node))
     }
 
     /// The id under which nodes see this client.
@@ -453,6 +487,15 @@ pub enum ConnectError {
         swarm: String,
         /// The reason for each address, as far as known.
         reasons: Vec<String>,
+    },
+    /// Only a swarm that does not continue the swarm of the ticket has responded.
+    #[error("{}", stranger(*wanted, *found))]
+    #[non_exhaustive]
+    OtherSwarm {
+        /// The swarm of the ticket.
+        wanted: SwarmId,
+        /// The swarm that has responded.
+        found: SwarmId,
     },
     /// An invalid address or ticket.
     #[error(transparent)]

@@ -1,7 +1,11 @@
 //! What a connection and a node share at their start: the swarm's name, the addresses to join, and the errors.
 
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
 use roundtable_core::access::Rights;
 use roundtable_core::hidden::Hidden;
+use roundtable_core::id::SwarmId;
 use roundtable_core::ring::{MAX_WEIGHT, PartitionCountError, ZoneError};
 use roundtable_core::storage::DataError;
 
@@ -16,6 +20,12 @@ pub const MAX_SWARM_NAME_BYTES: usize = 64;
 /// The addresses of tickets that are worth dialling from this machine.
 pub fn addresses_in(tickets: &[Ticket]) -> impl Iterator<Item = String> {
     tickets.iter().flat_map(|ticket| Interfaces::read().worth_dialling(ticket.addresses.clone()))
+}
+
+/// The swarms to which these tickets bind their bearer. The ticket of a swarm in memory binds to none, because such a swarm
+/// has a new id whenever all its nodes have restarted.
+pub fn bound_to(tickets: &[Ticket]) -> BTreeSet<SwarmId> {
+    tickets.iter().filter_map(|ticket| ticket.swarm).filter(|swarm| !swarm.seems_in_memory()).collect()
 }
 
 /// Separates tickets from addresses.
@@ -113,7 +123,28 @@ pub enum StartError {
         /// The directory.
         path: String,
     },
+    /// The node would create a swarm, but a stopped node of this user has the data of a swarm with that name.
+    #[error(
+        "not started: {} has the data of a swarm `{swarm}`, and this node would create a second one, with its own keys \
+         and locks. Start the node of that directory first, wait for it with `NodeBuilder::only_joining`, or give \
+         `NodeBuilder::swarm` another name.",
+        directory.display()
+    )]
+    #[non_exhaustive]
+    NameTaken {
+        /// The name.
+        swarm: String,
+        /// The data directory of the stopped node.
+        directory: PathBuf,
+    },
     /// Labels that are not allowed.
     #[error(transparent)]
     Label(#[from] roundtable_core::wire::LabelError),
+}
+
+impl StartError {
+    #[doc(hidden)]
+    pub fn name_taken(swarm: &str, directory: PathBuf) -> Self {
+        Self::NameTaken { swarm: swarm.to_owned(), directory }
+    }
 }

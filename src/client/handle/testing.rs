@@ -762,6 +762,12 @@ impl Net {
             (Request::Node(NodeRequest::JoinTicket(_)), _) => {
                 return Ok(Response::Node(NodeResponse::JoinTicket("rt1".to_owned().into())));
             }
+            (Request::Node(NodeRequest::GetLineage(_)), _) => {
+                return Ok(Response::Node(NodeResponse::GetLineage(None)));
+            }
+            (Request::Node(NodeRequest::AddLineage(_)), _) => {
+                return Ok(Response::Node(NodeResponse::AddLineage(())));
+            }
             (Request::Node(_), _) if timeout < 10 * MS => return silence.await,
             (Request::Node(request), _) => {
                 return match self.world().next_fault() {

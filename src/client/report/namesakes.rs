@@ -1,9 +1,18 @@
-//! Words for two swarms of one name on one machine, which have different secrets and so never meet.
+//! Words for two swarms of one name that a user may take for one.
 
 use super::view::plain_address;
 use roundtable_core::id::SwarmId;
 use roundtable_net::rendezvous::{Namesakes, Registration};
 
+/// The swarm `found` has responded to the ticket of the swarm `wanted`, and is no copy of it.
+pub fn stranger(wanted: SwarmId, found: SwarmId) -> String {
+    format!(
+        "the ticket is for the swarm {wanted}, but the swarm {found} has responded, with the same name and secret. If you \
+         mean that swarm, get its ticket with `roundtable ticket` or `roundtable invite` on one of its machines"
+    )
+}
+
+/// Two swarms on one machine have different secrets, and so never meet.
 pub fn text(Namesakes { made_up, other }: Namesakes<'_>) -> String {
     let located = |(swarm, node): (SwarmId, &Registration)| {
         format!(

@@ -8,6 +8,9 @@ use roundtable_net::ip_in;
 
 /// The first advice for a node without a quorum.
 const MAY_BE_LATE: &str = "The other nodes of this swarm may only be late: start them, or wait. ";
+/// The way out for the wrong one of two twins.
+const REINSTATE: &str =
+    " If this node is the one to keep, stop the other process for good, and run `roundtable reinstate` here.";
 
 pub fn cause(rival: &Rival) -> String {
     let at = rival.host.map(|host| format!(" at {host}")).unwrap_or_default();
@@ -51,10 +54,11 @@ pub fn cure(rival: &Rival, view: Option<&SwarmView>) -> String {
         }
         RivalKind::Twin(_) => "the copy with an empty data directory (or `up --new`)".to_owned(),
     };
+    let reinstate = if matches!(rival.kind, RivalKind::Twin(_)) { REINSTATE } else { "" };
     format!(
         "If keys were written here, save them with `roundtable export > FILE`. Then restart {restart}, and run \
          `roundtable import --if-absent FILE`. Without a quorum, first run `roundtable backup --stale BACKUP`, \
-         and give `export` the option --from BACKUP."
+         and give `export` the option --from BACKUP.{reinstate}"
     )
 }
 
@@ -89,6 +93,16 @@ fn cure_beside_copy(view: Option<&SwarmView>) -> String {
 
 pub fn warning(rival: &Rival, view: Option<&SwarmView>) -> String {
     format!("{}. {}", cause(rival), cure(rival, view))
+}
+
+/// Why a node refuses a write or a lock.
+pub fn refusal(rival: &Rival) -> String {
+    let reinstate = if matches!(rival.kind, RivalKind::Twin(_)) { REINSTATE } else { "" };
+    format!(
+        "{}. So this node takes no writes and grants no locks.{reinstate} To use the other one, connect to it; \
+         `roundtable status` here says how to move this node there",
+        cause(rival)
+    )
 }
 
 /// Adds the rivals to a JSON report.

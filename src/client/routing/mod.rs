@@ -24,7 +24,7 @@ pub(super) mod call;
 pub(super) mod driven;
 pub(super) mod list;
 pub(super) mod map;
-pub(super) mod own_swarm;
+pub(crate) mod own_swarm;
 pub(super) mod renewal_outbox;
 mod retries;
 pub(super) mod router;

@@ -11,6 +11,7 @@
 //!
 //! | process | what it does | on which fact | file |
 //! |---|---|---|---|
+//! | a new client or a new node with a ticket or login | enters another swarm than the ticket's | that swarm has the ticket's swarm among its ancestors, or can't tell, or the ticket's swarm was in memory | this one, `node/protocol/same_name/seeds.rs` |
 //! | any client | follows another swarm | a member with data has moved there, which it does only when its own swarm is empty, and so dissolves | this one |
 //! | any client | follows another swarm | both swarms are in memory, so the loss of all keys is an ordinary restart | this one |
 //! | a client within a node | follows its node | the node holds data in the other swarm, or that is a restored copy | this one |
@@ -23,8 +24,12 @@
 //! | a member | joins another swarm | its own is empty and dissolves, or all other members have left | `node/protocol/same_name/mod.rs` |
 //! | a watch, a waiter for a lock, `register` without a command, `serve` | ends, to be started with a new secret | nodes that pass the handshake refuse its secret for a whole `--timeout` | `cli/connect/void_secret.rs` |
 //!
+//! A copy has the name and the secret of its original only if it has taken over: see `backup/original.rs`. A command
+//! chooses its swarm by the rules of `cli/connect/choice.rs`.
+//!
 //! A restored swarm grants no lock at first, so that earlier leases can end: its *lock delay*.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -33,15 +38,17 @@ use super::map::Map;
 use super::silence_check::SilenceCheck;
 use crate::handle::{Clock, Error};
 use roundtable_core::gossip::MemberState;
-use roundtable_core::id::SwarmId;
+use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::{Answer, Query};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{Consistency, MemberView, Request, Response, Rpc};
+use roundtable_core::wire::{
+    Consistency, Descent, GetLineage, Listed as _, MemberView, Refusal, Request, Response, Rpc,
+};
 use tracing::warn;
 
-/// Timeout of the query whether a swarm was restored from a backup.
+/// Timeout of the question where a swarm comes from.
 const CONTENTS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The swarm of a client.
@@ -52,6 +59,10 @@ pub(crate) struct OwnSwarm(Mutex<LastSeen>);
 #[derive(Debug, Default)]
 struct LastSeen {
     view: Option<Arc<Map>>,
+    /// The swarms of the client's tickets. They bind it until it has a view.
+    wanted: BTreeSet<SwarmId>,
+    /// The last swarm that has responded in their place, and continues none of them.
+    stranger: Option<SwarmId>,
     /// Since when the only swarm that responds is one that the client doesn't follow, or not yet.
     replaced_at: Option<Timestamp>,
     /// The check whether this swarm's members are silent. It runs while a restored copy responds.
@@ -59,9 +70,22 @@ struct LastSeen {
 }
 
 impl OwnSwarm {
-    /// The last view of the client's swarm. `None`: the client has had none, so any swarm will do.
-    pub(super) fn view(&self) -> Option<Arc<Map>> {
-        lock(&self.0).view.clone()
+    /// Lets a new client enter only these swarms, and those that continue them.
+    pub(crate) fn bind(&self, wanted: BTreeSet<SwarmId>) {
+        lock(&self.0).wanted = wanted;
+    }
+
+    /// The swarm that has responded in the place of those.
+    pub(crate) fn stranger(&self) -> Option<SwarmId> {
+        lock(&self.0).stranger
+    }
+
+    /// Whether the client takes a view of this swarm without asking where the swarm comes from.
+    pub(super) fn takes(&self, swarm: SwarmId) -> bool {
+        let seen = lock(&self.0);
+        seen.view
+            .as_ref()
+            .map_or(seen.wanted.is_empty() || swarm.is_among(&seen.wanted), |own| own.swarm == swarm)
     }
 
     pub(crate) fn swarm(&self) -> Option<SwarmId> {
@@ -90,7 +114,8 @@ impl OwnSwarm {
     /// Decides whether to follow the swarm that responds in the place of this one.
     pub(super) async fn may_follow(&self, other: &Map, rpc: &AnyRpc, clock: &Clock) -> bool {
         let now = clock();
-        let Some(own) = self.view() else { return true };
+        let own = lock(&self.0).view.clone();
+        let Some(own) = own else { return self.may_enter(other, rpc, now).await };
         if own.holders().any(|member| other.members.iter().any(|it| it.node == member.node))
             || other.holders().any(|member| rpc.home() == Some(member.node))
             || (own.swarm.seems_in_memory() && other.swarm.seems_in_memory())
@@ -121,6 +146,36 @@ impl OwnSwarm {
                 clock,
             )
     }
+
+    /// Decides whether a new client enters a swarm that its tickets don't name.
+    async fn may_enter(&self, other: &Map, rpc: &AnyRpc, now: Timestamp) -> bool {
+        let wanted = lock(&self.0).wanted.clone();
+        let descent = descent_at(rpc, other.node, other.swarm, &wanted).await;
+        let mut seen = lock(&self.0);
+        if seen.view.is_some() {
+            // Another call has got a view meanwhile.
+            return false;
+        }
+        if descent == Some(Descent::Stranger) {
+            seen.stranger = Some(other.swarm);
+            seen.replaced_at.get_or_insert(now);
+        }
+        descent.is_some_and(|descent| descent != Descent::Stranger)
+    }
+}
+
+/// Asks a node whether its swarm continues one of the `wanted` swarms. `None`: the node doesn't respond.
+pub async fn descent_at(
+    rpc: &impl Rpc,
+    node: NodeId,
+    swarm: SwarmId,
+    wanted: &BTreeSet<SwarmId>,
+) -> Option<Descent> {
+    let lineage = match rpc.call(node, GetLineage.into(), CONTENTS_TIMEOUT).await.ok()? {
+        Response::Refused(Refusal::Unfinished) => None,
+        response => GetLineage::answer_in(response)?,
+    };
+    Some(lineage.unwrap_or_default().descent(swarm, wanted))
 }
 
 /// The members with data that may still serve the client's `own` swarm, also those that its view calls dead.

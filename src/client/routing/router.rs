@@ -225,7 +225,6 @@ impl Router {
     /// swarm. Then [`OwnSwarm`] decides.
     pub(crate) fn fetch(&self) -> Boxed<'_, Option<Arc<Map>>> {
         boxed(async move {
-            let known = self.own.view();
             let mut nodes = match self.rpc.home() {
                 Some(local) => vec![local],
                 None => self.rpc.linked(),
@@ -244,7 +243,7 @@ impl Router {
             let mut other = None;
             while let Some((relation, response)) = responses.next().await {
                 let Some(view) = response else { continue };
-                if known.as_ref().is_none_or(|known| known.swarm == view.swarm) {
+                if self.own.takes(view.swarm) {
                     return Some(self.learn(view));
                 }
                 if relation == closest {
@@ -308,11 +307,7 @@ impl Router {
 
     /// Learns from a view that was requested for another purpose, if it is of the known swarm.
     pub(crate) fn note(&self, view: Map) -> Arc<Map> {
-        if self.own.view().is_none_or(|known| known.swarm == view.swarm) {
-            self.learn(view)
-        } else {
-            Arc::new(view)
-        }
+        if self.own.takes(view.swarm) { self.learn(view) } else { Arc::new(view) }
     }
 
     /// Caches a view. What the client knows of splits and leaders stays, unless the view knows better.

@@ -85,6 +85,11 @@ impl SavedTickets {
         self.tickets.iter().map(|(id, (grant, _))| (*id, grant))
     }
 
+    /// The [fingerprint](Secret::fingerprint) of the swarm's secrets.
+    pub fn fingerprint(&self) -> TicketId {
+        self.origin
+    }
+
     /// Whether the tickets of one swarm get through the handshake of the other.
     pub fn has_origin_of(&self, other: &Self) -> bool {
         self.origin == other.origin
@@ -290,7 +295,7 @@ impl AccessList {
 
     /// What a backup keeps of it.
     pub fn saved(&self) -> SavedTickets {
-        let origin = self.secret().sibling([0; 16]).id();
+        let origin = self.secret().fingerprint();
         SavedTickets { origin, tickets: self.tickets.clone(), revoked: self.revoked.clone() }
     }
 

@@ -64,6 +64,12 @@ impl Secret {
         &self.0[..COMMON_BYTES]
     }
 
+    /// A public value that is the same for all secrets of a swarm.
+    #[doc(hidden)]
+    pub fn fingerprint(&self) -> TicketId {
+        self.sibling([0; 32 - COMMON_BYTES]).id()
+    }
+
     /// The name of the ticket with this secret.
     pub fn id(&self) -> TicketId {
         TicketId(self.signing_key().verifying_key().to_bytes())

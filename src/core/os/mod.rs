@@ -22,9 +22,9 @@ use std::path::Path;
 
 pub use patience::Patience;
 #[cfg(unix)]
-pub use unix::{files::*, machine::*, process::*};
+pub use unix::{account::*, files::*, machine::*, process::*};
 #[cfg(windows)]
-pub use windows::{files::*, machine::*, process::*};
+pub use windows::{account::*, files::*, machine::*, process::*};
 
 /// The name of this system, such as `linux`.
 pub const NAME: &str = std::env::consts::OS;

@@ -245,6 +245,17 @@ impl Operation {
         )
     }
 
+    /// Whether a client changes data with it, or gets or keeps a lock. To give something up doesn't count.
+    pub fn is_change_by_client(&self) -> bool {
+        let Effect { sender, target, .. } = self.effect();
+        match (self, target) {
+            (Self::Release { .. } | Self::Abandon { .. }, _) => false,
+            // This is a read of several keys at one moment.
+            (_, Target::Part(part, _)) if part.changes.is_empty() => false,
+            _ => matches!(sender, Sender::Client | Sender::Coordinator),
+        }
+    }
+
     /// Whether the operation may add data to the partition: a sealed partition refuses it.
     pub fn is_about_content(&self) -> bool {
         self.key().is_some() || matches!(self.effect().target, Target::Imported(_))

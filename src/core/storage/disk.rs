@@ -61,6 +61,10 @@ pub(super) trait File: fmt::Debug + Send + Sync {
     fn sync(&self) -> io::Result<()>;
     /// See [`os::evict`].
     fn evict(&self) {}
+    /// Whether this file is no longer the one at `path`, because it was deleted, moved or replaced.
+    fn is_displaced_from(&self, _path: &Path) -> bool {
+        false
+    }
 }
 
 impl dyn File + '_ {
@@ -234,6 +238,10 @@ impl File for fs::File {
 
     fn evict(&self) {
         os::evict(self);
+    }
+
+    fn is_displaced_from(&self, path: &Path) -> bool {
+        os::is_displaced(self, path)
     }
 }
 

@@ -9,7 +9,7 @@ use crate::id::SwarmId;
 
 /// The files of a data directory that are written as `NAME.tmp` first. If a name is missing here, what a crash leaves of
 /// that file stays until it is next written.
-const REPLACED_FILES: [&str; 14] = [
+const REPLACED_FILES: [&str; 17] = [
     FORMAT_FILE,
     IDENTITY_FILE,
     SWARM_FILE,
@@ -18,11 +18,14 @@ const REPLACED_FILES: [&str; 14] = [
     "growth",
     "hosts",
     "left",
+    "lineage",
     "notes",
     "past",
     "policy",
     "restore",
+    "runtime",
     "start",
+    "twin",
     "weightless",
 ];
 

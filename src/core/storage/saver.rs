@@ -97,7 +97,9 @@ impl Saver {
                 SaveTask::Write(snapshot) => self.save(&snapshot),
                 SaveTask::Delete(name) => self.disk.remove(&self.path.join(name)),
             };
-            if let Err(error) = result {
+            if let Err(error) = result
+                && !self.is_displaced()
+            {
                 return self.shared.fail(error);
             }
         }
@@ -113,6 +115,11 @@ impl Saver {
         work
     }
 
+    /// Whether the directory was deleted or moved. That counts as a full disk.
+    fn is_displaced(&self) -> bool {
+        self.disk.list(&self.path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+    }
+
     /// Whether the snapshot is still needed.
     fn is_needed(&self, id: u64) -> bool {
         let state = self.shared.state();
@@ -124,8 +131,8 @@ impl Saver {
         while self.is_needed(snapshot.id) {
             match self.write(snapshot) {
                 Ok(()) => break,
-                Err(WriteError::Failed(error)) => return Err(error),
-                Err(WriteError::Full(_)) => {
+                Err(WriteError::Failed(error)) if !self.is_displaced() => return Err(error),
+                Err(_) => {
                     self.wait_for_space(snapshot.id, backoff.advance());
                 }
             }

@@ -23,6 +23,9 @@ use crate::vec_map::VecMap;
 /// Even a modest disk writes this fast.
 const SLOW_BYTES_PER_US: u64 = 20;
 
+/// How often an idle store checks that its directory still exists.
+const PLACE_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Batches of up to this many bytes in total become one record. A longer batch gets its own.
 const RECORD_BYTES: usize = 4 * 1024 * 1024;
 /// A longer batch is written as several records, each with all writes of its partitions: a record has a maximum length,
@@ -500,7 +503,7 @@ impl WriterThread {
         }
     }
 
-    /// Waits for the next step. With `resting`, idle time needs no step.
+    /// Waits for the next step. With `resting`, idle time only needs a check that the log is still in its place.
     fn next_step(&self, resting: bool) -> WriterStep {
         let mut state = self.shared.state();
         loop {
@@ -522,11 +525,11 @@ impl WriterThread {
             if state.phase == StorePhase::Closing {
                 return WriterStep::End;
             }
-            let wait = if state.full { self.config.retry_after } else { self.config.seal_after };
-            if resting && !state.full {
-                state = self.shared.work.wait(state).unwrap_or_else(PoisonError::into_inner);
-                continue;
-            }
+            let wait = match resting {
+                _ if state.full => self.config.retry_after,
+                true => PLACE_INTERVAL,
+                false => self.config.seal_after,
+            };
             let (after, timeout) =
                 self.shared.work.wait_timeout(state, wait).unwrap_or_else(PoisonError::into_inner);
             state = after;
@@ -538,19 +541,13 @@ impl WriterThread {
 
     /// Writes batches, and retries while the disk is full. `false`: the store was dropped first.
     fn write(&mut self, batches: &[Batch]) -> io::Result<bool> {
-        let took = loop {
+        let commit = |writer: &mut LogWriter| {
+            writer.check_place()?;
             #[expect(clippy::disallowed_methods, reason = "this thread measures the real disk")]
             let began = Instant::now();
-            match self.writer.commit(batches) {
-                Ok(()) => break began.elapsed(),
-                Err(WriteError::Failed(error)) => return Err(error),
-                Err(WriteError::Full(error)) => {
-                    if !self.wait_for_space(&error)? {
-                        return Ok(false);
-                    }
-                }
-            }
+            writer.commit(batches).map(|()| began.elapsed())
         };
+        let Some(took) = self.retry_while_full(commit)? else { return Ok(false) };
         let requested = self.writer.request_snapshots();
         let stats = self.writer.stats();
         let bytes = batches.iter().map(|batch| batch.bytes).sum::<usize>();
@@ -569,6 +566,21 @@ impl WriterThread {
         drop(state);
         self.shared.event.notify_one();
         Ok(true)
+    }
+
+    /// Repeats a step while the disk is full. `None`: the store was dropped first.
+    fn retry_while_full<T>(
+        &mut self,
+        step: impl Fn(&mut LogWriter) -> Result<T, WriteError>,
+    ) -> io::Result<Option<T>> {
+        loop {
+            match step(&mut self.writer) {
+                Ok(result) => return Ok(Some(result)),
+                Err(WriteError::Failed(error)) => return Err(error),
+                Err(WriteError::Full(error)) if !self.wait_for_space(&error)? => return Ok(None),
+                Err(WriteError::Full(_)) => {}
+            }
+        }
     }
 
     /// Waits before the next attempt to write to a full disk. `false`: the store was dropped.
@@ -630,7 +642,8 @@ impl WriterThread {
         if self.shared.state().phase == StorePhase::Abandoned {
             return Ok(());
         }
-        match self.writer.write_proof().and_then(|()| self.writer.save_end()) {
+        let writer = &mut self.writer;
+        match writer.check_place().and_then(|()| writer.write_proof()).and_then(|()| writer.save_end()) {
             // All submitted batches are on disk; only the proof of it is missing.
             Ok(()) | Err(WriteError::Full(_)) => Ok(()),
             Err(WriteError::Failed(error)) => Err(error),

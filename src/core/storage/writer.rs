@@ -27,6 +27,9 @@
 //! **Disk full.** The node reports a full disk as soon as it can't refill the reserve, and repeats the write until
 //! there is space. The reserve still takes votes, and the entries that a new leader must commit.
 //!
+//! **A deleted or moved directory** counts as a full disk. Writes to the open files would succeed, but no restart would
+//! find them.
+//!
 //! **Any other error**, such as a failed sync, stops the node before it writes anything else.
 
 use std::borrow::Cow;
@@ -84,6 +87,8 @@ pub(super) struct LogWriter {
     since_summary: u64,
     /// The last record is a summary, which proves that all earlier ones were on disk.
     has_proof: bool,
+    /// The result of the last [`check_place`](Self::check_place).
+    is_displaced: bool,
     requested: RequestedSnapshots,
     stats: StoreStats,
 }
@@ -195,6 +200,7 @@ impl LogWriter {
             buffer: Vec::new(),
             since_summary: 0,
             has_proof: false,
+            is_displaced: false,
             requested: RequestedSnapshots::default(),
             stats,
         };
@@ -261,6 +267,21 @@ impl LogWriter {
             self.saved_end = Some(self.sequence);
         }
         Ok(())
+    }
+
+    /// Fails as a full disk does if a restart would not find the current segment.
+    pub(super) fn check_place(&mut self) -> Result<(), WriteError> {
+        let is_displaced =
+            self.current.file.is_displaced_from(&self.path.join(segment_name(self.current.number)));
+        if is_displaced && !self.is_displaced {
+            tracing::warn!(
+                "{} was deleted or moved, so this node stores no more writes, as with a full disk. Move it back, or save \
+                 the swarm's keys with `roundtable backup FILE` before you stop the node.",
+                self.path.display()
+            );
+        }
+        self.is_displaced = is_displaced;
+        if is_displaced { Err(WriteError::Full(io::ErrorKind::NotFound.into())) } else { Ok(()) }
     }
 
     /// Writes the batches as one record. When it returns, they are on disk.
@@ -440,7 +461,7 @@ impl LogWriter {
 
     /// Writes a summary, which proves that all earlier records were on disk. Call it when idle.
     pub(super) fn write_proof(&mut self) -> Result<(), WriteError> {
-        if self.has_proof {
+        if self.has_proof || self.is_displaced {
             return Ok(());
         }
         self.encode_summary(self.current.number)?;
@@ -462,6 +483,7 @@ impl LogWriter {
 
     /// One step of background work. Returns whether there may be more.
     pub(super) fn maintain(&mut self) -> Result<bool, WriteError> {
+        self.check_place()?;
         self.remove_obsolete()?;
         self.remove_old_segments()?;
         if self.saved_end.is_none() {

@@ -93,6 +93,7 @@ impl Rights {
                 | NodeRequest::GetVerification(_)
                 | NodeRequest::GetLoad(_)
                 | NodeRequest::CountBlocks(_)
+                | NodeRequest::GetLineage(_)
                 | NodeRequest::Status(_)
                 | NodeRequest::Metrics(_)
                 | NodeRequest::ListPeers(_)

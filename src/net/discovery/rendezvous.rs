@@ -115,24 +115,12 @@ pub struct Registration {
     /// Whether it keeps data in a directory. Nodes up to 0.1.9 don't say so.
     #[serde(default)]
     pub has_data_on_disk: bool,
-    /// The Unix session in which `up` was run.
-    #[serde(default)]
-    pub started_in: Option<UnixSession>,
     /// The ports at which it serves Redis and HTTP clients.
     #[serde(default)]
     pub client_ports: Vec<u16>,
     /// The multiaddresses that it was given and at which it has reached a member, each with that member's id.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub reached: BTreeMap<String, String>,
-}
-
-/// A session, as `getsid` names it. A later one may have the same id.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UnixSession {
-    /// The id of the session.
-    pub id: u32,
-    /// A time at which the session had this id, in clock ticks since the boot.
-    pub seen_at: u64,
 }
 
 /// How far a node has got in finding or creating its swarm.
@@ -489,7 +477,6 @@ mod tests {
             is_invited: false,
             is_transient: false,
             has_data_on_disk: false,
-            started_in: None,
             client_ports: Vec::new(),
             reached: BTreeMap::new(),
         }

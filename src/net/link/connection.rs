@@ -156,6 +156,9 @@ async fn authenticate(
             return Err(Verdict::Restoring);
         }
         let rights = shared.rights_of(&peer, &list)?;
+        if peer.role == Role::Member && shared.inbound.has_given_way() {
+            return Err(Verdict::Superfluous);
+        }
         Ok((peer, rights, shared.registry.claim(node, peer, connection.id, &connection.address).await?))
     };
     let claimed = claimed.await;

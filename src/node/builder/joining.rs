@@ -140,6 +140,10 @@ impl Start {
             _ if self.options.weight == Some(0) => format!(
                 "this node has the weight 0, so it creates no swarm: it {waits}. Start one that holds data."
             ),
+            Creation::Expecting(_) if self.options.expect.is_none() => format!(
+                "this node was given its secret, so its swarm may exist on another machine: it {waits}, or for a second \
+                 new node. To create a swarm of one, give `NodeBuilder::expect` the number 1, at the first start only."
+            ),
             Creation::Expecting(nodes) => format!(
                 "this node {waits}, or until {nodes} new nodes have met. Start the others, with the same secret."
             ),

@@ -1,6 +1,7 @@
 //! The third step of a start: opens the ports, saves the options for the next start, and spawns the node's tasks.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use rand::RngExt;
 use tokio::sync::{broadcast, mpsc, watch};
@@ -13,7 +14,7 @@ use crate::data::{Data, LastStart};
 use crate::handle::Parts;
 use crate::inbox::{Inlet, inlet};
 use crate::local_nodes::LocalNodes;
-use crate::protocol::{Core, CoreConfig};
+use crate::protocol::{Core, CoreConfig, Creation};
 use crate::reach::{Reach, listen};
 use crate::restoring::Restoring;
 use crate::runtime::{NodeSignals, Runtime};
@@ -54,6 +55,9 @@ impl Start {
         inlet.services.invitations.set_swarm(&swarm, self.swarm_id());
         inlet.restoring.begin(self.history.missing_backup, directory.data.as_ref().map(Data::directory));
 
+        let twin = directory.data.as_ref().and_then(|data| data.twin_of(me));
+        inlet.has_given_way.store(twin.is_some(), Ordering::Relaxed);
+
         let config = self.net_config(identity, &swarm, &plan, &inlet, resources.memory_limit);
         let (net, net_events) = self.start_net(config, &inlet).await?;
         self.reach_out(&net, &plan.reach, &plan.seeds)?;
@@ -61,11 +65,14 @@ impl Start {
         let announced = net.announced_addresses();
         if let Some(data) = &directory.data {
             self.save_options(data, &plan.reach, &listening)?;
+            data.keep_runtime_directory(plan.registration.as_ref().and_then(|(here, _)| here.apart()))?;
         }
 
         let config = self.core_config(&swarm, &plan, announced, resources)?;
         let resume = self.history.membership.take().map(|kept| kept.resume);
         let mut core = Core::new(me, config, resume, rand::rng().random(), Clock.now());
+        core.set_namesake(plan.namesake);
+        core.resume_twin(twin, Clock.now());
         let local_nodes = plan.registration.map(|(rendezvous, registered)| {
             core.set_may_create(registered.registration().stage == RegisteredStage::Creating);
             let local_nodes = LocalNodes {
@@ -73,6 +80,7 @@ impl Start {
                 registered,
                 net: net.clone(),
                 creates: self.creates(),
+                expects_others: matches!(self.creation(true), Creation::Expecting(_)),
                 takes_later_secret: plan.takes_later_secret,
             };
             local_nodes.listening_at(listening)

@@ -1,5 +1,6 @@
 //! The options of a node. `start` starts a node with them.
 
+mod creation;
 mod directory;
 mod joining;
 mod launch;
@@ -28,7 +29,6 @@ use roundtable_core::hidden::Hidden;
 use roundtable_core::ring::{DomainName, MAX_WEIGHT, PartitionCount, ReplicaCount, ZoneError};
 use roundtable_core::storage::Progress;
 use roundtable_core::wire::{LabelError, Labels, NodeName};
-use roundtable_net::rendezvous::UnixSession;
 
 /// The default number of partitions: few enough for simultaneous requests to share batches and disk writes, and
 /// enough to balance ten members.
@@ -49,7 +49,6 @@ pub const REPLICAS: usize = 3;
 /// | swarm and secret | from the options, the directory or this machine's nodes | also from variables and the current swarm |
 /// | node's name | none | the host name |
 /// | weight and zone | given at each start | remembered |
-/// | weight in memory | 0 if half of the members with data have disks | 0 only if those are three or more |
 /// | default memory limit | leaves room for the program | takes more of a container |
 /// | [`join`](Self::join) takes | tickets and addresses | codes too |
 /// | `join` of another machine with the weight 0 | stays on loopback | listens on the network |
@@ -61,7 +60,7 @@ pub const REPLICAS: usize = 3;
 /// | a missing address of [`Reach::Exact`] | fails to start | waits for it |
 /// | the ports of stopped nodes | may take one | leaves them free |
 /// | a swarm of its name nearby, with another secret | creates its own, and warns | looks first, and asks at a terminal |
-/// | beside a service | knows nothing of it, and may create a swarm while it is down | holds no data, listens as the service does, and creates no swarm |
+/// | beside a service | knows only its data directory, and fails if it would create the swarm | holds no data, listens as the service does, and creates no swarm |
 /// | after leaving a swarm on other machines | waits for that swarm | may create another, except as a service |
 /// | after `remove` | serves no more, and joins at its next start | joins again at once, if it has a directory |
 /// | signals, `stop` and `expel` | end it in [`Node::leave_on_signal`] | end it |
@@ -97,7 +96,8 @@ pub struct NodeBuilder {
     memory_limit: Option<u64>,
     /// The process does nothing but run this node.
     owns_process: bool,
-    started_in: Option<UnixSession>,
+    /// The user wants a new swarm, whichever swarms of its name may exist.
+    begins_anew: bool,
     block_budget: Option<u64>,
     job_memory: Option<u64>,
     programs: Vec<Program>,
@@ -151,7 +151,7 @@ impl Default for NodeBuilder {
             on_loading: None,
             memory_limit: None,
             owns_process: false,
-            started_in: None,
+            begins_anew: false,
             block_budget: None,
             job_memory: None,
             programs: Vec::new(),
@@ -213,6 +213,9 @@ impl NodeBuilder {
 
     /// The swarm's secret, without which the handshake fails. Default: that of a ticket, the data directory, or the
     /// swarm's other nodes on this machine; else a new random one.
+    ///
+    /// Other machines may have a swarm with this secret. So on a network, a new node creates the swarm only when it has
+    /// met another new node that would hold data. For a swarm of one, [`expect`](Self::expect) one node at its first start.
     pub fn secret(mut self, secret: Secret) -> Self {
         self.secret = Some(secret);
         self
@@ -221,8 +224,9 @@ impl NodeBuilder {
     /// Joins through these addresses (`192.168.1.7:7400`, multiaddresses) or tickets (`rt1...`), and creates no
     /// swarm, except with [`expect`](Self::expect). A name stands for all its addresses.
     ///
-    /// Without `expect`, the node waits for the swarm there, whatever else it discovers. If it has a secret, any swarm with
-    /// that secret will do after about 10 s.
+    /// Without `expect`, the node waits for the swarm there, whatever else it discovers. With a ticket, that must be the
+    /// ticket's swarm, a swarm into which that has dissolved, or a restored copy of it. With only addresses and a secret,
+    /// any swarm with that secret will do after about 10 s.
     ///
     /// A node that joins another machine opens a port to the network, as with [`Reach::Lan`]: the members must reach its
     /// data. It keeps its reach if you give [`reach`](Self::reach) or the weight 0, if its last start was on the network,
@@ -243,7 +247,7 @@ impl NodeBuilder {
     /// The node creates no swarm, whatever else is configured: it waits until it finds one of its name and secret.
     ///
     /// Use it in programs that must never begin with empty data. Otherwise a new node that finds no member, for example
-    /// because its cable is not in yet, creates a second swarm with its own keys and locks.
+    /// because its cable is not in yet, may create a second swarm with its own keys and locks.
     ///
     /// Without [`secret`](Self::secret), [`join`](Self::join) or [`open`](Self::open), a new node takes the secret of a member
     /// on this machine, also of one that starts later. A [ticket](Node::ticket) from before that is void.
@@ -386,10 +390,10 @@ impl NodeBuilder {
         self
     }
 
-    /// Tells the commands on this machine which session has started the node.
+    /// The user wants a new swarm: the node may create it alone, and next to the data of another swarm with its name.
     #[doc(hidden)]
-    pub fn started_in(mut self, session: Option<UnixSession>) -> Self {
-        self.started_in = session;
+    pub fn beginning_anew(mut self) -> Self {
+        self.begins_anew = true;
         self
     }
 
@@ -429,7 +433,8 @@ impl NodeBuilder {
     /// Raises this process's soft limit of open files to the hard limit: each client of the node needs one.
     ///
     /// # Errors
-    /// If the options contradict each other or the node cannot listen. The node is not running then.
+    /// If the options contradict each other, or the node cannot listen. Also if it would create a swarm, although a stopped
+    /// node of `roundtable up` has the data of a swarm with that name. The node is not running then.
     pub async fn start(self) -> Result<Node, StartError> {
         // Boxed, so that the futures of callers stay small.
         Box::pin(Start::new(self)?.run()).await

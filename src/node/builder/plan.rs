@@ -4,6 +4,7 @@
 //! also registers the node in the machine's runtime directory.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,10 +12,12 @@ use super::RuntimeDirectory;
 use super::directory::{Directory, warn_unless_private};
 use super::secret::ChosenSecret;
 use super::start::Start;
+use crate::account::{data_directories, without_tests};
 use crate::protocol::{Creation, Seeds, TakesData};
-use crate::reach::Reach;
+use crate::reach::{Reach, is_on_network};
 use crate::services::Programs;
 use roundtable_client::StartError;
+use roundtable_client::connection::bound_to;
 use roundtable_core::access::Secret;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
@@ -37,24 +40,62 @@ pub(super) struct Plan {
     pub(super) registration: Option<(Rendezvous, Registered)>,
     pub(super) programs: Arc<Programs>,
     pub(super) reach: Reach,
+    /// The directory of a stopped node that keeps this one from creating a swarm.
+    pub(super) namesake: Option<PathBuf>,
 }
 
 impl Start {
-    pub(super) async fn decide(&self, directory: &Directory) -> Result<Plan, StartError> {
+    pub(super) async fn decide(&mut self, directory: &Directory) -> Result<Plan, StartError> {
         let seeds = self.seeds();
-        let (registration, secret) = match self.rendezvous() {
-            Some(rendezvous) => {
-                let (registered, secret) = self.register(&rendezvous, directory).await;
-                (registered.map(|registered| (rendezvous, registered)), secret)
+        let rendezvous = self.rendezvous();
+        // Nodes choose their secret and register one after the other, so that those that start together have the same
+        // secret, and one creates the swarm.
+        let (lock, others) = match &rendezvous {
+            Some(here) => {
+                (here.lock(&directory.swarm, LOCK_TIMEOUT).await.ok().flatten(), here.nodes(&directory.swarm))
             }
-            None => (None, self.choose_secret(&[]).secret),
+            None => (None, Vec::new()),
         };
+        let apart = rendezvous.as_ref().and_then(Rendezvous::apart);
+        let chosen = self.choose_secret(&without_tests(others.clone(), apart));
+        let reach = self.choose_reach(chosen.secret.is_some());
+        self.note_secret(&chosen, &reach);
+        let mut registration = self.registration(directory, &chosen);
+        let beside: Vec<_> = others.into_iter().filter(|other| other.is_beside(&registration)).collect();
+        let is_first = self.swarm_id().is_none() && self.creates() && may_create(&beside);
+        if is_first && lock.is_some() {
+            registration.stage = RegisteredStage::Creating;
+        }
+        let namesake = rendezvous
+            .as_ref()
+            .and_then(|here| self.namesake(&directory.swarm, &chosen, here.apart(), data_directories));
+        // Any other node may still find its swarm.
+        let is_certain = chosen.is_made_up || !is_on_network(&reach) || self.history.missing_backup.is_some();
+        if let Some(path) = namesake.clone().filter(|_| is_first && is_certain) {
+            return Err(StartError::name_taken(&directory.swarm, path));
+        }
+        let registration = rendezvous.and_then(|here| match here.register(registration) {
+            Ok(registered) => Some((here, registered)),
+            Err(error) => {
+                tracing::warn!(%error, "local commands will not find this node");
+                None
+            }
+        });
+        drop(lock);
+        let secret = chosen.secret;
         let takes_later_secret =
             self.history.membership.is_none() && secret.is_some() && self.leaves_secret_to_machine();
         let programs =
             Programs::new(&self.options.programs)?.offering(self.options.offers.clone(), secret.is_none())?;
-        let reach = self.choose_reach(secret.is_some());
-        Ok(Plan { seeds, secret, takes_later_secret, registration, programs: Arc::new(programs), reach })
+        Ok(Plan {
+            seeds,
+            secret,
+            takes_later_secret,
+            registration,
+            programs: Arc::new(programs),
+            reach,
+            namesake,
+        })
     }
 
     /// The addresses to dial. Without the option `join`, these are the names of the last start and the addresses of a
@@ -82,41 +123,23 @@ impl Start {
             .ok()
     }
 
-    /// Registers the node in the runtime directory, and chooses its secret. Nodes do this one after the other, so that
-    /// those that start together have the same secret and one creates the swarm.
-    async fn register(
-        &self,
-        rendezvous: &Rendezvous,
-        directory: &Directory,
-    ) -> (Option<Registered>, Option<Secret>) {
+    /// What the node tells the other processes of this machine, before it listens.
+    fn registration(&self, directory: &Directory, chosen: &ChosenSecret) -> Registration {
         let options = &self.options;
-        let lock = rendezvous.lock(&directory.swarm, LOCK_TIMEOUT).await;
-        let others = rendezvous.nodes(&directory.swarm);
-        let ChosenSecret { secret, is_made_up } = self.choose_secret(&others);
         let has_joined_before = self.history.last_start.as_ref().is_some_and(|start| !start.join.is_empty());
-        let mut registration = Registration {
+        Registration {
             swarm: directory.swarm.clone(),
             node: directory.identity.node_id().to_string(),
             addresses: Vec::new(),
-            secret: secret.as_ref().map(|secret| Hidden(secret.to_text())),
-            is_secret_made_up: is_made_up,
+            secret: chosen.secret.as_ref().map(|secret| Hidden(secret.to_text())),
+            is_secret_made_up: chosen.is_made_up,
             stage: self.swarm_id().map_or(RegisteredStage::Looking, RegisteredStage::Member),
             is_invited: !options.join.is_empty() || has_joined_before,
             is_transient: options.weight == Some(0) || options.data_dir.is_none() && !options.owns_process,
             has_data_on_disk: options.weight != Some(0) && options.data_dir.is_some(),
-            started_in: options.started_in,
             client_ports: Vec::new(),
             reached: BTreeMap::new(),
-        };
-        let beside: Vec<_> = others.into_iter().filter(|other| other.is_beside(&registration)).collect();
-        if self.swarm_id().is_none() && self.creates() && matches!(lock, Ok(Some(_))) && may_create(&beside) {
-            registration.stage = RegisteredStage::Creating;
         }
-        let registered = rendezvous.register(registration);
-        let registered = registered
-            .inspect_err(|error| tracing::warn!(%error, "local commands will not find this node"))
-            .ok();
-        (registered, secret)
     }
 
     /// The id of the swarm of which the node is a member already.
@@ -125,46 +148,8 @@ impl Start {
     }
 
     pub(super) fn takes_data(&self) -> TakesData {
-        match self.options.owns_process {
-            _ if self.options.weight.is_some() || self.options.data_dir.is_some() => TakesData::Always,
-            true => TakesData::UnlessOnThreeDisks,
-            false => TakesData::UnlessOnDisks,
-        }
-    }
-
-    /// Whether the node may create the swarm. After it has left one, it waits for that.
-    pub(super) fn creation(&self, is_registered: bool) -> Creation {
-        if self.history.departure.is_some() && self.history.missing_backup.is_none() {
-            return Creation::Never;
-        }
-        self.creation_if_new(is_registered)
-    }
-
-    /// Whether the node might create the swarm if it had never left one.
-    pub(super) fn creation_if_new(&self, is_registered: bool) -> Creation {
-        if self.history.missing_backup.is_some() {
-            return Creation::AtOnce;
-        }
-        if self.options.only_joins {
-            return Creation::Never;
-        }
-        if let Some(nodes) = self.options.expect
-            && self.tickets.iter().all(|ticket| ticket.swarm.is_none())
-        {
-            return Creation::Expecting(nodes.get());
-        }
-        match is_registered {
-            _ if !self.options.join.is_empty() => Creation::Never,
-            true => Creation::WhenAllowed,
-            false => Creation::Free,
-        }
-    }
-
-    /// Whether the node creates the swarm if no other node of this machine does.
-    pub(super) fn creates(&self) -> bool {
-        let options = &self.options;
-        let only_joins = options.only_joins || self.history.departure.is_some();
-        options.join.is_empty() && options.expect.is_none() && options.weight != Some(0) && !only_joins
+        let is_meant_to = self.options.weight.is_some() || self.options.data_dir.is_some();
+        if is_meant_to { TakesData::Always } else { TakesData::UnlessOnDisks }
     }
 
     /// Which swarms the node may join. One that expects others may have only its own address, so it takes any.
@@ -172,14 +157,21 @@ impl Start {
         if self.options.join.is_empty() || self.creation(false) != Creation::Never {
             return Seeds::default();
         }
-        Seeds::given(self.tickets.iter().filter_map(|ticket| ticket.swarm).collect(), has_secret, Clock.now())
+        let named = self.tickets.iter().filter_map(|ticket| ticket.swarm).collect();
+        let seeds = Seeds::given(named, has_secret, Clock.now());
+        // A node that has its swarm ignores the ids of tickets.
+        if self.swarm_id().is_some() { seeds } else { seeds.bound_to(bound_to(&self.tickets)) }
     }
 
     /// How long to look for a swarm before creating one.
     pub(super) fn discovery_window(&self, reach: &Reach, is_registered: bool) -> Duration {
         // The runtime directory shows all nodes that this one can reach: don't wait for others.
         let sees_all = is_registered && *reach == Reach::ThisMachine && self.mdns() != Some(true);
-        if sees_all && self.options.expect.is_none() { Duration::ZERO } else { self.options.discovery_window }
+        if sees_all && !matches!(self.creation(true), Creation::Expecting(_)) {
+            Duration::ZERO
+        } else {
+            self.options.discovery_window
+        }
     }
 
     pub(super) fn has_mdns(&self, reach: &Reach) -> bool {

@@ -13,6 +13,13 @@ pub(super) struct ChosenSecret {
     pub(super) is_made_up: bool,
 }
 
+impl ChosenSecret {
+    /// Whether the user has given it, to this node or to another one of this machine.
+    pub(super) fn is_given(&self) -> bool {
+        self.secret.is_some() && !self.is_made_up
+    }
+}
+
 impl Start {
     /// Chooses the secret: that of the options, else of the directory, else of the `local_nodes`, else a new one.
     pub(super) fn choose_secret(&self, local_nodes: &[Registration]) -> ChosenSecret {
@@ -73,7 +80,6 @@ mod tests {
             is_invited: false,
             is_transient: false,
             has_data_on_disk: false,
-            started_in: None,
             client_ports: Vec::new(),
             reached: std::collections::BTreeMap::new(),
         }

@@ -24,6 +24,8 @@ pub(super) struct Start {
     pub(super) join_addresses: Vec<String>,
     /// What the data directory says about earlier runs. It is empty until the first step.
     pub(super) history: History,
+    /// Whether other machines may have the secret of this new node. The second step decides that.
+    pub(super) shares_secret: bool,
 }
 
 /// The machine of a node, and the node's part of its memory.
@@ -48,7 +50,7 @@ impl Start {
             );
         }
         join_addresses.extend(addresses_in(&tickets));
-        Ok(Self { options, tickets, join_addresses, history: History::default() })
+        Ok(Self { options, tickets, join_addresses, history: History::default(), shares_secret: false })
     }
 
     pub(super) async fn run(mut self) -> Result<Node, StartError> {

@@ -1,6 +1,6 @@
 //! What a data directory says about its node without being opened: its swarm, and how it was last started.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,8 @@ use roundtable_core::access::Secret;
 use roundtable_core::codec::{decode, encode};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
-use roundtable_core::storage::DataDir;
+use roundtable_core::storage::{DataDir, FileError};
+use roundtable_core::wire::{Lineage, Rival, RivalKind};
 
 /// The file of [`LastStart`].
 const START_FILE: &str = "start";
@@ -18,6 +19,12 @@ const START_FILE: &str = "start";
 const ANNOUNCE_FILE: &str = "announce";
 /// The file that says whether the node was started with the weight 0. Released binaries write none.
 const WEIGHTLESS_FILE: &str = "weightless";
+/// The file of the runtime directory that kept the node apart from the user's other nodes, if any.
+const RUNTIME_FILE: &str = "runtime";
+/// The file of the twin to which the node has given way, if any.
+const TWIN_FILE: &str = "twin";
+/// The file of the [`Lineage`], with its swarm.
+const LINEAGE_FILE: &str = "lineage";
 
 /// How a node was last started. The next start does the same, unless configured otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,9 +62,21 @@ pub struct KeptNode {
     pub listen: Vec<String>,
     /// Whether it last had the weight 0; `None`: unknown.
     pub is_weightless: Option<bool>,
+    /// Its last runtime directory, if that kept it apart from the user's other nodes.
+    pub apart: Option<String>,
+}
+
+/// A runtime directory as a data directory records it.
+fn recorded(apart: &Path) -> String {
+    std::path::absolute(apart).unwrap_or_else(|_| PathBuf::from(apart)).to_string_lossy().into_owned()
 }
 
 impl KeptNode {
+    /// Whether the node last ran in this separate runtime directory, or with `None`, in a usual one.
+    pub fn ran_in(&self, apart: Option<&Path>) -> bool {
+        self.apart == apart.map(recorded)
+    }
+
     /// Where the node of a data directory last listened.
     pub fn last_reach(path: &Path) -> Option<Reach> {
         Some(decode::<LastStart>(&DataDir::peek(path, START_FILE).ok()??).ok()?.reach)
@@ -111,6 +130,7 @@ impl KeptNode {
             members: file.members.iter().map(|member| member.node).collect(),
             listen,
             is_weightless: weightless.and_then(|bytes| decode(&bytes).ok()),
+            apart: DataDir::peek(path, RUNTIME_FILE).ok().flatten().and_then(|bytes| decode(&bytes).ok()),
         })
     }
 }
@@ -140,11 +160,7 @@ impl Data {
 
     /// Saves the addresses that the node is told to announce.
     pub(crate) fn keep_announced(&self, addresses: &[String]) -> Result<(), DataError> {
-        let kept = match addresses {
-            [] => self.dir.forget(ANNOUNCE_FILE),
-            _ => self.dir.save(ANNOUNCE_FILE, &encode(&addresses)),
-        };
-        match kept {
+        match self.keep_or_forget(ANNOUNCE_FILE, Some(addresses).filter(|it| !it.is_empty())) {
             Err(error) if error.is_full() => {
                 tracing::warn!(%error, "the next start will need --announce again");
                 Ok(())
@@ -160,6 +176,40 @@ impl Data {
             Err(error) if error.is_full() => Ok(()),
             kept => Ok(kept?),
         }
+    }
+
+    /// Saves the runtime directory, if that keeps the node `apart`.
+    pub(crate) fn keep_runtime_directory(&self, apart: Option<&Path>) -> Result<(), DataError> {
+        match self.keep_or_forget(RUNTIME_FILE, apart.map(recorded)) {
+            // The node also works without the file.
+            Err(error) if error.is_full() => Ok(()),
+            kept => Ok(kept?),
+        }
+    }
+
+    /// The twin to which the node with this id has given way.
+    pub(crate) fn twin_of(&self, me: NodeId) -> Option<Rival> {
+        let twin: Rival = decode(&self.dir.load(TWIN_FILE).ok()??).ok()?;
+        (twin.kind == RivalKind::Twin(me)).then_some(twin)
+    }
+
+    /// Saves that the node has given way to a twin, or no longer does. Blocks for some milliseconds.
+    pub(crate) fn keep_twin(&self, twin: Option<Rival>) -> Result<(), FileError> {
+        self.keep_or_forget(TWIN_FILE, twin)
+    }
+
+    /// The saved lineage of a swarm. Without one, the node learns it from the other members.
+    pub(crate) fn lineage_of(&self, swarm: SwarmId) -> Lineage {
+        self.load_of(swarm, LINEAGE_FILE).unwrap_or_default()
+    }
+
+    /// Saves the lineage of a swarm. Blocks for some milliseconds.
+    pub(crate) fn keep_lineage(&self, swarm: SwarmId, lineage: &Lineage) -> Result<(), FileError> {
+        self.dir.save(LINEAGE_FILE, &encode(&(swarm, lineage)))
+    }
+
+    fn keep_or_forget(&self, name: &str, contents: Option<impl Serialize>) -> Result<(), FileError> {
+        contents.map_or_else(|| self.dir.forget(name), |contents| self.dir.save(name, &encode(&contents)))
     }
 
     /// Whether a start was ever saved here.

@@ -13,7 +13,6 @@
 //! so.
 
 mod closing;
-pub(crate) mod deletion;
 mod former;
 mod kept;
 mod older;
@@ -604,7 +603,8 @@ impl Data {
     /// Handles the result of writing the swarm file.
     fn saved(&mut self, result: Result<Result<(), FileError>, JoinError>) -> Result<(), FileError> {
         match result {
-            Ok(Err(error)) if error.is_full() => self.save_later(),
+            // A deleted directory counts as a full disk: the node may have the last copy of its keys in memory.
+            Ok(Err(error)) if error.is_full() || !self.path().join(SWARM_FILE).exists() => self.save_later(),
             Ok(Err(error)) => return Err(error),
             Ok(Ok(())) => {
                 self.save_at = None;

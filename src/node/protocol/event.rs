@@ -141,7 +141,7 @@ pub enum NodeEvent {
     Rival {
         /// What it is and what to do, as text.
         warning: String,
-        /// Whether clients should use the other one. This node is not ready then.
+        /// Whether clients should use the other one. This node is not ready then, and may refuse writes and locks.
         prevails: bool,
     },
     /// This node's swarm was empty and dissolved into another of the same name.
@@ -200,6 +200,20 @@ pub enum NodeEvent {
     /// Members on other machines cannot dial this node, so clients there can't either. It needs an open or forwarded
     /// port, and perhaps [`NodeBuilder::announce`](crate::NodeBuilder::announce).
     OnlyDialsOut,
+    /// The node has ended instead of creating a swarm, because a stopped node of this user has the data of a swarm with
+    /// that name. See [`StartError::NameTaken`](crate::StartError::NameTaken).
+    NotCreated {
+        /// The data directory of the stopped node.
+        directory: std::path::PathBuf,
+    },
+    /// A swarm with the same name and secret has responded, but does not continue the swarm of the node's ticket. The node
+    /// keeps waiting for that swarm.
+    OtherSwarm {
+        /// The swarm of the ticket.
+        wanted: SwarmId,
+        /// The swarm that has responded.
+        found: SwarmId,
+    },
 }
 
 /// How a member's state changed.

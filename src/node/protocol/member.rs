@@ -154,6 +154,10 @@ impl Member for Core {
         Diagnosis { rivals: self.rivals(now), expelled }
     }
 
+    fn reinstate(&mut self) -> bool {
+        self.forget_twin()
+    }
+
     fn peers(&self, now: Timestamp) -> Vec<PeerView> {
         match &self.stage {
             Stage::Serving(swarm) => swarm.peer_report(now),

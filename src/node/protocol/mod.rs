@@ -13,6 +13,7 @@ mod swarm;
 mod warnings;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -165,7 +166,11 @@ pub(super) enum Output {
     AskForDisk { node: NodeId },
     /// Ask a linked node whether its swarm was restored from a backup of ours; report with [`Core::note_origin`].
     AskForOrigin { node: NodeId, theirs: SwarmId, ours: SwarmId },
-    /// This node and a linked one are now in the same swarm: they may merge their access lists.
+    /// Ask a linked node whether its swarm continues one of the `wanted` swarms; report with [`Core::note_descent`].
+    AskForDescent { node: NodeId, swarm: SwarmId, wanted: BTreeSet<SwarmId> },
+    /// Persist that the node has given way to this twin, and link with no member; or that it no longer does.
+    SaveTwin(Option<roundtable_core::wire::Rival>),
+    /// This node and a linked one are now in the same swarm: they may merge their access lists and their lineages.
     ShareAccess { node: NodeId },
     /// Keep a link to this member.
     Keep { node: NodeId, addresses: Vec<String> },
@@ -218,6 +223,8 @@ pub(super) struct Core {
     /// Whether the last check found that all other members left without handing over data.
     deserted: bool,
     same_name: SameName,
+    /// The directory of a stopped node that keeps this node from creating its first swarm.
+    namesake: Option<PathBuf>,
     member_waits: MemberWaits,
     /// The last reported date, in milliseconds of Unix time.
     unix_ms: u64,
@@ -258,6 +265,7 @@ impl Core {
             unrepeated: BTreeSet::new(),
             deserted: false,
             same_name: SameName::new(now),
+            namesake: None,
             member_waits: MemberWaits::default(),
             unix_ms: 0,
             expelled: BTreeSet::new(),
@@ -309,6 +317,11 @@ impl Core {
             search.set_may_create(may_create);
             self.say_hello();
         }
+    }
+
+    /// A stopped node has the data of a swarm with this name in this directory. So this node ends if it would create one.
+    pub(super) fn set_namesake(&mut self, directory: Option<PathBuf>) {
+        self.namesake = directory;
     }
 
     /// A node has answered at an address that the user gave.
@@ -430,6 +443,9 @@ impl Core {
                 Response::Refused(refusal)
             }
             Request::Node(request) => request.answer(self, now),
+            _ if let Some(why) = self.refusal_of(&request, now) => {
+                Response::Refused(Refusal::BadRequest(why))
+            }
             _ => match &mut self.stage {
                 Stage::Serving(swarm) => return swarm.request(request_id, request, now),
                 Stage::Searching(_) | Stage::Left => Response::Refused(Refusal::NotServing),
@@ -699,6 +715,10 @@ impl Core {
     }
 
     fn create(&mut self, now: Timestamp) {
+        if let Some(directory) = self.namesake.take() {
+            self.stage = Stage::Left;
+            return self.outputs.push_back(Output::Event(NodeEvent::NotCreated { directory }));
+        }
         let id = if self.config.durable { SwarmId::new } else { SwarmId::in_memory }(self.rng.random());
         let id = id.dated(self.unix_ms);
         let level = self.common_level();
@@ -753,6 +773,7 @@ impl Core {
             self.config.creation = Creation::WhenAllowed;
         }
         self.stage = Stage::Serving(swarm);
+        self.namesake = None;
         self.empty = true;
         self.say_hello();
         let members = self.linked_members(id);
@@ -780,6 +801,7 @@ impl Core {
         }
         *last = Some(hello.clone());
         if before != after && after.is_some() && after != self.swarm_id() {
+            self.ask_for_descents();
             self.look_for_copies(now);
         }
         if is_older {

@@ -18,6 +18,7 @@ pub(super) mod background;
 mod blocks;
 pub(super) mod dial_back;
 mod forwards;
+mod lineage;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -40,6 +41,7 @@ use crate::protocol::{Core, NodeEvent, Output, SealPurpose};
 use access::AccessTasks;
 use blocks::BlockTenancy;
 use forwards::Forwarder;
+use lineage::LineageState;
 use roundtable_client::backup::LocalCopy;
 use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
@@ -50,7 +52,7 @@ use roundtable_core::storage;
 use roundtable_core::time::{Clock, Timestamp};
 use roundtable_core::wire::{
     Consistency, DialBack, Listed, MAX_RENEWALS, Member as _, NodeRequest, NodeResponse, Refusal, Request,
-    Response, Rpc as _, Status,
+    Response, Rival, Rpc as _, Status,
 };
 use roundtable_net::{Batching, Net, NetEvent, Ticket, ip_in, stand_back};
 
@@ -135,6 +137,7 @@ pub(super) struct Runtime {
     /// The swarm as `signals` has it.
     swarm: Option<SwarmId>,
     access: AccessTasks,
+    lineage: LineageState,
     /// The last administrative act in the log, and its time.
     last_act: Option<(String, Timestamp)>,
     /// The data directory, if the node has one.
@@ -180,6 +183,7 @@ impl Runtime {
             clock: Clock,
             name,
             access: AccessTasks::default(),
+            lineage: LineageState::default(),
             last_act: None,
             data: None,
             disk: StallDetector::default(),
@@ -432,6 +436,7 @@ impl Runtime {
                 }
             }
             Input::Origin { theirs, is_copy, host } => self.core.note_origin(theirs, is_copy, host, now),
+            Input::Descent { swarm, descent } => self.core.note_descent(swarm, descent),
             Input::Twin(twin) => self.core.note_rival(twin, None, now),
             Input::Leave => self.core.leave(now),
             Input::HandOver(done) => {
@@ -461,6 +466,8 @@ impl Runtime {
                 }
             }
             Request::Node(NodeRequest::DialBack(DialBack { node })) => self.dial_back(node, respond, now),
+            Request::Node(NodeRequest::GetLineage(_)) => respond.send(self.lineage_response()),
+            Request::Node(NodeRequest::AddLineage(request)) => respond.send(self.add_lineage(&request)),
             Request::Access(request) => self.serve_access(*request, respond),
             _ => self.ask_core(request, respond, arrived, now),
         }
@@ -516,14 +523,22 @@ impl Runtime {
                 Output::Forward { request_id, to, request } => self.forward(request_id, to, request),
                 Output::AskForDisk { node } => self.ask_for_disk(node),
                 Output::AskForOrigin { node, theirs, ours } => self.ask_for_origin(node, theirs, ours),
-                Output::ShareAccess { node } => self.share_access(node),
+                Output::AskForDescent { node, swarm, wanted } => self.ask_for_descent(node, swarm, wanted),
+                Output::SaveTwin(twin) => self.save_twin(twin),
+                Output::ShareAccess { node } => {
+                    self.share_access(node);
+                    self.share_lineage(node);
+                }
                 Output::Keep { node, addresses } => self.net.keep(node, addresses),
                 Output::Spare { node, addresses } => self.net.spare(node, &addresses),
                 Output::Dial { node } => self.net.request_link(node, Vec::new()),
                 Output::CloseIfUnused { node } => self.net.close_if_unused(node),
                 Output::Watch { node, is_watched } => self.net.watch_link(node, is_watched),
                 Output::Forget { node } => self.net.forget(node),
-                Output::Event(event) => self.event(event),
+                Output::Event(event) => {
+                    self.follow_lineage(&event);
+                    self.event(event);
+                }
                 Output::Seal { from, partitions, into, attempt, purpose } => {
                     self.seal(from, partitions, into, attempt, purpose);
                 }
@@ -605,6 +620,7 @@ impl Runtime {
         let ending = match event {
             NodeEvent::Stopping => Some(&self.signals.asked_to_stop),
             NodeEvent::Expelled => Some(&self.signals.expelled),
+            NodeEvent::NotCreated { .. } => Some(&self.signals.stop),
             _ => None,
         };
         // There may be no listener.
@@ -612,6 +628,17 @@ impl Runtime {
         // Listeners have the reason before the program ends.
         if let Some(ending) = ending {
             ending.cancel();
+        }
+    }
+
+    /// The node has given way to a twin, or was reinstated. Members must not count the votes of a copied disk.
+    fn save_twin(&self, twin: Option<Rival>) {
+        self.inbox.has_given_way.store(twin.is_some(), Ordering::Relaxed);
+        if twin.is_some() {
+            self.net.close_member_links("another process has its id");
+        }
+        if let Some(Err(error)) = self.data.as_ref().map(|data| data.keep_twin(twin)) {
+            tracing::warn!(%error, "the next start won't know whether this node has given way to its twin");
         }
     }
 

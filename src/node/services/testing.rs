@@ -113,6 +113,7 @@ impl Rpc for Members {
                     has_older_clients: false,
                 })))
             }
+            Request::Node(NodeRequest::GetLineage(_)) => Ok(Response::Node(NodeResponse::GetLineage(None))),
             Request::Node(NodeRequest::GetPolicy(_)) => {
                 Ok(Response::Node(NodeResponse::GetPolicy(roundtable_core::ring::PlacementPolicy::default())))
             }

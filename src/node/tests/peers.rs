@@ -138,16 +138,13 @@ fn an_application_becomes_a_member_when_its_swarm_is_raised() {
 #[test]
 #[ignore = "slow"]
 fn a_joiner_takes_data_by_the_disks_that_it_finds() {
-    use TakesData::{UnlessOnDisks, UnlessOnThreeDisks};
-    for (level, on_disks, in_memory, rule, takes_data) in [
-        (Level::LATEST, 0, 2, UnlessOnDisks, true),
-        (Level::ONE, 0, 2, UnlessOnDisks, true),
-        (Level::THREE, 1, 2, UnlessOnDisks, true),
-        (Level::LATEST, 1, 1, UnlessOnDisks, false),
-        (Level::THREE, 2, 0, UnlessOnThreeDisks, true),
-        (Level::LATEST, 3, 0, UnlessOnThreeDisks, false),
-        (Level::THREE, 3, 0, UnlessOnThreeDisks, false),
-        (Level::TWO, 3, 0, UnlessOnThreeDisks, true),
+    for (level, on_disks, in_memory, takes_data) in [
+        (Level::LATEST, 0, 2, true),
+        (Level::ONE, 0, 2, true),
+        (Level::THREE, 1, 2, true),
+        (Level::LATEST, 1, 1, false),
+        (Level::LATEST, 2, 0, false),
+        (Level::THREE, 3, 0, false),
     ] {
         let mut scenario = Scenario::new(2);
         if level < Level::LATEST {
@@ -157,9 +154,9 @@ fn a_joiner_takes_data_by_the_disks_that_it_finds() {
             scenario.world.start(number < on_disks, false);
         }
         scenario.settle();
-        let joiner = scenario.start_by(rule);
+        let joiner = scenario.start_by(TakesData::UnlessOnDisks);
         scenario.run(3 * SECOND);
-        let case = format!("level {level}, {on_disks} on disks, {in_memory} in memory, {rule:?}");
+        let case = format!("level {level}, {on_disks} on disks, {in_memory} in memory");
         assert_eq!(!scenario.replicas(joiner).is_empty(), takes_data, "{case}");
         assert_eq!(scenario.has_said(joiner, &NodeEvent::WithoutData), !takes_data, "{case}");
     }

@@ -31,7 +31,6 @@ fn debug_shows_no_secret() {
         stage: RegisteredStage::Looking,
         is_transient: false,
         has_data_on_disk: false,
-        started_in: None,
         client_ports: Vec::new(),
         reached: std::collections::BTreeMap::new(),
         is_secret_made_up: false,

@@ -3,6 +3,7 @@
 use std::io::Cursor;
 use std::time::Duration;
 
+use roundtable::backups::RestoreError;
 use roundtable::{Client, Connection, Error, LockError, LockGuard, MAX_DEADLINE, Node, Secret};
 use tokio::time::Instant;
 
@@ -72,10 +73,12 @@ async fn a_client_stays_out_of_a_new_swarm_until_its_own_is_restored_there() {
     stays_out(&client).await;
     stays_out(&site.client()).await;
     let admin = client_of(&site.node).erased();
-    admin.restore(&mut backup(&admin).await, drop).await.unwrap();
+    admin.take_over(&mut backup(&admin).await, drop).await.unwrap();
     stays_out(&client).await;
 
-    client.restore(&mut own, drop).await.unwrap();
+    assert!(matches!(client.restore(&mut own, drop).await, Err(RestoreError::SameNameAndSecret)));
+    own.set_position(0);
+    client.take_over(&mut own, drop).await.unwrap();
     assert_eq!(client.get("cart").await.unwrap().unwrap().value, b"soup");
     assert!(!guard.is_held());
     client.skip_lock_delay().await.unwrap();
@@ -93,7 +96,7 @@ async fn a_client_that_follows_a_restore_waits_for_the_lease_of_a_lost_lock_hold
 
     let (lost, lease_left) = (Instant::now(), holder.remaining());
     site.replace_swarm().await;
-    client_of(&site.node).restore(&mut own, drop).await.unwrap();
+    client_of(&site.node).take_over(&mut own, drop).await.unwrap();
     let till = |client: &Client| client.lock("till").lease(LEASE);
     assert!(matches!(till(&standby).try_acquire().await, Err(LockError::NotAcquired { .. })));
     let waited = till(&site.client()).wait(SHORT_LEASE / 4).acquire().await;

@@ -6,12 +6,12 @@ use serde_json::json;
 
 use crate::commands::{Command, access};
 use crate::connect::Target;
-use crate::connect::arrival::stays_at_login;
 use crate::connect::cause::fix_for;
 use crate::connect::choice::Source;
 use crate::connect::code::{mistyped, redeemed};
+use crate::connect::current::Arrival;
 use crate::connect::known::{Known, Swarm, marked_id};
-use crate::connect::logins::{Choice, Logins, id, with_members};
+use crate::connect::logins::{Logins, id, with_members};
 use crate::connect::search::Guest;
 use crate::machine::{inherited, state};
 use crate::options::given::given;
@@ -36,7 +36,7 @@ Examples:
   roundtable login --use staging     make one of them the current one
 
 Commands use the current swarm, which has a * in the list, unless --swarm or --server names another one. A new login \
-becomes the current swarm, unless that is the one of your running node or your service. If the inviting machine is in \
+becomes the current swarm, unless that has a service, a running node or data here. If the inviting machine is in \
 another network, give the address that `invite` shows with the code: --server 192.168.1.7:7400.")]
 pub(crate) struct Login {
     /// A code, or a ticket in a file (@FILE) or on standard input (-)
@@ -73,27 +73,16 @@ fn not_saved(error: impl std::fmt::Display) -> Failure {
     Failure::other(format!("not saved: {}: {error}", state::directory().unwrap_or_default().display()))
 }
 
-/// Saves a login. Its swarm becomes the current one, unless this machine's node or service has that role.
+/// Saves a login. Its swarm becomes the current one, unless that has a service, a running node or data here.
 fn remember(ticket: &Ticket, target: &Target, output: Output) -> Result<(), Failure> {
-    let before = target.known();
-    let stays = stays_at_login(&before, &ticket.name);
-    let beside = stays.and_then(|swarm| Some((swarm.name.clone(), swarm.id?.to_string())));
-    let choice =
-        Choice { login: id(ticket), is_chosen: stays.is_none(), beside: beside.into_iter().collect() };
-    logins()?.make_current(ticket, &choice).map_err(not_saved)?;
+    target.known().pin();
+    logins()?.make_current(ticket).map_err(not_saved)?;
     let known = target.known();
     let ours = ticket.swarm.and_then(|id| known.with_id(id)).ok_or_else(|| not_saved("the login is gone"))?;
-    let stays = stays.filter(|swarm| swarm.id != ours.id);
-    known.save(stays.unwrap_or(ours), before.is_fixed() && stays.is_some()).map_err(not_saved)?;
+    let other = known.arrive(ours, Arrival::Request).map_err(not_saved)?;
     inherited::note_own_login(&ours.name, ours.id).map_err(not_saved)?;
-    let known = target.known();
-    let text = match known.in_use().filter(|swarm| swarm.id != ours.id && inherited::own_login().is_none()) {
-        Some(current) => format!(
-            "logged in to the swarm {}, but commands stay with the swarm {} of this machine's node\n{} switches",
-            ours.described(),
-            current.described(),
-            known.how_to_use(ours)
-        ),
+    let text = match other.filter(|_| inherited::own_login().is_none()) {
+        Some(advice) => format!("logged in, but {advice}"),
         None => format!("logged in: commands use the swarm {} from now on", ours.described()),
     };
     Ok(output.answer(|| text, || EventJson::LoggedIn { name: &ticket.name, swarm: id(ticket) }.json())?)
@@ -102,10 +91,9 @@ fn remember(ticket: &Ticket, target: &Target, output: Output) -> Result<(), Fail
 fn switch(text: &str, target: &Target, output: Output) -> Result<(), Failure> {
     let swarm = named(target.known().swarms, text, "swarm here")?;
     if let Some(login) = &swarm.login {
-        let choice = Choice { login: id(login), is_chosen: true, ..Choice::default() };
-        logins()?.make_current(login, &choice).map_err(not_saved)?;
+        logins()?.make_current(login).map_err(not_saved)?;
     }
-    target.known().save(&swarm, true).map_err(not_saved)?;
+    target.known().choose(&swarm).map_err(not_saved)?;
     inherited::note_own_login(&swarm.name, swarm.id).map_err(not_saved)?;
     note_variables(target);
     let id = swarm.id.map(|id| id.to_string()).unwrap_or_default();
@@ -121,9 +109,8 @@ fn forget(text: Option<&str>, target: &Target, output: Output) -> Result<(), Fai
     let swarm = text.map(|text| named(with_login, text, "login")).transpose()?;
     let login = swarm.as_ref().or(before.current()).and_then(|swarm| swarm.login.as_ref());
     logins()?.forget(login).map_err(not_saved)?;
-    let known = target.known();
-    if known.saved.is_some() && known.current().is_some_and(Swarm::is_gone) {
-        known.unsave().map_err(not_saved)?;
+    if let Some(swarm) = swarm.as_ref().or(before.current()) {
+        target.known().give_up(&swarm.name, swarm.id);
     }
     let now = target.known().current().map(|swarm| format!("; commands use the swarm {}", swarm.described()));
     Ok(output.answer(|| format!("logged out{}", now.unwrap_or_default()), || EventJson::LoggedOut.json())?)
@@ -136,9 +123,8 @@ fn named(mut swarms: Vec<Swarm>, text: &str, what: &str) -> Result<Swarm, Failur
     let has_id =
         |swarm: &Swarm| !text.is_empty() && swarm.id.is_some_and(|id| id.to_string().starts_with(digits));
     swarms.retain(|swarm| if is_name { swarm.name == text } else { has_id(swarm) });
-    // Older versions knew only logins here.
-    if swarms.iter().any(|swarm| swarm.login.is_some()) {
-        swarms.retain(|swarm| swarm.login.is_some());
+    if !swarms.iter().all(Swarm::is_gone) {
+        swarms.retain(|swarm| !swarm.is_gone());
     }
     let why = match &swarms[..] {
         [one] => return Ok(one.clone()),
@@ -166,13 +152,14 @@ fn list(known: &Known, output: Output) -> Result<(), Failure> {
     }
     let mut table = Table::new(&["", "SWARM", "ID", "ADDRESS", "HERE"]);
     let mut listed = Vec::new();
+    let current = known.current().or_else(|| known.meant(None, None).ok().flatten());
     for swarm in &known.swarms {
         let name = &swarm.name;
         let id = swarm.id.map(|id| id.to_string());
         let of_node = swarm.nodes.first().map(|node| &node.addresses);
         let addresses =
             swarm.login.as_ref().map(|login| &login.addresses).or(of_node).cloned().unwrap_or_default();
-        let is_current = known.in_use() == Some(swarm);
+        let is_current = current == Some(swarm);
         let ways = [
             (!swarm.nodes.is_empty(), "running"),
             (swarm.nodes.is_empty() && (swarm.login.is_none() || !swarm.directories.is_empty()), "stopped"),

@@ -6,6 +6,7 @@ mod lock_delay;
 pub(crate) mod maintenance;
 pub(crate) mod policy;
 pub(crate) mod recover;
+pub(crate) mod reinstate;
 pub(crate) mod restore;
 pub(crate) mod transfer;
 pub(crate) mod upgrade;

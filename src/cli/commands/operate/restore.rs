@@ -19,7 +19,7 @@ use crate::output::advice::followed_by;
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::bar;
 use crate::output::render::{Output, note};
-use roundtable_client::backup::BackupReader;
+use roundtable_client::backup::{BackupReader, Original, RestoreMode};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
 use roundtable_client::{Error, RestoreError, RestoreProgress, RestoreSummary};
@@ -36,6 +36,9 @@ keeps what clients have written meanwhile. --timeout applies to each step.")]
 pub(crate) struct Restore {
     /// A file that `backup` wrote
     file: PathBuf,
+    /// Replace the swarm that made the backup, although this one has its name and secret. Refused while that has a quorum
+    #[arg(long)]
+    take_over: bool,
     /// Make the backup's tickets valid again, even those that were revoked after it, and list them
     #[arg(long)]
     tickets: bool,
@@ -55,14 +58,21 @@ impl Command for Restore {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let file = self.open().await?;
         let session = connect(target).await?;
-        let restored = self.restore(file, &session.client).await?;
+        let restored = self
+            .restore(file, restore_mode(self.take_over, session.is_secret_given), &session.client)
+            .await?;
         Ok(output.answer(|| restored.text(output), || restored.json())?)
     }
 }
 
+/// How a restore treats a swarm with the name and the secret of the backup's original.
+pub(crate) fn restore_mode(takes_over: bool, is_secret_given: bool) -> RestoreMode {
+    if takes_over { RestoreMode::TakeOver } else { RestoreMode::Stranger { is_secret_given } }
+}
+
 impl Restore {
     pub(crate) fn new(file: PathBuf, tickets: bool) -> Self {
-        Self { file, tickets, locks: LockDelay::default() }
+        Self { file, take_over: false, tickets, locks: LockDelay::default() }
     }
 
     pub(crate) async fn open(&self) -> Result<File, Failure> {
@@ -78,13 +88,25 @@ impl Restore {
         Ok(id.await.map_err(RestoreError::from)?)
     }
 
+    /// The swarm that made the backup, unless the file is damaged. Reads only its beginning.
+    pub(crate) async fn original(&self) -> Result<Original, Failure> {
+        let mut file = self.open().await?;
+        let original = async { BackupReader::begin(&mut file).await?.claimed_original().await };
+        Ok(original.await.map_err(RestoreError::from)?)
+    }
+
     pub(crate) async fn verify(&self) -> Result<(), Failure> {
         let mut file = self.open().await?;
         let checksum = async { BackupReader::begin(&mut file).await?.verify(|_| {}).await };
         Ok(checksum.await.map(drop).map_err(RestoreError::from)?)
     }
 
-    pub(crate) async fn restore(&self, mut file: File, client: &Client) -> Result<Restored, Failure> {
+    pub(crate) async fn restore(
+        &self,
+        mut file: File,
+        mode: RestoreMode,
+        client: &Client,
+    ) -> Result<Restored, Failure> {
         let start = Instant::now();
         let length = file.metadata().await.map_or(0, |file| file.len());
         let bar = bar("{bar:40} {percent:>3}% {msg}");
@@ -99,7 +121,7 @@ impl Restore {
                 bar.set_message(format!("restoring: {}", counted(progress.keys, "key")));
             }
         };
-        let summary = client.restore(&mut file, progress).await?;
+        let summary = client.restore_as(&mut file, mode, progress).await?;
         bar.finish_and_clear();
         let took = start.elapsed();
         warn_if_stale(summary.stale, &summary.missing);
@@ -206,7 +228,8 @@ impl Restored {
 impl From<RestoreError> for Failure {
     fn from(error: RestoreError) -> Self {
         let code = match &error {
-            RestoreError::NotEmpty => Code::Conflict,
+            RestoreError::NotEmpty | RestoreError::OriginalServes => Code::Conflict,
+            RestoreError::SameNameAndSecret => Code::Usage,
             RestoreError::Store(error) => Self::from(error.clone()).code,
             RestoreError::Interrupted { error, .. } => match &**error {
                 RestoreError::Store(error) => Self::from(error.clone()).code,
@@ -218,6 +241,14 @@ impl From<RestoreError> for Failure {
             RestoreError::NotEmpty => format!(
                 "not restored: {error}. Create a new swarm with `up --restore FILE`, or bring keys back with \
                  `export --from` and `import`."
+            ),
+            RestoreError::SameNameAndSecret => format!(
+                "not restored: {error}.\nFor a drill, give the copy another name: `roundtable up --swarm NAME --restore FILE`. \
+                 If that swarm is lost, and this one is to get its clients, give --take-over."
+            ),
+            RestoreError::OriginalServes => format!(
+                "not restored: {error}.\nTo replace it, first stop its nodes. For a drill, run \
+                 `roundtable up --swarm NAME --restore FILE` with another name, and without --take-over."
             ),
             RestoreError::Interrupted { error: cause, .. } => {
                 let advice = if matches!(**cause, RestoreError::Store(Error::Split)) {

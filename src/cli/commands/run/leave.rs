@@ -55,11 +55,12 @@ impl Command for Leave {
         let client = &session.client;
         let node = chosen(&session, self.node.as_deref(), "leave").await?;
         let soon = client.with_deadline(ANSWER_LIMIT);
+        let swarm = soon.view().await.ok();
         // Two nodes settle a stop beside a leave by themselves, and on the last one the maintenance lock would count
         // as data that is lost.
         let has_many =
-            |view: SwarmView| view.holders().filter(|it| it.node != node && !it.draining).count() > 1;
-        let maintenance = if soon.view().await.is_ok_and(has_many) {
+            |view: &SwarmView| view.holders().filter(|it| it.node != node && !it.draining).count() > 1;
+        let maintenance = if swarm.as_ref().is_some_and(has_many) {
             MaintenanceLock::take_if_possible(client).await
         } else {
             MaintenanceLock::none()
@@ -117,6 +118,7 @@ impl Command for Leave {
         output.answer(|| format!("{} has left", name(node)), || EventJson::Left.json_about(node))?;
         if session.local_nodes().contains(&node) {
             super::service::note_restart(target, Some(End::Left));
+            swarm.inspect(|view| target.known().give_up(&view.name, Some(view.swarm)));
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Generated histories of one machine, run against the pure rules for swarms and ports.
 //!
-//! **Property.** A trial that has ended changes neither the swarm that commands use beside a service or a login, nor the
-//! ports that later nodes of its name get. So each history ends as it would without its trials.
+//! **Property.** No start of a node leads a command into another swarm than the current one, unless `--new` has set that
+//! swarm's data aside. And a trial that has ended changes no port that later nodes of its name get.
 //!
 //! **Property.** A node returns to the port that it has announced, if that is free. The exception is a lower port that a
 //! node of its own swarm had, and no longer keeps.
@@ -13,11 +13,10 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
-use super::{Asked, Known, Saved, Start, choose, id, machine, settled};
+use super::{Arrival, Asked, Known, Saved, choose, id, machine};
 use crate::commands::parsed;
 use crate::commands::run::up::Up;
 use crate::commands::run::up::plan::{MeantSwarm, Purpose};
-use crate::connect::arrival::stays_at_login;
 use crate::machine::ports::{KeptPorts, OtherNode};
 use roundtable_core::id::SwarmId;
 use roundtable_core::seeds::seeds;
@@ -69,8 +68,9 @@ impl Machine {
         known
     }
 
+    /// The swarm that a command reaches; `None`: it fails.
     fn swarm_of_commands(&self) -> Option<SwarmId> {
-        choose(&mut self.known(), Asked::default()).unwrap().id
+        choose(&mut self.known(), Asked::default()).ok()?.id
     }
 
     /// Gives a node its port, and returns that.
@@ -90,22 +90,23 @@ impl Machine {
         port
     }
 
-    fn add(&mut self, node: Node, start: Start, before: &Known) {
-        let swarm = id(node.number);
-        self.start(node);
+    fn arrive(&mut self, number: u8, arrival: Arrival) {
         let known = self.known();
-        if let Some((current, _)) = settled(&known, before.current(), known.with_id(swarm).unwrap(), start) {
-            self.saved = Some(known.to_save(current, false));
-        }
+        self.saved = known.choice_after(known.with_id(id(number)).unwrap(), arrival).or(self.saved.take());
+    }
+
+    fn add(&mut self, node: Node, arrival: Arrival) {
+        let number = node.number;
+        self.start(node);
+        self.arrive(number, arrival);
     }
 
     fn up(&mut self, up: &Up, number: u8) {
         let known = self.known();
         let meant = MeantSwarm::of(&known, None, Purpose::Node { up, state: Some(Path::new("")) }).unwrap();
-        self.saved = meant.to_protect(&known).map(|it| known.to_save(it, false)).or(self.saved.take());
-        if up.new {
-            self.nodes.retain(|it| it.runs);
-        }
+        let replaces = self.nodes.extract_if(.., |it| up.new && !it.runs).map(|it| id(it.number));
+        let replaces =
+            replaces.filter(|it| known.current().is_some_and(|current| current.id == Some(*it))).last();
         let continued = self.nodes.iter().rposition(|it| !it.runs && !up.in_memory && up.data_dir.is_none());
         let running = self.nodes.iter().find(|it| it.runs && it.saved.swarm_name == meant.swarm.name);
         let node = match (running, continued) {
@@ -115,7 +116,7 @@ impl Machine {
                 ..node(&meant.swarm.name, running.map_or(number, |it| it.number))
             },
         };
-        self.add(node, Start::Up, &known);
+        self.add(node, Arrival::Node { replaces });
     }
 
     fn stop_trials(&mut self) {
@@ -128,25 +129,29 @@ impl Machine {
         if !matches!(step, Step::Up(_) | Step::Leave) {
             self.stop_trials();
         }
-        let (before, service) = (self.known(), self.nodes.iter().position(|it| it.saved.is_service));
-        match (step, service) {
+        match (step, self.nodes.iter().position(|it| it.saved.is_service)) {
             (Step::Up(up), _) => self.up(up, number),
-            (Step::Leave, _) => self.nodes.retain(|it| it.saved.is_service || !it.runs),
+            (Step::Leave, _) => {
+                for left in
+                    self.nodes.extract_if(.., |it| it.runs && !it.saved.is_service).collect::<Vec<_>>()
+                {
+                    if self.known().has_lapsed(&left.saved.swarm_name, left.saved.swarm) {
+                        self.saved = None;
+                    }
+                }
+            }
             (Step::Reboot, Some(at)) => {
                 let service = self.nodes.remove(at);
-                self.add(service, Start::Aside, &before);
+                self.add(service, Arrival::Node { replaces: None });
             }
             (Step::Login(name), _) => {
-                let stays = stays_at_login(&before, name);
-                let kind = if stays.is_some() { "login" } else { "chosen-login" };
-                write!(self.logins, " {kind}={name}:{number}").unwrap();
-                let known = self.known();
-                self.saved = Some(known.to_save(stays.or(known.with_id(id(number))).unwrap(), false));
+                write!(self.logins, " login={name}:{number}").unwrap();
+                self.arrive(number, Arrival::Request);
             }
             (Step::Install(name), None) => {
                 let mut service = node(name, number);
                 service.saved.is_service = true;
-                self.add(service, Start::Install, &before);
+                self.add(service, Arrival::Request);
             }
             (Step::Stop | Step::Reboot | Step::Install(_), _) => {}
         }
@@ -159,22 +164,23 @@ fn node(name: &str, number: u8) -> Node {
 }
 
 #[test]
-fn a_trial_that_has_ended_leaves_no_trace() {
+fn a_trial_gets_no_command_of_the_current_swarm_and_leaves_no_trace() {
     let trials = TRIALS.map(|line| parsed::<Up>(line).unwrap());
     for seed in seeds(100) {
         let rng = &mut StdRng::seed_from_u64(seed);
-        let (mut tried, mut plain) = (Machine::default(), Machine::default());
+        let mut tried = Machine::default();
         for number in 1..=12 {
             let (name, up) = (*["default", "shop"].choose(rng).unwrap(), trials.choose(rng).unwrap());
             let others = [Step::Stop, Step::Leave, Step::Reboot, Step::Login(name), Step::Install(name)];
             let step = if rng.random_bool(0.4) { Step::Up(up) } else { *others.choose(rng).unwrap() };
+            let before = tried.saved.as_ref().and_then(|saved| saved.swarm);
             tried.take(step, number);
-            if !matches!(step, Step::Up(_)) {
-                plain.take(step, number);
-            }
-            let has_ended = tried.nodes.iter().all(|it| it.saved.is_service || !it.runs);
-            if plain.known().current().is_some_and(|it| has_ended || it.service.is_some()) {
-                assert_eq!(tried.swarm_of_commands(), plain.swarm_of_commands(), "seed {seed}: {tried:#?}");
+            if before.is_some() && matches!(step, Step::Stop | Step::Reboot | Step::Up(Up { new: false, .. }))
+            {
+                assert!(
+                    tried.swarm_of_commands().is_none_or(|it| Some(it) == before),
+                    "seed {seed}: {tried:#?}"
+                );
             }
         }
         tried.stop_trials();

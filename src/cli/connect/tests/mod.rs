@@ -4,10 +4,10 @@
 
 mod histories;
 
-use super::arrival::{Start, settled};
 use super::choice::{Asked, Source, choose};
+use super::current::Arrival;
 use super::known::Known;
-use super::logins::{self, Logins};
+use super::logins::Logins;
 use super::saved::Saved;
 use crate::machine::service::{End, Record};
 use roundtable_core::access::Secret;
@@ -32,7 +32,7 @@ fn ticket(swarm: &str) -> Ticket {
 fn machine(words: &str) -> Known {
     let (mut nodes, mut directories, mut services) = (Vec::new(), Vec::new(), Vec::new());
     let (mut logins, mut saved) = (Logins::default(), None);
-    let mut started = None;
+    let mut apart = None;
     for (index, (kind, swarm)) in (0..).zip(words.split_whitespace().map(|it| it.split_once('=').unwrap())) {
         let ticket = ticket(swarm);
         let (name, swarm) = (ticket.name.clone(), ticket.swarm);
@@ -48,36 +48,35 @@ fn machine(words: &str) -> Known {
                 is_invited: kind == "joined-node",
                 is_transient: kind == "app",
                 has_data_on_disk: false,
-                started_in: None,
                 client_ports: Vec::new(),
                 reached: std::collections::BTreeMap::new(),
             }),
             "data" | "joined-data" => {
                 let joined = Vec::from_iter((kind == "joined-data").then(|| Hidden(String::new())));
-                let node = KeptNode { swarm, swarm_name: name, joined, ..KeptNode::default() };
+                let node = KeptNode {
+                    swarm,
+                    swarm_name: name,
+                    joined,
+                    secret: ticket.secret,
+                    ..KeptNode::default()
+                };
                 directories.push((index.to_string().into(), node));
             }
-            "service" | "left-service" => {
+            "service" | "left-service" | "memory-service" => {
                 let end = (kind == "left-service").then_some(End::Left);
-                services.push(Record { name, swarm, secret, end, ..Record::default() });
+                let directory = (kind != "memory-service").then(|| "data".into());
+                services.push(Record { directory, name, swarm, secret, end, ..Record::default() });
             }
-            "login" | "chosen-login" => {
-                logins.choice.is_chosen = kind == "chosen-login";
-                logins.others.extend(logins.current.replace(ticket));
-            }
-            "started" => started = swarm,
+            "login" => logins.others.extend(logins.current.replace(ticket)),
             "older-login" => logins.others.push(ticket),
-            "beside" => drop(logins.choice.beside.insert(name, logins::id(&ticket))),
+            "older-choice" => logins.older_choice = Some(Saved { name, swarm, is_fixed: false }),
+            "apart" => apart = Some("test".into()),
             "saved" | "fixed" => saved = Some(Saved { name, swarm, is_fixed: kind == "fixed" }),
             "saved-name" => saved = Some(Saved { name, swarm: None, is_fixed: false }),
             _ => panic!("{kind}"),
         }
     }
-    let mut known = Known::of(nodes, directories, services, &logins, saved);
-    for swarm in &mut known.swarms {
-        swarm.is_of_this_session = swarm.id == started;
-    }
-    known
+    Known::of(nodes, directories, services, &logins, saved, apart)
 }
 
 /// `--` begins an option, `$` a variable, and `^` what the parent has passed on.
@@ -131,46 +130,53 @@ const SITUATIONS: &[(&str, &str, &str)] = &[
     ("node=shop:1", "", "shop:1 node"),
     ("data=shop:1", "", "shop:1 down"),
     ("service=shop:1", "", "shop:1 down"),
+    ("left-service=shop:1", "", "shop:1 down"),
     ("login=shop:1", "", "shop:1 login"),
     ("older-login=shop:1", "", "shop:1 login"),
     ("node=shop:1", "--swarm=default", "default down"),
-    ("node=shop:1 app=demo:2", "", "shop:1 node"),
-    // Of several, the saved one, else `default`.
+    // Without a current swarm, the only one that runs.
+    ("node=default:1 node=staging:2", "", "exit 2"),
+    ("node=default:1 app=default:2", "", "exit 2"),
+    ("data=shop:1 data=staging:2", "", "exit 6"),
+    // The current swarm stays, whether it runs or not.
     (TWO, "", "default:1 node"),
-    ("data=default:1 node=staging:2", "", "default:1 down"),
-    ("left-service=default:1 node=staging:2", "", "default:1 down"),
-    ("node=shop:1 node=staging:2", "", "exit 6"),
-    ("data=shop:1 node=staging:2", "", "exit 6"),
-    ("node=default:1 node=staging:2 fixed=staging:2", "", "staging:2 node"),
-    ("node=default:1 saved-name=staging:2", "", "staging down"),
-    ("node=default:1 node=staging:3 saved-name=staging:2", "", "staging:3 node"),
-    // A node that is down gives way only to its own swarm.
-    ("node=default:1 saved=default:2", "", "default:2 down"),
-    ("node=default:1 saved=default:2", "--swarm=default", "default:2 down"),
-    ("node=default:1 data=default:2 login=default:2 saved=default:2", "", "default:2 login"),
+    ("data=shop:1 node=staging:2", "", "shop:1 down"),
+    ("data=shop:1 node=shop:1 app=demo:2", "", "shop:1 node"),
+    ("saved=shop:1 data=staging:2 node=staging:2", "", "shop:1 down"),
+    ("data=default:2 login=default:2 saved=default:2", "", "default:2 login"),
     ("node=default:1 login=default:1", "", "default:1 node"),
-    ("service=default:1 node=default:2", "", "default:1 down"),
-    ("joined-data=default:1 app=default:2", "", "default:1 down"),
-    // A plain node beside a login stands in for it, until the user chooses.
-    ("node=default:1 login=shop:2 saved=shop:2", "", "default:1 node"),
-    ("node=default:1 login=default:2 saved=default:2", "--swarm=default", "default:1 node"),
-    ("node=default:1 login=shop:2 saved=shop:2", "--swarm=shop", "shop:2 login"),
-    ("node=default:1 login=shop:2 fixed=shop:2", "", "shop:2 login"),
     ("data=default:1 login=shop:2 saved=shop:2", "", "shop:2 login"),
-    // Beside a named service, it gets only the commands of the session that has started it.
-    ("node=default:1 service=shop:2 saved=shop:2", "", "shop:2 down"),
-    ("node=default:1 started=default:1 service=shop:2 saved=shop:2", "", "default:1 node"),
-    ("node=default:1 node=default:3 started=default:3 service=shop:2 saved=shop:2", "", "default:3 node"),
-    ("node=default:1 started=default:1 service=shop:2 saved=shop:2", "$swarm=shop", "shop:2 down"),
-    ("node=default:1 started=default:1 service=shop:2 fixed=shop:2", "", "shop:2 down"),
-    ("node=default:1 started=default:1 service=default:2 saved=default:2", "", "default:2 down"),
+    ("node=staging:3 saved-name=staging:2", "", "staging:3 node"),
+    ("memory-service=shop:1 node=shop:2 saved-name=shop:1", "", "shop:1 down"),
+    // Next to another swarm `default`, a command may mean either.
+    ("data=default:1 node=default:2", "", "exit 2"),
+    ("data=default:1 app=default:2", "", "exit 2"),
+    ("data=default:1 node=default:1 node=default:2", "", "exit 2"),
+    ("data=default:1 node=default:2", "$swarm=default", "exit 2"),
+    ("saved=default:1 node=default:2 data=default:2", "", "exit 2"),
+    ("node=default:1 login=shop:2 saved=shop:2", "", "exit 2"),
+    ("node=default:1 service=shop:2 saved=shop:2", "", "exit 2"),
+    ("node=default:1 service=default:2", "", "exit 2"),
+    // The user has said which one.
+    ("node=default:1 login=shop:2 fixed=shop:2", "", "shop:2 login"),
+    ("node=default:1 data=default:2 fixed=default:2", "", "default:2 down"),
+    ("node=default:1 login=shop:2 saved=shop:2", "--swarm=shop", "shop:2 login"),
+    ("node=default:1 login=shop:2 saved=shop:2", "--swarm=default", "default:1 node"),
+    ("data=default:1 node=default:2", "$secret=default:1", "default:1 down"),
+    ("data=default:1 node=default:2", "$secret=default:2", "default:2 node"),
+    ("data=default:1 node=default:2", "$secret=default:3", "exit 2"),
+    // A separate runtime directory has none of the account's swarms.
+    ("apart=default:0 data=default:1 login=shop:2 node=default:3", "", "default:3 node"),
+    ("apart=default:0 data=default:1 node=default:3", "--swarm=default", "default:3 node"),
+    ("apart=default:0 login=shop:2 older-choice=shop:2", "", "default down"),
+    ("apart=default:0 login=shop:2", "--swarm=shop", "shop:2 login"),
     // A name or an id.
     (TWO, "--swarm=staging", "staging:2 node"),
     (TWO, "$swarm=staging", "staging:2 node"),
     (TWO, "--swarm=20000000", "staging:2 node"),
     (TWO, "--swarm=id:20000000", "staging:2 node"),
     (TWO, "--swarm=2", "2 down"),
-    ("login=default:1 chosen-login=staging:2", "--swarm=default", "default:1 login"),
+    ("login=default:1 login=staging:2", "--swarm=default", "default:1 login"),
     ("node=default:1 node=staging:2 fixed=staging:2", "$swarm=default", "default:1 node"),
     ("node=default:1 node=default:2 saved=default:2", "--swarm=10000000", "default:1 node"),
     ("older-login=shop:1 older-login=shop:2", "--swarm=shop", "exit 6"),
@@ -204,19 +210,11 @@ const SITUATIONS: &[(&str, &str, &str)] = &[
     (TWO, "^here=staging:2 --swarm=default", "default:1 node"),
     (TWO, "^here=staging:2 $ticket=shop:3", "shop:3 server"),
     (TWO, "^here=staging:2 --address=9", "default server"),
-    // What older versions and Rust applications leave, without a saved choice.
-    ("node=default:1 joined-node=default:2", "", "default:2 node"),
-    ("node=default:1 node=default:2", "", "exit 2"),
-    ("node=default:1 app=default:2", "", "default:1 node"),
-    ("data=default:1 app=default:2", "", "default:2 node"),
-    ("data=default:1 chosen-login=shop:2", "", "shop:2 login"),
-    ("node=default:1 chosen-login=shop:2", "", "default:1 node"),
-    ("app=default:1 login=shop:2", "", "shop:2 login"),
-    ("data=default:1 login=default:2", "", "default:1 down"),
-    ("data=default:1 login=default:1 login=default:2", "", "default:1 login"),
-    ("beside=default:1 login=default:2", "", "default:1 down"),
-    ("beside=default:1 login=default:1 data=default:2", "", "exit 6"),
-    ("older-login=default:1 older-login=shop:2", "", "exit 6"),
+    // What earlier versions have stored.
+    ("data=default:1 login=shop:2 older-choice=shop:2", "", "shop:2 login"),
+    ("older-choice=default:1 login=default:2", "", "default:1 down"),
+    ("data=default:1 login=shop:2 saved-name=default:1", "", "default:1 down"),
+    ("data=default:1 login=default:2", "", "exit 6"),
     ("left-service=default:1 login=default:2", "", "default:2 login"),
 ];
 
@@ -238,7 +236,7 @@ fn a_saved_choice_holds_whatever_else_is_known_or_runs() {
         "service=default:2",
         "app=default:3",
         "node=staging:4",
-        "chosen-login=default:5",
+        "login=default:5",
     ];
     for chosen in 0..1 << words.len() {
         let known = (0..).zip(words).filter(|(bit, _)| chosen >> bit & 1 == 1).map(|(_, word)| word);
@@ -251,46 +249,44 @@ fn a_saved_choice_holds_whatever_else_is_known_or_runs() {
 }
 
 #[test]
-fn only_a_plain_node_takes_the_commands_from_another_swarm() {
-    for (before, node, start, current) in [
-        ("", "node=default:9", Start::Up, None),
-        ("node=default:1", "node=staging:9", Start::Up, Some(1)),
-        ("data=shop:1", "node=staging:9", Start::Up, Some(1)),
-        ("data=shop:1", "node=default:9", Start::Up, Some(9)),
-        ("chosen-login=default:1", "node=default:9", Start::Up, Some(1)),
-        ("chosen-login=default:1", "joined-node=default:9", Start::Up, Some(9)),
-        ("chosen-login=default:1", "node=default:9", Start::Aside, Some(1)),
-        ("login=default:1 saved=default:1", "node=default:9", Start::Install, Some(9)),
-        ("login=default:1 fixed=default:1", "node=default:9", Start::Up, Some(1)),
-        ("node=default:1", "joined-node=default:9", Start::Up, Some(9)),
-        ("joined-node=default:1", "node=default:9", Start::Up, Some(1)),
-        ("service=default:1", "joined-node=default:9", Start::Up, Some(1)),
-        ("service=shop:1", "node=default:9", Start::Up, Some(1)),
-        ("data=default:1", "service=shop:9", Start::Install, Some(9)),
-        ("joined-data=default:1", "service=shop:9", Start::Install, Some(1)),
-        ("fixed=staging:1", "node=staging:9", Start::Up, Some(9)),
+fn the_current_swarm_changes_only_on_request() {
+    let node = Arrival::Node { replaces: None };
+    for (known, arrival, current) in [
+        ("node=default:9", node, None),
+        ("node=default:9 data=default:9", node, Some(9)),
+        ("saved=shop:1 node=default:9 data=default:9", node, Some(1)),
+        ("saved=default:1 login=default:1 joined-node=default:9 data=default:9", node, Some(1)),
+        ("saved=default:1 node=default:9 data=default:9", Arrival::Node { replaces: Some(id(1)) }, Some(9)),
+        ("saved=shop:2 node=default:9 data=default:9", Arrival::Node { replaces: Some(id(1)) }, Some(2)),
+        ("saved-name=default:9 node=default:9 data=default:9", node, Some(9)),
+        ("login=shop:9", Arrival::Request, Some(9)),
+        ("fixed=default:1 login=default:1 login=shop:9", Arrival::Request, Some(9)),
+        ("saved=default:1 data=default:1 login=shop:9", Arrival::Request, Some(1)),
+        ("saved=default:1 node=default:1 service=shop:9", Arrival::Request, Some(1)),
+        ("saved=staging:1 service=staging:1 service=default:9", Arrival::Request, Some(1)),
     ] {
-        let known = machine(&format!("{before} {node}"));
-        let settled = settled(&known, machine(before).current(), known.with_id(id(9)).unwrap(), start);
-        assert_eq!(settled.and_then(|(swarm, _)| swarm.id), current.map(id), "{before} {node}");
+        let machine = machine(known);
+        let choice = machine.choice_after(machine.with_id(id(9)).unwrap(), arrival);
+        assert_eq!(choice.map(|saved| saved.swarm), current.map(|number| Some(id(number))), "{known}");
     }
+    let machine = machine("memory-service=shop:9");
+    assert_eq!(
+        machine.choice_after(&machine.swarms[0], node).unwrap().swarm,
+        None,
+        "it is saved as the service"
+    );
 }
 
 #[test]
-fn a_command_beside_a_plain_node_says_which_swarm_it_uses() {
-    for (known, words, has_note) in [
-        ("node=default:1 login=shop:2 saved=shop:2", "", true),
-        ("node=default:1 login=shop:2 fixed=shop:2", "", true),
-        ("node=default:1 service=shop:2 saved=shop:2", "", true),
-        ("node=default:1 service=shop:2 saved=shop:2", "--swarm=shop", false),
-        ("data=default:1 login=shop:2 fixed=shop:2", "", false),
-        ("node=default:1 service=default:1 login=shop:2 fixed=shop:2", "", false),
-        (TWO, "", false),
+fn the_choice_lapses_only_with_the_last_part_of_its_swarm() {
+    for (known, lapses) in [
+        ("saved=shop:1", true),
+        ("saved=shop:1 left-service=shop:1 data=shop:2", true),
+        ("saved=shop:1 data=shop:1", false),
+        ("saved=shop:1 login=shop:1", false),
+        ("saved=shop:1 service=shop:1", false),
+        ("saved=shop:2", false),
     ] {
-        assert_eq!(
-            choose(&mut machine(known), asked(words)).unwrap().note.is_some(),
-            has_note,
-            "{known} {words}"
-        );
+        assert_eq!(machine(known).has_lapsed("shop", Some(id(1))), lapses, "{known}");
     }
 }

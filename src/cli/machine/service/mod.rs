@@ -58,6 +58,8 @@ pub(crate) struct Record {
     pub(crate) name: String,
     /// `None`: the node has never been in a swarm, so it may still create one.
     pub(crate) swarm: Option<SwarmId>,
+    /// It was installed with `--new`, so it may create that swarm alone, and next to other data of its name.
+    pub(crate) is_new: bool,
     pub(crate) secret: Option<Hidden<String>>,
     pub(crate) reach: Reach,
     /// The id of the machine that runs the service. Several machines may share a home directory.

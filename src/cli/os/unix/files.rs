@@ -4,7 +4,7 @@ use std::fs::{self, File, Permissions};
 use std::io;
 pub(crate) use std::os::fd::AsFd as AsOpenFile;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _, fchown};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use rustix::fs::{Access, FileType, Mode, OFlags, XattrFlags};
 
@@ -88,12 +88,6 @@ pub(crate) fn is_private(path: &Path) -> bool {
     path.metadata().is_ok_and(|it| it.mode() & 0o777 == PRIVATE)
 }
 
-/// The id of the user who owns a file.
-#[expect(clippy::unnecessary_wraps, reason = "Windows has no such ids")]
-pub(crate) fn owner(file: &fs::Metadata) -> Option<u32> {
-    Some(file.uid())
-}
-
 pub(crate) fn may_write(directory: &Path) -> bool {
     rustix::fs::access(directory, Access::WRITE_OK).is_ok()
 }
@@ -140,15 +134,6 @@ pub(crate) fn rename_locked_dir(from: &Path, to: &Path, lock: Option<File>) -> i
     let renamed = fs::rename(from, to);
     drop(lock);
     renamed
-}
-
-/// Makes a link to a directory, for [`linked`]. Fails if `link` exists.
-pub(crate) fn link(directory: &Path, link: &Path) -> io::Result<()> {
-    std::os::unix::fs::symlink(directory, link)
-}
-
-pub(crate) fn linked(link: &Path) -> Option<PathBuf> {
-    fs::read_link(link).ok()
 }
 
 /// The bytes that this user may still write in a directory.

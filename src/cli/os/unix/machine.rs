@@ -3,11 +3,10 @@
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use rustix::process::{Resource, geteuid, getrlimit};
+use rustix::process::{Resource, getrlimit};
 
 use super::procfs;
 
@@ -19,27 +18,6 @@ const SEND_LIMIT: Duration = Duration::from_secs(1);
 /// Runs the whole program. Here the first thread has enough stack for that.
 pub(crate) fn with_stack<T: Send>(program: impl FnOnce() -> T + Send) -> T {
     program()
-}
-
-/// The id of this user; root has 0.
-#[expect(clippy::unnecessary_wraps, reason = "Windows has no such ids")]
-pub(crate) fn user() -> Option<u32> {
-    Some(geteuid().as_raw())
-}
-
-/// `$XDG_STATE_HOME/roundtable`, otherwise `~/.local/state/roundtable`, whoever owns it.
-pub(crate) fn state_directory() -> Option<PathBuf> {
-    let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    let state = absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")))?;
-    Some(state.join("roundtable"))
-}
-
-/// The state directory below root's own home.
-#[expect(clippy::unnecessary_wraps, reason = "Windows has no root")]
-pub(crate) fn state_directory_of_root() -> Option<PathBuf> {
-    let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
-    let home = users.lines().find_map(|line| line.strip_prefix("root:")?.split(':').nth(4));
-    Some(Path::new(home.unwrap_or("/root")).join(".local/state/roundtable"))
 }
 
 pub(crate) fn host_name() -> Option<String> {

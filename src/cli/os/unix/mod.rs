@@ -6,7 +6,6 @@ mod ctrl_c;
 mod files;
 mod machine;
 mod procfs;
-pub(crate) mod session;
 mod signals;
 pub(crate) mod words;
 

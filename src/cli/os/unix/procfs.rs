@@ -9,7 +9,6 @@ use rustix::process::Pid;
 
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
-use roundtable_net::rendezvous::UnixSession;
 
 /// The last list of all processes, and when it was begun.
 static LISTED: Mutex<Option<(Timestamp, Arc<[Process]>)>> = Mutex::new(None);
@@ -56,7 +55,6 @@ struct Stat<'a> {
     state: &'a str,
     parent: &'a str,
     group: &'a str,
-    session: &'a str,
     threads: &'a str,
     started: &'a str,
 }
@@ -65,12 +63,8 @@ impl<'a> Stat<'a> {
     /// Splits `ID (NAME) STATE PARENT GROUP SESSION ...`. The name may contain anything.
     fn split(text: &'a str) -> Option<Self> {
         let fields: Vec<_> = text.rsplit_once(") ")?.1.split(' ').collect();
-        let &[state, parent, group, session, .., threads, _, started] = fields.first_chunk::<20>()?;
-        Some(Self { id: text.split_once(' ')?.0, state, parent, group, session, threads, started })
-    }
-
-    fn session(&self) -> Option<UnixSession> {
-        Some(UnixSession { id: self.session.parse().ok()?, seen_at: self.started.parse().ok()? })
+        let &[state, parent, group, .., threads, _, started] = fields.first_chunk::<20>()?;
+        Some(Self { id: text.split_once(' ')?.0, state, parent, group, threads, started })
     }
 }
 
@@ -99,11 +93,6 @@ pub(crate) fn processes() -> Arc<[Process]> {
     Arc::clone(all)
 }
 
-/// The session of a process, as seen at the start of that process. `process` is an id, or `self`.
-pub(super) fn session_of(process: impl Display) -> Option<UnixSession> {
-    Stat::split(&read_stat(process)?)?.session()
-}
-
 /// The link to a file that a process has open.
 pub(crate) fn open_file(process: Pid, descriptor: u8) -> PathBuf {
     format!("/proc/{process}/fd/{descriptor}").into()
@@ -117,12 +106,4 @@ pub(crate) fn own_program() -> Option<PathBuf> {
 /// The host's name, with a line end.
 pub(super) fn host_name() -> Option<String> {
     fs::read_to_string("/proc/sys/kernel/hostname").ok()
-}
-
-#[cfg(test)]
-#[test]
-fn the_first_process_of_a_container_has_a_session() {
-    let text = format!("1 (a) b) S 0 0 0{} 77", " 1".repeat(15));
-    assert_eq!(Stat::split(&text).unwrap().session(), Some(UnixSession { id: 0, seen_at: 77 }));
-    assert_eq!(Process::parse(&text), None);
 }

@@ -103,11 +103,6 @@ pub(crate) fn is_private(path: &Path) -> bool {
     roundtable_core::os::keeps_private(path)
 }
 
-/// Users have no numbers here.
-pub(crate) fn owner(_: &fs::Metadata) -> Option<u32> {
-    None
-}
-
 pub(crate) fn may_write(directory: &Path) -> bool {
     tempfile::tempfile_in(directory).is_ok()
 }
@@ -136,19 +131,6 @@ pub(crate) fn sync_name(path: &Path) -> io::Result<()> {
 pub(crate) fn rename_locked_dir(from: &Path, to: &Path, lock: Option<File>) -> io::Result<()> {
     drop(lock);
     rename(from, to)
-}
-
-/// Makes a link to a directory, for [`linked`]: a file with its path, because a symbolic link takes a privilege. Fails if
-/// `link` exists.
-pub(crate) fn link(directory: &Path, link: &Path) -> io::Result<()> {
-    let path = directory.to_str().ok_or(io::ErrorKind::InvalidFilename)?;
-    // Advice shows the path as users type it.
-    let plain = path.strip_prefix(r"\\?\").filter(|rest| Path::new(rest).is_absolute());
-    File::create_new(link)?.write_all(plain.unwrap_or(path).as_bytes())
-}
-
-pub(crate) fn linked(link: &Path) -> Option<PathBuf> {
-    Some(fs::read_to_string(link).ok()?.into())
 }
 
 /// The bytes that this user may still write in a directory.

@@ -2,7 +2,6 @@
 
 use std::ffi::OsStr;
 use std::io;
-use std::path::PathBuf;
 use std::process::Command;
 
 /// The variable with the user's name.
@@ -17,21 +16,6 @@ pub(crate) fn with_stack<T: Send>(program: impl FnOnce() -> T + Send) -> T {
         let ended = thread.expect("a new process can start a thread").join();
         ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     })
-}
-
-/// Users have no numbers here, and none is root.
-pub(crate) fn user() -> Option<u32> {
-    None
-}
-
-/// `%LOCALAPPDATA%\roundtable`, which is below the user's profile.
-pub(crate) fn state_directory() -> Option<PathBuf> {
-    let given = std::env::var_os("LOCALAPPDATA").map(PathBuf::from).filter(|path| path.is_absolute());
-    Some(given.or_else(|| Some(std::env::home_dir()?.join(r"AppData\Local")))?.join("roundtable"))
-}
-
-pub(crate) fn state_directory_of_root() -> Option<PathBuf> {
-    None
 }
 
 /// In small letters, as hosts usually have it.
@@ -67,17 +51,4 @@ pub(crate) fn browser() -> Option<Command> {
 /// Windows has no systemd to tell.
 pub(crate) fn notify(_name: &OsStr, _message: &str) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
-}
-
-/// Sessions matter only beside a service, so none is known here.
-pub(crate) mod session {
-    use roundtable_net::rendezvous::UnixSession;
-
-    pub(crate) fn own() -> Option<UnixSession> {
-        None
-    }
-
-    pub(crate) fn is_own(_: UnixSession) -> bool {
-        false
-    }
 }

@@ -115,6 +115,14 @@ fn if_unsupported(synced: io::Result<()>, plain: impl FnOnce() -> io::Result<()>
     }
 }
 
+/// Whether an open file is no longer the one at `path`. Another error than a missing file is no evidence of that.
+pub fn is_displaced(file: &File, path: &Path) -> bool {
+    match (rustix::fs::fstat(file), rustix::fs::stat(path)) {
+        (Ok(open), Ok(named)) => (open.st_dev, open.st_ino) != (named.st_dev, named.st_ino),
+        (_, named) => matches!(named, Err(Errno::NOENT | Errno::NOTDIR)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

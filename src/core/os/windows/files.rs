@@ -147,6 +147,11 @@ pub fn remove_locked_dir(path: &Path, lock: File) -> io::Result<()> {
 /// Advises the system that the synced contents of a file are not read soon. Windows takes no such advice.
 pub fn evict(_file: &File) {}
 
+/// Whether an open file is no longer at `path`. Another error than a missing file is no evidence of that.
+pub fn is_displaced(_file: &File, path: &Path) -> bool {
+    matches!(path.try_exists(), Ok(false))
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc::sync_channel;

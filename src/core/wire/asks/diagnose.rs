@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Ask, MAX_SHOWN_MEMBERS, Member};
 use crate::codec::at_most;
 use crate::id::{NodeId, SwarmId};
+use crate::level::Level;
 use crate::time::Timestamp;
 use crate::wire::Refusal;
 
@@ -22,6 +23,20 @@ impl Ask for Diagnose {
 
     fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<Diagnosis, Refusal> {
         Ok(member.diagnose(now))
+    }
+}
+
+/// Let a node that has given way to a twin serve again. It responds whether it had given way.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reinstate;
+
+impl Ask for Reinstate {
+    type Answer = bool;
+    const CHANGES: bool = true;
+    const LEVEL: Level = Level::SEVEN;
+
+    fn answer(self, member: &mut impl Member, _: Timestamp) -> Result<bool, Refusal> {
+        Ok(member.reinstate())
     }
 }
 

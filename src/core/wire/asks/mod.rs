@@ -9,6 +9,7 @@ mod diagnose;
 mod grow;
 mod labels;
 mod leave;
+mod lineage;
 mod load;
 mod members;
 mod metrics;
@@ -33,6 +34,7 @@ pub use block_count::{BlockCount, CopyGroup, DatasetTally, MAX_COPY_GROUPS, Peer
 pub use copies::ReplicaCopies;
 pub use diagnose::{Diagnosis, MAX_RIVALS, Rival, RivalKind};
 pub use labels::{LabelError, Labels, MAX_LABELS_BYTES};
+pub use lineage::{Descent, Lineage, MAX_ANCESTORS};
 pub use load::NodeLoad;
 pub use members::{MAX_PROFILES, MemberInfo, MemberList, Presence, Profile};
 pub use metrics::{
@@ -141,6 +143,11 @@ pub trait Member {
     /// What the node knows to be wrong.
     fn diagnose(&self, _now: Timestamp) -> Diagnosis {
         Diagnosis::default()
+    }
+
+    /// Forgets that the node has given way to a twin. Returns whether it had.
+    fn reinstate(&mut self) -> bool {
+        false
     }
 
     /// What the node has seen of other members.
@@ -360,4 +367,10 @@ requests! {
     load::GetLoad,
     /// Which other members have copies of the node's blocks.
     block_count::CountBlocks,
+    /// The swarms that the node's swarm continues.
+    lineage::GetLineage,
+    /// Add to those swarms.
+    lineage::AddLineage,
+    /// Serve again, although the node has given way to a twin.
+    diagnose::Reinstate,
 }

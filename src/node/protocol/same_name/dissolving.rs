@@ -67,7 +67,7 @@ impl Core {
     fn swarm_to_give_way_to(&self) -> Option<SwarmId> {
         let ours = self.swarm_id().filter(|_| self.empty)?;
         let (theirs, their_empty) = self.other_swarm().filter(|(theirs, _)| !self.may_be_copy(*theirs))?;
-        let may_follow = |peer| self.config.seeds.allowed_from(peer, theirs) < Timestamp::NEVER;
+        let may_follow = |peer| self.config.seeds.may_dissolve_into(peer, theirs);
         ((!their_empty || ours > theirs) && self.linked_members(theirs).into_iter().any(may_follow))
             .then_some(theirs)
     }

@@ -6,16 +6,16 @@
 //!
 //! **Guarantee.** A member leaves its swarm for another only if its swarm was empty and has *dissolved*, or if all other
 //! members have left for good. Otherwise the node stays, and reports a *rival*. If the rival *prevails*, the node is
-//! unready, and the operator decides.
+//! unready, and the operator decides. A node that is certainly the wrong one also refuses writes and locks: see `rivals`.
 //!
 //! | a node meets | who prevails | members | clients | rules |
 //! |---|---|---|---|---|
-//! | several swarms, and has none itself | the swarm that the user has named, then one that is not cut off, then one with data, then the smallest id | the node joins that swarm | a new client takes the first swarm that answers | `search`, `seeds` |
+//! | several swarms, and has none itself | only the swarm of its ticket, if it has one; else the swarm that the user has named, then one that is not cut off, then one with data, then the smallest id | the node joins that swarm | a new client takes the first swarm that answers and that its ticket allows | `search`, `seeds` |
 //! | a *second swarm*, and one of the two is empty | the swarm with data; if both are empty, the smaller id | the empty swarm dissolves, and its members join the other swarm. No node dissolves its swarm into the swarm's own copy, or into a swarm that its `seeds` rule out | follow the members | `dissolving`, `crate::dissolve` |
 //! | a second swarm, and both have data | the swarm with more members with data, then the older swarm | stay | stay. If both swarms are in memory, a client that reaches only the other swarm follows it | `second_swarms` |
 //! | a *copy*: a swarm that was restored from a backup of the node's own, the *original* | as for a second swarm. But an original that is cut off reports no members, so the copy stays ready even if it doesn't prevail | stay, also those without data | stay while a member of the original answers. A client that has dialled them all in vain follows the copy | `copies` |
 //! | a swarm with a newer secret, which refuses the node | that swarm, unless the node's own swarm is not cut off and doesn't know the node that refuses | stay. A node without a swarm creates none | stay | `rivals` |
-//! | a *twin*: a second process with the node's id | the process that a third node has linked with first; without a third node, the older process | stay | stay | `crate::twins` |
+//! | a *twin*: a second process with the node's id | the process that a third node has linked with first; without a third node, the older process; never a process that has given way before | the other process saves that it has given way, and links with no member | stay | `crate::twins` |
 //!
 //! A node's swarm is *cut off* if the node misses at least half of the members with data, and at least a quarter of the
 //! partitions have no leader.
@@ -44,6 +44,7 @@ use rivals::Rivals;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
+use roundtable_core::wire::Rival;
 
 /// The most swarms to remember, for dissolved and for reported ones each.
 const MAX_SWARMS: usize = 64;
@@ -65,6 +66,8 @@ pub(super) struct SameName {
     /// Whether each linked swarm is a copy of this one.
     relations: VecMap<SwarmId, Relation>,
     rivals: Rivals,
+    /// The twin to which this node has given way.
+    given_way_to: Option<Rival>,
 }
 
 impl SameName {
@@ -77,6 +80,7 @@ impl SameName {
             reported_apart: BTreeSet::new(),
             relations: VecMap::new(),
             rivals: Rivals::default(),
+            given_way_to: None,
         }
     }
 
@@ -105,6 +109,7 @@ impl SameName {
 impl Core {
     /// The checks that repeat with each round of hellos.
     pub(super) fn look_at_other_swarms(&mut self, now: Timestamp) {
+        self.ask_for_descents();
         self.look_for_copies(now);
         self.tell_second_swarms(now);
         self.look_for_seals(now);

@@ -4,15 +4,18 @@
 //! second swarm or a copy.
 //!
 //! Evidence expires unless it is repeated, so a warning ends soon after its cause.
+//!
+//! **A node that knows it is the wrong one refuses writes and locks.** For a second swarm, that lasts as long as the
+//! evidence. A twin that has given way has an outdated copy of a disk, so it refuses until an operator reinstates it.
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
 use crate::protocol::{Core, Creation, HELLO_INTERVAL, NodeEvent, Output, Stage};
-use roundtable_client::report::rivals::warning;
+use roundtable_client::report::rivals::{refusal, warning};
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{MAX_RIVALS, Member as _, Rival, RivalKind};
+use roundtable_core::wire::{MAX_RIVALS, Member as _, Request, Rival, RivalKind};
 
 /// How long a rival is remembered after a report. Reports repeat with each hello.
 const SEEN_TTL: Duration = HELLO_INTERVAL.saturating_mul(3);
@@ -29,6 +32,8 @@ struct Evidence {
     /// The other end of a refused connection. A link with it disproves the evidence.
     peer: Option<NodeId>,
     until: Timestamp,
+    /// Whether it shows that this node's swarm is the wrong one.
+    is_decisive: bool,
 }
 
 impl Rivals {
@@ -44,9 +49,17 @@ impl Rivals {
         self.0.push(Evidence {
             rival,
             peer,
+            is_decisive: false,
             until: now + if peer.is_some() { REFUSED_TTL } else { SEEN_TTL },
         });
         is_news
+    }
+
+    /// The latest evidence shows that this node's swarm is the wrong one.
+    pub(super) fn mark_decisive(&mut self) {
+        if let Some(latest) = self.0.last_mut() {
+            latest.is_decisive = true;
+        }
     }
 
     pub(super) fn link_up(&mut self, node: NodeId) {
@@ -70,7 +83,37 @@ impl Rivals {
 
 impl Core {
     pub(in crate::protocol) fn rivals(&self, now: Timestamp) -> Vec<Rival> {
-        self.same_name.rivals.current(now, |rival, peer| self.judged(rival, peer, now))
+        let mut rivals = self.same_name.rivals.current(now, |rival, peer| self.judged(rival, peer, now));
+        if let Some(twin) = self.same_name.given_way_to {
+            rivals.retain(|rival| rival.kind != twin.kind);
+            rivals.insert(0, twin);
+            rivals.truncate(MAX_RIVALS);
+        }
+        rivals
+    }
+
+    /// Why the node refuses a request because it is the wrong one, if it does.
+    pub(in crate::protocol) fn refusal_of(&self, request: &Request, now: Timestamp) -> Option<String> {
+        let decisive = || self.same_name.rivals.0.iter().find(|it| it.is_decisive && now < it.until);
+        let rival = self.same_name.given_way_to.or_else(|| Some(decisive()?.rival))?;
+        matches!(request, Request::Write { operation, .. } if operation.is_change_by_client())
+            .then(|| refusal(&rival))
+    }
+
+    /// The node had given way to this twin before its restart.
+    pub(crate) fn resume_twin(&mut self, twin: Option<Rival>, now: Timestamp) {
+        self.same_name.given_way_to = twin;
+        if let Some(twin) = twin {
+            self.report(twin, now);
+        }
+    }
+
+    /// Lets a node that has given way to a twin serve again. Returns whether it had given way.
+    pub(in crate::protocol) fn forget_twin(&mut self) -> bool {
+        let Some(twin) = self.same_name.given_way_to.take() else { return false };
+        self.same_name.rivals.forget(twin.kind);
+        self.outputs.push_back(Output::SaveTwin(None));
+        true
     }
 
     /// Decides whether a newer secret prevails. A refusal outlasts an outage, so each look decides anew.
@@ -92,10 +135,21 @@ impl Core {
             search.never_create();
         }
         let rival = self.judged(rival, peer, now);
-        if self.same_name.rivals.note(rival, peer, now) {
-            let warning = warning(&rival, self.view(now).ok().as_ref());
-            self.outputs.push_back(Output::Event(NodeEvent::Rival { warning, prevails: rival.prevails }));
+        if rival.kind == RivalKind::Twin(self.me) && self.same_name.given_way_to.is_some() {
+            return;
         }
+        if rival.kind == RivalKind::Twin(self.me) && rival.prevails {
+            self.same_name.given_way_to = Some(rival);
+            self.outputs.push_back(Output::SaveTwin(Some(rival)));
+        }
+        if self.same_name.rivals.note(rival, peer, now) {
+            self.report(rival, now);
+        }
+    }
+
+    fn report(&mut self, rival: Rival, now: Timestamp) {
+        let warning = warning(&rival, self.view(now).ok().as_ref());
+        self.outputs.push_back(Output::Event(NodeEvent::Rival { warning, prevails: rival.prevails }));
     }
 }
 

@@ -488,6 +488,28 @@ mod tests {
     }
 
     #[test]
+    fn a_ticket_binds_a_node_for_ever_and_also_at_its_own_address() {
+        use roundtable_core::wire::Descent;
+        let late = after(WINDOW * 100);
+        for (descent, joins) in [
+            (None, false),
+            (Some(Descent::Stranger), false),
+            (Some(Descent::Unknown), true),
+            (Some(Descent::Continues), true),
+        ] {
+            let mut search = SwarmSearch::new(node(1), false, WINDOW, Timestamp::ZERO);
+            search.seeds =
+                Seeds::given([SwarmId(8)].into(), true, Timestamp::ZERO).bound_to([SwarmId(8)].into());
+            search.seeds.add_node(node(2));
+            search.hello(node(2), created(7, false), Timestamp::ZERO);
+            if let Some(descent) = descent {
+                search.seeds.note_descent(SwarmId(7), descent);
+            }
+            assert_eq!(matches!(search.decide(late), SearchDecision::Join { .. }), joins, "{descent:?}");
+        }
+    }
+
+    #[test]
     fn a_node_joins_the_swarm_that_its_user_has_named() {
         let join = |id| SearchDecision::Join { swarm: SwarmId(id), partitions: eight() };
         for has_secret in [false, true] {

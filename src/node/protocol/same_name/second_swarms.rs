@@ -3,6 +3,8 @@
 //! The swarm with more members prevails, and only then the older one: a machine that boots with a new disk often has a
 //! wrong clock, and must not take a whole swarm out of its load balancer. An original that is cut off reports no members
 //! to its copy: see `copies`.
+//!
+//! A swarm also refuses writes and locks if both signs are against it: it is the younger one, and no larger.
 
 use std::cmp::Reverse;
 use std::net::IpAddr;
@@ -56,6 +58,11 @@ fn rank(swarm: SwarmId, size: u32) -> impl Ord {
     (Reverse(size), swarm.date(), swarm)
 }
 
+/// Whether our swarm is certainly not the one that clients mean. Each is given with its size.
+fn is_wrong((ours, our_size): (SwarmId, u32), (theirs, their_size): (SwarmId, u32)) -> bool {
+    our_size <= their_size && rank(theirs, 0) < rank(ours, 0)
+}
+
 impl Core {
     /// This swarm and a linked one both hold data. Reports that once.
     pub(super) fn stay_apart(&mut self, ours: SwarmId, theirs: SwarmId, now: Timestamp) {
@@ -99,6 +106,9 @@ impl Core {
         }
         let prevails = self.is_outranked_by(swarm, size, now);
         self.note_rival(Rival { kind: RivalKind::Swarm(swarm), host, prevails }, None, now);
+        if is_wrong((ours, self.size(now)), (swarm, size.count())) {
+            self.same_name.rivals.mark_decisive();
+        }
         // Pass on only first-hand reports, and only those of one member of that swarm, to avoid duplicates.
         if self.linked_members(swarm).first() == Some(&from) {
             for to in self.linked_members(ours) {
@@ -129,5 +139,12 @@ mod tests {
         let (old, new) = (undated.dated(1_000), SwarmId::new(0).dated(2_000));
         assert_eq!((undated.date(), old.date(), old.key_rule()), (None, Some(1), KeyRule::Tag));
         assert!([rank(new, 3), rank(undated, 1), rank(old, 1), rank(new, 1)].is_sorted());
+    }
+
+    #[test]
+    fn only_a_younger_swarm_that_is_no_larger_is_the_wrong_one() {
+        let (old, new) = (SwarmId::new(u128::MAX).dated(1_000), SwarmId::new(0).dated(2_000));
+        assert_eq!([0, 1, 2, 3].map(|theirs| is_wrong((new, 2), (old, theirs))), [false, false, true, true]);
+        assert!(!is_wrong((old, 1), (new, 3)));
     }
 }

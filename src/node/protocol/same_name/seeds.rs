@@ -1,10 +1,16 @@
 //! Which swarm the user means by `--join`. Discovery may find others of the same name, and must not overrule that.
+//!
+//! A ticket *binds* a new node to its swarm, and to the swarms that continue it. If another swarm can't tell whether it
+//! does, the node goes by addresses and by its secret, as without a ticket.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::protocol::{Core, NodeEvent, Output, Stage};
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
+use roundtable_core::wire::Descent;
 
 /// A secret identifies a swarm, too. So after this time, a node with one stops waiting for an address that may be outdated.
 const SECRET_SUFFICES_AFTER: Duration = Duration::from_secs(10);
@@ -20,13 +26,40 @@ pub(crate) struct Seeds {
     swarms: BTreeSet<SwarmId>,
     /// From this time on, any swarm will do.
     binding_until: Timestamp,
+    /// The swarms to which tickets bind the node.
+    bound_to: BTreeSet<SwarmId>,
+    /// What other swarms have said about their descent from those.
+    descents: VecMap<SwarmId, Descent>,
 }
 
 impl Seeds {
     /// For a node that was given addresses, or tickets of these swarms.
     pub(crate) fn given(swarms: BTreeSet<SwarmId>, has_secret: bool, now: Timestamp) -> Self {
         let binding_until = if has_secret { now + SECRET_SUFFICES_AFTER } else { Timestamp::NEVER };
-        Self { nodes: BTreeSet::new(), swarms, binding_until }
+        Self { nodes: BTreeSet::new(), swarms, binding_until, ..Self::default() }
+    }
+
+    /// The same for a node that must enter one of these swarms, or one that continues them.
+    pub(crate) fn bound_to(self, bound_to: BTreeSet<SwarmId>) -> Self {
+        Self { bound_to, ..self }
+    }
+
+    /// Whether the node must ask a swarm where it comes from. A stranger may still restore a backup, so it is asked again.
+    fn needs_descent_of(&self, swarm: SwarmId) -> bool {
+        !self.bound_to.is_empty()
+            && !swarm.is_among(&self.swarms)
+            && self.descents.get(&swarm).is_none_or(|descent| *descent == Descent::Stranger)
+    }
+
+    /// Notes the descent of a swarm, and returns whether that is news.
+    pub(super) fn note_descent(&mut self, swarm: SwarmId, descent: Descent) -> bool {
+        if descent == Descent::Continues {
+            self.add_swarm(swarm);
+        }
+        if self.descents.len() >= MAX_SEEDS {
+            self.descents.pop_first();
+        }
+        self.descents.insert(swarm, descent) != Some(descent)
     }
 
     pub(in crate::protocol) fn add_node(&mut self, node: NodeId) {
@@ -39,12 +72,50 @@ impl Seeds {
 
     /// Whether the user has named this peer or its swarm.
     pub(super) fn names(&self, peer: NodeId, swarm: SwarmId) -> bool {
-        self.nodes.contains(&peer) || self.swarms.contains(&swarm)
+        self.nodes.contains(&peer) || swarm.is_among(&self.swarms)
     }
 
-    /// From when on the node may follow `peer` into its swarm.
+    /// From when on a new node may follow `peer` into its swarm.
     pub(super) fn allowed_from(&self, peer: NodeId, swarm: SwarmId) -> Timestamp {
-        if self.names(peer, swarm) { Timestamp::ZERO } else { self.binding_until }
+        match self.names(peer, swarm) {
+            _ if self.needs_descent_of(swarm) => Timestamp::NEVER,
+            true => Timestamp::ZERO,
+            false => self.binding_until,
+        }
+    }
+
+    /// Whether the node may dissolve its swarm into that of `peer`, which then continues it.
+    pub(super) fn may_dissolve_into(&self, peer: NodeId, swarm: SwarmId) -> bool {
+        self.names(peer, swarm) || self.binding_until < Timestamp::NEVER
+    }
+}
+
+impl Core {
+    /// While the node has no swarm, asks the linked swarms that its tickets don't name where they come from.
+    pub(in crate::protocol) fn ask_for_descents(&mut self) {
+        let Stage::Searching(search) = &self.stage else { return };
+        let linked = self.peers.iter().filter_map(|(node, hello)| Some((hello.as_ref()?.swarm()?, *node)));
+        let unknown: VecMap<SwarmId, NodeId> =
+            linked.filter(|(swarm, _)| search.seeds.needs_descent_of(*swarm)).collect();
+        for (swarm, node) in unknown {
+            self.outputs.push_back(Output::AskForDescent {
+                node,
+                swarm,
+                wanted: search.seeds.bound_to.clone(),
+            });
+        }
+    }
+
+    /// The response to [`Output::AskForDescent`].
+    pub(crate) fn note_descent(&mut self, found: SwarmId, descent: Descent) {
+        let Stage::Searching(search) = &mut self.stage else { return };
+        self.config.seeds.note_descent(found, descent);
+        if search.seeds.note_descent(found, descent)
+            && descent == Descent::Stranger
+            && let Some(&wanted) = search.seeds.bound_to.first()
+        {
+            self.outputs.push_back(Output::Event(NodeEvent::OtherSwarm { wanted, found }));
+        }
     }
 }
 

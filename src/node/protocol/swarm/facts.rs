@@ -90,11 +90,6 @@ impl MemberFacts {
         self.told.get(&node)?.redis
     }
 
-    /// Whether another member has told a level with this capability.
-    pub(super) fn has_heard_of(&self, capability: fn(Level) -> bool) -> bool {
-        self.told.values().any(|facts| capability(facts.level))
-    }
-
     /// Forgets the facts of nodes that are no members any more.
     pub(super) fn forget_former(&mut self, members: &KnownMembers, peers: &Peers) {
         self.told.retain(|node, _| peers.is_linked(*node) || members.get(*node).is_some());

@@ -12,7 +12,6 @@ use std::time::Duration;
 use super::JoinedSwarm;
 use crate::protocol::{NodeEvent, Output};
 use roundtable_core::id::NodeId;
-use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
@@ -25,17 +24,13 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 pub(crate) enum TakesData {
     /// In any swarm, by its weight.
     Always,
-    /// Unless at least half of the members with data have disks: for an application's node in memory.
+    /// Unless at least half of the members with data have disks: for a node in memory.
     UnlessOnDisks,
-    /// Like `UnlessOnDisks`, but the node abstains only beside at least three disks, in a swarm of level 3. Beside two
-    /// disks, `up --in-memory` is a useful third voter.
-    UnlessOnThreeDisks,
 }
 
 /// A joiner that has not chosen its weight yet.
 #[derive(Debug)]
 pub(super) struct Undecided {
-    rule: TakesData,
     /// Its weight if it takes data.
     weight: u32,
     /// The members that it has asked whether they have a disk, and their answers. Binaries of level 1 tell no host.
@@ -52,7 +47,7 @@ impl JoinedSwarm {
         } else if rule == TakesData::Always {
             return;
         } else {
-            self.undecided = Some(Undecided { rule, weight, asked: VecMap::new(), waits_until: None });
+            self.undecided = Some(Undecided { weight, asked: VecMap::new(), waits_until: None });
         }
         self.members.gossip_mut().listen(now);
         self.place(now);
@@ -132,12 +127,6 @@ impl JoinedSwarm {
             // The members with data are away, or have all left. In the second case, the node soon searches again.
             return (!self.is_deserted()).then_some(false);
         }
-        let is_on_disks = on_disks >= in_memory && !planted(Mutation::ProgramTakesData);
-        let is_finished = self.facts.has_heard_of(Level::has_members_without_data);
-        Some(match undecided.rule {
-            TakesData::Always => true,
-            TakesData::UnlessOnDisks => !is_on_disks,
-            TakesData::UnlessOnThreeDisks => !(is_on_disks && on_disks >= 3 && is_finished),
-        })
+        Some(on_disks < in_memory || planted(Mutation::ProgramTakesData))
     }
 }

@@ -841,8 +841,8 @@ impl World {
                     let is_copy = self.originals.get(&theirs) == Some(&ours);
                     self.with(node, |core, now| core.note_origin(theirs, is_copy, None, now));
                 }
-                // Access lists belong to the runtime.
-                Output::ShareAccess { .. } => {}
+                // Access lists, tickets and twins belong to the runtime.
+                Output::ShareAccess { .. } | Output::AskForDescent { .. } | Output::SaveTwin(_) => {}
                 Output::Keep { node: peer, .. } => self.keep_link(node, peer, Some(true)),
                 Output::Spare { node: peer, .. } => self.keep_link(node, peer, Some(false)),
                 Output::Forget { node: peer } => self.keep_link(node, peer, None),

@@ -29,14 +29,17 @@ impl Lab {
     /// Starts node 0 with a key and the ticket `shop`.
     fn found_shop(&mut self) {
         secret_file(self, "secret");
-        self.up_with_secret(0, &[]);
+        self.up_with_secret(0, &["--expect=1"]);
         self.put(0, "order", "soup");
         self.script(0, r#""$0" ticket --rights write --note shop --save shop && "$0" backup all.rtb"#);
     }
 
+    /// The copy takes over while it is cut off from the original.
     fn restore_copy(&mut self, more: &[&str]) {
         let backup = self.file("all.rtb").display().to_string();
-        self.up_with_secret(COPY, &[&["--restore", &backup], more].concat());
+        self.cut(&[COPY], &Vec::from_iter(ORIGINAL));
+        self.up_with_secret(COPY, &[&["--restore", &backup, "--take-over"], more].concat());
+        self.heal();
         self.says(COPY, "a second swarm");
     }
 

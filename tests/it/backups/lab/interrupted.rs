@@ -128,7 +128,7 @@ fn a_node_that_is_founded_from_a_backup_serves_all_of_it_or_nothing() {
         assert_eq!(lab.get(0, "later"), "stays");
         lab.kill(0);
     }
-    lab.up_ready(0, &["--data-dir", &format!("{directory}.other")]);
+    lab.up_ready(0, &["--data-dir", &format!("{directory}.other"), "--new"]);
     lab.kill(0);
     let said = lab.cli(0, &["up", "--data-dir", &format!("{directory}.other"), "--restore", &file]);
     assert!(said.code != Some(0) && said.err.contains(&directory), "{said:?}");
@@ -169,7 +169,7 @@ fn tickets_come_back_only_when_asked_for_and_locks_wait_unless_that_is_skipped()
     for flags in [&[][..], &["--tickets"]] {
         lab.kill(0);
         lab.up_ready(0, &["--secret-file", &secret]);
-        let said = lab.cli(0, &[&["restore", &file], flags].concat());
+        let said = lab.cli(0, &[&["restore", &file, "--take-over"], flags].concat());
         assert!(said.code == Some(0) && said.err.contains("locks wait for"), "{said:?}");
         assert_eq!(said.out.contains("shop"), !flags.is_empty(), "{said:?}");
         let mut get = lab.roundtable(0);

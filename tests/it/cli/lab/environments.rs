@@ -269,7 +269,6 @@ fn an_idle_node_writes_nothing_and_sends_little() {
     let secret = secret_file(&lab, "secret");
     for node in 0..3 {
         lab.up_with(node, &["--lan", "--secret-file", &secret]);
-        lab.ready(node);
     }
     lab.settled();
     let look = || {

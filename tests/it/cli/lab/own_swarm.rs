@@ -22,14 +22,14 @@ impl Lab {
     /// Starts node 0, and takes a backup whose banner is out of date.
     fn open_shop(&mut self, flags: &[&str]) {
         secret_file(self, "secret");
-        self.up_in_shop(0, flags);
+        self.up_in_shop(0, &[flags, &["--expect=1"]].concat());
         self.script(0, r#""$0" put banner yesterday && "$0" backup night.rtb && "$0" put banner today"#);
     }
 
-    /// Starts node 1 as a copy with the same name and secret.
+    /// Starts node 1 as a copy that takes over. Node 0 must be out of its reach.
     fn up_copy(&mut self, flags: &[&str]) {
         let backup = self.file("night.rtb").display().to_string();
-        self.up_in_shop(1, &[&["--restore", &backup], flags].concat());
+        self.up_in_shop(1, &[&["--restore", &backup, "--take-over"], flags].concat());
         self.says(1, "restored in");
     }
 
@@ -70,6 +70,7 @@ fn a_client_follows_a_copy_only_when_no_member_of_its_swarm_answers() {
     lab.open_shop(&["--lan", "--no-mdns"]);
     let mut watch =
         lab.watch_banner(2, &format!("--server {} --server {} --secret-file secret", address(0), address(1)));
+    lab.cut(&[0], &[1]);
     lab.up_copy(&["--lan", "--no-mdns"]);
     // The link breaks, and the copy answers first. The member accepts connections, but is too busy for a handshake.
     lab.pause(0);
@@ -96,6 +97,62 @@ fn a_client_follows_a_copy_only_when_no_member_of_its_swarm_answers() {
 
 #[test]
 #[ignore = "slow"]
+fn a_ticket_leads_only_into_its_swarm_and_the_copies_that_take_over() {
+    let Some(mut lab) = Lab::bridge(2) else { return };
+    let network = ["--lan", "--no-mdns"];
+    lab.open_shop(&network);
+    lab.script(0, r#""$0" ticket --save ticket"#);
+    let lose_the_node = |lab: &mut Lab| {
+        lab.kill(0);
+        fs::remove_dir_all(lab.data_dir(0)).unwrap();
+    };
+    let join =
+        |lab: &Lab| lab.start_script(1, "joiner", r#"exec "$0" up --in-memory --no-mdns --join @ticket"#);
+
+    lose_the_node(&mut lab);
+    lab.up_in_shop(0, &[&network[..], &["--expect=1"]].concat());
+    let said = lab.try_script(1, r#""$0" put banner stray --server @ticket --timeout 3s"#);
+    assert!(said.code == Some(6) && said.err.contains("roundtable ticket"), "{said:?}");
+    join(&lab).says("not joined", LIMIT);
+    let by_secret = format!(r#""$0" get banner --server {} --secret-file ticket"#, address(0));
+    assert_eq!(lab.try_script(1, &by_secret).code, Some(3));
+
+    let backup = lab.file("night.rtb").display().to_string();
+    for _ in 0..2 {
+        lose_the_node(&mut lab);
+        lab.up_in_shop(0, &[&network[..], &["--restore", &backup, "--take-over"]].concat());
+        assert_eq!(lab.script(1, r#""$0" get banner --server @ticket"#), "yesterday");
+        lab.script(1, r#"rm night.rtb && "$0" backup night.rtb --server @ticket"#);
+    }
+    join(&lab).says("joined the swarm", LIMIT);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_copy_gets_the_name_and_secret_only_if_it_takes_over_from_a_swarm_that_is_gone() {
+    let Some(mut lab) = Lab::bridge(2) else { return };
+    lab.open_shop(&["--lan", "--no-mdns"]);
+    let restore = r#"exec "$0" up --lan --no-mdns --data-dir copy --restore night.rtb --secret-file secret"#;
+    let said = lab.try_script(1, restore);
+    assert!(
+        said.code == Some(2) && said.err.contains("--take-over") && said.err.contains("--swarm"),
+        "{said:?}"
+    );
+    assert_eq!(lab.try_script(1, &format!("{restore} --take-over")).code, Some(4));
+    for (drill, options) in
+        [("renamed", "--swarm drill --secret-file secret"), ("new-secret", "--swarm default")]
+    {
+        let line = format!(r#"exec "$0" up --data-dir {drill}.data --restore night.rtb {options}"#);
+        lab.start_script(1, drill, &line).says("restored in", LIMIT);
+    }
+    lab.kill(0);
+    lab.start_script(1, "first", &format!("{restore} --swarm default --take-over"))
+        .says("restored in", LIMIT);
+    lab.start_script(1, "second", restore).says("continues with its own data", LIMIT);
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_watch_waits_while_a_stranger_has_the_address_of_its_node() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.open_shop(&["--lan", "--no-mdns"]);
@@ -103,7 +160,7 @@ fn a_watch_waits_while_a_stranger_has_the_address_of_its_node() {
     lab.terminate(0);
     lab.up_ready(
         0,
-        &["--lan", "--no-mdns", "--partitions", "1", "--secret-file", &secret_file(&lab, "other")],
+        &["--lan", "--no-mdns", "--expect=1", "--partitions=1", "--secret-file", &secret_file(&lab, "other")],
     );
     watch.says(STRANGER, LIMIT);
     lab.outlast_all_waits(1);

@@ -349,7 +349,7 @@ fn a_node_in_the_background_is_ready_when_its_command_returns() {
 
 #[test]
 #[ignore = "slow"]
-fn beside_a_named_service_a_script_reaches_its_own_node_and_cron_the_service() {
+fn beside_a_service_a_plain_node_gets_only_the_commands_that_name_its_swarm() {
     let Some(lab) = Lab::machine_without_network() else { return };
     let Some(systemd) = Systemd::new(&lab, 0) else { return };
     systemd.done(
@@ -358,11 +358,13 @@ fn beside_a_named_service_a_script_reaches_its_own_node_and_cron_the_service() {
         "roundtable service install --swarm shop --partitions 1; roundtable put whose shop",
     );
     let script = "roundtable up --background --in-memory --partitions 1 >&2
+        roundtable put whose stray >&2 || echo $?
+        export ROUNDTABLE_SWARM=default
         roundtable put whose test >&2
-        echo $(roundtable get whose) $(setsid --wait roundtable get whose)
+        roundtable get whose
         roundtable leave --discard-data >&2";
-    assert_eq!(systemd.done(&lab, 0, script), "test shop\n");
-    assert_eq!(systemd.done(&lab, 0, "roundtable get whose --swarm shop"), "shop");
+    assert_eq!(systemd.done(&lab, 0, script), "2\ntest");
+    assert_eq!(systemd.done(&lab, 0, "roundtable get whose"), "shop");
 }
 
 #[test]

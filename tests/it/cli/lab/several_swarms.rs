@@ -1,5 +1,6 @@
 //! Several swarms on one machine: commands, their children and their advice reach the one that is meant.
 
+use crate::fixtures::lab::script::secret_file;
 use crate::fixtures::lab::{LIMIT, Lab, binary, within};
 
 const STAGING: &[&str] = &["--swarm", "staging"];
@@ -86,6 +87,9 @@ fn a_crash_leads_no_command_into_another_swarm_of_the_same_name() {
     let mut joined =
         lab.start_script(1, "joined", &format!("exec \"$0\" up --weight 0 --no-mdns --join {ticket}"));
     joined.says("joined the swarm", LIMIT);
+    let ambiguous = lab.cli(1, &["get", "whose"]);
+    assert_eq!(ambiguous.code, Some(2), "{ambiguous:?}");
+    lab.script(1, &advised(&joined.says("login --use", LIMIT), "login --use"));
     assert_eq!(lab.get(1, "whose"), "team");
     joined.kill();
     let said = lab.cli(1, &["lock", "nightly", "--", "true"]);
@@ -93,25 +97,25 @@ fn a_crash_leads_no_command_into_another_swarm_of_the_same_name() {
     let mut again = lab.start_script(1, "again", &format!("exec {}", advised(&said.err, "up")));
     again.says("back in the swarm", LIMIT);
     assert_eq!(lab.get(1, "whose"), "team");
-    lab.script(1, &advised(&said.err, "login --use"));
-    assert_eq!(lab.cli(1, &["get", "whose"]).code, Some(3));
 }
 
 #[test]
-fn a_plain_node_beside_a_login_is_used_while_it_runs_unless_the_user_has_chosen() {
+fn beside_another_swarm_called_default_a_command_must_name_one_unless_the_user_has_chosen() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.up_small(0, &["--lan", "--no-mdns"]);
     lab.put(0, "whose", "team");
     assert_eq!(lab.cli(1, &["login", lab.cli(0, &["ticket"]).out.trim()]).code, Some(0));
     lab.up_small(1, &[]);
     let said = lab.cli(1, &["put", "whose", "test"]);
-    assert_eq!(said.code, Some(0), "{said:?}");
+    assert_eq!(said.code, Some(2), "{said:?}");
+    let options = said.err.lines().filter_map(|line| line.strip_prefix("  --swarm ")?.split(": ").next());
+    let [team, test] = options.collect::<Vec<_>>()[..] else { panic!("{said:?}") };
+    lab.output_of(1, &["put", "whose", "test", "--swarm", test]);
     lab.terminate(1);
     assert_eq!(lab.get(1, "whose"), "team");
     lab.up_small(1, &[]);
-    lab.script(1, &advised(&said.err, "login --use"));
-    let said = lab.cli(1, &["get", "whose"]);
-    assert!(said.out == "team" && said.err.contains("not your node"), "{said:?}");
+    lab.output_of(1, &["login", "--use", team]);
+    assert_eq!(lab.get(1, "whose"), "team");
 }
 
 #[test]
@@ -133,8 +137,9 @@ fn a_script_under_a_lock_reaches_its_own_node_and_its_own_login() {
 fn each_run_of_a_test_gets_the_usual_ports() {
     let Some(mut lab) = Lab::machine_without_network() else { return };
     for directory in ["run1", "run2"] {
+        let secret = secret_file(&lab, "secret");
         let directory = lab.file(directory).display().to_string();
-        lab.up_small(0, &["--redis", "--http", "--data-dir", &directory]);
+        lab.up_small(0, &["--redis", "--http", "--secret-file", &secret, "--data-dir", &directory]);
         assert!(lab.says(0, " listens on ").ends_with(":7400"));
         let (redis, page) = lab.ports(0);
         assert_eq!(format!("{redis} {page}"), "6379 http://127.0.0.1:7480/");
@@ -219,14 +224,19 @@ fn advice_can_be_pasted_and_shows_no_secret() {
 
 #[test]
 #[ignore = "slow"]
-fn a_bare_start_keeps_weight_and_zone() {
+fn a_start_keeps_weight_and_zone_whatever_its_other_options() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.up_small(0, &["--lan", "--no-mdns", "--weight", "7", "--zone", "a"]);
     let ticket = lab.cli(0, &["ticket"]).out;
     lab.up_small(1, &["--join", ticket.trim(), "--no-mdns", "--weight", "0"]);
-    for (node, kept, weight, zone) in [(1, "--weight 0", 0, None), (0, "--weight 7 --zone a", 7, Some("a"))] {
+    for (node, options, kept, weight, zone) in [
+        (1, &[][..], "--weight 0", 0, None),
+        (1, &["--no-mdns", "--name", "desk"], "--weight 0", 0, None),
+        (0, &[], "--weight 7 --zone a", 7, Some("a")),
+        (0, &["--lan", "--no-mdns", "--http=0"], "--weight 7 --zone a", 7, Some("a")),
+    ] {
         lab.terminate(node);
-        lab.up_with(node, &[]);
+        lab.up_with(node, options);
         lab.ready(node);
         assert!(lab.node(node).output().contains(&format!("continues with {kept},")));
         let id = lab.id(node);
@@ -236,9 +246,6 @@ fn a_bare_start_keeps_weight_and_zone() {
             (member["weight"] == weight && member["zone"].as_str() == zone).then_some(())
         });
     }
-    lab.terminate(1);
-    lab.up_small(1, &[]);
-    assert!(lab.node(1).output().contains("WARNING: this node had the weight 0"));
 }
 
 #[test]
@@ -249,12 +256,8 @@ fn advice_names_the_swarm_of_its_node_whichever_is_current() {
     let ticket = lab.cli(0, &["ticket"]).out;
     lab.up_small(1, &["--join", ticket.trim(), "--no-mdns", "--weight", "0"]);
     lab.terminate(1);
-    lab.up_small(1, &[]);
-    assert!(
-        advised(&lab.node(1).output(), "leave").ends_with(" --swarm staging"),
-        "{}",
-        lab.node(1).output()
-    );
+    lab.up_small(1, &["--swarm", "test", "--lan", "--no-mdns"]);
+    assert_eq!(advised(&lab.says(1, "to let another"), "invite"), r#""$0" invite --swarm test"#);
 
     let stopped = Lab::with_staging().cli(0, &["stop"]).out;
     assert_eq!(advised(&stopped, "up"), r#""$0" up --swarm default"#);

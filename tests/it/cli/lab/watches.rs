@@ -225,6 +225,7 @@ fn a_watch_exits_when_its_ticket_file_names_another_swarm() {
     lab.kill(0);
     fs::remove_dir_all(lab.data_dir(0)).unwrap();
     start(&mut lab);
+    lab.use_swarm_of(0);
     watch.says("reconnecting", LIMIT);
     assert!(watch.try_ended().is_none(), "{}", watch.output());
     lab.script(0, r#""$0" ticket --save ticket"#);
@@ -258,9 +259,10 @@ fn a_watch_finds_its_node_at_another_port_and_waits_beside_an_empty_swarm_for_th
     lab.kill(0);
     fs::remove_dir_all(lab.data_dir(0)).unwrap();
     start(&mut lab, 7402);
+    lab.use_swarm_of(0);
     watch.says("another swarm has replaced", LIMIT);
     lab.has_saved("second");
-    lab.script(0, r#""$0" restore night.rtb && "$0" put banner third"#);
+    lab.script(0, r#""$0" restore night.rtb --take-over && "$0" put banner third"#);
     lab.has_saved("third");
 }
 

@@ -1,5 +1,7 @@
 //! Programs with a node and a data directory start, join and end on several machines, as the tills of a shop do.
 
+use std::num::NonZeroUsize;
+
 use roundtable::{Node, NodeEvent, Reach, Secret};
 use rustix::process::Signal;
 use tracing_subscriber::filter::LevelFilter;
@@ -7,6 +9,7 @@ use tracing_subscriber::filter::LevelFilter;
 use crate::fixtures::entry_point::entry_point;
 use crate::fixtures::lab::network::address;
 use crate::fixtures::lab::process::Process;
+use crate::fixtures::lab::script::secret_file;
 use crate::fixtures::lab::{LIMIT, Lab, say, setting, within};
 use crate::fixtures::swarm::client_of;
 
@@ -29,7 +32,11 @@ async fn till() {
     let builder = if has("memory") { builder } else { builder.data_dir(directory) };
     let builder = builder.runtime_directory(setting("ROUNDTABLE_RUNTIME_DIR").unwrap());
     let builder = if has("office") { builder.swarm("office") } else { builder };
-    let builder = if has("secret") { builder.secret(Secret::from_bytes([7; 32])) } else { builder };
+    let builder = if has("secret") {
+        builder.secret(Secret::from_bytes([7; 32])).expect(NonZeroUsize::MIN)
+    } else {
+        builder
+    };
     let node = if has("lan") { builder.reach(Reach::Lan) } else { builder }.start().await.unwrap();
     let mut pools = tokio::task::JoinSet::new();
     let sell = async {
@@ -128,6 +135,26 @@ fn a_directory_that_has_left_waits_for_its_swarm_until_its_note_is_deleted() {
 
     std::fs::remove_file(warning.split_once(" delete ").unwrap().1).unwrap();
     lab.till(0, "").says("receipt 1.", LIMIT);
+}
+
+#[test]
+fn a_program_fails_next_to_a_stopped_node_of_its_swarm_and_joins_a_running_one() {
+    let mut lab = Lab::this_machine();
+    lab.up_with(0, &["--partitions", "1"]);
+    lab.ready(0);
+    lab.put(0, "receipts", "1204");
+    lab.terminate(0);
+    let is_refused = |lab: &Lab| {
+        let mut early = lab.till(0, "memory");
+        assert!(!early.ended(LIMIT).success() && early.output().contains("NameTaken"), "{}", early.output());
+    };
+    is_refused(&lab);
+    lab.up_ready(1, &["--partitions", "1", "--secret-file", &secret_file(&lab, "of-a-test")]);
+    is_refused(&lab);
+    lab.till(0, "memory office").says("receipt 1.", LIMIT);
+    lab.up_with(0, &[]);
+    lab.ready(0);
+    lab.till(0, "memory").says("receipt 1205.", LIMIT);
 }
 
 #[test]

@@ -197,7 +197,7 @@ fn a_login_outlasts_all_nodes_of_its_day() {
 #[ignore = "slow"]
 fn a_login_follows_its_swarm_to_another_address() {
     let Some(mut lab) = Lab::bridge(2) else { return };
-    lab.up(0, &["--lan", "--secret-file", &secret_file(&lab, "secret")]);
+    lab.up(0, &["--lan", "--expect=1", "--secret-file", &secret_file(&lab, "secret")]);
     lab.up(1, &["--lan", "--open"]);
     for (node, value) in [(0, "ours"), (1, "theirs")] {
         lab.ready(node);

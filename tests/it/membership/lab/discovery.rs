@@ -23,7 +23,7 @@ fn a_node_waits_for_the_swarm_at_its_address() {
 #[ignore = "long"]
 fn a_node_asks_again_after_only_a_stranger_has_answered() {
     let Some(mut lab) = Lab::bridge(3) else { return };
-    let ours = ["--lan", "--partitions", "1", "--secret-file", &secret_file(&lab, "secret")];
+    let ours = ["--lan", "--expect=1", "--partitions", "1", "--secret-file", &secret_file(&lab, "secret")];
     lab.cut(&[0], &[2]);
     lab.up(0, &ours);
     lab.up(1, &["--lan", "--open", "--partitions", "1"]);

@@ -96,7 +96,8 @@ fn a_shared_secret_and_multicast_dns_are_enough() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     let file = secret_file(&lab, "secret");
     let flags = ["--lan", "--secret-file", file.as_str()];
-    lab.up_ready(0, &flags);
+    lab.up(0, &flags);
+    lab.says(0, "--expect 1");
     second_serves(lab, "--lan --secret-file", &flags);
 }
 
@@ -166,7 +167,7 @@ fn a_machine_that_gets_another_address_is_joined_there() {
 fn another_secret_is_refused_and_both_sides_say_so() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     let (ours, theirs) = (secret_file(&lab, "ours"), secret_file(&lab, "theirs"));
-    lab.up_ready(0, &["--lan", "--secret-file", &ours]);
+    lab.up_ready(0, &["--lan", "--expect=1", "--secret-file", &ours]);
     lab.put(0, "key", "value");
     lab.up(1, &["--lan", "--secret-file", &theirs, "--join", "192.168.77.1:7400"]);
     for node in [1, 0] {

@@ -22,15 +22,12 @@ fn id_in(line: &str) -> String {
 
 #[test]
 #[ignore = "slow"]
-fn a_waiting_node_says_that_its_ticket_is_void_and_a_command_follows_it() {
+fn a_waiting_node_says_that_its_ticket_is_void_and_does_not_stand_in() {
     let Some(mut lab) = after_the_first_day() else { return };
     lab.up(1, &["--weight", "0"]);
     lab.says(1, "waits for a node that holds data");
-    let mut early =
-        lab.start_script(0, "early", r#"ROUNDTABLE_LOG=debug exec "$0" get greeting --timeout 60s"#);
-    early.says("link up", LIMIT);
+    assert_eq!(lab.cli(0, &["get", "greeting"]).code, Some(6));
     lab.up_durable_with(0, &[]);
-    early.says("hello", LIMIT);
     lab.says(1, "gave out before are void");
     let ticket = lab.script(0, r#""$0" ticket"#);
     assert_eq!(lab.script(0, &format!(r#""$0" get greeting --server {}"#, ticket.trim())), "hello");
@@ -52,20 +49,45 @@ fn a_waiting_node_passes_over_the_swarm_of_a_test_and_joins_the_one_on_disk() {
 
 #[test]
 #[ignore = "slow"]
+fn no_node_creates_the_swarm_of_a_stopped_one() {
+    let Some(mut lab) = after_the_first_day() else { return };
+    let directory = lab.data_dir(0).display().to_string();
+    for storage in ["--in-memory", "--data-dir other"] {
+        let said = lab.try_script(0, &format!(r#""$0" up {storage}"#));
+        let ways = [&directory, "--weight 0", "--swarm", "--new"];
+        assert!(said.code == Some(2) && ways.iter().all(|way| said.err.contains(way)), "{said:?}");
+    }
+    for way_out in [["--swarm", "test"], ["--runtime-dir", lab.file("own").to_str().expect("a name")]] {
+        lab.up(1, &[&way_out[..], &["--partitions", "1"]].concat());
+        lab.says(1, "created the swarm");
+        assert_eq!(lab.cli(0, &["put", "greeting", "stray", "--timeout", "1s"]).code, Some(6));
+        lab.kill(1);
+    }
+    lab.up_durable_with(0, &[]);
+    lab.ready(0);
+    lab.up_ready(1, &[]);
+    assert_eq!(lab.get(0, "greeting"), "hello");
+}
+
+#[test]
+#[ignore = "slow"]
 fn a_swarm_with_a_new_secret_is_reported_once_and_the_advice_loses_no_key() {
     let Some(mut lab) = after_the_first_day() else { return };
+    // The account doesn't know the directory, as if it were that of a Rust program.
+    std::fs::remove_dir_all(lab.home(0)).expect("a directory");
     lab.up_ready(1, &["--partitions", "1"]);
     lab.put(1, "new", "key");
     lab.put(1, "greeting", "of the swarm that is given up");
     lab.up_durable_with(0, &[]);
     lab.says(0, WARNING);
     let warning = lab.says(1, WARNING);
+    let kept = id_in(&lab.says(0, "back in the swarm"));
+    lab.use_swarm_of(0);
     let doctor = lab.cli(0, &["doctor", "--timeout", "20s"]).out;
     assert!(doctor.lines().any(|line| line.starts_with("note") && line.contains(WARNING)), "{doctor}");
     let status = lab.cli(0, &["status"]);
     assert!(status.code == Some(0) && !status.out.contains("WARNING"), "{status:?}");
 
-    let kept = id_in(&lab.says(0, "back in the swarm"));
     let given_up = id_in(&lab.says(1, "created the swarm"));
     let (facts, advice) = warning.split_once("If they are meant").expect(&warning);
     assert!([&kept, &given_up].iter().all(|id| facts.contains(*id) && !advice.contains(*id)), "{warning}");

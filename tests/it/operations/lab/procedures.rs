@@ -52,6 +52,7 @@ impl Lab {
         for node in nodes {
             self.kill(node);
             fs::remove_dir_all(self.data_dir(node)).expect("a directory");
+            fs::remove_dir_all(self.home(node)).expect("a directory");
         }
     }
 }
@@ -110,11 +111,11 @@ fn a_backup_comes_back_in_part_into_a_new_swarm_and_as_a_new_swarm() {
     lab.erase_disks(FIVE);
     lab.up_all_durable_with(FIVE, &FLAGS);
     lab.settled();
-    lab.output_of(0, &["restore", &backup]);
+    lab.output_of(0, &["restore", &backup, "--take-over"]);
     has_all(&lab);
 
     lab.erase_disks(FIVE);
-    lab.up_durable_with(0, &[&FLAGS[..], &["--restore", &backup]].concat());
+    lab.up_durable_with(0, &[&FLAGS[..], &["--restore", &backup, "--take-over"]].concat());
     lab.ready(0);
     lab.up_all_durable_with(1..5, &FLAGS);
     lab.settled();
@@ -134,11 +135,14 @@ fn a_backup_is_restored_beside_a_survivor_and_a_member_without_data() {
     lab.put(0, "order", "soup");
     let backup = lab.file("monday.rtb").display().to_string();
     lab.output_of(0, &["backup", &backup]);
-    let restoring = [&FLAGS[..], &["--restore", &backup]].concat();
+    let restoring = [&FLAGS[..], &["--restore", &backup, "--take-over"]].concat();
     lab.put(0, "order", "salad");
 
-    // A drill.
+    // A copy takes over by mistake, while it is cut off.
+    lab.cut(&[new], &[0, 1, survivor, member]);
     lab.up_durable_with(new, &restoring);
+    lab.ready(new);
+    lab.heal();
     lab.says(member, "a second swarm");
     assert_eq!(lab.get(member, "order"), "salad");
     lab.erase_disks(new..new + 1);

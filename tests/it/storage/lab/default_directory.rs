@@ -152,6 +152,7 @@ fn new_sets_old_directories_aside_and_deletes_nothing() {
     let kept = lab.home(0).join("1.kept");
     lab.up(0, &["--data-dir", kept.to_str().expect("a name")]);
     lab.says(0, "back in the swarm");
+    lab.use_swarm_of(0);
     assert_eq!(lab.get(0, "greeting"), "hello");
 }
 
@@ -170,6 +171,7 @@ fn a_node_with_data_joins_another_swarm_and_returns_to_it() {
     let ticket = lab.cli(0, &["ticket"]).out.trim().to_owned();
     lab.up_with(1, &["--join", &ticket, "--no-mdns"]);
     lab.says(1, "joined the swarm");
+    lab.use_swarm_of(1);
     lab.settled();
     assert_eq!(lab.get(1, "theirs"), "1");
     // It returns with and without the ticket, and listens as before.
@@ -186,6 +188,7 @@ fn a_node_with_data_joins_another_swarm_and_returns_to_it() {
     let ours = lab.home(1).join("1");
     lab.up(1, &["--data-dir", ours.to_str().expect("a name")]);
     lab.says(1, "back in the swarm");
+    lab.use_swarm_of(1);
     assert_eq!(lab.get(1, "ours"), "2");
 }
 
@@ -195,7 +198,7 @@ fn two_swarms_from_old_directories_combine_or_say_why_not() {
     for with_data in [false, true] {
         let Some(mut lab) = Lab::bridge(2) else { return };
         let secret = secret_file(&lab, "secret");
-        let flags = ["--lan", "--secret-file", secret.as_str()];
+        let flags = ["--lan", "--expect=1", "--secret-file", secret.as_str()];
         for node in 0..2 {
             lab.up_with(node, &flags);
             lab.ready(node);

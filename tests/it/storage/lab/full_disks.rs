@@ -37,6 +37,26 @@ fn a_download_to_a_full_disk_keeps_the_old_file() {
     assert_eq!(fs::read(&file).expect("it is there"), b"before");
 }
 
+#[test]
+fn a_node_whose_directory_is_gone_acknowledges_no_write_and_still_gives_a_backup() {
+    let mut lab = Lab::this_machine();
+    lab.up_durable_with(0, &["--partitions", "2"]);
+    lab.ready(0);
+    lab.put(0, "first", "1");
+    fs::rename(lab.data_dir(0), lab.file("moved")).expect("a directory");
+    assert_ne!(lab.cli(0, &["put", "second", "2", "--timeout", "2s"]).code, Some(0));
+    lab.says(0, "was deleted or moved");
+    lab.script(0, r#""$0" backup saved.rtb && "$0" export --from saved.rtb | grep first"#);
+
+    fs::rename(lab.file("moved"), lab.data_dir(0)).expect("a directory");
+    lab.says(0, "writes continue");
+    lab.put(0, "third", "3");
+    lab.kill(0);
+    lab.up_durable_with(0, &[]);
+    lab.ready(0);
+    assert_eq!([lab.get(0, "first"), lab.get(0, "third")], ["1", "3"]);
+}
+
 fn all_full_disks_are_named(lab: &Lab) {
     let refused = lab.cli(0, &["put", "small", "x"]);
     assert!(refused.err.contains("storage full"), "{}", refused.err);

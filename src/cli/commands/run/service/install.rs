@@ -11,8 +11,8 @@ use clap::Args;
 use super::{NodeService, options, problems};
 use crate::commands::run::up::Up;
 use crate::commands::run::up::plan::{Facts, StartPlan, Starter};
-use crate::connect::arrival::{Start, arrive};
 use crate::connect::code::has_code;
+use crate::connect::current::Arrival;
 use crate::connect::known::Swarm;
 use crate::connect::{Target, secret};
 use crate::machine::service::{BINARY_FILE, End, Record, SECRET_FILE, TICKET_PREFIX, unit};
@@ -68,14 +68,13 @@ struct Plan {
 }
 
 impl Install {
-    /// `current` is the swarm that commands have used so far.
     pub(super) async fn run(
         self,
         service: &NodeService,
-        current: Option<&Swarm>,
         target: &Target,
         output: Output,
     ) -> Result<(), Failure> {
+        target.known().pin();
         let old = service.record()?;
         let plan = self.plan(old.as_ref(), target)?;
         let old_text = old.as_ref().map(|_| fs::read_to_string(&service.unit)).transpose()?;
@@ -121,7 +120,9 @@ impl Install {
         let is_ours = |swarm: &&Swarm| swarm.service.as_ref().is_some_and(|it| it.unit == record.unit);
         let ours = known.swarms.iter().find(is_ours);
         if let Some(ours) = ours {
-            arrive(&known, current, ours, if begins { Start::Install } else { Start::Aside });
+            if begins && let Some(news) = known.note_arrival(ours, Arrival::Request) {
+                note(&news);
+            }
             target.adopt_swarm(ours, &target.known());
         }
         let serves = addresses(&record, ours, &service.directory);
@@ -273,6 +274,7 @@ impl Plan {
         let starter = Starter::Install { is_new, has_swarm: record.swarm.is_some() };
         let start = up.plan_for_service(starter, &target, output).await?;
         if record.swarm.is_none() {
+            record.is_new |= is_new;
             record.directory = up.reserve_directory(&start, &target)?;
             start.swarm_name().clone_into(&mut record.name);
             record.learn_from_directory();

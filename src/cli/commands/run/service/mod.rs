@@ -96,10 +96,14 @@ impl Command for Service {
         }
         let service = NodeService::of(manager, &swarm)?;
         match self.action {
-            Action::Install(install) => install.run(&service, known.current(), target, output).await,
+            Action::Install(install) => install.run(&service, target, output).await,
             Action::Status => service.status(target, output).await,
             Action::Restart => service.restart(output).await,
-            Action::Remove => service.remove(output).await,
+            Action::Remove => {
+                service.remove(output).await?;
+                target.known().give_up(&swarm.name, swarm.id);
+                Ok(())
+            }
         }
     }
 }

@@ -34,6 +34,11 @@ pub(super) struct OwnService {
 }
 
 impl OwnService {
+    /// Whether the package has made the service. Its node has a system account, whose home is the data directory.
+    pub(super) fn is_of_package(&self) -> bool {
+        self.record.unit.is_none()
+    }
+
     /// Waits until the service's node may start. `None`: no service has started this process.
     pub(super) async fn wait(data_dir: Option<&Path>) -> Result<Option<Self>, Failure> {
         let Some(directory) = std::env::var_os(VARIABLE).filter(|it| !it.is_empty()).map(PathBuf::from)

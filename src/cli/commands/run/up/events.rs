@@ -6,12 +6,14 @@ use std::io;
 use serde_json::Value;
 
 use super::notify;
+use crate::connect::name_taken;
 use crate::output::event::EventJson;
 use crate::output::exit::unlisted;
 use crate::output::journal::Priority;
 use crate::output::render::Output;
 use roundtable_client::health::inbound::CURE;
 use roundtable_client::report::json::ids;
+use roundtable_client::report::namesakes::stranger;
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::view::{link_moved_text, name, plain_address};
 use roundtable_client::report::{units, unreached};
@@ -21,8 +23,11 @@ use roundtable_node::{MemberChange, NodeEvent, Reach};
 
 const JOINS_ITSELF: &str = "is this node's own address, and it has no other to join, so it waits until a member finds \
     it. Give --join the address of a member. To create a swarm here, start with --lan instead of --join.";
+const WAITS_FOR_SECOND: &str = "this node was given its secret, so its swarm may exist on another machine. It waits for a \
+    member, or for a second new node that will hold data. To create a swarm of one, give --expect 1 at the first start only.";
 const NO_MULTICAST: &str = "\n--listen turns multicast off, so this node and those of other machines don't find each other \
     by themselves: all but the first need --join";
+const ON_ONE_DISK: &str = "has stopped: this node goes on alone, and writes are on one disk until it is back";
 const DISK_HANGS: &str =
     "the disk hangs: other nodes accept writes if they are a majority, and reads continue";
 const WITHOUT_DATA: &str =
@@ -40,6 +45,8 @@ pub(crate) struct EventPrinter {
     pub(crate) is_on_network: bool,
     /// Whether the node listens only at the addresses of `--listen`, which turns multicast off.
     has_exact_addresses: bool,
+    /// Whether the user has said how many new nodes must meet.
+    has_expect: bool,
     /// The member of which the previous event said that it has stopped.
     stopped: Cell<Option<NodeId>>,
 }
@@ -47,7 +54,18 @@ pub(crate) struct EventPrinter {
 impl EventPrinter {
     pub(crate) fn new(swarm: &str, is_on_network: bool, reach: &Reach) -> Self {
         let has_exact_addresses = matches!(reach, Reach::Exact(_));
-        Self { swarm: swarm.to_owned(), is_on_network, has_exact_addresses, stopped: Cell::new(None) }
+        Self {
+            swarm: swarm.to_owned(),
+            is_on_network,
+            has_exact_addresses,
+            has_expect: true,
+            stopped: Cell::new(None),
+        }
+    }
+
+    /// The same for a node with or without `--expect`.
+    pub(crate) fn expecting(self, has_expect: bool) -> Self {
+        Self { has_expect, ..self }
     }
 
     /// Prints an event, and tells systemd if it changes the node's state.
@@ -59,6 +77,7 @@ impl EventPrinter {
         match event {
             NodeEvent::Looking
             | NodeEvent::Expecting { .. }
+            | NodeEvent::OtherSwarm { .. }
             | NodeEvent::Created(_)
             | NodeEvent::Joined(_)
             | NodeEvent::Resumed(_) => notify::status(&self.text(event)),
@@ -76,6 +95,8 @@ impl EventPrinter {
             NodeEvent::StorageFailed { .. }
             | NodeEvent::Damaged { .. }
             | NodeEvent::Lost { .. }
+            | NodeEvent::NotCreated { .. }
+            | NodeEvent::OtherSwarm { .. }
             | NodeEvent::Expelled => Priority::Error,
             NodeEvent::Member { node, change: MemberChange::Died, .. }
                 if self.stopped.get() != Some(*node) =>
@@ -105,6 +126,11 @@ impl EventPrinter {
         match event {
             NodeEvent::Listening(address) => format!("listening on {}", plain_address(address)),
             NodeEvent::Looking => format!("looking for nodes of the swarm `{}`", self.swarm),
+            NodeEvent::Expecting { met: 1, .. } if !self.has_expect => WAITS_FOR_SECOND.to_owned(),
+            NodeEvent::NotCreated { directory } => name_taken(&self.swarm, directory).message,
+            NodeEvent::OtherSwarm { wanted, found } => {
+                format!("not joined: {}. This node keeps waiting.", stranger(*wanted, *found))
+            }
             NodeEvent::Expecting { met, expected } => {
                 format!("{met} of {expected} new nodes have met: with {expected} they create the swarm")
             }
@@ -177,12 +203,7 @@ impl EventPrinter {
                  leaving, the swarm stops. Start more nodes with disks, or let those leave and join again.",
                 units::first_few(nodes.iter().map(|node| name(*node))).join(", ")
             ),
-            NodeEvent::OnOneDisk { until } => {
-                format!(
-                    "{} has stopped: this node goes on alone, and writes are on one disk until it is back",
-                    name(*until)
-                )
-            }
+            NodeEvent::OnOneDisk { until } => format!("{} {ON_ONE_DISK}", name(*until)),
             NodeEvent::StorageFailed { reason } => format!("the disk failed: {reason}"),
             NodeEvent::SecretChanged => "the swarm has a new secret".to_owned(),
             NodeEvent::Expelled => "the other members have shut this node out".to_owned(),
@@ -263,6 +284,10 @@ impl EventPrinter {
             NodeEvent::Lost { what } => EventJson::Lost { what },
             NodeEvent::Left => EventJson::Left,
             NodeEvent::OnlyDialsOut => EventJson::OnlyDialsOut,
+            NodeEvent::NotCreated { directory } => EventJson::NotCreated { directory },
+            NodeEvent::OtherSwarm { wanted, found } => {
+                EventJson::OtherSwarm { wanted: wanted.to_string(), found: found.to_string() }
+            }
             NodeEvent::MemberStopped { .. } => unreachable!("it is a part of the next line"),
             _ => unlisted(),
         };

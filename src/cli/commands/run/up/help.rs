@@ -6,7 +6,10 @@ use clap::{Arg, Command};
 const HEADINGS: [(&str, &str); 6] = [
     ("Finding the swarm", "join expect lan open no-mdns listen announce port"),
     ("This node", "name background weight zone label"),
-    ("Its data", "data-dir in-memory new restore tickets ignore-time-off data-limit memory-limit job-memory"),
+    (
+        "Its data",
+        "data-dir in-memory new restore take-over tickets ignore-time-off data-limit memory-limit job-memory",
+    ),
     ("Replicas", "partitions replicas replace-after"),
     ("Offered commands", "program program-slots"),
     (

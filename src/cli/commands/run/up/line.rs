@@ -29,20 +29,6 @@ const SETTLED: [&str; 11] = [
     "secret_file",
 ];
 
-/// Options that say which node to start, or how to show it, and nothing of how it runs.
-const NEUTRAL: [&str; 10] = [
-    "swarm",
-    "data_dir",
-    "background",
-    "runtime_dir",
-    "secret_file",
-    "server",
-    "timeout",
-    "format",
-    "log_format",
-    "threads",
-];
-
 /// All options as they were typed, or set by variables. It adds none of its own.
 #[derive(Debug)]
 pub(crate) struct Given(Hidden<ArgMatches>);
@@ -69,14 +55,6 @@ impl FromArgMatches for Given {
 }
 
 impl Given {
-    /// Whether no option says how the node is to run.
-    pub(super) fn is_bare(&self) -> bool {
-        let definition = Up::definition();
-        let mut options =
-            definition.get_arguments().filter(|option| !NEUTRAL.contains(&option.get_id().as_str()));
-        options.all(|option| self.words(option).is_ok_and(|words| words.is_empty()))
-    }
-
     /// The words of an option, if it was given. Paths become absolute.
     fn words(&self, option: &Arg) -> io::Result<Vec<OsString>> {
         let Hidden(matches) = &self.0;

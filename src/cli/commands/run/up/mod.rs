@@ -69,8 +69,7 @@ Who can join depends on where the node listens:
 
 The node keeps its data in a directory of its own below {STATE_DIRECTORY}. \
 Ctrl-C stops the node. The next `up` continues with that data, in the same swarm and on the \
-same addresses and ports. If it has no options but --background, --swarm and --data-dir, the node also keeps its \
-weight and zone. To remove a node for good, use `roundtable leave`.{AS_SERVICE}
+same addresses and ports, with the same weight and zone. To remove a node for good, use `roundtable leave`.{AS_SERVICE}
 
 With --in-memory, Ctrl-C moves the node's data to other nodes, then ends it; a second Ctrl-C ends it at \
 once (exit code 130)."))]
@@ -90,7 +89,7 @@ pub(crate) struct Up {
     )]
     pub(super) join: Vec<Hidden<String>>,
     /// With --lan or --join: create a swarm only when N new nodes have found each other. Choose more than half of your
-    /// nodes, so that they create only one swarm
+    /// nodes, so that they create only one swarm. The default is 2 if the node is given its secret, and otherwise 1
     #[arg(long, value_name = "N", env = "ROUNDTABLE_EXPECT", hide_env_values = true)]
     expect: Option<NonZeroUsize>,
     /// The node's name, which commands show and accept; by default the host's name
@@ -160,19 +159,22 @@ pub(crate) struct Up {
     #[arg(long, value_name = "SIZE", env = "ROUNDTABLE_JOB_MEMORY", hide_env_values = true, value_parser = parse_job_memory)]
     job_memory: Option<u64>,
     /// This node's share of the data, relative to other nodes; by default it follows from the memory limit. With 0, the
-    /// node holds no data. That is the default with --in-memory if at least three members, and half of all with data,
-    /// have disks
+    /// node holds no data. That is the default with --in-memory if at least half of the members with data have disks
     #[arg(long, value_name = "N", env = "ROUNDTABLE_WEIGHT", hide_env_values = true)]
     weight: Option<u32>,
-    /// The rack or availability zone of this machine: if all nodes name one, replicas go to different zones
+    /// The rack or availability zone of this machine: if all nodes name one, replicas go to different zones.
+    /// An empty name takes the zone back
     #[arg(long, value_name = "NAME", env = "ROUNDTABLE_ZONE", hide_env_values = true, value_parser = parse_zone)]
-    zone: Option<DomainName>,
+    zone: Option<String>,
     /// A label by which `roundtable members` finds this node, such as role=web; repeatable, up to 512 bytes in all
     #[arg(long, value_name = "NAME=VALUE", env = "ROUNDTABLE_LABEL", hide_env_values = true, value_parser = Labels::of_user)]
     label: Vec<Labels>,
     /// Be a member of this pool of shards, and answer each request with its body. For `benches/peers`
     #[arg(long, env = "ROUNDTABLE_ECHO", hide = true)]
     echo: Option<String>,
+    /// Where a container has its volume. For the image, which gives --data-dir if something is mounted there
+    #[arg(long, env = "ROUNDTABLE_VOLUME", hide = true)]
+    volume: Option<PathBuf>,
     #[command(flatten)]
     backup: restore::FromBackup,
     #[command(flatten)]
@@ -199,8 +201,11 @@ fn parse_memory_limit(text: &str) -> Result<u64, String> {
     Ok(bytes)
 }
 
-fn parse_zone(text: &str) -> Result<DomainName, ZoneError> {
-    text.to_owned().try_into()
+fn parse_zone(text: &str) -> Result<String, ZoneError> {
+    if !text.is_empty() {
+        DomainName::try_from(text.to_owned())?;
+    }
+    Ok(text.to_owned())
 }
 
 fn parse_job_memory(text: &str) -> Result<u64, String> {
@@ -234,8 +239,19 @@ impl Command for Up {
             );
         }
         let has_multicast = self.lan && self.listen.is_empty() && !self.no_mdns;
-        if self.expect.is_some() && self.join.is_empty() && !has_multicast {
-            return Err("--expect needs --join, with addresses or a name at which the nodes meet, or --lan with multicast".to_owned());
+        if self.expect.is_some_and(|nodes| nodes.get() > 1) && self.join.is_empty() && !has_multicast {
+            return Err("--expect above 1 needs --join, with addresses or a name at which the nodes meet, or --lan with multicast".to_owned());
+        }
+        if let Some(volume) = self
+            .volume
+            .as_deref()
+            .filter(|_| self.data_dir.is_none() && !self.in_memory && self.weight != Some(0))
+        {
+            return Err(format!(
+                "not started: nothing is mounted at {0}, so a restart of the container would lose the node's data. Give \
+                 `docker run` a volume, as with `-v roundtable:{0}`. For a cache or a test, give `up` --in-memory.",
+                volume.display()
+            ));
         }
         if is_typed("port") && !self.listen.is_empty() {
             return Err("--listen already has the port. Leave --port out.".to_owned());
@@ -243,7 +259,9 @@ impl Command for Up {
         Ok(())
     }
 
-    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+    async fn run(mut self, target: &Target, output: Output) -> Result<(), Failure> {
+        // Only a node without data gets here if its container has no volume.
+        self.in_memory |= self.volume.is_some() && self.data_dir.is_none();
         let meant = self.choose_swarm(target)?;
         let target = &Target { swarm: meant.swarm.name.clone(), ..target.clone() };
         self.check_owner()?;
@@ -280,6 +298,7 @@ mod tests {
             ("--new --in-memory", "Leave --data-dir and --in-memory out"),
             ("--expect 3", "needs --join"),
             ("--expect 3 --lan --no-mdns", "with multicast"),
+            ("--volume /data", "`-v roundtable:/data`"),
             ("--announce 0.0.0.0:7400", "cannot be dialled"),
             ("--replicas 4", "3 or 5"),
             ("--zone a,b", "letters, digits"),
@@ -290,6 +309,18 @@ mod tests {
         ] {
             let error = parsed::<Up>(line).expect_err(line);
             assert!(error.contains(hint), "{line}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_swarm_of_one_needs_no_multicast_and_a_node_without_data_no_volume() {
+        for line in [
+            "--expect 1",
+            "--volume /data --weight 0",
+            "--volume /data --in-memory",
+            "--volume /data --data-dir /d",
+        ] {
+            parsed::<Up>(line).expect(line);
         }
     }
 }

@@ -7,14 +7,18 @@ use serde_json::json;
 
 use super::Up;
 use super::plan::StartPlan;
-use crate::commands::operate::restore::Restore;
+use crate::commands::operate::restore::{Restore, restore_mode};
 use crate::connect::Target;
 use crate::machine::signals::Signals;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
+use roundtable_client::backup::RestoreMode;
 use roundtable_client::report::json::merged;
-use roundtable_net::rendezvous::running_here;
-use roundtable_node::Node;
+use roundtable_core::access::Secret;
+use roundtable_core::id::SwarmId;
+use roundtable_net::Ticket;
+use roundtable_net::rendezvous::{Rendezvous, running_here, secret_giver};
+use roundtable_node::{Node, Reach};
 
 /// The id of a backup whose file can't be read. A node that has completed a restore needs no file. Any other one with
 /// data refuses this id.
@@ -27,6 +31,9 @@ pub(super) struct FromBackup {
     /// just starts
     #[arg(long, value_name = "FILE", env = "ROUNDTABLE_RESTORE", hide_env_values = true)]
     pub(super) restore: Option<PathBuf>,
+    /// With --restore: replace the swarm that made the backup, with its name and secret. Refused while that has a quorum
+    #[arg(long, requires = "restore", env = "ROUNDTABLE_TAKE_OVER", hide_env_values = true)]
+    take_over: bool,
     /// With --restore: make the backup's tickets valid again, even those that were revoked after it, and list them
     #[arg(long, requires = "restore", env = "ROUNDTABLE_TICKETS", hide_env_values = true)]
     tickets: bool,
@@ -57,6 +64,34 @@ impl Up {
 impl FromBackup {
     fn command(&self) -> Option<Restore> {
         self.restore.clone().map(|file| Restore::new(file, self.tickets))
+    }
+
+    pub(super) fn takes_over(&self) -> bool {
+        self.take_over && self.restore.is_some()
+    }
+
+    /// Refuses a new swarm that clients could take for the original of the backup. Returns the original if the node takes
+    /// over from it.
+    pub(super) async fn check_original(
+        &self,
+        plan: &StartPlan,
+        target: &Target,
+    ) -> Result<Option<SwarmId>, Failure> {
+        let Some(restore) = self.command() else { return Ok(None) };
+        let original = restore.original().await?;
+        // A node that waits on this machine passes its secret on.
+        let here = Rendezvous::open(target.runtime_dir.clone())
+            .map(|here| here.nodes(&target.swarm))
+            .unwrap_or_default();
+        let given =
+            plan.secret.clone().or_else(|| secret_giver(&here).filter(|it| !it.is_secret_made_up)?.secret());
+        let mode = restore_mode(self.take_over, given.is_some());
+        let secret = (!plan.open).then(|| given.unwrap_or_else(Secret::random));
+        let is_on_network = plan.reach.as_ref().is_some_and(|reach| *reach != Reach::ThisMachine);
+        original
+            .check(&Ticket::of_node(&target.swarm, None, secret.as_ref(), &[]), is_on_network, mode)
+            .await?;
+        Ok(self.take_over.then_some(original.swarm))
     }
 
     /// The id that the file claims. It is verified only when the node listens, so that neighbours create no swarm meanwhile.
@@ -130,7 +165,7 @@ impl FromBackup {
             return verified;
         }
         let restored = tokio::select! {
-            restored = Box::pin(restore.restore(restore.open().await?, &client)) => restored,
+            restored = Box::pin(restore.restore(restore.open().await?, RestoreMode::Checked, &client)) => restored,
             _ = signals.next() => return Err(interrupted()),
         };
         let restored = restored.map_err(|failure| unfinished(&failure))?;

@@ -17,7 +17,7 @@ use super::start::NodeRun;
 use super::storage::Storage;
 use super::{background, notify, quorum};
 use crate::commands::operate::policy::note_other_count;
-use crate::connect::Target;
+use crate::connect::{Target, name_taken};
 use crate::machine::signals::Signals;
 use crate::options::http::introduce as introduce_http;
 use crate::options::redis::introduce as introduce_redis;
@@ -92,7 +92,8 @@ impl NodeRun<'_> {
         self.aim(&started.node, target);
         let (mut redis, mut http) = self.open(&started, &storage, ports, target, output)?;
         let Started { node, share, .. } = started;
-        let printer = EventPrinter::new(node.swarm_name(), is_on_network(&node), node.reach());
+        let printer = EventPrinter::new(node.swarm_name(), is_on_network(&node), node.reach())
+            .expecting(self.up.expect.is_some());
         let mut screen = Screen::new(node.client().erased(), output);
         let notes = join(note_other_count(&node, self.up.replicas), warn_if_out_of_reach(&node));
         let mut notes = std::pin::pin!(notes.fuse());
@@ -117,12 +118,16 @@ impl NodeRun<'_> {
                 refusal = others.next() => others.print(refusal, &printer, output)?,
                 event = events.recv() => match event {
                     Ok(event) if others.has_told(&event) || others.ask(&printer.swarm, &event) => {}
+                    Ok(NodeEvent::NotCreated { directory }) => return Err(name_taken(node.swarm_name(), &directory)),
                     Ok(event) => {
                         if let Some(service) = self.service.as_ref().or(lender.as_ref()) {
                             service.note(&node, &event);
                         }
                         if let NodeEvent::Created(swarm) | NodeEvent::Joined(swarm) | NodeEvent::Resumed(swarm) = event {
                             self.arrive(&node, swarm, target).await;
+                        }
+                        if event == NodeEvent::Left {
+                            self.depart(&node, target);
                         }
                         printer.print(&event, output)?;
                         match event {

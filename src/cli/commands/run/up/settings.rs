@@ -37,15 +37,22 @@ pub(super) struct SettledPorts {
 }
 
 /// What decides a node's share of the data.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Share {
     pub(super) weight: Option<u32>,
+    /// An empty name takes the last zone back.
     pub(super) zone: Option<String>,
 }
 
 impl Share {
     fn given_to(&self, node: NodeBuilder) -> NodeBuilder {
-        self.zone.iter().fold(self.weight.into_iter().fold(node, NodeBuilder::weight), NodeBuilder::zone)
+        let zone = self.zone.iter().filter(|zone| !zone.is_empty());
+        zone.fold(self.weight.into_iter().fold(node, NodeBuilder::weight), NodeBuilder::zone)
+    }
+
+    /// What the options leave open is as at the node's last start.
+    fn or_kept(&self, last: &SavedSettings) -> Self {
+        Self { weight: self.weight.or(last.weight), zone: self.zone.clone().or(last.zone.clone()) }
     }
 }
 
@@ -130,24 +137,31 @@ impl NodeRun<'_> {
         let left_free = if makes_way { others.left_by_weightless() } else { others.of_nodes() };
         let builder = builder.kept_ports(last.port.and(best), left_free);
         // A service has all its options in its unit.
-        let is_bare = self.up.given.is_bare() && self.service.is_none();
+        let kept = if self.service.is_none() { share.or_kept(&last) } else { share.clone() };
         let node = match directory {
             None => share.given_to(builder).start().await?,
-            Some(directory) if is_bare && !last.options().is_empty() => {
-                let kept = Share { weight: last.weight, zone: last.zone.clone() };
-                match start_in(kept.given_to(builder.clone()), directory).await {
-                    // A full disk has kept the node from saving its last weight.
-                    Err(StartError::HoldsData) => start_in(builder, directory).await?,
-                    Err(error) => return Err(error),
-                    Ok(node) => {
-                        note(&format!("the node continues with{}, as at its last start", last.options()));
-                        share = kept;
-                        node
-                    }
+            Some(directory) => match start_in(kept.given_to(builder.clone()), directory).await {
+                // A full disk has kept the node from saving its last weight.
+                Err(StartError::HoldsData) if share.weight.is_none() => {
+                    share.zone = kept.zone;
+                    start_in(share.given_to(builder), directory).await?
                 }
-            }
-            Some(directory) => start_in(share.given_to(builder), directory).await?,
+                started => {
+                    let node = started?;
+                    if kept != share {
+                        let unnamed = SavedSettings {
+                            weight: kept.weight.filter(|_| share.weight.is_none()),
+                            zone: kept.zone.clone().filter(|_| share.zone.is_none()),
+                            ..SavedSettings::default()
+                        };
+                        note(&format!("the node continues with{}, as at its last start", unnamed.options()));
+                    }
+                    share = kept;
+                    node
+                }
+            },
         };
+        share.zone.take_if(|zone| zone.is_empty());
         if reach == Reach::Lan
             && self.up.port.or(last.port).is_none()
             && others.keeper(DEFAULT_PORT).is_some()
@@ -163,13 +177,6 @@ impl NodeRun<'_> {
     pub(super) fn save_settings(&self, started: &Started, serves: [Option<SocketAddr>; 2], target: &Target) {
         let Started { node, share, last, others, .. } = started;
         let home = started.home.as_deref();
-        if last.weight == Some(0) && share.weight != Some(0) {
-            note(&format!(
-                "WARNING: this node had the weight 0, and now takes data and votes, so the swarm may need it. To \
-                 undo that, run `roundtable leave {}`, and join again with --weight 0.",
-                node.id().short()
-            ));
-        }
         let port = node.addresses().iter().find_map(|address| port_in(address));
         let port = home.and_then(KeptNode::last_port).or(port.filter(|_| self.up.announce.is_empty()));
         let Share { weight, zone } = share.clone();
@@ -223,9 +230,8 @@ impl NodeRun<'_> {
         {
             note(&format!("WARNING: the next start won't know this node's weight, zone and ports: {error}"));
         }
-        // A service has its directory in its record.
-        if let Some(Err(error)) =
-            self.plan.data_dir.as_deref().filter(|_| self.service.is_none()).map(directories::remember)
+        if let Some(directory) = self.plan.data_dir.as_deref().filter(|_| self.has_account())
+            && let Err(error) = directories::remember(directory)
         {
             tracing::debug!(%error, "commands will know the node's swarm only while it runs");
         }

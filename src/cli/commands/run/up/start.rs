@@ -19,7 +19,6 @@ use crate::machine::host_name;
 use crate::machine::service::Record;
 use crate::machine::settings::SavedSettings;
 use crate::machine::signals::Signals;
-use crate::os::session;
 use crate::output::exit::{Code, Failure};
 use crate::output::outlet::{Stream, draw};
 use crate::output::progress::bar;
@@ -30,7 +29,7 @@ use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
 use roundtable_core::wire::Labels;
 use roundtable_net::Interfaces;
-use roundtable_net::rendezvous::{UnixSession, running_here};
+use roundtable_net::rendezvous::running_here;
 use roundtable_node::internal::KeptNode;
 use roundtable_node::{Node, NodeBuilder};
 
@@ -50,8 +49,8 @@ pub(super) struct NodeRun<'a> {
     pub(super) plan: &'a StartPlan,
     /// The service whose node this is.
     pub(super) service: Option<OwnService>,
-    /// The session that has started the node.
-    session: Option<UnixSession>,
+    /// The original of the backup with which the node takes over.
+    pub(super) taken_over: Option<SwarmId>,
     /// The swarm that the node has entered last.
     pub(super) entered: Cell<Option<SwarmId>>,
 }
@@ -62,7 +61,6 @@ pub(super) async fn run_node(
     target: &Target,
     output: Output,
 ) -> Result<(), Failure> {
-    let session = session::own();
     background::leave_terminal()?;
     let service = OwnService::wait(up.data_dir.as_deref()).await?;
     wait_for_addresses(&up.listen).await;
@@ -74,6 +72,7 @@ pub(super) async fn run_node(
     plan.note.as_deref().inspect(|text| note(text));
     let backup = up.backup.id(plan, target).await?;
     let restores_anew = backup.is_some() && plan.is_new(target)?;
+    let taken_over = if restores_anew { up.backup.check_original(plan, target).await? } else { None };
     output.detach()?;
     let mut signals = Signals::new()?;
     if service.is_some() {
@@ -81,7 +80,7 @@ pub(super) async fn run_node(
         signals.ignore_hangup();
     }
 
-    let run = NodeRun { up, plan, service, session, entered: Cell::new(None) };
+    let run = NodeRun { up, plan, service, taken_over, entered: Cell::new(None) };
     let builder = backup.into_iter().fold(run.builder(target), NodeBuilder::restoring);
     let (mut started, storage) = match run.start(builder, target, &mut signals).await {
         Ok(started) => started,
@@ -175,7 +174,7 @@ impl NodeRun<'_> {
     }
 
     fn share(&self) -> Share {
-        Share { weight: self.plan.weight, zone: self.up.zone.as_ref().map(ToString::to_string) }
+        Share { weight: self.plan.weight, zone: self.up.zone.clone() }
     }
 
     /// The secret that the node is given. Its service's record has the latest, for a node that has it on no disk.
@@ -254,7 +253,6 @@ impl NodeRun<'_> {
         let join = self.plan.join.iter().map(|Hidden(text)| text);
         let mut node =
             Node::builder().owning_the_process().swarm(&target.swarm).open(self.plan.open).join(join);
-        node = node.started_in(self.session.filter(|_| self.service.is_none()));
         if let Some(reach) = self.plan.reach.clone() {
             node = node.reach(reach);
         }
@@ -270,6 +268,9 @@ impl NodeRun<'_> {
         }
         if self.plan.only_joins {
             node = node.only_joining();
+        }
+        if self.plan.begins_anew {
+            node = node.beginning_anew();
         }
         if let Some(secret) = self.secret() {
             node = node.secret(secret);

@@ -5,10 +5,11 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::Up;
+use super::as_service::OwnService;
 use super::plan::{MeantSwarm, Purpose};
 use super::start::NodeRun;
 use crate::connect::Target;
-use crate::connect::arrival::{Start, arrive};
+use crate::connect::current::Arrival;
 use crate::connect::known::{Known, Swarm};
 use crate::machine::state;
 use crate::output::exit::Failure;
@@ -33,15 +34,17 @@ impl Up {
         )?;
         target.adopt_swarm(&meant.swarm, &known);
         meant.note.as_deref().inspect(|text| note(text));
-        if let Some(of_service) = meant.to_protect(&known) {
-            // The node's arrival saves it again, and reports a failure.
-            drop(known.save(of_service, false));
-        }
+        known.pin();
         Ok(meant)
     }
 }
 
 impl NodeRun<'_> {
+    /// Whether the node runs on an account that also runs commands.
+    pub(super) fn has_account(&self) -> bool {
+        !self.service.as_ref().is_some_and(OwnService::is_of_package)
+    }
+
     /// Settles the current swarm after the node has entered one. Acts once for each swarm.
     pub(super) async fn arrive(&self, node: &Node, id: SwarmId, target: &Target) {
         registered(node, target).await;
@@ -53,11 +56,26 @@ impl NodeRun<'_> {
         if let Some(left) = left {
             known.dissolve(left);
         }
-        let start = if self.service.is_some() || self.plan.meant.is_by_id { Start::Aside } else { Start::Up };
-        if let Some(ours) = known.with_id(id) {
-            arrive(&known, self.plan.meant.current.as_ref(), ours, start);
+        let arrival = Arrival::Node { replaces: left.or_else(|| self.replaced(&known)) };
+        let ours = known.with_id(id).filter(|_| self.has_account());
+        let news = ours.and_then(|ours| known.note_arrival(ours, arrival));
+        if let Some(news) = news.filter(|_| self.service.is_none() && !self.plan.meant.is_by_id) {
+            note(&news);
         }
         self.aim(node, target);
+    }
+
+    /// The swarm that the user has replaced by that of this node: by setting its data aside, or with `--take-over` when
+    /// nothing of it is left here.
+    fn replaced(&self, known: &Known) -> Option<SwarmId> {
+        let taken_over = self.taken_over.filter(|id| known.with_id(*id).is_some_and(Swarm::is_gone));
+        let is_set_aside = |swarm: &&Swarm| self.plan.new && swarm.directories.iter().any(|it| !it.exists());
+        self.plan.meant.current.as_ref().filter(is_set_aside).map_or(taken_over, |swarm| swarm.id)
+    }
+
+    /// The node has left its swarm, because a client has asked for that.
+    pub(super) fn depart(&self, node: &Node, target: &Target) {
+        target.known().give_up(node.swarm_name(), self.entered.get());
     }
 
     /// Lets advice and offered commands mean the node's swarm. The user may have switched to another one meanwhile.

@@ -80,6 +80,8 @@ pub(crate) struct StartPlan {
     pub(super) weight: Option<u32>,
     /// This machine has a swarm already, so the node must not create one.
     pub(super) only_joins: bool,
+    /// The user wants a new swarm, whichever swarms of its name may exist.
+    pub(super) begins_anew: bool,
     /// No other node can have this one's secret.
     pub(super) is_alone: bool,
     /// What the user must know of the plan.
@@ -117,6 +119,7 @@ impl StartPlan {
         } else {
             (!addresses.is_empty()).then(|| reach_of(&addresses))
         };
+        let new = up.new || matches!(facts.starter, Starter::Install { is_new: true, .. });
         Ok(Self {
             meant: facts.meant.clone(),
             join: facts.join.clone(),
@@ -129,7 +132,8 @@ impl StartPlan {
             reach,
             data_dir: up.data_dir.clone(),
             in_memory: up.in_memory,
-            new: up.new || matches!(facts.starter, Starter::Install { is_new: true, .. }),
+            new,
+            begins_anew: new || up.backup.takes_over(),
             reserved: facts.reserved.clone(),
             weight: up.weight,
             only_joins: false,
@@ -150,7 +154,9 @@ impl StartPlan {
                 record.how_to_begin("")
             )
         });
-        Self { only_joins: awaited.is_some(), note, ..self }
+        // `service install --new` concerns only the first swarm of the service.
+        let begins_anew = self.begins_anew || (record.is_new && record.swarm.is_none());
+        Self { only_joins: awaited.is_some(), begins_anew, note, ..self }
     }
 
     /// The name of the swarm, unless the node's data has another.

@@ -35,7 +35,7 @@ pub(crate) struct MeantSwarm {
     /// The secret of that swarm, if a node of it runs here.
     pub(crate) secret: Option<Secret>,
     pub(crate) is_by_id: bool,
-    /// The swarm that commands have used so far.
+    /// The current swarm at that time.
     pub(crate) current: Option<Swarm>,
     /// What the user must know of this choice.
     pub(crate) note: Option<String>,
@@ -64,7 +64,11 @@ impl MeantSwarm {
     pub(crate) fn of(known: &Known, given: Option<&str>, purpose: Purpose<'_>) -> Result<Self, Failure> {
         let text = given.unwrap_or(DEFAULT_SWARM);
         let named = match purpose {
-            Purpose::Node { .. } => known.meant(Some(text), None).ok().flatten(),
+            // A node continues with the data of the current swarm, also while another swarm of that name runs.
+            Purpose::Node { .. } => known
+                .current()
+                .filter(|current| current.name == text && purpose.continues(current))
+                .or_else(|| known.meant(Some(text), None).ok().flatten()),
             Purpose::Install | Purpose::Control => {
                 known.called(text).into_iter().min_by_key(|it| it.service.is_none())
             }
@@ -94,17 +98,12 @@ impl MeantSwarm {
         } else {
             None
         };
-        let is_saved = known.saved.as_ref().is_some_and(|saved| saved.swarm == swarm.id);
-        let is_certain = is_by_id || (is_saved && !up.new && purpose.continues(&swarm));
+        let is_certain =
+            is_by_id || (current.as_ref() == Some(&swarm) && !up.new && purpose.continues(&swarm));
         let id = swarm.id.filter(|_| is_certain && known.called(&swarm.name).len() > 1);
-        let secret = swarm.nodes.first().and_then(Registration::secret).filter(|_| id.is_some() && !up.open);
+        let is_chosen = (is_by_id || current.as_ref() == Some(&swarm)) && known.called(&swarm.name).len() > 1;
+        let secret = swarm.nodes.first().and_then(Registration::secret).filter(|_| is_chosen && !up.open);
         Ok(Self { swarm, id, secret, is_by_id, current, note })
-    }
-
-    /// The swarm of a service from which the node would take the commands, unless that choice is saved before it starts.
-    pub(crate) fn to_protect(&self, known: &Known) -> Option<&Swarm> {
-        let current = self.current.as_ref().filter(|_| known.saved.is_none());
-        current.filter(|it| it.live_service().is_some() && it.name != self.swarm.name)
     }
 }
 

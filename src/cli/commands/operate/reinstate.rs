@@ -1,0 +1,37 @@
+//! `reinstate`: lets a node serve again that has given way to a twin.
+
+use clap::Args;
+
+use crate::commands::Command;
+use crate::connect::select::{chosen, failure_of};
+use crate::connect::{Target, connect};
+use crate::output::event::EventJson;
+use crate::output::exit::Failure;
+use crate::output::render::Output;
+use roundtable_client::report::view::name;
+use roundtable_core::wire;
+
+/// Let a node serve again that gave way to a clone of itself
+#[derive(Debug, Args)]
+#[command(after_help = "\
+If a data directory was copied, two processes have one node id. The later one gives way: it takes no writes, grants no \
+locks and links with no member, also after a restart. If that is the node to keep, stop the other process for good, and \
+then run this command. Writes that only the other process has stored are not in this node.")]
+pub(crate) struct Reinstate {
+    /// The node's name, or the end of its id; by default the only node on this machine
+    node: Option<String>,
+}
+
+impl Command for Reinstate {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let session = connect(target).await?;
+        let node = chosen(&session, self.node.as_deref(), "reinstate").await?;
+        let asked = session.client.ask(node, wire::Reinstate).await;
+        let had_given_way = asked.map_err(|error| failure_of(&session, node, error))?;
+        let what = if had_given_way { "serves again" } else { "had not given way, so nothing was changed" };
+        Ok(output.answer(
+            || format!("{} {what}", name(node)),
+            || EventJson::Reinstated { had_given_way }.json_about(node),
+        )?)
+    }
+}
