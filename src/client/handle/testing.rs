@@ -721,6 +721,24 @@ impl Rpc for Net {
 }
 
 impl Net {
+    /// The response to a question about the swarm, which meets no fault.
+    fn facts(&self, request: &NodeRequest, to: NodeId) -> Option<NodeResponse> {
+        let mut world = self.world();
+        Some(match request {
+            NodeRequest::View(_) => NodeResponse::View(world.view(to)),
+            NodeRequest::Routes(_) => {
+                world.views += 1;
+                NodeResponse::Routes((world.view(to), world.growth))
+            }
+            NodeRequest::JoinTicket(_) => NodeResponse::JoinTicket("rt1".to_owned().into()),
+            NodeRequest::GetLineage(_) => NodeResponse::GetLineage(None),
+            NodeRequest::AddLineage(_) => NodeResponse::AddLineage(()),
+            _ => return None,
+        })
+    }
+}
+
+impl Net {
     async fn call_one(&self, to: NodeId, request: Request, timeout: Duration) -> Result<Response, RpcError> {
         sleep(MS).await;
         let silence = async {
@@ -751,22 +769,8 @@ impl Net {
             (Request::Write { partition, .. }, _) if self.world().stuck.contains(partition) => {
                 return silence.await;
             }
-            (Request::Node(NodeRequest::View(_)), _) => {
-                return Ok(Response::Node(NodeResponse::View(self.world().view(to))));
-            }
-            (Request::Node(NodeRequest::Routes(_)), _) => {
-                let mut world = self.world();
-                world.views += 1;
-                return Ok(Response::Node(NodeResponse::Routes((world.view(to), world.growth))));
-            }
-            (Request::Node(NodeRequest::JoinTicket(_)), _) => {
-                return Ok(Response::Node(NodeResponse::JoinTicket("rt1".to_owned().into())));
-            }
-            (Request::Node(NodeRequest::GetLineage(_)), _) => {
-                return Ok(Response::Node(NodeResponse::GetLineage(None)));
-            }
-            (Request::Node(NodeRequest::AddLineage(_)), _) => {
-                return Ok(Response::Node(NodeResponse::AddLineage(())));
+            (Request::Node(request), _) if let Some(facts) = self.facts(request, to) => {
+                return Ok(Response::Node(facts));
             }
             (Request::Node(_), _) if timeout < 10 * MS => return silence.await,
             (Request::Node(request), _) => {

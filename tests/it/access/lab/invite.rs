@@ -94,11 +94,7 @@ fn a_client_logs_in_once_and_needs_no_flag() {
     assert!(said.code == Some(0) && words(&said.err) == inviter.used(), "{said:?}");
     let said = lab.cli(client, &["get", "greeting"]);
     assert!(said.out.trim() == "hello" && said.err.is_empty(), "{said:?}");
-    // A node has run there, so the user may mean that one.
     let kept = |host: usize| lab.hosts[host].state_dir.join("roundtable");
-    std::fs::create_dir(kept(client).join("1")).expect("a directory");
-    let said = lab.cli(client, &["get", "greeting"]);
-    assert!(said.out.trim() == "hello" && said.err.contains("of `roundtable login`"), "{said:?}");
     // A damaged file matters only to those who need it.
     std::fs::create_dir_all(kept(0)).expect("a directory");
     for host in [0, client] {

@@ -258,6 +258,10 @@ fn a_new_swarm_beside_a_firewall_names_the_other_machine_and_how_to_join_it() {
         let advised = user.advised(&way.command[.."roundtable up".len()], &inviter.code().to_string());
         office.retypes(user, &advised);
         user.terminal.says(way.success, LIMIT);
+        // A node's start doesn't change the current swarm, unless it sets that swarm's data aside.
+        if !advised.contains("--new") {
+            user.systemd.done(&office.lab, user.host, &user.advised("roundtable login --use", ""));
+        }
         assert!(
             user.systemd.done(&office.lab, user.host, "roundtable members --timeout 5m").contains(&swarm)
         );

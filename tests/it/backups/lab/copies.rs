@@ -37,7 +37,7 @@ impl Lab {
     /// The copy takes over while it is cut off from the original.
     fn restore_copy(&mut self, more: &[&str]) {
         let backup = self.file("all.rtb").display().to_string();
-        self.cut(&[COPY], &Vec::from_iter(ORIGINAL));
+        self.cut(&[COPY], &ORIGINAL.collect::<Vec<_>>());
         self.up_with_secret(COPY, &[&["--restore", &backup, "--take-over"], more].concat());
         self.heal();
         self.says(COPY, "a second swarm");

@@ -128,7 +128,10 @@ fn a_node_that_is_founded_from_a_backup_serves_all_of_it_or_nothing() {
         assert_eq!(lab.get(0, "later"), "stays");
         lab.kill(0);
     }
-    lab.up_ready(0, &["--data-dir", &format!("{directory}.other"), "--new"]);
+    lab.up_ready(
+        0,
+        &["--data-dir", &format!("{directory}.other"), "--secret-file", &secret_file(&lab, "other")],
+    );
     lab.kill(0);
     let said = lab.cli(0, &["up", "--data-dir", &format!("{directory}.other"), "--restore", &file]);
     assert!(said.code != Some(0) && said.err.contains(&directory), "{said:?}");

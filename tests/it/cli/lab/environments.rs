@@ -119,7 +119,7 @@ fn a_login_to_another_team_takes_no_writes_while_the_own_node_is_stopped() {
     assert_eq!(lab.cli(0, &["login", "--use", &swarms[1]]).code, Some(0));
     assert_eq!(lab.get(0, "team"), "blue");
 
-    // A node in memory leaves no directory behind.
+    // The swarm of a node in memory never becomes the current one.
     let [laptop, _] = lab.client_hosts();
     lab.up_ready(laptop, &["--partitions", "1"]);
     lab.up_with(0, &[]);
@@ -128,13 +128,13 @@ fn a_login_to_another_team_takes_no_writes_while_the_own_node_is_stopped() {
         assert_eq!(lab.cli(laptop, &["login", ticket.trim()]).code, Some(0));
     }
     lab.kill(laptop);
-    assert_eq!(lab.cli(laptop, &["get", "team"]).code, Some(6));
+    assert_eq!(lab.get(laptop, "team"), "blue");
     let listed = lab.json(laptop, &["login"]).unwrap();
     let ways: Vec<_> =
         listed.as_array().unwrap().iter().map(|it| (it["here"][0].clone(), it["current"].clone())).collect();
     assert_eq!(
         ways.iter().filter(|(way, is_current)| way == "login" && is_current == false).count(),
-        2,
+        1,
         "{listed}"
     );
     assert_eq!(lab.cli(laptop, &["login", "--use", &swarms[0]]).code, Some(0));

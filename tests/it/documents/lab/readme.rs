@@ -172,7 +172,7 @@ impl Reader {
 
     fn other_languages(&mut self) {
         let beside_login = self.opens(3, "roundtable up --redis", "created the swarm");
-        self.terminals[beside_login].says("and not your login", LIMIT);
+        self.terminals[beside_login].says("commands that name no swarm fail", LIMIT);
         self.presses_ctrl_c(beside_login);
         let redis = self.text.reads("roundtable up --weight 0 --in-memory --redis");
         let redis = self.opens(2, redis, "joined the swarm");

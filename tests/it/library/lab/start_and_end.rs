@@ -32,11 +32,8 @@ async fn till() {
     let builder = if has("memory") { builder } else { builder.data_dir(directory) };
     let builder = builder.runtime_directory(setting("ROUNDTABLE_RUNTIME_DIR").unwrap());
     let builder = if has("office") { builder.swarm("office") } else { builder };
-    let builder = if has("secret") {
-        builder.secret(Secret::from_bytes([7; 32])).expect(NonZeroUsize::MIN)
-    } else {
-        builder
-    };
+    let builder = if has("secret") { builder.secret(Secret::from_bytes([7; 32])) } else { builder };
+    let builder = if has("secret") && has("lan") { builder.expect(NonZeroUsize::MIN) } else { builder };
     let node = if has("lan") { builder.reach(Reach::Lan) } else { builder }.start().await.unwrap();
     let mut pools = tokio::task::JoinSet::new();
     let sell = async {

@@ -160,7 +160,7 @@ fn what_is_typed_wrong_gets_the_next_step() {
 
 #[test]
 #[ignore = "slow"]
-fn commands_use_the_swarm_that_was_joined_beside_an_own_node() {
+fn commands_name_their_swarm_if_one_was_joined_beside_an_own_node() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.up(0, &["--lan", "--no-mdns"]);
     lab.up(1, &[]);
@@ -172,11 +172,9 @@ fn commands_use_the_swarm_that_was_joined_beside_an_own_node() {
     let mut command = lab.roundtable(1);
     command.args(["up", "--in-memory", "--no-mdns", "--join", &ticket]);
     let mut second = Process::spawn(command, &lab.file("second"));
-    second.says("commands use the swarm of this node", LIMIT);
-    second.says("joined the swarm", LIMIT);
-    for _ in 0..8 {
-        assert_eq!(lab.get(1, "key"), "theirs");
-    }
+    let joined = second.says("joined the swarm", LIMIT);
+    assert_eq!(lab.cli(1, &["get", "key"]).code, Some(2));
+    assert_eq!(lab.cli(1, &["get", "key", "--swarm", joined.rsplit(' ').next().unwrap()]).out, "theirs");
     assert_eq!(lab.cli(1, &["get", "key", "--server", "127.0.0.1:7400"]).out, "own");
 }
 
