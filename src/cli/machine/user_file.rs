@@ -105,15 +105,12 @@ impl UserFile {
             Err(_) if readers == Readers::OwnerOfTicket && holds_ticket(&path) => None,
             found => Some(found?).filter(|_| readers == Readers::AsBefore),
         };
-        let partial = with_suffix(&path, PARTIAL);
-        let file = create_locked(&partial, readers != Readers::AsBefore || replaced.is_some());
-        let file = file
-            .map_err(|error| match error.kind() {
-                io::ErrorKind::PermissionDenied => io::Error::other(format!("{error} in its directory")),
-                _ => error,
-            })?
-            .into();
-        Ok(Self { file, path, partial: Some(partial), replaced, console: None })
+        let created = create_partial(&path, readers != Readers::AsBefore || replaced.is_some());
+        let (file, partial) = created.map_err(|error| match error.kind() {
+            io::ErrorKind::PermissionDenied => io::Error::other(format!("{error} in its directory")),
+            _ => error,
+        })?;
+        Ok(Self { file: file.into(), path, partial: Some(partial), replaced, console: None })
     }
 
     /// Whether it takes each write at once, and cannot be synced.
@@ -260,21 +257,36 @@ fn overwrite(old: &File, new: &File) -> io::Result<()> {
     or_plain_sync(old, old.sync_all())
 }
 
-/// Creates a file that no other process writes to. That of an ended process is deleted: others may have it open.
-fn create_locked(path: &Path, is_private: bool) -> io::Result<File> {
-    loop {
+/// Creates the file in which the bytes for `path` wait, and returns its name too. It deletes the one that a killed writer
+/// has left.
+fn create_partial(path: &Path, is_private: bool) -> io::Result<(File, PathBuf)> {
+    let create = |path: &Path| {
         let mut options = if is_private { private::file() } else { File::options() };
-        let (file, is_new) = match options.read(true).write(true).create_new(true).open(path) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => (os::open_unfollowed(path)?, false),
+        options.read(true).write(true).create_new(true).open(path)
+    };
+    let partial = with_suffix(path, PARTIAL);
+    loop {
+        let (file, is_new) = match create(&partial) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+                (os::open_unfollowed(&partial)?, false)
+            }
             created => (created?, true),
         };
         match file.try_lock() {
             // Before it was locked, another process has renamed or deleted it.
-            Ok(()) if !is_at(&file, path) => {}
-            Ok(()) if is_new => return Ok(file),
-            Ok(()) => fs::remove_file(path)?,
+            Ok(()) if !is_at(&file, &partial) => {}
+            Ok(()) if is_new => return Ok((file, partial)),
+            Ok(()) => fs::remove_file(&partial)?,
             Err(TryLockError::WouldBlock) => return Err(io::Error::other("another process writes to it")),
-            Err(TryLockError::Error(error)) => return Err(error),
+            // Some network file systems have no locks. There, a name of its own keeps each writer apart from the others.
+            Err(TryLockError::Error(_)) => {
+                drop(file);
+                if is_new {
+                    fs::remove_file(&partial)?;
+                }
+                let own = with_suffix(path, &format!(".{:08x}{PARTIAL}", rand::random::<u32>()));
+                return Ok((create(&own)?, own));
+            }
         }
     }
 }
