@@ -49,7 +49,7 @@ count_nodes() {
 # Prints seconds, the nodes' instructions, the client's instructions, and operations.
 count_run() {
     count_nodes "${callgrind[@]}" --callgrind-out-file="$work/counts/client" "${program[@]}" \
-        bench --keys 200 --keep --timeout 60s --format json "$@"
+        bench --keys 200 --keep --prefix bench/ --timeout 60s --format json "$@"
     echo " $(total "$work/counts/client") $(jq .operations "$work/output")"
 }
 
@@ -62,7 +62,7 @@ for node in 1 2 3; do
 done
 wait_for_line 'any one node may stop' "$work/3.log"
 # Meanwhile the leaders move to their owners, and valgrind translates the code.
-rt bench --op mixed --keys 200 --keep --seconds 5 --timeout 60s >/dev/null
+rt bench --op mixed --keys 200 --keep --prefix bench/ --seconds 5 --timeout 60s >/dev/null
 idle=$(count_nodes sleep 10 | awk '{ printf "%.0f", $2 / $1 }')
 
 printf 'operation\tclients\tnodes\tclient\tper second\n'

@@ -128,8 +128,8 @@ overwrite_until_saved() {
     before=$(snapshots 0)
     while [ "$(snapshots 0)" = "$before" ]; do
         # Large values make the log long enough for a snapshot.
-        rt bench --keys 1 --value-size 50000 --clients 1 --seconds 2 --keep &
-        rt bench "$@" --clients 1 --seconds 2 --keep
+        rt bench --keys 1 --value-size 50000 --clients 1 --seconds 2 --keep --prefix bench/ &
+        rt bench "$@" --clients 1 --seconds 2 --keep --prefix bench/
         wait $!
     done
 }
@@ -153,12 +153,12 @@ large() {
     waits >/dev/null
     roomy 0
     until rt put watched value >/dev/null 2>&1; do sleep 0.2; done
-    rt bench --op get "${data[@]}" --seconds 1 --keep --timeout 60s >/dev/null
+    rt bench --op get "${data[@]}" --seconds 1 --keep --prefix bench/ --timeout 60s >/dev/null
     # A snapshot that has begun is not watched from its start.
     while compgen -G "$work/node0/*/*.state.*" >/dev/null; do sleep 0.5; done
     rt status | grep keys
     if [ -n "${WRITERS:-}" ]; then
-        "$bin" --runtime-dir "$work/run" bench "${data[@]}" --clients "$WRITERS" --seconds 3600 --keep >/dev/null &
+        "$bin" --runtime-dir "$work/run" bench "${data[@]}" --clients "$WRITERS" --seconds 3600 --keep --prefix bench/ >/dev/null &
         # After the four nodes, to be stopped with them.
         pids[4]=$!
         disown

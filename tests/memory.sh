@@ -51,7 +51,7 @@ fill() {
     for pid in "${pids[@]}"; do empty+=("$(resident "$pid")"); done
     # Wait until every node has a replica of every partition.
     sleep 5
-    "$BIN" bench --op get --keys "$KEYS" --value-size 100 --seconds 1 --keep --timeout 30s >/dev/null
+    "$BIN" bench --op get --keys "$KEYS" --value-size 100 --seconds 1 --keep --prefix bench/ --timeout 30s >/dev/null
     # Wait until the nodes have processed everything and truncated their logs.
     sleep 5
 }

@@ -205,7 +205,7 @@ impl Roundtable {
     pub(crate) async fn fill(&mut self, keys: usize) -> Result<usize> {
         // `bench --op get` writes every key once before it reads.
         let mut bench = command(&self.binary, &self.runtime_dir);
-        bench.args(["bench", "--op", "get", "--clients", "1", "--seconds", "1", "--keep"]);
+        bench.args(["bench", "--op", "get", "--clients", "1", "--seconds", "1", "--keep", "--prefix=bench/"]);
         bench.args(["--value-size", &VALUE_BYTES.to_string(), "--keys", &keys.to_string()]);
         let answer = tokio::process::Command::from(bench).kill_on_drop(true).output().await?;
         ensure!(answer.status.success(), "roundtable bench: {}", String::from_utf8_lossy(&answer.stdout));
@@ -235,7 +235,7 @@ impl Roundtable {
     pub(crate) async fn write(&self, Writes { clients, value_bytes, seconds }: Writes) -> Result<Written> {
         let keys = overload::KEYS;
         let line = format!(
-            "bench --keep --clients {clients} --value-size {value_bytes} --seconds {seconds} --keys {keys}"
+            "bench --keep --prefix=bench/ --clients {clients} --value-size {value_bytes} --seconds {seconds} --keys {keys}"
         );
         let answer = tokio::process::Command::from(self.command())
             .args(line.split(' '))
@@ -296,7 +296,7 @@ impl Roundtable {
             bench.args(["--pool", POOL]);
         }
         // With `--keep`, the process ends when its measurement ends.
-        bench.arg("--keep").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        bench.args(["--keep", "--prefix=bench/"]).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
 
         let fsyncs_before = self.servers.fsyncs()?;
         let mut bench = bench.spawn().context("cannot start roundtable bench")?;

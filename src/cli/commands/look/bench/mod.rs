@@ -58,7 +58,7 @@ Examples:
   roundtable bench --op lock --clients 16 --keys 1   one lock for all
   roundtable bench --op mixed --pipeline 16 --format json > result.json
 
-The keys begin with bench/ and are removed afterwards, unless --keep is given.")]
+The keys get a new prefix below bench/, and are removed afterwards, unless --keep is given.")]
 pub(crate) struct Bench {
     #[command(flatten)]
     plan: Plan,
@@ -104,7 +104,7 @@ impl Bench {
             let value = value(&mut rng, self.plan.bytes_of(number));
             let bar = bar.clone();
             async move {
-                client.put(key(number), value).await?;
+                client.put(self.plan.key(number), value).await?;
                 bar.inc(1);
                 Ok::<(), Error>(())
             }
@@ -342,7 +342,7 @@ impl Worker {
         if self.plan.mix != Mix::Txn2 {
             return None;
         }
-        Some(key(self.rng.random_range(0..self.plan.keys))).filter(|other| other != first)
+        Some(self.plan.key(self.rng.random_range(0..self.plan.keys))).filter(|other| other != first)
     }
 
     async fn cycle(&mut self) -> Result<(), LockError> {
@@ -356,10 +356,15 @@ fn kind(error: &str) -> String {
     error.split(':').next().unwrap_or_default().to_owned()
 }
 
+/// The name of a lock, or the key of a request.
 fn key(number: usize) -> Vec<u8> {
+    numbered("bench/", number)
+}
+
+fn numbered(prefix: &str, number: usize) -> Vec<u8> {
     // `format!` would reserve too little, and allocate twice.
-    let mut key = String::with_capacity(16);
-    write!(key, "bench/{number:08}").expect("a string takes any text");
+    let mut key = String::with_capacity(prefix.len() + 8);
+    write!(key, "{prefix}{number:08}").expect("a string takes any text");
     key.into_bytes()
 }
 

@@ -68,12 +68,20 @@ pub(super) struct Plan {
     /// Give each connection a cache of 64 MiB; its gets are never stale
     #[arg(long, conflicts_with = "stale")]
     pub(super) cached: bool,
+    /// Write and remove keys that begin with this, even if they exist; by default a new prefix below bench/
+    #[arg(long, value_name = "TEXT", default_value_t = new_prefix(), hide_default_value = true)]
+    pub(super) prefix: String,
     /// Leave the keys in the store
     #[arg(long)]
     pub(super) keep: bool,
     /// Send the requests to this pool, whose members are the nodes of `up --echo`. For `benches/peers`
     #[arg(long, hide = true)]
     pub(super) pool: Option<String>,
+}
+
+/// A prefix that no key has.
+fn new_prefix() -> String {
+    format!("bench/{:010x}/", rand::random::<u64>() >> 24)
 }
 
 impl Plan {
@@ -85,8 +93,8 @@ impl Plan {
     /// The key with this number.
     pub(super) fn key(&self, number: usize) -> Vec<u8> {
         match self.mix {
-            Mix::Held1 => format!("bench/{{{}}}/{number:08}", number % self.lanes()).into_bytes(),
-            _ => super::key(number),
+            Mix::Held1 => format!("{}{{{}}}/{number:08}", self.prefix, number % self.lanes()).into_bytes(),
+            _ => super::numbered(&self.prefix, number),
         }
     }
 
