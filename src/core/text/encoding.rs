@@ -1,4 +1,5 @@
-//! Finds how the characters of a text were saved: by a byte order mark, by a name, or by a guess.
+//! Finds how the characters of a text were saved: by a byte order mark or a name. A guess may only order rows, or be
+//! advised.
 
 use std::io;
 use std::str::FromStr;
@@ -42,11 +43,15 @@ impl Encoding {
         }
     }
 
-    /// The encoding that the first bytes show, which is never a code page.
-    pub(super) fn of(head: &[u8]) -> Self {
-        let marked = [Self::Marked, Self::Utf16Le, Self::Utf16Be];
-        let found = marked.into_iter().find(|encoding| head.starts_with(encoding.mark()));
-        found.or_else(|| utf16_without_mark(head)).unwrap_or_default()
+    /// The encoding that a byte order mark shows.
+    pub(super) fn of_mark(head: &[u8]) -> Option<Self> {
+        let (found, _) = encoding_rs::Encoding::for_bom(head)?;
+        Some(Self::of_utf16(found).unwrap_or(Self::Marked))
+    }
+
+    fn of_utf16(encoding: &'static encoding_rs::Encoding) -> Option<Self> {
+        let both = [(encoding_rs::UTF_16LE, Self::Utf16Le), (encoding_rs::UTF_16BE, Self::Utf16Be)];
+        both.into_iter().find_map(|(it, ours)| (it == encoding).then_some(ours))
     }
 }
 
@@ -67,21 +72,11 @@ impl FromStr for Encoding {
         match encoding_rs::Encoding::for_label(label.as_bytes()) {
             Some(found) if found == encoding_rs::UTF_8 => Ok(Self::Plain),
             Some(found) if found.is_ascii_compatible() => Ok(Self::CodePage(found)),
-            _ => Err(
-                "write a code page such as windows-1252, gbk or shift-jis, or `bytes`; UTF-16 needs no option",
-            ),
+            found => found
+                .and_then(Self::of_utf16)
+                .ok_or("write an encoding such as windows-1252, gbk, shift-jis or utf-16le, or `bytes`"),
         }
     }
-}
-
-/// Recognises UTF-16 without a byte order mark: it has a line end, no NUL, and mostly Latin characters.
-fn utf16_without_mark(head: &[u8]) -> Option<Encoding> {
-    let (units, _) = head.as_chunks::<2>();
-    let is = |line_end: [u8; 2], high: usize| {
-        let latin = units.iter().filter(|unit| unit[high] == 0).count();
-        units.contains(&line_end) && !units.contains(&[0, 0]) && 2 * latin > units.len()
-    };
-    if is(*b"\n\0", 1) { Some(Encoding::Utf16Le) } else { is(*b"\0\n", 0).then_some(Encoding::Utf16Be) }
 }
 
 /// The likeliest code page of some whole lines. `None`: much of them is UTF-8, or that code page would change them.

@@ -39,6 +39,9 @@ const NO_TEXT: [(&[u8], &str); 7] = [
     (b"\0\0\xfe\xff", "UTF-32: save it as UTF-8"),
 ];
 
+const WITHOUT_MARK: &str = "this is no text, or UTF-16 without a byte order mark: save it as UTF-8, or give `sort` and \
+    `job run` the option `--encoding utf-16le` or `utf-16be`";
+
 /// Unpacks and decodes a text while it is read. Never waits for more than the line that it is asked for.
 #[expect(missing_debug_implementations, reason = "its source has none")]
 pub struct Reader<'a> {
@@ -53,6 +56,11 @@ impl<'a> Reader<'a> {
     /// # Errors
     /// If the source fails, or is a kind of file that is no text.
     pub fn new(source: impl Read + Send + 'a) -> io::Result<Self> {
+        Self::with_encoding(source, None)
+    }
+
+    /// As [`Reader::new`], for a text that is in the `named` form of UTF-16 unless it has a byte order mark.
+    pub(crate) fn with_encoding(source: impl Read + Send + 'a, named: Option<Encoding>) -> io::Result<Self> {
         let mut source: Box<dyn Read + Send + 'a> = Box::new(source);
         let mut head = first_bytes(&mut source)?;
         let is_packed = head.starts_with(GZIP);
@@ -63,7 +71,11 @@ impl<'a> Reader<'a> {
         if let Some((_, what)) = NO_TEXT.iter().find(|(mark, _)| head.starts_with(mark)) {
             return Err(invalid(format!("this is {what}")));
         }
-        let encoding = Encoding::of(&head);
+        let named = named.filter(|named| matches!(named, Encoding::Utf16Le | Encoding::Utf16Be));
+        let encoding = match Encoding::of_mark(&head).or(named) {
+            None if has_wide_line_end(&head) => return Err(invalid(WITHOUT_MARK)),
+            encoding => encoding.unwrap_or_default(),
+        };
         let head = head.strip_prefix(encoding.mark()).unwrap_or(&head).to_vec();
         let text = Cursor::new(head).chain(source);
         let decoded: Box<dyn Read + Send + 'a> = match encoding {
@@ -173,6 +185,12 @@ fn first_bytes(source: &mut impl Read) -> io::Result<Vec<u8>> {
     }
     head.truncate(length);
     Ok(head)
+}
+
+/// Whether these bytes have a line end of UTF-16, which would cut a character in two if they were read as bytes.
+fn has_wide_line_end(head: &[u8]) -> bool {
+    let (units, _) = head.as_chunks::<2>();
+    (units.contains(b"\n\0") || units.contains(b"\0\n")) && !units.contains(&[0, 0])
 }
 
 /// A gzip decoder whose errors say that they come from gzip.

@@ -23,8 +23,16 @@ fn every_form_gives_the_same_lines_in_pieces_of_any_size() {
             assert_eq!(lines, ["北京 🦀", "", "Zoë", "last"], "{bytes:?} in pieces of {piece}");
         }
     }
-    for unit in [u16::to_le_bytes, u16::to_be_bytes] {
-        assert_eq!(all(&utf16("a,北\nb,2\n", unit)).unwrap(), "a,北\nb,2\n".as_bytes());
+}
+
+#[test]
+fn utf16_without_a_mark_is_read_only_by_its_name() {
+    for (name, bytes) in
+        [("utf-16le", utf16("北京\n", u16::to_le_bytes)), ("utf-16be", utf16("北京\n", u16::to_be_bytes))]
+    {
+        assert!(all(&bytes).unwrap_err().to_string().contains("--encoding"));
+        let reader = Reader::with_encoding(&bytes[..], name.parse().ok()).unwrap();
+        assert_eq!(reader.bytes(9).unwrap(), "北京\n".as_bytes());
     }
 }
 
@@ -64,7 +72,7 @@ fn a_code_page_is_guessed_read_in_pieces_of_any_size_and_written_back() {
     for bytes in [&b"ASCII"[..], "Zoë".as_bytes(), b"Zo\xc3\xab\nZ\xc3\xbcrich\nZo\xeb"] {
         assert_eq!(guess(bytes), None);
     }
-    assert!("utf-16".parse::<Encoding>().is_err());
+    assert!("utf-32".parse::<Encoding>().is_err());
 }
 
 #[test]
@@ -114,10 +122,11 @@ fn a_short_line_is_returned_before_more_is_typed() {
 #[test]
 fn the_first_line_leaves_the_rest() {
     let text = "\u{feff}rt1abc\r\nput a 1\r\n";
-    for bytes in [text.into(), utf16(text, u16::to_le_bytes), utf16(text, u16::to_be_bytes)] {
+    let forms = |text: &str| [text.into(), utf16(text, u16::to_le_bytes), utf16(text, u16::to_be_bytes)];
+    for (bytes, rest) in forms(text).into_iter().zip(forms("put a 1\r\n")) {
         let mut source = bytes.as_slice();
         assert_eq!(first_line(&mut source, 100).unwrap(), "rt1abc");
-        assert_eq!(all(source).unwrap(), b"put a 1\r\n");
+        assert_eq!(source, rest);
     }
 }
 

@@ -148,8 +148,7 @@ async fn built_in_programs_read_tables_and_any_text() {
 async fn tables_in_code_pages_give_the_result_of_utf8_and_keep_their_bytes() {
     let (desk, _node) = machine_with_node().await;
     for (page, table, command, expected) in [
-        (WINDOWS_1252, "name,city|a,Zürich|b,Bern|", "job run grep --arg Zürich -i", "a,Zürich|"),
-        (GBK, "name,city|a,北京|b,上海|", "job run grep --arg 北京 -i", "a,北京|"),
+        (WINDOWS_1252, "name,city|a,Zürich|b,Bern|", "job run grep --arg rich -i", "a,Zürich|"),
         (
             WINDOWS_1252,
             "id;Betrag|a;1.200,00 €|b;5,00 €|",
@@ -177,7 +176,9 @@ async fn tables_in_code_pages_give_the_result_of_utf8_and_keep_their_bytes() {
     desk.out("dataset put b.csv a.csv");
     desk.out("sort b.csv --by city -o sorted");
     assert_eq!(desk.piped("dataset get sorted", b"").1, b"city,n\nBern,2\nZ\xfcrich,1\n");
-    assert_eq!(desk.out("job run frequency --arg city -i b.csv"), "Bern\t1\nZürich\t1\n");
+    desk.says("job run frequency --arg city -i b.csv", 1, "--encoding windows-1252");
+    desk.says("job run grep --arg Zürich --header -i b.csv", 1, "--encoding windows-1252");
+    assert_eq!(desk.out("job run frequency --arg city -i b.csv --encoding cp1252"), "Bern\t1\nZürich\t1\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]

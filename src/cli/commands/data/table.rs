@@ -21,10 +21,13 @@ pub(crate) struct TableOptions {
     /// programs and commands don't get them, and their output lacks them
     #[arg(long)]
     header: bool,
+    /// The first row of a table is data, even if it looks like a header
+    #[arg(long, conflicts_with = "header")]
+    no_header: bool,
     /// The decimal mark of a table's numbers, `.` or `,`; by default it is found
     #[arg(long, value_name = "MARK", value_parser = parse_decimal)]
     decimal: Option<u8>,
-    /// The encoding, such as windows-1252, gbk or shift-jis, or `bytes`; by default that of a table is guessed
+    /// The encoding, such as windows-1252, gbk or utf-16le, or `bytes`; by default UTF-8, or that of a byte order mark
     #[arg(long, value_name = "NAME")]
     encoding: Option<Encoding>,
 }
@@ -58,12 +61,15 @@ impl TableOptions {
             return usage("--decimal is for tables, and `--as csv` reads one");
         }
         let has_header = self.header || by.iter().any(|by| by.key.is_none());
+        if has_header && self.no_header {
+            return usage("a column's name needs a header, so give its number with --no-header");
+        }
         // The user has called it CSV, or asks for no column.
         let prefers_commas = self.kind.is_some()
             || inputs.iter().any(|input| input.stored == Some(Format::Csv))
             || by.is_empty();
-        let Self { separator, decimal, encoding, .. } = *self;
-        Ok(Reading { kind, separator, has_header, decimal, encoding, prefers_commas })
+        let Self { separator, no_header: has_no_header, decimal, encoding, .. } = *self;
+        Ok(Reading { kind, separator, has_header, has_no_header, decimal, encoding, prefers_commas })
     }
 }
 

@@ -31,6 +31,16 @@ impl Charset {
         }
     }
 
+    /// Fails if text would reach the user that is decoded by a guess.
+    pub(super) fn refuse_guess(&self) -> Result<(), String> {
+        self.guessed.map_or(Ok(()), |page| {
+            Err(format!(
+                "this is not UTF-8, so name its encoding; a likely one is `--encoding {}`",
+                page.name()
+            ))
+        })
+    }
+
     /// Checks a row of a table.
     pub(super) fn look_at(&mut self, row: Row<'_>) {
         if !row.bytes.is_ascii() {

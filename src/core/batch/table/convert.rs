@@ -35,6 +35,8 @@ pub struct Converter {
     /// The line of the first row that may be several.
     joined: Option<u64>,
     charset: Charset,
+    /// Whether the result depends on the characters of the records, and not only on their order.
+    needs_characters: bool,
     scratch: Vec<u8>,
     notes: Vec<String>,
 }
@@ -55,9 +57,16 @@ impl Converter {
             wide: None,
             joined: None,
             charset: Charset::new(reading.encoding),
+            needs_characters: false,
             scratch,
             notes,
         }
+    }
+
+    /// The same for a program that prints or searches text, and so must get none that is decoded by a guess.
+    #[must_use]
+    pub fn needing_characters(self, needs_characters: bool) -> Self {
+        Self { needs_characters, ..self }
     }
 
     /// The format of the converted records.
@@ -264,7 +273,7 @@ impl Converter {
         let opened = if self.reading.kind == InputKind::Records {
             Source::new(Box::new(source)).map(|rows| (rows, Encoding::Plain, Some(0)))
         } else {
-            Reader::new(source).and_then(|text| {
+            Reader::with_encoding(source, self.reading.encoding).and_then(|text| {
                 let encoding = text.encoding();
                 let mark_bytes = text.mark_bytes();
                 let rows = Source::new(Box::new(text))?;
@@ -340,6 +349,10 @@ impl Converter {
                     && form.encoding == Encoding::Plain
                     && matches!(encoding, Encoding::CodePage(_));
                 form.encoding = if fits { encoding } else { Encoding::Plain };
+            }
+            // Otherwise the rows get their bytes back.
+            if !matches!(form.encoding, Encoding::CodePage(_)) {
+                self.charset.refuse_guess()?;
             }
         } else {
             self.parts = self.parts(&names, is_table, width).inspect_err(|_| self.note_unreadable())?;
@@ -459,11 +472,15 @@ impl Converter {
         let Some(&row @ Row { line, .. }) = sample.get(at) else {
             return Ok((usize::from(has_header), width));
         };
-        if !has_header && layout::looks_like_header(&sample[at..]) {
-            // Read the row as a header if it would be an error as data.
+        if !has_header && !self.reading.has_no_header && layout::looks_like_header(&sample[at..]) {
+            // The row is surely a header if it would be an error as data.
             has_header = self.parts(&[], true, width)?.iter().any(|part| part.refuses(row));
-            let read = if has_header { "and is read as one" } else { "but is read as data" };
-            self.notes.push(format!("line {line} looks like a header, {read}: give --header"));
+            if !has_header {
+                return Err(format!(
+                    "line {line} looks like a header, so give --header, or --no-header if it is data"
+                ));
+            }
+            self.notes.push(format!("line {line} looks like a header, and is read as one: give --header"));
         } else if has_header && !is_named {
             if let Some(second) = layout::second_header(&sample, at) {
                 self.notes.push(format!(
@@ -523,6 +540,10 @@ impl Converter {
         if !self.write(row, out)? {
             out.truncate(start);
             return Ok(());
+        }
+        let content = start + if format == Format::Records { 4 } else { 0 };
+        if self.needs_characters && !out[content..].is_ascii() {
+            self.charset.refuse_guess()?;
         }
         if format == Format::Records {
             let length = u32::try_from(out.len() - start - 4).unwrap_or(u32::MAX);

@@ -104,9 +104,11 @@ pub struct Reading {
     pub separator: Option<u8>,
     /// Whether the first row names the columns.
     pub has_header: bool,
+    /// Whether the first row is data, even if it looks like a header.
+    pub has_no_header: bool,
     /// The decimal mark of a table; by default it is found for each column.
     pub decimal: Option<u8>,
-    /// For inputs without a byte order mark; by default the code page of a table is guessed, and lines are bytes.
+    /// For inputs without a byte order mark; by default UTF-8 or bytes. Only the order of a table may rest on a guess.
     pub encoding: Option<Encoding>,
     /// If a comma and another separator fit equally well, it is the comma. Otherwise that is an error.
     pub prefers_commas: bool,

@@ -13,6 +13,7 @@ const CSV: Reading = Reading {
     kind: InputKind::Csv,
     separator: None,
     has_header: false,
+    has_no_header: false,
     decimal: None,
     encoding: None,
     prefers_commas: false,
@@ -464,7 +465,6 @@ fn what_is_wrong_or_ambiguous_is_refused_with_its_line() {
 #[test]
 fn what_may_surprise_gets_a_note() {
     for (reading, by, text, expected) in [
-        (CSV, "1", "Title\nname,day\nZoe,2024-01-31\n", "line 2 looks like a header"),
         (HEADED, "1", "Title\nname,n\nZoe,3\n", "line 2 is read as the header"),
         (HEADED, "2:n", "name,n\nAl,4\nZoe,1,200\n", "line 3 has more cells"),
         (CSV, "2:g", "a,1\nb,n/a\nc,?\n", "`n/a` in line 2, 2 in all"),
@@ -489,12 +489,26 @@ fn a_separator_or_header_in_doubt_is_never_chosen_in_silence() {
     {
         assert!(refused(CSV, "2", text).ends_with("name the separator with -t"), "{text}");
     }
-    for (reading, text, note) in [
-        (HEADED, "Sales, first quarter\nwho,n\nz,5\na,7\n", "line 1 is read as the header; if it is line 2"),
-        (CSV, "who,n\nz,5\na,n/a\nb,7\n", "line 1 looks like a header"),
-    ] {
-        let (_, notes) = run(reading, SORT, "1", &[text.as_bytes()]).unwrap();
-        assert!(notes.starts_with(note), "{text}: {notes}");
+    let (_, notes) = run(HEADED, SORT, "1", &[b"Sales, first quarter\nwho,n\nz,5\na,7\n"]).unwrap();
+    assert!(notes.starts_with("line 1 is read as the header; if it is line 2"), "{notes}");
+    for text in ["who,n\nz,5\na,n/a\nb,7\n", "Title\nname,day\nZoe,2024-01-31\n"] {
+        assert!(refused(CSV, "1", text).ends_with("give --header, or --no-header if it is data"), "{text}");
+    }
+    assert_eq!(sorted(Reading { has_no_header: true, ..CSV }, "1", "who,n\nz,5\na,7\n"), "a,7\nwho,n\nz,5\n");
+}
+
+#[test]
+fn no_result_has_text_that_was_decoded_by_a_guess() {
+    let table = &b"city,n\nZ\xfcrich,1\n"[..];
+    let cells_of = |column: &str| {
+        let converter = Converter::new(HEADED, Purpose::Cell, vec![column.parse().unwrap()]);
+        converter.needing_characters(true).read(table, |_| true)
+    };
+    assert!(cells_of("city").unwrap_err().ends_with("`--encoding windows-1252`"));
+    assert_eq!(cells_of("n"), Ok(()));
+    let utf8 = "city,n\nKöln,2\n".as_bytes();
+    for inputs in [[table, utf8], [utf8, table]] {
+        assert!(run_on_bytes(HEADED, SORT, "n", &inputs).unwrap_err().contains("--encoding"));
     }
 }
 

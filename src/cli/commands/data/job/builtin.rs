@@ -72,7 +72,12 @@ impl Call {
             Format::Csv if are_counts => Format::Lines,
             format => format,
         };
-        let converter = Converter::new(reading, purpose, by).into();
+        // The other programs print rows, which get their bytes back, or a number.
+        let needs_characters = match &*self.name {
+            "grep" => !self.arguments.iter().all(|text| text.is_ascii()),
+            name => matches!(name, "word-count" | "frequency"),
+        };
+        let converter = Converter::new(reading, purpose, by).needing_characters(needs_characters).into();
         Ok(Passage::Converted { inputs, converter, are_rows, format: format.unwrap_or(usual) })
     }
 }

@@ -76,7 +76,7 @@ pub(super) struct Run {
     #[arg(long, short, required_unless_present = "keys")]
     input: Option<OsString>,
     /// Read all keys that begin with PREFIX instead; a record is key, tab, value
-    #[arg(long, value_name = "PREFIX", conflicts_with_all = ["input", "separator", "header", "decimal", "encoding"])]
+    #[arg(long, value_name = "PREFIX", conflicts_with_all = ["input", "separator", "header", "no_header", "decimal", "encoding"])]
     keys: Option<OsString>,
     /// A dataset or a file; by default standard output
     #[arg(long, short)]
