@@ -218,16 +218,16 @@ def busy_lists(source, server):
     jobs = [b"%d" % it for it in range(5000)]
     source.pipeline([["FLUSHALL"], ["RPUSH", "queue", *jobs], ["RPUSH", "heavy", *(it * 600 for it in jobs)]])
     source("RPUSH", "still", *(it * 600 for it in jobs))
-    for rights, advice, copied in (
-        ([], "allow WATCH", [b"queue"]),
-        (["+@transaction"], "stop its writers", [b"queue", b"still"]),
-    ):
-        source("ACL", "SETUSER", "reader", *rights)
-        with node(f"busy{len(rights)}") as copy:
-            _, said = run(f"busy{len(rights)}", f"import redis://reader@{server} --password-file password", code=1)
-            assert "left out `heavy`" in said and advice in said, said
-            assert sorted(copy("KEYS", "*")) == copied
-            assert sorted(copy("LRANGE", "queue", 0, -1)) == sorted(jobs)
+    line = f"import redis://reader@{server} --password-file password"
+    with node("busy") as copy:
+        copy("SET", "heavy", "mine")
+        _, said = run("busy", line, code=1)
+        assert "left out `heavy`" in said and "stop its writers" in said, said
+        assert sorted(copy("KEYS", "*")) == [b"heavy", b"queue", b"still"] and copy("GET", "heavy") == b"mine"
+        assert sorted(copy("LRANGE", "queue", 0, -1)) == sorted(jobs)
+        source("ACL", "SETUSER", "reader", "-@transaction")
+        _, said = run("busy", line, code=1)
+        assert "not imported" in said and "allow WATCH, MULTI and EXEC" in said, said
 
 
 def main():
@@ -243,7 +243,6 @@ def main():
         Path("password").write_bytes(b"two words\r\n")
         source("ACL", "SETUSER", "reader", "+@transaction")
         ratio = copies(source, f"127.0.0.1:{port}")
-        source("ACL", "SETUSER", "reader", "-@transaction")
         refusals(source, f"127.0.0.1:{port}")
         with rotating(port, ["queue", "heavy"]) as relay:
             busy_lists(source, relay)

@@ -19,6 +19,7 @@ use super::other_stores::{OtherStores, string};
 use super::queue::{Sink, SourceItem};
 use super::record::{ImportWrite, Record};
 use super::writer::named;
+use crate::output::render::visible;
 use roundtable_client::backup::MAGIC;
 use roundtable_core::state_machine::Key;
 use roundtable_core::state_machine::logged::Kind;
@@ -66,7 +67,7 @@ pub(super) fn read(name: &str, input: impl Read + Send, sink: Sink<'_>) -> Resul
         let mut json = serde_json::Deserializer::from_reader(CountedText { text: &mut text, position });
         let start = (position.line.get(), position.column.get());
         let result = match json.end() {
-            Ok(()) => return keys.others.end_etcd(keys.sink),
+            Ok(()) => return keys.others.end(keys.sink),
             Err(error) if error.is_io() => Err(error),
             Err(_) => (&mut keys).deserialize(&mut json),
         };
@@ -211,6 +212,10 @@ impl JsonKeys<'_> {
             && (has("kvs") || object.get("header").is_some_and(|it| it.get("revision").is_some()))
         {
             self.others.etcd_answer(&line::from_object(object)?, self.sink)
+        } else if let Some(why) =
+            object.get("message").and_then(Value::as_str).filter(|_| has("code") && !has("key"))
+        {
+            Err(format!("the server has responded with an error: {}", visible(why.as_bytes())))
         } else {
             self.own(line::parse(object)?)
         }
@@ -338,6 +343,25 @@ mod tests {
         let listing =
             r#"[{"LockIndex":0,"Key":"a","Flags":0,"Value":"aGk=","CreateIndex":7,"ModifyIndex":7}]"#;
         assert!(found(listing.as_bytes()).unwrap_err().contains("`consul kv export`"));
+    }
+
+    #[test]
+    fn pages_of_etcd_are_complete_only_together_and_its_errors_are_shown() {
+        let page = |count: u8| {
+            format!(r#"{{"kvs":[{{"key":"YQ==","value":"aGk="}}],"more":{},"count":"{count}"}}"#, count > 1)
+        };
+        for (counts, is_complete) in [
+            (&[3, 2, 1][..], true),
+            (&[1, 1], true),
+            (&[3, 2], false),
+            (&[3, 1], false),
+            (&[2, 4, 3, 2, 1], false),
+        ] {
+            let all = found(counts.iter().copied().map(page).collect::<String>().as_bytes()).unwrap();
+            assert_eq!(!all.iter().any(|item| item.starts_with("lacking")), is_complete, "{counts:?}");
+        }
+        let error = found(&br#"{"error":"x","code":3,"message":"etcdserver: key is not provided"}"#[..]);
+        assert!(error.unwrap_err().ends_with("an error: etcdserver: key is not provided"));
     }
 
     #[test]

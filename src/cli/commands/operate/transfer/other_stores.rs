@@ -12,6 +12,8 @@ use roundtable_core::state_machine::Key;
 /// After so many keys of etcd without any value, the output counts as one of `--keys-only`.
 const MAX_WITHOUT_VALUE: usize = 1000;
 
+const MORE_KEYS: &str = "etcd has more keys than it has printed: ask it without --limit and --count-only, or give all pages in one input";
+
 /// A key of `consul kv export`. Only Consul Enterprise prints a partition and a namespace.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -51,10 +53,10 @@ enum EtcdCount {
 }
 
 impl EtcdCount {
-    fn is_zero(&self) -> bool {
+    fn number(&self) -> Option<u64> {
         match self {
-            Self::Plain(count) => *count == 0,
-            Self::Quoted(count) => count == "0",
+            Self::Plain(count) => Some(*count),
+            Self::Quoted(count) => count.parse().ok(),
         }
     }
 }
@@ -68,6 +70,10 @@ pub(super) struct OtherStores {
     has_values: bool,
     /// The keys of that answer that wait for this proof.
     without_value: Vec<Key>,
+    /// The number of keys in that answer.
+    printed: u64,
+    /// The keys that the last answer has counted but not printed. The next page must have them.
+    unprinted: u64,
 }
 
 impl OtherStores {
@@ -92,6 +98,7 @@ impl OtherStores {
 
     pub(super) fn etcd_key(&mut self, found: EtcdKey, sink: Sink<'_>) -> Result<(), String> {
         let key = Base64.decode("the key from etcd", found.key)?.into();
+        self.printed += 1;
         if found.value.is_some() {
             self.has_values = true;
             self.without_value.drain(..).try_for_each(|key| empty(key, sink))?;
@@ -114,17 +121,27 @@ impl OtherStores {
 
     pub(super) fn etcd_answer(&mut self, answer: &EtcdAnswer, sink: Sink<'_>) -> Result<(), String> {
         self.end_etcd(sink)?;
-        if answer.more
-            || (answer.kvs.is_none() && answer.count.as_ref().is_some_and(|count| !count.is_zero()))
-        {
-            let why = "etcd has more keys than it has printed: ask it without --limit and --count-only";
-            sink(SourceItem::Lacking(why.to_owned()))?;
+        let printed = std::mem::take(&mut self.printed);
+        let count = answer.count.as_ref().and_then(EtcdCount::number);
+        // A page counts the keys from its first one on, which may be the last one of the page before.
+        let continues =
+            self.unprinted == 0 || matches!(count.and_then(|it| it.checked_sub(self.unprinted)), Some(0 | 1));
+        let is_partial = answer.more || answer.kvs.is_none();
+        self.unprinted = count.filter(|_| is_partial).map_or(0, |count| count.saturating_sub(printed));
+        if !continues || (answer.more && self.unprinted == 0) {
+            sink(SourceItem::Lacking(MORE_KEYS.to_owned()))?;
         }
         Ok(())
     }
 
+    /// Call this at the end of the input.
+    pub(super) fn end(&mut self, sink: Sink<'_>) -> Result<(), String> {
+        self.end_etcd(sink)?;
+        if self.unprinted > 0 { sink(SourceItem::Lacking(MORE_KEYS.to_owned())) } else { Ok(()) }
+    }
+
     /// Leaves out the keys of an answer that had no value at all.
-    pub(super) fn end_etcd(&mut self, sink: Sink<'_>) -> Result<(), String> {
+    fn end_etcd(&mut self, sink: Sink<'_>) -> Result<(), String> {
         let why = "etcd has printed no values: ask it without --keys-only";
         self.has_values = false;
         self.without_value.drain(..).try_for_each(|key| sink(SourceItem::LeftOut(key, why.to_owned())))

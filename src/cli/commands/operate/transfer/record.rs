@@ -2,6 +2,8 @@
 //!
 //! A node does nothing else while it applies a write. So a large collection takes many short ones.
 
+use serde::{Deserialize, Serialize};
+
 use roundtable_client::internal::BulkWrite;
 use roundtable_core::state_machine::collection::{Head, arrange, split_id};
 use roundtable_core::state_machine::logged::{Change, Condition, Kind};
@@ -23,7 +25,7 @@ pub(super) struct Record {
 }
 
 /// One change of a key.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ImportWrite {
     pub(super) key: Key,
     pub(super) change: Change,

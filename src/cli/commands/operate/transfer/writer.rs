@@ -13,7 +13,6 @@ use crate::output::exit::{Code, Failure};
 use crate::output::render::{note, printable};
 use roundtable_client::Error;
 use roundtable_client::internal::{Batches, BulkJob, WriteOutcome, keep_failure, shortened};
-use roundtable_core::state_machine::logged::Change;
 use roundtable_core::state_machine::{Abort, Key};
 use roundtable_core::sync::lock;
 
@@ -97,9 +96,6 @@ impl ImportWriter {
         let mut tally = lock(&self.tally);
         self.bar.inc(write.is_first().into());
         match abort {
-            _ if matches!(write.change, Change::Delete { .. }) => {
-                tally.written = tally.written.saturating_sub(1);
-            }
             None => tally.written += u64::from(write.is_first()),
             Some(Abort::Condition { .. }) if write.is_first() => {
                 tally.kept += 1;

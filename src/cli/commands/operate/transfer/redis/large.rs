@@ -2,132 +2,116 @@
 //!
 //! **Problem.** If a list changes between two pages, its elements move: some would be copied twice, and others never.
 //!
-//! **Method.** `WATCH` tells whether the key has changed while its pages were read. The first pages are held back until
-//! then. If they are all of it, a changed collection is known to be small enough to read with one command. A larger one
-//! is left out, and what was written of it is deleted again.
+//! **Method.** `WATCH` tells whether the key has changed while its pages were read. They wait in a temporary file until
+//! then, so a collection that is left out changes no key of the swarm. A changed collection is read again with one command
+//! if it is small enough for that.
 
-use std::io;
+use std::io::{self, BufReader, BufWriter, Read as _, Seek as _, Write as _};
+
+use tempfile::SpooledTempFile;
 
 use super::DatabaseCopy;
-use super::RedisTtl;
 use super::link::{MAX_REPLY_BYTES, ServerReply};
 use super::pages::{CollectionPages, PageOutcome};
 use crate::commands::operate::transfer::queue::SourceItem;
-use crate::commands::operate::transfer::record::{ImportWrite, Record, too_large};
-use crate::commands::operate::transfer::writer::named;
-use roundtable_core::state_machine::logged::Change;
+use crate::commands::operate::transfer::record::{ImportWrite, too_large};
+use crate::output::spool::unwritten;
+use roundtable_core::codec;
 
-/// Most memory of the pages that are held back. The collection may grow before it is read in one reply.
-const MAX_HELD_BYTES: usize = MAX_REPLY_BYTES / 2;
+/// Most bytes of a collection that is read at once, or held in memory. It may grow before it is read in one reply.
+const MAX_SMALL_BYTES: usize = MAX_REPLY_BYTES / 2;
 
 const CHANGED: &str = "it has changed while it was read, and is too large to read at once: stop its writers";
-const UNWATCHED: &str =
-    "it is too large to read at once, and the server refuses to WATCH it: allow WATCH, MULTI and EXEC";
 
-/// The writes of a collection that is being read.
-#[derive(Default)]
-struct Copied {
-    held: Vec<ImportWrite>,
-    /// Whether earlier ones were passed on.
-    is_begun: bool,
+/// The writes of a collection that is being read, each after its length.
+struct HeldWrites {
+    file: BufWriter<SpooledTempFile>,
+    count: usize,
+}
+
+impl HeldWrites {
+    fn new() -> Self {
+        Self { file: BufWriter::new(SpooledTempFile::new(MAX_SMALL_BYTES)), count: 0 }
+    }
+
+    fn push(&mut self, write: &ImportWrite) -> io::Result<()> {
+        let bytes = codec::encode(write);
+        self.count += 1;
+        self.file.write_all(&bytes.len().to_ne_bytes())?;
+        self.file.write_all(&bytes)
+    }
+
+    fn into_writes(self) -> io::Result<impl Iterator<Item = io::Result<ImportWrite>>> {
+        let mut file = BufReader::new(self.file.into_inner()?);
+        file.rewind()?;
+        Ok((0..self.count).map(move |_| {
+            let mut length = [0; size_of::<usize>()];
+            file.read_exact(&mut length)?;
+            let mut bytes = vec![0; usize::from_ne_bytes(length)];
+            file.read_exact(&mut bytes)?;
+            codec::decode(&bytes).map_err(io::Error::other)
+        }))
+    }
+}
+
+fn not_held(error: &io::Error) -> io::Error {
+    io::Error::other(unwritten(error).message)
 }
 
 impl DatabaseCopy<'_> {
     pub(super) fn large(&mut self, mut pages: CollectionPages) -> io::Result<()> {
-        let mut copied = Copied::default();
-        let Err(why) = self.at_one_moment(&mut pages, &mut copied)? else {
-            self.pass_on(&mut copied)?;
-            return self.note_groups(&pages);
-        };
-        self.give(SourceItem::LeftOut(pages.key.clone(), why))?;
-        if copied.is_begun {
-            self.give(SourceItem::Note(format!(
-                "what was copied of {} is deleted again",
-                named(&pages.key)
-            )))?;
-            let key = pages.key;
-            let change = Change::Delete { token: None };
-            self.give(SourceItem::Write(ImportWrite {
-                key,
-                change,
-                is_open: false,
-                expires: false,
-                if_absent: false,
-            }))?;
-        }
-        Ok(())
-    }
-
-    /// The inner error says why the key is left out.
-    fn at_one_moment(
-        &mut self,
-        pages: &mut CollectionPages,
-        copied: &mut Copied,
-    ) -> io::Result<Result<(), String>> {
-        let is_watched = self.link.ask("WATCH", &[&pages.key.name])?.text().is_ok();
-        let read = self.read_pages(pages, copied, is_watched)?;
-        let is_unchanged = is_watched && self.end_watch()?;
-        match read {
-            Err(why) => Ok(Err(why)),
-            Ok(true) if is_unchanged => Ok(Ok(())),
-            Ok(_) if copied.is_begun => Ok(Err(CHANGED.to_owned())),
-            Ok(_) => {
-                copied.held.clear();
-                *pages = CollectionPages::at_once(pages.key.clone(), pages.kind);
-                Ok(match self.page(pages)? {
-                    PageOutcome::Elements(record) if !record.is_open => {
-                        record.into_writes().map(|all| copied.held = all)
-                    }
-                    PageOutcome::Gone => Ok(()),
-                    _ => Err(if is_watched { CHANGED } else { UNWATCHED }.to_owned()),
-                })
-            }
-        }
-    }
-
-    /// Returns whether the key was there until its last page, or why it is left out.
-    fn read_pages(
-        &mut self,
-        pages: &mut CollectionPages,
-        copied: &mut Copied,
-        is_watched: bool,
-    ) -> io::Result<Result<bool, String>> {
         let before = self.link.received;
+        self.link.ask("WATCH", &[&pages.key.name])?.text()?;
+        let read = self.read_pages(&mut pages)?;
+        match (read, self.end_watch()?) {
+            (Err(why), _) => self.give(SourceItem::LeftOut(pages.key, why)),
+            (Ok(Some(held)), true) => {
+                for write in held.into_writes().map_err(|error| not_held(&error))? {
+                    self.give(SourceItem::Write(write?))?;
+                }
+                self.note_groups(&pages)
+            }
+            _ if self.link.received - before > MAX_SMALL_BYTES => {
+                self.give(SourceItem::LeftOut(pages.key, CHANGED.to_owned()))
+            }
+            _ => self.at_once(CollectionPages::at_once(pages.key, pages.kind)),
+        }
+    }
+
+    fn at_once(&mut self, mut pages: CollectionPages) -> io::Result<()> {
+        pages.ask_together(self.link)?;
+        match pages.receive_together(self.link)? {
+            PageOutcome::Elements(record) if !record.is_open => {
+                self.record(record)?;
+                self.note_groups(&pages)
+            }
+            PageOutcome::Gone => Ok(()),
+            _ => self.give(SourceItem::LeftOut(pages.key, CHANGED.to_owned())),
+        }
+    }
+
+    /// `None`: the key was gone before its last page. The inner error says why it is left out.
+    fn read_pages(&mut self, pages: &mut CollectionPages) -> io::Result<Result<Option<HeldWrites>, String>> {
+        let mut held = HeldWrites::new();
         loop {
-            let record = match self.page(pages)? {
+            pages.ask(self.link)?;
+            let record = match pages.receive(self.link)? {
                 PageOutcome::Elements(record) => record,
                 PageOutcome::Again => continue,
-                PageOutcome::Gone => return Ok(Ok(false)),
+                PageOutcome::Gone => return Ok(Ok(None)),
                 PageOutcome::TooLarge => return Ok(Err(too_large(pages.kind))),
             };
             let is_last = !record.is_open;
             match record.into_writes() {
-                Ok(writes) => copied.held.extend(writes),
+                Ok(writes) => {
+                    writes.iter().try_for_each(|it| held.push(it)).map_err(|error| not_held(&error))?;
+                }
                 Err(why) => return Ok(Err(why)),
             }
             if is_last {
-                return Ok(Ok(true));
-            }
-            if self.link.received - before > MAX_HELD_BYTES {
-                if !is_watched {
-                    return Ok(Err(UNWATCHED.to_owned()));
-                }
-                self.pass_on(copied)?;
+                return Ok(Ok(Some(held)));
             }
         }
-    }
-
-    /// The next page, with the time to live.
-    fn page(&mut self, pages: &mut CollectionPages) -> io::Result<PageOutcome> {
-        pages.ask(self.link)?;
-        self.link.send("PTTL", &[&pages.key.name])?;
-        let page = pages.receive(self.link)?;
-        let ttl = RedisTtl(self.link.receive()?.number()?);
-        Ok(match page {
-            _ if ttl.is_gone() => PageOutcome::Gone,
-            PageOutcome::Elements(record) => PageOutcome::Elements(Record { ttl_ms: ttl.ms(), ..record }),
-            other => other,
-        })
     }
 
     /// Whether the watched key is unchanged.
@@ -137,10 +121,5 @@ impl DatabaseCopy<'_> {
             ServerReply::Nil => Ok(false),
             answers => answers.array().map(|_| true),
         }
-    }
-
-    fn pass_on(&mut self, copied: &mut Copied) -> io::Result<()> {
-        copied.is_begun = true;
-        copied.held.drain(..).try_for_each(|write| self.give(SourceItem::Write(write)))
     }
 }

@@ -159,6 +159,19 @@ impl RedisLink {
         }
     }
 
+    /// Sends commands that the server runs at one moment.
+    pub(super) fn send_together(&mut self, send: impl FnOnce(&mut Self) -> io::Result<()>) -> io::Result<()> {
+        self.send("MULTI", &[])?;
+        send(self)?;
+        self.send("EXEC", &[])
+    }
+
+    /// Reads the beginning of the response to so many commands that were sent together. Their replies follow.
+    pub(super) fn enter_transaction(&mut self, commands: usize) -> io::Result<()> {
+        (0..=commands).try_for_each(|_| self.receive()?.text().map(drop))?;
+        self.enter_array(commands)
+    }
+
     pub(super) fn ask(&mut self, command: &str, arguments: &[&[u8]]) -> io::Result<ServerReply> {
         self.send(command, arguments)?;
         self.receive()

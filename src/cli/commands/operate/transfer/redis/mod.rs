@@ -1,7 +1,8 @@
 //! Reads all keys of a running Redis or Valkey, with commands that change nothing and take little time each.
 //!
 //! A page of `SCAN` takes three pipelines: times to live and strings, the types of the other keys, and their first
-//! elements. A collection that has more is then read by itself: see `large`.
+//! elements. A transaction reads each value together with its time to live. A collection that has more elements is then
+//! read by itself: see `large`.
 
 mod address;
 mod large;
@@ -14,7 +15,7 @@ use std::time::Duration;
 
 pub(super) use address::RedisAddress;
 use link::{RedisLink, ServerReply};
-use pages::{CollectionPages, PageOutcome};
+use pages::{CollectionPages, PageOutcome, RedisTtl};
 
 use super::queue::{Sink, SourceItem};
 use super::record::{Record, too_large};
@@ -27,6 +28,8 @@ const MAX_PASSWORD_BYTES: usize = 4096;
 /// The keys of a page. The server holds all replies of a pipeline, so a page of more bytes makes the next one shorter.
 const MAX_PAGE_KEYS: usize = 1024;
 const PAGE_BYTES: usize = 2 << 20;
+/// The keys of one transaction, during which the server does nothing else.
+const MAX_TRANSACTION_KEYS: usize = 128;
 
 /// A server that has let us in.
 pub(super) struct RedisSource {
@@ -74,6 +77,7 @@ impl RedisSource {
         if self.info.contains("\nloading:1") {
             return Err(io::Error::other("it is still loading its data: try again when it is ready"));
         }
+        self.check_transactions()?;
         if let Some(database) = address.database {
             self.select(database)?;
             self.databases.push((database, self.link.ask("DBSIZE", &[])?.number()?));
@@ -96,6 +100,16 @@ impl RedisSource {
             ));
         }
         Ok(())
+    }
+
+    fn check_transactions(&mut self) -> io::Result<()> {
+        self.link.send_together(|_| Ok(()))?;
+        self.link.enter_transaction(0).map_err(|error| match error.to_string() {
+            why if why.contains("NOPERM") => io::Error::other(format!(
+                "{why}. Only a transaction reads a value together with its time to live: allow WATCH, MULTI and EXEC"
+            )),
+            _ => error,
+        })
     }
 
     /// A connection begins in database 0, and some servers have no `SELECT`. So call this in ascending order.
@@ -151,20 +165,6 @@ fn failed(name: &str, error: &io::Error) -> String {
     }
 }
 
-/// The answer to `PTTL`.
-#[derive(Clone, Copy)]
-struct RedisTtl(i64);
-
-impl RedisTtl {
-    fn is_gone(self) -> bool {
-        self.0 < -1
-    }
-
-    fn ms(self) -> Option<u64> {
-        u64::try_from(self.0).ok().map(|ms| ms.max(1))
-    }
-}
-
 /// Reads the database that is selected.
 struct DatabaseCopy<'a> {
     link: &'a mut RedisLink,
@@ -205,21 +205,26 @@ impl DatabaseCopy<'_> {
     }
 
     /// Copies the strings among these keys, and returns the others.
-    fn strings(&mut self, database: Database, names: &[Vec<u8>]) -> io::Result<Vec<(Key, RedisTtl)>> {
+    fn strings(&mut self, database: Database, names: &[Vec<u8>]) -> io::Result<Vec<Key>> {
         let names: Vec<_> = names.iter().map(Vec::as_slice).collect();
         // A cluster refuses a command with keys of several slots.
-        let together = if self.is_cluster { 1 } else { MAX_PAGE_KEYS };
-        names.iter().try_for_each(|name| self.link.send("PTTL", &[name]))?;
-        names.chunks(together).try_for_each(|names| self.link.send("MGET", names))?;
-        let ttls: Vec<_> =
-            names.iter().map(|_| self.link.receive()?.number().map(RedisTtl)).collect::<Result<_, _>>()?;
+        let together = if self.is_cluster { 1 } else { MAX_TRANSACTION_KEYS };
+        for names in names.chunks(together) {
+            self.link.send_together(|link| {
+                names.iter().try_for_each(|name| link.send("PTTL", &[name]))?;
+                link.send("MGET", names)
+            })?;
+        }
         let mut others = Vec::new();
-        for (names, ttls) in names.chunks(together).zip(ttls.chunks(together)) {
+        for names in names.chunks(together) {
+            self.link.enter_transaction(names.len() + 1)?;
+            let ttls: Vec<_> =
+                names.iter().map(|_| RedisTtl::receive(self.link)).collect::<Result<_, _>>()?;
             self.link.enter_array(names.len())?;
             for (key, ttl) in names.iter().map(|name| database.key(*name)).zip(ttls) {
                 match self.link.receive()? {
                     _ if ttl.is_gone() => {}
-                    ServerReply::Nil => others.push((key, *ttl)),
+                    ServerReply::Nil => others.push(key),
                     ServerReply::TooLarge => self.give(SourceItem::LeftOut(key, too_large(Kind::String)))?,
                     value => self.record(Record::string(key, value.text()?, ttl.ms()))?,
                 }
@@ -229,39 +234,33 @@ impl DatabaseCopy<'_> {
     }
 
     /// Asks for the first page of each collection among these keys.
-    fn ask_for_elements(
-        &mut self,
-        keys: Vec<(Key, RedisTtl)>,
-    ) -> io::Result<Vec<(CollectionPages, RedisTtl)>> {
-        keys.iter().try_for_each(|(key, _)| self.link.send("TYPE", &[&key.name]))?;
+    fn ask_for_elements(&mut self, keys: Vec<Key>) -> io::Result<Vec<CollectionPages>> {
+        keys.iter().try_for_each(|key| self.link.send("TYPE", &[&key.name]))?;
         let mut known = Vec::new();
-        for (key, ttl) in keys {
+        for key in keys {
             let name = self.link.receive()?.text()?;
             match Kind::named(&name) {
                 // It was deleted meanwhile, and perhaps written again.
                 _ if name == b"none" || name.eq_ignore_ascii_case(b"string") => {}
-                Some(kind) => known.push((CollectionPages::new(key, kind), ttl)),
+                Some(kind) => known.push(CollectionPages::new(key, kind)),
                 None => self.give(SourceItem::LeftOut(
                     key,
                     format!("its type `{}` doesn't exist here", printable(&name)),
                 ))?,
             }
         }
-        known.iter().try_for_each(|(pages, _)| pages.ask(self.link))?;
+        known.iter().try_for_each(|pages| pages.ask_together(self.link))?;
         Ok(known)
     }
 
     /// Copies the collections that have only that page, and returns the others.
-    fn small_collections(
-        &mut self,
-        asked: Vec<(CollectionPages, RedisTtl)>,
-    ) -> io::Result<Vec<CollectionPages>> {
+    fn small_collections(&mut self, asked: Vec<CollectionPages>) -> io::Result<Vec<CollectionPages>> {
         let mut large = Vec::new();
-        for (mut pages, ttl) in asked {
-            match pages.receive(self.link)? {
+        for mut pages in asked {
+            match pages.receive_together(self.link)? {
                 PageOutcome::Gone => {}
                 PageOutcome::Elements(record) if !record.is_open => {
-                    self.record(Record { ttl_ms: ttl.ms(), ..record })?;
+                    self.record(record)?;
                     self.note_groups(&pages)?;
                 }
                 _ => large.push(CollectionPages::new(pages.key, pages.kind)),

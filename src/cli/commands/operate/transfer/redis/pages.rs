@@ -14,6 +14,24 @@ const MAX_ELEMENTS: usize = 4096;
 /// More elements than fit a reply.
 const ALL_ELEMENTS: usize = 1 << 20;
 
+/// The response to `PTTL`.
+#[derive(Clone, Copy)]
+pub(super) struct RedisTtl(i64);
+
+impl RedisTtl {
+    pub(super) fn receive(link: &mut RedisLink) -> io::Result<Self> {
+        link.receive()?.number().map(Self)
+    }
+
+    pub(super) fn is_gone(self) -> bool {
+        self.0 < -1
+    }
+
+    pub(super) fn ms(self) -> Option<u64> {
+        u64::try_from(self.0).ok().map(|ms| ms.max(1))
+    }
+}
+
 /// How far a collection is read.
 pub(super) struct CollectionPages {
     pub(super) key: Key,
@@ -58,9 +76,21 @@ impl CollectionPages {
         Self { count: ALL_ELEMENTS, ..Self::new(key, kind) }
     }
 
-    /// Asks for the next page.
+    /// As [`Self::ask`], at one moment. This ends a `WATCH`.
+    pub(super) fn ask_together(&self, link: &mut RedisLink) -> io::Result<()> {
+        link.send_together(|link| self.ask(link))
+    }
+
+    /// Reads what [`Self::ask_together`] has asked for.
+    pub(super) fn receive_together(&mut self, link: &mut RedisLink) -> io::Result<PageOutcome> {
+        link.enter_transaction(if self.kind == Kind::Stream { 3 } else { 2 })?;
+        self.receive(link)
+    }
+
+    /// Asks for the time to live and the next page.
     pub(super) fn ask(&self, link: &mut RedisLink) -> io::Result<()> {
         let name = &self.key.name[..];
+        link.send("PTTL", &[name])?;
         let from = &self.from[..];
         let count = self.count.to_string();
         let scan = [name, from, b"COUNT", count.as_bytes()];
@@ -81,10 +111,11 @@ impl CollectionPages {
 
     /// Reads what [`Self::ask`] has asked for.
     pub(super) fn receive(&mut self, link: &mut RedisLink) -> io::Result<PageOutcome> {
+        let ttl = RedisTtl::receive(link)?;
         let reply = link.receive()?;
         let info = if self.kind == Kind::Stream { link.receive()? } else { ServerReply::Nil };
         let is_gone = |reply: &ServerReply| matches!(reply, ServerReply::Error(why) if why.starts_with("WRONGTYPE") || why.contains("no such key"));
-        if is_gone(&reply) || is_gone(&info) {
+        if ttl.is_gone() || is_gone(&reply) || is_gone(&info) {
             return Ok(PageOutcome::Gone);
         }
         if reply == ServerReply::TooLarge || info == ServerReply::TooLarge {
@@ -105,7 +136,7 @@ impl CollectionPages {
                 kind: self.kind,
                 elements,
                 head,
-                ttl_ms: None,
+                ttl_ms: ttl.ms(),
                 continues,
                 is_open,
             }),
