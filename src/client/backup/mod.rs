@@ -14,6 +14,7 @@ mod restore;
 mod stale;
 #[cfg(test)]
 mod tests;
+mod time_off;
 
 pub use fetch::{BackupError, BackupProgress, BackupSummary};
 pub use file::FileError;
@@ -28,3 +29,4 @@ pub use reader::{BackupReader, Index};
 pub(crate) use restore::{end_restore, restore_keys};
 pub(crate) use stale::fetch_copies;
 pub use stale::{LocalCopy, write_copies};
+pub use time_off::{BackupAge, TimeOff};

@@ -21,6 +21,7 @@ use tokio::io::{AsyncRead, AsyncSeek};
 use super::file::{BackupMethod, FileError};
 use super::original::{Original, RestoreMode};
 use super::reader::BackupReader;
+use super::time_off::{BackupAge, TimeOff};
 use crate::handle::{Client, Error, Outcome};
 use crate::routing::call::{Action, Call, unexpected};
 use crate::routing::map::{Map, PartitionRef};
@@ -69,6 +70,9 @@ pub struct RestoreSummary {
     pub before: u64,
     /// Keys that were not restored, because another client had written them meanwhile.
     pub kept: u64,
+    /// Keys that were not restored, because their time to live has ended since the backup. `None`: the backup is too old
+    /// to have a date, so times to live count from the restore.
+    pub expired: Option<u64>,
     /// Every new version and token is higher than this.
     pub above: Version,
     /// Datasets that were restored, without scripts.
@@ -192,6 +196,7 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
     client: &Client,
     reader: &mut BackupReader<'_, F>,
     mode: RestoreMode,
+    time_off: TimeOff,
     mut progress: impl FnMut(RestoreProgress) + Send,
 ) -> Result<RestoreSummary, RestoreError> {
     let mut done = RestoreProgress::default();
@@ -222,9 +227,9 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
     let begun = target.all(partitions, |target, partition| target.begin(partition, &verified)).await?;
     let (begun, highest): (Vec<_>, Vec<_>) = begun.into_iter().unzip();
 
-    let mut parts = ImportParts::new(Arc::clone(&view), &begun);
+    let mut parts = ImportParts::new(Arc::clone(&view), &begun, time_off.since(reader.contents()));
     let mut report = |parts: &ImportParts| {
-        done.keys = parts.skipped + parts.put_back;
+        done.keys = parts.skipped + parts.put_back + parts.expired;
         progress(done);
     };
     let restored = async {
@@ -265,6 +270,7 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
         keys: verified.keys,
         before: parts.skipped,
         kept: parts.kept.values().sum(),
+        expired: reader.contents().taken_ms.map(|_| parts.expired),
         above: highest.into_iter().min().unwrap_or(verified.highest),
         datasets: 0,
         scripts: 0,
@@ -347,10 +353,12 @@ struct ImportParts {
     kept: VecMap<PartitionId, u64>,
     /// Keys that an earlier restore has restored.
     skipped: u64,
+    age: BackupAge,
+    expired: u64,
 }
 
 impl ImportParts {
-    fn new(view: Arc<Map>, begun: &[ImportState]) -> Self {
+    fn new(view: Arc<Map>, begun: &[ImportState], age: BackupAge) -> Self {
         let kept = (0..).map(PartitionId).zip(begun.iter().map(|state| state.kept)).collect();
         Self {
             begun: begun.iter().map(|state| state.next).collect(),
@@ -363,6 +371,8 @@ impl ImportParts {
             put_back: 0,
             kept,
             skipped: 0,
+            age,
+            expired: 0,
         }
     }
 
@@ -387,13 +397,20 @@ impl ImportParts {
         }
     }
 
-    fn close(&mut self, partition: PartitionRef, items: Vec<Imported>) {
+    /// Leaves out expired keys only now, so that every attempt cuts the same parts.
+    fn close(&mut self, partition: PartitionRef, mut items: Vec<Imported>) {
         let at = partition.span.number().0 as usize;
         let number = self.numbers[at];
         self.numbers[at] += 1;
         if number < self.begun[at] {
             self.skipped += keys(&items);
         } else {
+            items.retain_mut(|item| {
+                let is_alive = self.age.count_against(item);
+                self.expired += u64::from(!is_alive);
+                // This item also frees the pieces that were sent before it.
+                is_alive || matches!(item, Imported::Large { .. })
+            });
             self.bytes += size_of_val(items.as_slice()) + items.iter().map(Imported::bytes).sum::<usize>();
             self.closed.entry(partition).or_default().push((number, items));
         }

@@ -9,7 +9,8 @@ use super::temporary::{folder_of, is_temporary};
 use super::{Dataset, DatasetError};
 use crate::backup::{
     BackupError, BackupProgress, BackupReader, BackupSummary, FileError, RestoreError, RestoreMode,
-    RestoreProgress, RestoreSummary, Section, Writer, end_restore, fetch_copies, fetch_keys, restore_keys,
+    RestoreProgress, RestoreSummary, Section, TimeOff, Writer, end_restore, fetch_copies, fetch_keys,
+    restore_keys,
 };
 use crate::handle::{Client, Error};
 use roundtable_core::batch::dataset::SCRIPT_PREFIX;
@@ -86,6 +87,8 @@ impl<R: Rpc> Client<R> {
     /// Versions and fencing tokens continue above all that the other swarm has issued. Locks wait for the longest lease in
     /// the backup, and at least for the default one: see [`Client::skip_lock_delay`].
     ///
+    /// The time since the backup counts against each time to live, by this machine's wall clock.
+    ///
     /// Keys that another client writes during the restore keep that client's value. After an
     /// interruption, any client can restore the same file again: it resumes, and does not undo changes or deletes made
     /// since. The deadline applies to each step.
@@ -100,7 +103,8 @@ impl<R: Rpc> Client<R> {
         file: &mut F,
         progress: impl FnMut(RestoreProgress) + Send,
     ) -> Result<RestoreSummary, RestoreError> {
-        self.restore_as(file, RestoreMode::Stranger { is_secret_given: false }, progress).await
+        self.restore_as(file, RestoreMode::Stranger { is_secret_given: false }, TimeOff::Counted, progress)
+            .await
     }
 
     /// [`Client::restore`] into a swarm that replaces the swarm of the backup, and may have its name and secret. The clients
@@ -113,7 +117,7 @@ impl<R: Rpc> Client<R> {
         file: &mut F,
         progress: impl FnMut(RestoreProgress) + Send,
     ) -> Result<RestoreSummary, RestoreError> {
-        self.restore_as(file, RestoreMode::TakeOver, progress).await
+        self.restore_as(file, RestoreMode::TakeOver, TimeOff::Counted, progress).await
     }
 
     #[doc(hidden)]
@@ -121,6 +125,7 @@ impl<R: Rpc> Client<R> {
         &self,
         file: &mut F,
         mode: RestoreMode,
+        time_off: TimeOff,
         progress: impl FnMut(RestoreProgress) + Send,
     ) -> Result<RestoreSummary, RestoreError> {
         let mut reader = BackupReader::begin(file).await?;
@@ -129,7 +134,7 @@ impl<R: Rpc> Client<R> {
             Err(Error::OtherSwarm) => self.for_any_swarm(),
             map => map.map(|_| self.erased())?,
         };
-        let summary = restore_keys(client, &mut reader, mode, progress).await?;
+        let summary = restore_keys(client, &mut reader, mode, time_off, progress).await?;
         let keys = summary.keys;
         let of = summary.keys;
         let interrupted = |error| RestoreError::Interrupted { keys, of, error: Box::new(error) };

@@ -374,8 +374,8 @@ impl<R: Rpc> Job<R> {
         self
     }
 
-    /// Sets all keys that begin with a prefix (empty: all) as the input. A record is the key, a tab, and the value. As
-    /// with [`Client::scan`], this is not a snapshot: a retried task reads the current keys.
+    /// Sets all keys that begin with a prefix (empty: all) as the input. A record is the key, a tab, and the value, or
+    /// a Redis collection as JSON. A collection above 1 MiB fails the job. As with [`Client::scan`], this is not a snapshot: a retried task reads the current keys.
     pub fn keys<P>(mut self, prefix: impl IntoBytes<P>) -> Self {
         self.spec.input = Some(Input::Keys(bytes_of(prefix)));
         self

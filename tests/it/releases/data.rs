@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use futures::TryStreamExt as _;
 use roundtable::{Error, FencingToken, Level, Node, NodeId, PartitionId, ReplicaCount};
+use roundtable_client::backup::{RestoreMode, TimeOff};
 use roundtable_core::codec::decode;
 use roundtable_core::state_machine::{Answer, Query, StateMachine};
 use roundtable_core::storage::{DataDir, Store, StoreConfig};
@@ -156,7 +157,11 @@ async fn the_backup_of_each_release_is_restored_whole() {
         let machine = machine();
         let node = start(on(&machine).partitions(3)).await;
         let mut backup = Cursor::new(fs::read(fixture(folder).join("backup")).unwrap());
-        client_of(&node).restore(&mut backup, |_| {}).await.unwrap();
+        // The keys with a time to live have expired long ago.
+        client_of(&node)
+            .restore_as(&mut backup, RestoreMode::Checked, TimeOff::Ignored, |_| {})
+            .await
+            .unwrap();
         assert_has_the_keys(&node, folder, Source::Backup).await;
     }
 }

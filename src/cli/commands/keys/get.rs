@@ -3,6 +3,7 @@
 use clap::Args;
 
 use crate::commands::Command;
+use crate::commands::operate::transfer::whole;
 use crate::connect::{Target, connect};
 use crate::options::input::Key;
 use crate::output::advice::followed_by;
@@ -16,7 +17,7 @@ use roundtable_core::state_machine::logged::Kind;
 #[command(after_help = "\
 Writes the value's bytes as they are. On a terminal, it escapes control characters other than tabs and line \
 ends, and ends the line. With --format json, it prints the value, its encoding (utf8 or base64), its version and \
-its time to live. A Redis collection, such as a list, is printed as JSON, up to 1 MiB of it. Exit code 3: no \
+its time to live. A Redis collection, such as a list, is printed as JSON. Exit code 3: no \
 such key.")]
 pub(crate) struct Get {
     /// The key
@@ -39,6 +40,7 @@ impl Command for Get {
             failure => failure,
         })?;
         let entry = entry.ok_or_else(|| not_found(&key))?;
+        let entry = whole(&client, &key.clone().into(), entry).await?.ok_or_else(|| not_found(&key))?;
         if output.json() {
             output.json_line(&entry_json(&key, &entry))?;
         } else {

@@ -19,7 +19,7 @@ use crate::output::advice::followed_by;
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::bar;
 use crate::output::render::{Output, note};
-use roundtable_client::backup::{BackupReader, Original, RestoreMode};
+use roundtable_client::backup::{BackupReader, Original, RestoreMode, TimeOff};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
 use roundtable_client::{Error, RestoreError, RestoreProgress, RestoreSummary};
@@ -42,6 +42,9 @@ pub(crate) struct Restore {
     /// Make the backup's tickets valid again, even those that were revoked after it, and list them
     #[arg(long)]
     tickets: bool,
+    /// Don't count the time since the backup against a key's time to live
+    #[arg(long)]
+    ignore_time_off: bool,
     #[command(flatten)]
     locks: LockDelay,
 }
@@ -70,9 +73,26 @@ pub(crate) fn restore_mode(takes_over: bool, is_secret_given: bool) -> RestoreMo
     if takes_over { RestoreMode::TakeOver } else { RestoreMode::Stranger { is_secret_given } }
 }
 
+/// Says how many keys of a backup were left out because they have expired. `None`: the backup has no date.
+pub(super) fn note_expired(expired: Option<u64>) {
+    match expired {
+        None => note("this backup is too old to have a date, so its times to live count from now"),
+        Some(0) => {}
+        Some(keys) => note(&format!(
+            "left out {} that expired after the backup. --ignore-time-off keeps such keys.",
+            counted(keys, "key")
+        )),
+    }
+}
+
 impl Restore {
     pub(crate) fn new(file: PathBuf, tickets: bool) -> Self {
-        Self { file, take_over: false, tickets, locks: LockDelay::default() }
+        Self { file, take_over: false, tickets, ignore_time_off: false, locks: LockDelay::default() }
+    }
+
+    /// The same with or without `--ignore-time-off`.
+    pub(crate) fn ignoring_time_off(self, ignore_time_off: bool) -> Self {
+        Self { ignore_time_off, ..self }
     }
 
     pub(crate) async fn open(&self) -> Result<File, Failure> {
@@ -121,10 +141,14 @@ impl Restore {
                 bar.set_message(format!("restoring: {}", counted(progress.keys, "key")));
             }
         };
-        let summary = client.restore_as(&mut file, mode, progress).await?;
+        let summary =
+            client.restore_as(&mut file, mode, TimeOff::ignored_if(self.ignore_time_off), progress).await?;
         bar.finish_and_clear();
         let took = start.elapsed();
         warn_if_stale(summary.stale, &summary.missing);
+        if !self.ignore_time_off {
+            note_expired(summary.expired);
+        }
         let tickets = self.settle_tickets(&summary, client).await?;
         let lock_delay = self.locks.settle(client).await.map_err(Failure::partly)?;
         Ok(Restored { summary, took, lock_delay, tickets })
@@ -215,6 +239,7 @@ impl Restored {
             details: BackupDetailsJson::Restored {
                 before: summary.before,
                 kept: summary.kept,
+                expired: summary.expired.unwrap_or(0),
                 above: summary.above.0,
                 seconds: self.took.as_secs_f64(),
                 datasets_kept: summary.datasets_kept,

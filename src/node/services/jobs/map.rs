@@ -21,7 +21,8 @@ use roundtable_core::batch::compute::{
 };
 use roundtable_core::batch::dataset::{Format, MAX_BLOCK_BYTES};
 use roundtable_core::id::{JobId, PartitionId, SwarmId};
-use roundtable_core::state_machine::{Entry, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, MAX_VALUE_BYTES};
+use roundtable_core::state_machine::collection::AnyEntry;
+use roundtable_core::state_machine::{MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, MAX_VALUE_BYTES};
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{
     Cut, InputRef, MAX_RANGES, MAX_TASK_BLOCKS, MapInput, ProgramCall, ProgramRef, Site, Slice, WorkError,
@@ -193,15 +194,15 @@ fn check(blocks: &[InputRef]) -> Result<(), WorkError> {
     if is_possible { Ok(()) } else { Err(WorkError::Limit) }
 }
 
-/// Sends entries as records. Those of hashes can be much longer, so they may need several pages.
+/// Sends entries as records. Those of collections can be much longer, so they may need several pages.
 async fn send_records(
-    entries: Vec<(Vec<u8>, Entry)>,
+    entries: Vec<(Vec<u8>, AnyEntry)>,
     pages: &mpsc::Sender<Vec<Vec<u8>>>,
 ) -> Result<(), SendError<Vec<Vec<u8>>>> {
     let mut records = Vec::new();
     let mut bytes = 0;
     for (key, entry) in entries {
-        let record = [&key, &b"\t"[..], &readable(&entry.into())].concat();
+        let record = [&key, &b"\t"[..], &readable(&entry)].concat();
         bytes += record.len();
         records.push(record);
         if bytes > MAX_SCAN_BYTES {
@@ -238,10 +239,20 @@ async fn map_keys(
     };
     let mapping = service.compute(map);
     let reading = async {
+        let client = service.client.of_all_kinds();
         let mut after = Vec::new();
         loop {
-            let page = service.client.page_of(source, &prefix, &after, MAX_SCAN_ENTRIES).await;
+            let page = client.page_of(source, &prefix, &after, MAX_SCAN_ENTRIES).await;
             let (entries, more) = page.map_err(not_read)?;
+            let entries: Vec<(_, AnyEntry)> = entries.into_iter().map(|(key, it)| (key, it.into())).collect();
+            if let Some((key, entry)) = entries.iter().find(|(_, entry)| entry.length.is_some()) {
+                let reason = format!(
+                    "the {} `{}` is too large for a record. Choose a prefix without it",
+                    entry.kind.name(),
+                    key.escape_ascii()
+                );
+                return Err(WorkError::NotRead { partition, reason });
+            }
             after = entries.last().map(|(key, _)| key.clone()).unwrap_or_default();
             // The receiver is gone if the program has failed.
             if send_records(entries, &sender).await.is_err() || !more {

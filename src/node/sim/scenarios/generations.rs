@@ -11,6 +11,7 @@ use rand::RngExt as _;
 use crate::sim::checks::invariants::Violation;
 use crate::sim::run::{CONVERGED, Failure, Simulation};
 use crate::sim::{Feature, Options, Scenario};
+use roundtable_client::backup::{RestoreMode, TimeOff};
 use roundtable_client::internal::{ClaimTerms, claim_of};
 use roundtable_client::{Client, DEFAULT_LEASE, Error};
 use roundtable_core::future::{ALL_AT_ONCE, boxed, try_join_all};
@@ -241,7 +242,9 @@ pub(super) async fn back_up(client: Client) -> Result<Vec<u8>, Violation> {
 }
 
 pub(super) async fn restore(client: Client, file: Vec<u8>) -> Result<(), Violation> {
-    client.restore(&mut Cursor::new(file), |_| {}).await.map(drop).map_err(failed)
+    // A run must not depend on the wall clock.
+    let mode = RestoreMode::Stranger { is_secret_given: false };
+    client.restore_as(&mut Cursor::new(file), mode, TimeOff::Ignored, |_| {}).await.map(drop).map_err(failed)
 }
 
 #[cfg(test)]

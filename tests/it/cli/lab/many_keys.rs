@@ -139,6 +139,55 @@ fn a_temporary_file_that_cannot_grow_is_not_blamed_on_the_output() {
 }
 
 #[test]
+fn no_command_leaves_out_a_database_a_collection_or_its_end_in_silence() {
+    let lab = one_node();
+    let items: Vec<_> = (0..1500).map(|number| format!("{number:01000}")).collect();
+    let lines = [
+        json!({"key": "shop/queue", "kind": "list", "items": ["one", "two"]}),
+        json!({"key": "shop/session", "database": 1, "value": "ada"}),
+        json!({"key": "orders", "kind": "list", "items": items}),
+    ];
+    lab.import(lines.map(|line| line.to_string()).concat().as_bytes(), &[]);
+    assert_eq!(lab.out("export shop/").lines().count(), 2);
+    let atomic = lab.cli(0, &["export", "shop/", "--atomic"]);
+    assert!(
+        atomic.code == Some(2) && atomic.out.is_empty() && atomic.err.contains("--database 0"),
+        "{atomic:?}"
+    );
+    assert_eq!(lab.out("export shop/ --atomic --database 0"), lab.out("export shop/queue --atomic"));
+    assert!(serde_json::from_str::<Vec<String>>(&lab.out("get orders")).unwrap() == items);
+    assert_eq!(lab.out("job run grep --arg two --keys shop/"), "shop/queue\t[\"one\",\"two\"]\n");
+    assert!(lab.cli(0, &["job", "run", "count", "--keys", ""]).err.contains("`orders` is too large"));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_key_that_has_expired_since_its_backup_stays_gone() {
+    let lab = one_node();
+    let file = lab.file("night.rtb").display().to_string();
+    lab.out("put session ada --ttl 24h");
+    lab.out("put reset token --ttl 8s");
+    lab.out(&format!("backup {file}"));
+    let exported = |options: &str| lab.out(&format!("export --from {file}{options}")).lines().count();
+    within(LIMIT, "the key expires", || (exported("") == 1).then_some(()));
+    assert_eq!(exported(" --ignore-time-off"), 2);
+    for (options, keys) in [(&[][..], "session\n"), (&["--ignore-time-off"], "reset\nsession\n")] {
+        let copy = one_node();
+        let said = copy.cli(0, &[&["restore", &file], options].concat());
+        assert_eq!(said.err.contains("left out 1 key"), options.is_empty(), "{said:?}");
+        assert_eq!(copy.out("scan --keys-only"), keys);
+    }
+}
+
+#[test]
+fn a_bench_changes_no_key_that_exists() {
+    let lab = one_node();
+    lab.put(0, "bench/00000000", "mine");
+    lab.out("bench --op mixed --keys 1 --clients 1 --seconds 1");
+    assert_eq!(lab.out("export"), "{\"key\":\"bench/00000000\",\"value\":\"mine\"}\n");
+}
+
+#[test]
 fn advice_for_more_rights_does_not_use_the_weak_ticket() {
     let lab = one_node();
     let said = lab.try_script(0, r#""$0" ticket --rights read --save weak >&2; "$0" put a 1 --server @weak"#);
@@ -156,9 +205,8 @@ fn deleted_keys_come_back_from_a_backup_and_newer_ones_stay() {
     lab.out("del --prefix a/");
     lab.put(0, "b", "new");
     let saved = lab.cli(0, &["export", "a/", "--from", &file, "--swarm", "none"]);
-    assert!(saved.err.contains("left out 1 key of other databases"), "{saved:?}");
     lab.import(saved.out.as_bytes(), &[]);
-    assert_eq!((lab.out("export a/"), lab.get(0, "b")), (KEYS.to_owned(), "new".to_owned()));
+    assert_eq!((lab.out("export a/"), lab.get(0, "b")), (format!("{KEYS}{elsewhere}"), "new".to_owned()));
     assert_eq!(lab.out(&format!("export --from {file} --database 3")), elsewhere);
     assert_eq!(lab.out("export --database 3"), elsewhere);
 

@@ -78,6 +78,7 @@ pub(crate) enum BackupDetailsJson {
     Restored {
         before: u64,
         kept: u64,
+        expired: u64,
         above: u64,
         seconds: f64,
         datasets_kept: u64,

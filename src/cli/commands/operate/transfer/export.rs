@@ -1,6 +1,7 @@
 //! `export`: prints keys as JSON Lines.
 
 use std::cell::Cell;
+use std::cmp::Reverse;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, BufRead as _, Seek as _, Write as _};
@@ -10,6 +11,7 @@ use clap::{ArgMatches, Args};
 use futures::TryStreamExt as _;
 use indicatif::ProgressBar;
 
+use super::collection::{self, get};
 use super::line::{self, Shown};
 use super::saved;
 use super::writer::named;
@@ -25,12 +27,11 @@ use roundtable_client::Error;
 use roundtable_client::internal::{ListOptions, unexpected};
 use roundtable_client::report::plural::counted;
 use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
-use roundtable_core::state_machine::collection::{Action, AnyEntry, Head, MAX_NAMED, Span};
-use roundtable_core::state_machine::logged::Kind;
-use roundtable_core::state_machine::{Answer, Database, Edits, Key, Query, strings};
+use roundtable_core::state_machine::collection::AnyEntry;
+use roundtable_core::state_machine::{Answer, Database, Key, Query};
 
-/// Keys that are read at the same time, in a database that has no scan of values.
-const CONCURRENT_KEYS: usize = 64;
+/// Reads at the same time, for the databases that have no scan of values.
+const CONCURRENT_READS: usize = 64;
 
 /// Print the keys of the swarm or of a backup as JSON Lines
 #[derive(Debug, Args)]
@@ -47,15 +48,18 @@ pub(crate) struct Export {
     /// Print only keys that begin with this
     #[arg(default_value = "", hide_default_value = true)]
     prefix: OsString,
-    /// The Redis database, 0 to 15 or `all`
-    #[arg(long, value_name = "N", default_value = "0", value_parser = databases)]
-    database: Box<[Database]>,
+    /// Print only this Redis database, 0 to 15; by default `all`
+    #[arg(long, value_name = "N", value_parser = databases)]
+    database: Option<Box<[Database]>>,
     /// Read this backup, without any swarm
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
     /// Only check the backup, and say what it holds and when it was taken
     #[arg(long, requires = "from", conflicts_with = "database")]
     summary: bool,
+    /// With --from: don't count the time since the backup against a key's time to live
+    #[arg(long, requires = "from", conflicts_with = "summary")]
+    ignore_time_off: bool,
     #[arg(long, conflicts_with = "from", help = format!(
         "Print the keys as they were at one moment, by way of a file in {}. Exit code 4: they kept changing until --timeout",
         roundtable_core::os::TEMPORARY_VARIABLE
@@ -128,7 +132,7 @@ impl Lines {
 
 impl Command for Export {
     fn check(&self, _: &ArgMatches) -> Result<(), String> {
-        if self.atomic && *self.database != [Database::FIRST] {
+        if self.atomic && self.database.as_ref().is_some_and(|chosen| **chosen != [Database::FIRST]) {
             return Err(
                 "--atomic reads only database 0. For one moment of the others, use `backup`".to_owned()
             );
@@ -147,10 +151,16 @@ impl Command for Export {
             bar,
             destination: Destination::standard(output),
         };
-        let printed = match &self.from {
-            Some(file) => saved::print(file, prefix, &self.database, &mut lines).await,
-            None if self.atomic => print_atomic(&connect(target).await?.client, prefix, &mut lines).await,
-            None => print(&connect(target).await?.client, prefix, &self.database, &mut lines).await,
+        let databases = self.database.clone().unwrap_or_else(|| Database::all().collect());
+        let printed = if let Some(file) = &self.from {
+            saved::print(file, prefix, &databases, self.ignore_time_off, &mut lines).await
+        } else {
+            let client = &connect(target).await?.client;
+            if self.atomic {
+                print_atomic(client, prefix, &databases, &mut lines).await
+            } else {
+                print(client, prefix, &databases, &mut lines).await
+            }
         };
         printed.map_err(|failure| match lines.bar.position() {
             // A closed output has no message.
@@ -171,7 +181,20 @@ impl Command for Export {
 }
 
 /// Prints nothing until an export into a file is of one moment.
-async fn print_atomic(client: &Client, prefix: &[u8], lines: &mut Lines) -> Result<(), Failure> {
+async fn print_atomic(
+    client: &Client,
+    prefix: &[u8],
+    databases: &[Database],
+    lines: &mut Lines,
+) -> Result<(), Failure> {
+    let refuse = async |key: &Key, _| {
+        let message = format!(
+            "not exported: --atomic reads only database 0, and would leave out {}. Give `--database 0`, or use `backup`.",
+            named(key)
+        );
+        Err(Failure::new(Code::Usage, message))
+    };
+    for_other_databases(client, prefix, databases, refuse).await?;
     let export = |reader: Client| async move {
         let file = spool()?;
         let keys = Cell::new(0);
@@ -209,14 +232,11 @@ async fn print(
     databases: &[Database],
     lines: &mut Lines,
 ) -> Result<(), Failure> {
-    for database in databases {
-        if *database == Database::FIRST {
-            print_sorted(client, prefix, |_| (), lines).await?;
-        } else {
-            print_by_names(client, prefix, *database, lines).await?;
-        }
+    if databases.contains(&Database::FIRST) {
+        print_sorted(client, prefix, |_| (), lines).await?;
     }
-    Ok(())
+    let print = async |key: &Key, entry| print_entry(client, key, &entry, lines).await;
+    for_other_databases(client, prefix, databases, print).await
 }
 
 /// Scans database 0.
@@ -235,95 +255,60 @@ async fn print_sorted(
     Ok(())
 }
 
-/// Lists the names of each partition, and reads their keys.
-async fn print_by_names(
+/// Passes on the keys with a prefix in these databases, except for database 0. It lists the names of each partition, and
+/// reads their keys.
+async fn for_other_databases(
     client: &Client,
     prefix: &[u8],
-    database: Database,
-    lines: &mut Lines,
+    databases: &[Database],
+    mut take: impl AsyncFnMut(&Key, AnyEntry) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let mut pages: Vec<_> =
-        client.known_view().await?.partitions().map(|partition| (partition, Vec::new(), None)).collect();
-    while let Some((partition, after, listing)) = pages.pop() {
+    let others: Vec<_> = databases.iter().copied().filter(|it| *it != Database::FIRST).collect();
+    let mut pages = Vec::new();
+    if !others.is_empty() {
+        let in_use = async |partition| match client.read_at(partition, Query::Sizes).await {
+            Ok(Answer::Sizes { sizes, .. }) => {
+                let has_keys = |it: &Database| sizes.get(it.index()).is_some_and(|it| it.keys > 0);
+                Ok((partition, others.iter().copied().filter(has_keys).collect()))
+            }
+            Ok(_) => Err(unexpected()),
+            Err(Error::Split) => Ok((partition, others.clone())),
+            Err(error) => Err(error),
+        };
+        let view = client.known_view().await?;
+        for (partition, databases) in try_join_all(CONCURRENT_READS, view.partitions().map(in_use)).await? {
+            pages.extend(databases.into_iter().map(|database| (database, partition, Vec::new(), None)));
+        }
+        pages.sort_by_key(|(database, ..)| Reverse(*database));
+    }
+    while let Some((database, partition, after, listing)) = pages.pop() {
         let query = Query::Names { database, prefix: prefix.to_vec(), after: after.clone(), listing };
         match client.read_at(partition, query).await {
             Ok(Answer::Names { names, listing }) => {
-                pages.extend(listing.and(names.last()).map(|last| (partition, last.to_vec(), listing)));
+                pages.extend(
+                    listing.and(names.last()).map(|last| (database, partition, last.to_vec(), listing)),
+                );
                 let keys: Vec<_> = names.into_iter().map(|name| database.key(name.into_vec())).collect();
-                for keys in keys.chunks(CONCURRENT_KEYS) {
+                for keys in keys.chunks(CONCURRENT_READS) {
                     let entries = try_join_all(ALL_AT_ONCE, keys.iter().map(|key| get(client, key))).await?;
                     for (key, entry) in
                         keys.iter().zip(entries).filter_map(|(key, entry)| Some((key, entry?)))
                     {
-                        print_entry(client, key, &entry, lines).await?;
+                        take(key, entry).await?;
                     }
                 }
             }
-            Ok(Answer::NoListing) if listing.is_some() => pages.push((partition, after, None)),
+            Ok(Answer::NoListing) if listing.is_some() => pages.push((database, partition, after, None)),
             Ok(_) => return Err(unexpected().into()),
-            Err(Error::Split) => pages.extend(partition.halves()?.map(|half| (half, after.clone(), None))),
+            Err(Error::Split) => {
+                pages.extend(partition.halves()?.map(|half| (database, half, after.clone(), None)));
+            }
             Err(error) => return Err(error.into()),
         }
     }
     Ok(())
 }
 
-async fn get(client: &Client, key: &Key) -> Result<Option<AnyEntry>, Error> {
-    match client.of_all_kinds().read(Query::GetIn { key: key.clone() }).await? {
-        Answer::Entry(entry) => Ok(entry.map(AnyEntry::from)),
-        _ => Err(unexpected()),
-    }
-}
-
 async fn print_entry(client: &Client, key: &Key, entry: &AnyEntry, lines: &mut Lines) -> Result<(), Failure> {
-    let AnyEntry { kind, ttl_ms, .. } = *entry;
-    if entry.length.is_none() {
-        return lines.print(key, Shown::whole(kind, &entry.value, ttl_ms));
-    }
-    // Try to read it in one request, which concurrent changes can't interrupt.
-    let each = vec![Edits::of(kind, Action::Flat)];
-    let tried = client.try_edits(key.clone(), None, Edits::default(), each).await?.pop();
-    match tried.filter(|tried| tried.exists).and_then(|tried| tried.result.ok()) {
-        Some(flat) if strings(&flat.strings).count() < MAX_NAMED => {
-            lines.print(key, Shown::whole(kind, &flat.strings, ttl_ms))
-        }
-        _ => large(client, key, |shown| lines.print(key, shown)).await,
-    }
-}
-
-/// Prints a collection page by page, all at one version.
-async fn large(
-    client: &Client,
-    key: &Key,
-    mut print: impl FnMut(Shown<'_>) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let Some(found) = get(client, key).await? else { return Ok(()) };
-    let AnyEntry { kind, version, ttl_ms, .. } = found;
-    let Some(length) = found.length else { return print(Shown::whole(kind, &found.value, ttl_ms)) };
-    let ask = async |action| {
-        let each = vec![Edits::of(kind, action)];
-        let mut tried = client.try_edits(key.clone(), Some(version), Edits::default(), each).await?;
-        tried.pop().and_then(|tried| tried.result.ok()).ok_or_else(|| {
-            Failure::other(format!(
-                "the large {} {} has changed meanwhile: use `backup`",
-                kind.name(),
-                named(key)
-            ))
-        })
-    };
-    let head = if kind == Kind::Stream { ask(Action::Head).await?.strings } else { Vec::new() };
-    let head = strings(&head).next().and_then(Head::decode);
-    let mut skip = 0;
-    while skip < length {
-        // The most elements that `import` of release 0.1.1 adds at once, less one for a stream's head.
-        let limit = MAX_NAMED as u64 - 1;
-        let page = ask(Action::Range { span: Span::ALL, reverse: false, skip, limit }).await?.strings;
-        let next = skip + strings(&page).count().max(1) as u64;
-        let value = &if kind == Kind::Hash { strings(&page).flatten().copied().collect() } else { page };
-        let head = head.filter(|_| next >= length);
-        let ttl_ms = ttl_ms.filter(|_| skip == 0);
-        print(Shown { kind, value, head, ttl_ms, continues: skip > 0 })?;
-        skip = next;
-    }
-    Ok(())
+    collection::read(client, key, entry, |shown| lines.print(key, shown)).await
 }

@@ -3,6 +3,7 @@
 //! `line` is the JSON of one key. An import has a source, `json` or `redis`, on a thread of its own. That cuts each
 //! `record` into short writes, and puts them in a `queue`, from which `writer` takes them.
 
+mod collection;
 mod export;
 mod import;
 mod json;
@@ -14,5 +15,6 @@ mod redis;
 mod saved;
 mod writer;
 
+pub(crate) use collection::whole;
 pub(crate) use export::{Export, export_to};
 pub(crate) use import::Import;

@@ -9,11 +9,12 @@ use tokio::fs::File;
 use super::export::Lines;
 use super::line::Shown;
 use crate::commands::operate::backup::{BackupDetailsJson, BackupJson, warn_if_stale, with_datasets};
+use crate::commands::operate::restore::note_expired;
 use crate::output::exit::Failure;
 use crate::output::progress::copying;
-use crate::output::render::{Output, note, visible};
+use crate::output::render::{Output, visible};
 use roundtable_client::FileError;
-use roundtable_client::backup::{BackupContents, BackupMethod, BackupReader};
+use roundtable_client::backup::{BackupContents, BackupMethod, BackupReader, TimeOff};
 use roundtable_client::report::plural::counted;
 use roundtable_core::batch::dataset::SCRIPT_PREFIX;
 use roundtable_core::state_machine::logged::Kind;
@@ -24,24 +25,29 @@ pub(super) async fn print(
     path: &Path,
     prefix: &[u8],
     databases: &[Database],
+    ignore_time_off: bool,
     lines: &mut Lines,
 ) -> Result<(), Failure> {
     let mut file = open(path).await?;
     let mut reader = verified(&mut file).await.map_err(|error| unreadable(path, &error))?;
     warn_if_stale(reader.contents().method == BackupMethod::Stale, &reader.contents().missing);
     let mut pieces = Vec::new();
-    let mut elsewhere = 0_u64;
+    let age = TimeOff::ignored_if(ignore_time_off).since(reader.contents());
+    let mut expired = 0;
     while let Some(keys) = reader.next_keys(prefix).await.map_err(|error| unreadable(path, &error))? {
-        for item in keys.imports() {
-            if item.whole_key().is_some_and(|key| databases.contains(&key.database)) {
+        let is_chosen =
+            |item: &Imported| item.whole_key().is_some_and(|key| databases.contains(&key.database));
+        for mut item in keys.imports().filter(is_chosen) {
+            if age.count_against(&mut item) {
                 print_item(item, &mut pieces, lines)?;
             } else {
-                elsewhere += u64::from(item.has_value());
+                pieces.clear();
+                expired += 1;
             }
         }
     }
-    if elsewhere > 0 {
-        note(&format!("left out {} of other databases: see --database", counted(elsewhere, "key")));
+    if !ignore_time_off {
+        note_expired(reader.contents().taken_ms.map(|_| expired));
     }
     Ok(())
 }

@@ -143,7 +143,7 @@ pub(crate) struct Up {
     /// Rebuild a crashed node's replicas on other nodes after this time; by default 30s
     #[arg(long, value_name = "TIME", env = "ROUNDTABLE_REPLACE_AFTER", hide_env_values = true, value_parser = parse_duration)]
     replace_after: Option<Duration>,
-    /// Don't count the time in which the whole swarm was off against a key's time to live. Give this to all nodes if
+    /// Don't count the time in which the whole swarm was off, or since the backup of --restore, against a key's time to live. Give this to all nodes if
     /// their clocks may be wrong at boot
     #[arg(long, env = "ROUNDTABLE_IGNORE_TIME_OFF", hide_env_values = true)]
     ignore_time_off: bool,

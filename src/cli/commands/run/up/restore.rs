@@ -122,11 +122,13 @@ impl FromBackup {
         &self,
         node: &Node,
         is_new: bool,
+        ignore_time_off: bool,
         target: &Target,
         signals: &mut Signals,
         output: Output,
     ) -> Result<(), Failure> {
         let Some(restore) = self.command() else { return Ok(()) };
+        let restore = restore.ignoring_time_off(ignore_time_off);
         if !node.is_restoring() {
             note(
                 "not restored: this node has completed a restore before, and continues with its own data. To restore \
