@@ -55,6 +55,7 @@ pub use discovery::listener::hear_own;
 pub use discovery::mdns::{addresses_with_peer, discovered, nearby};
 pub use discovery::rendezvous;
 pub use interfaces::Interfaces;
+pub use os::Accounts;
 
 // Who may connect.
 pub use auth::TOO_OLD;

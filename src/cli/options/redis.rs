@@ -31,6 +31,9 @@ pub(crate) struct Redis {
     /// File with the password that Redis clients must give; needed if other machines can reach the address
     #[arg(long, value_name = "FILE", env = "ROUNDTABLE_REDIS_PASSWORD_FILE", hide_env_values = true)]
     redis_password_file: Option<PathBuf>,
+    /// Without a password, serve the Redis clients of all accounts of this machine, not only yours and root's
+    #[arg(long, env = "ROUNDTABLE_REDIS_ALL_ACCOUNTS", hide_env_values = true)]
+    redis_all_accounts: bool,
     /// Time limit of a Redis command; by default 2500ms. Keep it below the timeout of your clients
     #[arg(long, value_name = "TIME", env = "ROUNDTABLE_REDIS_TIMEOUT", hide_env_values = true, value_parser = parse_positive_duration)]
     redis_timeout: Option<Duration>,
@@ -71,6 +74,7 @@ impl Redis {
         {
             Ok(listener) => {
                 let listener = listener.timeout(self.redis_timeout.unwrap_or(DEFAULT_TIMEOUT));
+                let listener = if self.redis_all_accounts { listener.all_accounts() } else { listener };
                 Ok(Some(tls.into_iter().fold(listener, Listener::tls)))
             }
             Err(error @ BindError::NoPassword(_)) => Err(Failure::new(

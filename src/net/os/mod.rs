@@ -2,6 +2,11 @@
 //!
 //! `unix` and `windows` have the same items. No other module of this crate asks which system it is on.
 
+#[cfg(target_os = "linux")]
+mod accounts;
+#[cfg(not(target_os = "linux"))]
+#[path = "no_accounts.rs"]
+mod accounts;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]
@@ -9,6 +14,7 @@ mod windows;
 
 use std::path::PathBuf;
 
+pub use accounts::Accounts;
 #[cfg(unix)]
 pub(crate) use unix::{live_file::*, runtime_dirs::*, sockets::*};
 #[cfg(windows)]

@@ -54,7 +54,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -68,7 +68,7 @@ use roundtable_core::future::boxed;
 use roundtable_core::tcp;
 use roundtable_core::time::Clock;
 use roundtable_core::wire::Rpc;
-use roundtable_net::{ClientPort, LinkBudget};
+use roundtable_net::{Accounts, ClientPort, LinkBudget};
 use server::ServerState;
 use session::Session;
 
@@ -92,12 +92,16 @@ pub struct Listener {
     socket: TcpListener,
     address: SocketAddr,
     password: Option<Password>,
+    serves_all_accounts: bool,
     timeout: Duration,
     certificate: Option<Certificate>,
 }
 
 impl Listener {
-    /// Listens at an address. Any client that reaches it can read and write everything, after giving the password.
+    /// Listens at an address. A client that gives the password can read and write everything.
+    ///
+    /// Without a password, the port serves only the account of this process, and root. Other clients get `NOAUTH`. Only
+    /// Linux tells the account of a client, so other systems need a password or [`all_accounts`](Self::all_accounts).
     ///
     /// # Errors
     /// If other machines can reach the address and there is no password, or if the address is in use.
@@ -106,7 +110,20 @@ impl Listener {
             return Err(BindError::NoPassword(address));
         }
         let (socket, address) = address.listen().await.map_err(|source| BindError::Io { address, source })?;
-        Ok(Self { socket, address, password, timeout: DEFAULT_TIMEOUT, certificate: None })
+        Ok(Self {
+            socket,
+            address,
+            password,
+            serves_all_accounts: false,
+            timeout: DEFAULT_TIMEOUT,
+            certificate: None,
+        })
+    }
+
+    /// Lets every account of this machine read and write everything, if the port has no password.
+    #[must_use]
+    pub fn all_accounts(self) -> Self {
+        Self { serves_all_accounts: true, ..self }
     }
 
     /// The longest that a command takes before it fails; at most a minute. Keep it below the timeout of your clients.
@@ -180,7 +197,9 @@ impl Server {
 }
 
 async fn accept(listener: Listener, client: Client, stop: CancellationToken) {
-    let Listener { socket, address, password, certificate, .. } = listener;
+    let Listener { socket, address, password, serves_all_accounts, certificate, .. } = listener;
+    let checks_accounts = password.is_none() && !serves_all_accounts;
+    let mut accounts = if checks_accounts { accounts_at(address) } else { None };
     let shared = Arc::new(ServerState::new(password, address, LinkBudget::of_this_process().redis));
     let mut connections = JoinSet::new();
     // Ends with this function.
@@ -205,7 +224,8 @@ async fn accept(listener: Listener, client: Client, stop: CancellationToken) {
             Ok((stream, peer)) if connections.len() < shared.max_clients => {
                 shared.counters.connections.fetch_add(1, Ordering::Relaxed);
                 let local = stream.local_addr().unwrap_or(address);
-                let session = Session::new(Arc::clone(&shared), peer, local, Clock.now());
+                let mut session = Session::new(Arc::clone(&shared), peer, local, Clock.now());
+                session.is_stranger = checks_accounts && !is_own(accounts.as_mut(), &stream, local, peer);
                 let certificate = certificate.clone();
                 let client = client.clone();
                 let close = close.clone();
@@ -233,4 +253,21 @@ async fn accept(listener: Listener, client: Client, stop: CancellationToken) {
     }
     drop(socket);
     connections.join_all().await;
+}
+
+/// Warns if the system can't tell the accounts of a port's clients.
+fn accounts_at(address: SocketAddr) -> Option<Accounts> {
+    let warn = |error: &io::Error| {
+        tracing::warn!(
+            "this system can't tell the account of a Redis client ({error}), so the port at {address} refuses clients \
+             with NOAUTH. Give --redis-password-file, or --redis-all-accounts to serve every account of this machine."
+        );
+    };
+    Accounts::at(address).inspect_err(warn).ok()
+}
+
+/// Whether a client has the account of this process, or is root.
+fn is_own(accounts: Option<&mut Accounts>, stream: &TcpStream, local: SocketAddr, peer: SocketAddr) -> bool {
+    // After a reset, the client's commands can still be read, but its port may belong to a later connection.
+    accounts.is_some_and(|accounts| accounts.is_own(local, peer)) && stream.peer_addr().is_ok()
 }

@@ -91,6 +91,8 @@ pub(super) struct Session {
     /// Whether its first command after the greeting was `SENTINEL`. Then `INFO` calls the server a sentinel, as
     /// `StackExchange.Redis` demands. That client's connections for data begin with `CLIENT` or `CONFIG`.
     pub(super) seeks_sentinel: Option<bool>,
+    /// The port has no password, and doesn't serve the client's account. Only a ticket lets the client in.
+    pub(super) is_stranger: bool,
     has_password: bool,
     /// The tickets that it may give as a password.
     pub(super) tickets: Option<watch::Receiver<Arc<AccessList>>>,
@@ -131,6 +133,7 @@ impl Session {
             name: Vec::new(),
             library: Default::default(),
             seeks_sentinel: None,
+            is_stranger: false,
             has_password: false,
             tickets: None,
             bearer: None,
@@ -160,7 +163,23 @@ impl Session {
 
     /// Whether the client may use the data.
     pub(super) fn is_trusted(&self) -> bool {
-        self.has_password || self.shared.password.is_none()
+        self.has_password || (self.shared.password.is_none() && !self.is_stranger)
+    }
+
+    /// The error for a client that is not trusted. A port with a password gives the `usual` text of Redis.
+    pub(super) fn no_auth(&self, usual: &str) -> Reply {
+        if !self.is_stranger {
+            return Reply::Error(format!("NOAUTH {usual}"));
+        }
+        let ticket = if self.tickets.is_some() {
+            "Give a ticket from `roundtable ticket --rights write` as the password, or start"
+        } else {
+            "Start"
+        };
+        Reply::Error(format!(
+            "NOAUTH Authentication required. This port has no password, so it serves only clients that the system shows \
+             to be of its own account. {ticket} the port with --redis-password-file or --redis-all-accounts."
+        ))
     }
 
     /// How long the server still waits for the password; `None`: it needs none.
@@ -168,7 +187,7 @@ impl Session {
         (!self.is_trusted()).then(|| LOGIN_LIMIT.saturating_sub(self.now.since(self.untrusted_since)))
     }
 
-    /// Checks a password or a ticket; a server without a password takes any other word.
+    /// Checks a password or a ticket; a server without a password takes any other word, except from a stranger.
     pub(super) fn log_in(&mut self, password: &[u8]) -> bool {
         match &self.shared.password {
             _ if self.ends => return false,
@@ -186,6 +205,7 @@ impl Session {
                 }
             }
             Some(_) => return false,
+            None if self.is_stranger => return false,
             None => self.bearer = None,
         }
         self.has_password = true;

@@ -10,6 +10,7 @@ mod scripts;
 mod transactions;
 
 mod lab {
+    mod accounts;
     mod cache;
     mod sentinel;
 }

@@ -54,16 +54,17 @@ fn reset(session: &mut Session, _: Arguments) -> Planned {
 
 /// There is one user, called `default`.
 fn log_in(session: &mut Session, user: &[u8], password: &[u8]) -> Result<(), Reply> {
-    let wrong = || {
-        let is_ticket = user == b"default" && Bearer::may_be(password);
-        let why = if is_ticket {
-            " The ticket is revoked, or not a client's, or the swarm was restored without --tickets."
-        } else {
-            ""
-        };
-        Reply::Error(format!("WRONGPASS invalid username-password pair or user is disabled.{why}"))
+    if user == b"default" && session.log_in(password) {
+        return Ok(());
+    }
+    let why = if user == b"default" && Bearer::may_be(password) {
+        " The ticket is revoked, or not a client's, or the swarm was restored without --tickets."
+    } else if session.is_stranger {
+        return Err(session.no_auth("Authentication required."));
+    } else {
+        ""
     };
-    (user == b"default" && session.log_in(password)).then_some(()).ok_or_else(wrong)
+    Err(Reply::Error(format!("WRONGPASS invalid username-password pair or user is disabled.{why}")))
 }
 
 fn auth(session: &mut Session, mut arguments: Arguments) -> Planned {
@@ -74,7 +75,7 @@ fn auth(session: &mut Session, mut arguments: Arguments) -> Planned {
     }
     match second {
         Some(password) => log_in(session, &first, &password)?,
-        None if session.shared.password.is_none() && !Bearer::may_be(&first) => {
+        None if session.shared.password.is_none() && !session.is_stranger && !Bearer::may_be(&first) => {
             return Err(Reply::error(
                 "AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
             ));
@@ -103,8 +104,8 @@ fn hello(session: &mut Session, mut arguments: Arguments) -> Planned {
         }
     }
     if !session.is_trusted() {
-        return Err(Reply::Error(
-            "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time".to_owned(),
+        return Err(session.no_auth(
+            "HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time",
         ));
     }
     session.protocol = protocol;

@@ -229,7 +229,7 @@ fn admit(session: &Session, words: &[Vec<u8>]) -> Result<&'static Command, Reply
         return Err(wrong_number(command.name));
     }
     if !session.is_trusted() && command.kind != (CommandKind::Server { open: true }) {
-        return Err(Reply::Error("NOAUTH Authentication required.".to_owned()));
+        return Err(session.no_auth("Authentication required."));
     }
     if let Some(bearer) = &session.bearer {
         bearer.check(need(command, words)).map_err(|error| refusal(&error))?;

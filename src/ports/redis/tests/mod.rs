@@ -304,6 +304,18 @@ async fn without_the_password_nothing_is_read_or_written() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_word_is_the_password_of_a_stranger() {
+    let client = Net::new().client();
+    let mut stranger = session(None);
+    stranger.is_stranger = true;
+    let input = b"set k v\nauth x\nauth default x\nhello 3\nhello 3 auth default x\nflushall\n";
+    let said = answers_in(stranger, &client, input).await;
+    let is_refusal = |line: &&str| line.starts_with("-NOAUTH ") && line.ends_with("--redis-all-accounts.");
+    assert_eq!(said.lines().filter(is_refusal).count(), 6, "{said}");
+    assert_eq!(answers(&client, None, b"auth default x\nget k\n").await, "+OK\n$-1\n");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_web_page_cannot_send_commands() {
     let client = Net::new().client();
     for request in

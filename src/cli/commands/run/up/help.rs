@@ -11,7 +11,8 @@ const HEADINGS: [(&str, &str); 6] = [
     ("Offered commands", "program program-slots"),
     (
         "Redis and HTTP clients",
-        "redis redis-password-file redis-timeout http http-token-file http-host tls-cert tls-key read-cache",
+        "redis redis-password-file redis-all-accounts redis-timeout http http-token-file http-host tls-cert \
+         tls-key read-cache",
     ),
 ];
 
