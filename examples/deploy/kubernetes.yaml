@@ -58,10 +58,8 @@ spec:
           image: roundtable
           imagePullPolicy: IfNotPresent
           # [::] answers probes by IPv4 and IPv6. A kernel without IPv6 needs 0.0.0.0.
-          # Without a token file, the node would log a token with all rights. This file gives a random one that nobody
-          # learns. Probes need none, and HTTP clients use a ticket of `roundtable ticket --rights`.
-          args: [up, --expect, "3", --join, "roundtable:7400", --http, "[::]:7480", --memory-limit, 512MiB,
-                 --http-token-file, /proc/sys/kernel/random/uuid]
+          # Probes need no token, and HTTP clients use a ticket of `roundtable ticket --rights`.
+          args: [up, --expect, "3", --join, "roundtable:7400", --http, "[::]:7480", --memory-limit, 512MiB]
           env:
             - name: ROUNDTABLE_SECRET
               valueFrom:

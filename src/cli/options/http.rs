@@ -6,10 +6,8 @@ use std::sync::OnceLock;
 use clap::Args;
 
 use super::port::{bind_first, host_alone};
-use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
-use crate::output::render::{Output, note};
-use roundtable_ports::http::{Access, Address, Listener, Server, Token};
+use roundtable_ports::http::{Access, Address, Listener, Token};
 use roundtable_ports::tls::Certificate;
 
 // No doc comment: clap would show it as the program's description.
@@ -92,21 +90,4 @@ impl Guard {
         let bound = bind_first(address, ports, async |at| Listener::bind(at, access.clone()).await).await;
         bound.map_err(|error| Failure::other(error.to_string()))
     }
-}
-
-/// Says where the page is. `token`: whether the link contains it; one that stays the same must not be in logs.
-pub(crate) fn introduce(server: &Server, token: bool, output: Output) -> Result<(), Failure> {
-    let link = if token { server.link() } else { server.page() };
-    let rest = if token { "" } else { "#TOKEN, with the token from the file" };
-    output.introduce(
-        || format!("see the swarm at {link}{rest}"),
-        || EventJson::Http { address: server.address().to_string(), link }.json(),
-    )?;
-    if link.starts_with("http:") && !server.address().ip().is_loopback() {
-        note(&output.warning(
-            "HTTP is not encrypted, so others on the network can read the token. Use `up --tls-cert`, or a proxy \
-             with TLS.",
-        ));
-    }
-    Ok(())
 }

@@ -60,7 +60,7 @@ pub(crate) enum EventJson<'a> {
     Left,
     // Printed by commands that run a server.
     Redis { address: String, tls: bool },
-    Http { address: String, link: &'a str },
+    Http { address: String, link: &'a str, link_file: Option<&'a Path> },
     OutputDropped { lines: usize },
     // Printed by `invite` and `login`.
     Code { code: &'a str, left_ms: u64, wrong_from: Option<&'a str>, addresses: &'a [String] },

@@ -93,7 +93,7 @@ pub(super) enum Denied {
     #[error("the request comes from another web page")]
     Origin,
     #[error(
-        "this needs the token: send the header `Authorization: Bearer TOKEN`; it is in the link that `roundtable` printed"
+        "this needs the token: send the header `Authorization: Bearer TOKEN`; it is in the link that `roundtable` printed or saved"
     )]
     Token,
     #[error(

@@ -4,4 +4,5 @@ mod routes;
 
 mod lab {
     mod live_page;
+    mod tokens;
 }

@@ -6,8 +6,9 @@ use clap::Args;
 
 use crate::commands::Command;
 use crate::connect::{Target, connect};
+use crate::machine::link_file::{self, LinkDirectories};
 use crate::machine::signals::Signals;
-use crate::options::http::{Guard, introduce};
+use crate::options::http::Guard;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, note};
 use roundtable_ports::http::Address;
@@ -38,7 +39,8 @@ impl Command for Dashboard {
         let _telling = session.tell_of_outdated_secret();
         let listener = self.guard.listen(self.listen.unwrap_or_default(), &[]).await?;
         let server = listener.serve(&session.client);
-        introduce(&server, self.guard.has_new_token(), output)?;
+        let directories = LinkDirectories { service: None, runtime: target.runtime_dir.as_deref() };
+        let _link_file = link_file::introduce(&server, self.guard.has_new_token(), directories, output)?;
         if !self.no_open && !open(server.link()) {
             note("open the link in a browser");
         }

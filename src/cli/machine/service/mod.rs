@@ -88,7 +88,7 @@ pub(crate) fn remove_files(directory: &Path) -> io::Result<()> {
         files => files?,
     };
     let is_of_service = |name: &str| {
-        [FILE, BINARY_FILE, SECRET_FILE, super::settings::FILE].contains(&name)
+        [FILE, BINARY_FILE, SECRET_FILE, super::settings::FILE, super::link_file::OF_SERVICE].contains(&name)
             || name.strip_prefix(TICKET_PREFIX).is_some_and(|number| number.parse::<u32>().is_ok())
     };
     for file in files {

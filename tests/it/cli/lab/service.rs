@@ -229,6 +229,19 @@ fn a_boot_waits_for_the_disk_and_a_node_that_has_left_stays_down() {
 }
 
 #[test]
+fn a_service_shows_the_way_to_its_token_and_takes_it_along_when_it_is_removed() {
+    let Some((lab, systemd)) = machine_after("roundtable service install --partitions 1") else { return };
+    let said = systemd.done(&lab, 0, "roundtable service install --http");
+    let (_, rest) = said.split_once("the link with the token is in ").expect("a path");
+    let file = rest.lines().next().unwrap();
+    let link = systemd.done(&lab, 0, &format!("cat {file}"));
+    let (page, token) = link.trim().split_once('#').expect("a token");
+    assert!(page == "http://127.0.0.1:7480/" && !said.contains(token), "{said}");
+    systemd.cut_power();
+    systemd.done(&lab, 0, &format!("[ -e {file} ] && roundtable service remove && [ ! -e {file} ]"));
+}
+
+#[test]
 fn a_service_keeps_its_options_and_its_secret_until_they_are_named() {
     let secret = "5a".repeat(32);
     let install = format!(

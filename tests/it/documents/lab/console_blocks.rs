@@ -107,9 +107,8 @@ fn the_examples_of_the_http_chapter_work() {
     }
     let mut lab = Lab::this_machine();
     lab.up_with(0, &["--http", "127.0.0.1:0"]);
-    let said = lab.says(0, "see the swarm at");
+    let link = lab.link(0);
     lab.ready(0);
-    let link = said.split(' ').next_back().expect("a link");
     let (url, token) = link.split_once("/#").expect("a token");
     let home = files(&lab);
     // As on a terminal, where `curl` shows no progress.

@@ -37,7 +37,7 @@ fn the_page_shows_a_crash_and_finds_a_key() {
     let mut lab = Lab::this_machine();
     let Some(mut browser) = Browser::start(&lab.file("browser")) else { return };
     lab.up_with(0, &["--http", "127.0.0.1:0", "--name", "first", "--label", "role=<b>web"]);
-    let said = lab.says(0, "see the swarm at");
+    let link = lab.link(0);
     for node in 1..3 {
         lab.up_with(node, &[]);
     }
@@ -47,7 +47,7 @@ fn the_page_shows_a_crash_and_finds_a_key() {
     }
 
     browser.look(1180, "light");
-    browser.open(said.split(' ').next_back().expect("a link"));
+    browser.open(&link);
     browser.says(SENTENCE, "the page is healthy", |text| text == "Healthy: any one node may stop now");
     let ring = browser.says(RING, "three nodes lead", |ring| {
         ring.len() == 32 && "ABC".chars().all(|letter| ring.contains(letter))
@@ -111,8 +111,8 @@ fn a_page_of_another_origin_reads_nothing() {
     let mut lab = Lab::this_machine();
     let Some(mut browser) = Browser::start(&lab.file("browser")) else { return };
     lab.up_with(0, &["--http", "127.0.0.1:0"]);
-    let said = lab.says(0, "see the swarm at");
-    let (url, token) = said.split(' ').next_back().and_then(|link| link.split_once("/#")).expect("a link");
+    let link = lab.link(0);
+    let (url, token) = link.split_once("/#").expect("a link");
     browser.open("data:text/html,<title>hostile</title>");
     browser.says("document.title", "the hostile page", |title| title == "hostile");
     // Even with the token.
@@ -129,12 +129,11 @@ fn a_long_note_fits_a_phone_and_a_ticket_for_a_prefix_finds_its_keys() {
     let mut lab = Lab::this_machine();
     let Some(mut browser) = Browser::start(&lab.file("browser")) else { return };
     lab.up_ready(0, &["--http", "127.0.0.1:0", "--partitions=1"]);
-    let said = lab.says(0, "see the swarm at");
-    let link = said.split(' ').next_back().expect("a link");
+    let link = lab.link(0);
     let _holder =
         lab.start_script(0, "holder", &format!(r#"exec "$0" lock a --note {} -- cat"#, "x".repeat(300)));
     browser.look(400, "light");
-    browser.open(link);
+    browser.open(&link);
     browser.says("document.getElementById('locks').textContent", "the note", |text| text.contains("xxx"));
     let width = browser.value("document.documentElement.scrollWidth");
     assert!(width.as_u64() <= Some(400), "the page is {width} wide");

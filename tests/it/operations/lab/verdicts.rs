@@ -22,7 +22,7 @@ impl Lab {
     }
 
     fn fetch(&mut self, node: usize, path: &str) -> String {
-        let link = self.says(node, "see the swarm at");
+        let link = self.link(node);
         let token = link.rsplit('#').next().expect("a token");
         self.script(
             node,

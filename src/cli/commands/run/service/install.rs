@@ -15,6 +15,7 @@ use crate::connect::arrival::{Start, arrive};
 use crate::connect::code::has_code;
 use crate::connect::known::Swarm;
 use crate::connect::{Target, secret};
+use crate::machine::link_file;
 use crate::machine::service::{BINARY_FILE, End, Record, SECRET_FILE, TICKET_PREFIX, unit};
 use crate::machine::settings::{Protocol, SavedSettings};
 use crate::machine::state::{self, write_private};
@@ -308,8 +309,13 @@ fn addresses(record: &Record, swarm: Option<&Swarm>, directory: &Path) -> String
     let own: Vec<String> =
         nodes.flat_map(|node| &node.addresses).filter(own).map(|it| plain_address(it)).collect();
     let of_nodes = (!own.is_empty()).then(|| format!("\nthe node listens on {}", own.join(", ")));
+    let link = directory.join(link_file::OF_SERVICE);
+    let has_link = record.option("http-token-file").is_none() && link.exists();
     let of_clients = settings.serves.iter().map(|(protocol, address)| match protocol {
         Protocol::Redis => format!("\nRedis clients connect to {address}"),
+        Protocol::Http if has_link => {
+            format!("\nHTTP clients connect to {address}; the link with the token is in {}", link.display())
+        }
         Protocol::Http => format!("\nHTTP clients connect to {address}"),
     });
     of_nodes.into_iter().chain(of_clients).collect()

@@ -18,8 +18,8 @@ use super::storage::Storage;
 use super::{background, notify, quorum};
 use crate::commands::operate::policy::note_other_count;
 use crate::connect::Target;
+use crate::machine::link_file::{self, LinkDirectories, LinkFile};
 use crate::machine::signals::Signals;
-use crate::options::http::introduce as introduce_http;
 use crate::options::redis::introduce as introduce_redis;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
@@ -45,6 +45,26 @@ pub(super) enum Ending {
     Removed,
 }
 
+/// The ports of a node that answer clients.
+struct Servers {
+    redis: Option<RedisServer>,
+    http: Option<HttpServer>,
+    link_file: Option<LinkFile>,
+}
+
+impl Servers {
+    /// Lets the clients of a port have the answers that they wait for, while the node can still give them.
+    async fn stop(self) {
+        drop(self.link_file);
+        if let Some(server) = self.redis {
+            server.stop().await;
+        }
+        if let Some(server) = self.http {
+            server.stop().await;
+        }
+    }
+}
+
 impl NodeRun<'_> {
     /// Begins to answer clients, says where the node is, and saves that.
     fn open(
@@ -54,7 +74,7 @@ impl NodeRun<'_> {
         SettledPorts { client, redis, http, has_tls }: SettledPorts,
         target: &Target,
         output: Output,
-    ) -> Result<(Option<RedisServer>, Option<HttpServer>), Failure> {
+    ) -> Result<Servers, Failure> {
         let node = &started.node;
         if is_on_network(node) && node.is_open() {
             note(&output.warning(
@@ -69,13 +89,17 @@ impl NodeRun<'_> {
         if let Some(server) = &redis {
             introduce_redis(server, has_tls, output)?;
         }
+        let mut link_file = None;
         if let Some(server) = &http {
             server.open();
-            introduce_http(server, self.up.http.guard.has_new_token(), output)?;
+            let service = self.service.as_ref().map(|service| service.directory.as_path());
+            let directories = LinkDirectories { service, runtime: target.runtime_dir.as_deref() };
+            link_file =
+                link_file::introduce(server, self.up.http.guard.has_new_token(), directories, output)?;
         }
         let serves = [redis.as_ref().map(RedisServer::address), http.as_ref().map(HttpServer::address)];
         self.save_settings(started, serves, target);
-        Ok((redis, http))
+        Ok(Servers { redis, http, link_file })
     }
 
     pub(super) async fn serve(
@@ -90,7 +114,7 @@ impl NodeRun<'_> {
         let mut events = started.node.events();
         // Its directory may have led the node into another swarm than the options name.
         self.aim(&started.node, target);
-        let (mut redis, mut http) = self.open(&started, &storage, ports, target, output)?;
+        let servers = self.open(&started, &storage, ports, target, output)?;
         let Started { node, share, .. } = started;
         let printer = EventPrinter::new(node.swarm_name(), is_on_network(&node), node.reach());
         let mut screen = Screen::new(node.client().erased(), output);
@@ -137,13 +161,13 @@ impl NodeRun<'_> {
                             NodeEvent::Left | NodeEvent::Stopping => {
                                 drop(ready);
                                 self.aim(&node, target);
-                                stop(redis.take(), http.take()).await;
+                                servers.stop().await;
                                 stop_node(&node, &storage).await;
                                 return Ok(Ending::Asked);
                             }
                             NodeEvent::Removed => {
                                 node.end().await;
-                                stop(redis.take(), http.take()).await;
+                                servers.stop().await;
                                 return Ok(Ending::Removed);
                             }
                             NodeEvent::Expelled => return Err(Failure::other(EXPELLED)),
@@ -167,7 +191,7 @@ impl NodeRun<'_> {
         }
         drop((screen, ready));
         self.aim(&node, target);
-        stop(redis, http).await;
+        servers.stop().await;
 
         if storage == Storage::Memory {
             return leave(&node, events, &printer, signals, output).await.map(|()| Ending::Asked);
@@ -210,16 +234,6 @@ async fn stop_node(node: &Node, storage: &Storage) {
     }
     node.end().await;
     storage.note_stop();
-}
-
-/// Lets the clients of a port have the answers that they wait for, while the node can still give them.
-async fn stop(redis: Option<RedisServer>, http: Option<HttpServer>) {
-    if let Some(server) = redis {
-        server.stop().await;
-    }
-    if let Some(server) = http {
-        server.stop().await;
-    }
 }
 
 /// Moves the data of a node in memory to other nodes, and then ends it.
