@@ -57,7 +57,7 @@ impl Token {
     }
 
     /// Compares in a time that does not depend on the first difference.
-    fn is(&self, other: &[u8]) -> bool {
+    pub(super) fn is(&self, other: &[u8]) -> bool {
         let differences = self.0.bytes().zip(other).fold(0, |sum, (one, other)| sum | (one ^ other));
         self.0.len() == other.len() && differences == 0
     }
@@ -100,6 +100,10 @@ pub(super) enum Denied {
         "this ticket is not valid: it is revoked, or not a client's, or the swarm was restored without --tickets; get a new one"
     )]
     Ticket,
+    #[error(
+        "this code is used up, has expired, or is for another account: open the link that `roundtable` printed or saved"
+    )]
+    Code,
 }
 
 impl Access {

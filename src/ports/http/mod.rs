@@ -23,6 +23,7 @@
 //! ```
 
 mod access;
+mod browser_code;
 mod conditions;
 mod connections;
 mod health;
@@ -62,6 +63,7 @@ use tokio_util::sync::CancellationToken;
 pub use access::{Access, Token};
 
 use crate::tls::{self, Certificate};
+use browser_code::{BrowserCode, Ends};
 use connections::{Connection, Connections};
 use live::Feed;
 use response::Body;
@@ -70,8 +72,9 @@ use roundtable_client::internal::{ChangeFeeds, ListBudget};
 use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::tcp;
+use roundtable_core::time::Clock;
 use roundtable_core::wire::Rpc;
-use roundtable_net::{ClientPort, LinkBudget};
+use roundtable_net::{Accounts, ClientPort, LinkBudget};
 use socket::Socket;
 use upload::UploadBudget;
 
@@ -141,9 +144,11 @@ impl Listener {
         let opened = CancellationToken::new();
         let stop = CancellationToken::new();
         let link = link(if certificate.is_some() { "https" } else { "http" }, address, &access.token);
+        let code = Arc::<BrowserCode>::default();
         let site = HttpState {
             client: client.clone(),
             access,
+            code: Arc::clone(&code),
             certificate,
             feed: Feed::new(client.clone()),
             prefixes: Arc::new(Semaphore::new(MAX_PREFIX_WATCHES)),
@@ -161,7 +166,7 @@ impl Listener {
             feed.await;
         }));
         tasks.spawn(boxed(accept(socket, Arc::new(site))));
-        Server { address, link, opened, stop, tasks }
+        Server { address, link, code, opened, stop, tasks }
     }
 }
 
@@ -189,6 +194,7 @@ pub struct BindError {
 pub struct Server {
     address: SocketAddr,
     link: Hidden<String>,
+    code: Arc<BrowserCode>,
     opened: CancellationToken,
     stop: CancellationToken,
     tasks: JoinSet<()>,
@@ -211,6 +217,13 @@ impl Server {
         &self.link.0
     }
 
+    /// A link for the arguments of a browser. In place of the token, it has a code that works once.
+    #[doc(hidden)]
+    pub fn link_for_browser(&self) -> String {
+        let code = self.code.issue(Accounts::at(self.address).ok(), Clock.now());
+        format!("{}#code={}", self.page(), code.text())
+    }
+
     /// The link without the token.
     pub fn page(&self) -> &str {
         self.link.0.split('#').next().unwrap_or_default()
@@ -228,6 +241,7 @@ impl Server {
 struct HttpState {
     client: Client,
     access: Access,
+    code: Arc<BrowserCode>,
     certificate: Option<Certificate>,
     feed: Feed,
     prefixes: Arc<Semaphore>,
@@ -264,7 +278,7 @@ async fn accept(socket: TcpListener, site: Arc<HttpState>) {
                 if counted.is_refused || connections.len() + 1 == most {
                     ClientPort::Http.note_refusal();
                 }
-                connections.spawn(boxed(serve(stream, Arc::clone(&site), counted)));
+                connections.spawn(boxed(serve(stream, peer, Arc::clone(&site), counted)));
                 // A connection that has to make room ends before many more arrive.
                 tokio::task::yield_now().await;
             }
@@ -278,7 +292,8 @@ async fn accept(socket: TcpListener, site: Arc<HttpState>) {
     connections.join_all().await;
 }
 
-async fn serve(stream: TcpStream, site: Arc<HttpState>, counted: Arc<Connection>) {
+async fn serve(stream: TcpStream, peer: SocketAddr, site: Arc<HttpState>, counted: Arc<Connection>) {
+    let Ok(local) = stream.local_addr() else { return };
     tcp::prepare(&stream, KEEPALIVE);
     let stop = site.stop.clone();
     let displaced = counted.displaced.clone();
@@ -300,17 +315,18 @@ async fn serve(stream: TcpStream, site: Arc<HttpState>, counted: Arc<Connection>
         let counted = Arc::clone(&counted);
         let busy = counted.busy();
         async move {
-            let answer = routes::answer(&site, &counted, request).await.map(|body| match body {
-                // The connection is busy until the stream ends.
-                Body::Stream(stream) => Body::Stream(
-                    stream
-                        .inspect(move |_| {
-                            let _held = &busy;
-                        })
-                        .boxed(),
-                ),
-                whole @ Body::Whole(_) => whole,
-            });
+            let answer =
+                routes::answer(&site, &counted, Ends { local, peer }, request).await.map(|body| match body {
+                    // The connection is busy until the stream ends.
+                    Body::Stream(stream) => Body::Stream(
+                        stream
+                            .inspect(move |_| {
+                                let _held = &busy;
+                            })
+                            .boxed(),
+                    ),
+                    whole @ Body::Whole(_) => whole,
+                });
             Ok::<_, Infallible>(answer)
         }
     });

@@ -197,7 +197,7 @@ impl Problem {
 impl From<Denied> for Problem {
     fn from(denied: Denied) -> Self {
         let status = match denied {
-            Denied::Token | Denied::Ticket => StatusCode::UNAUTHORIZED,
+            Denied::Token | Denied::Ticket | Denied::Code => StatusCode::UNAUTHORIZED,
             Denied::Host | Denied::Origin => StatusCode::FORBIDDEN,
         };
         Self::new(status, denied.to_string())

@@ -6,11 +6,13 @@ use futures::StreamExt;
 use hyper::body::Incoming;
 use hyper::header::{ALLOW, CONTENT_RANGE, HeaderValue};
 use hyper::{Method, Request, StatusCode};
+use serde_json::json;
 
 use super::access::{Denied, given_token};
+use super::browser_code::Ends;
 use super::connections::Connection;
 use super::request::{Parameters, decoded};
-use super::response::{Answer, Body, Problem, whole};
+use super::response::{Answer, Body, Problem, json_answer, whole};
 use super::upload::Upload;
 use super::{
     HttpState, health, keys, live, locks, members, metrics, pages, registrations, shards, transactions, watch,
@@ -21,6 +23,7 @@ use roundtable_client::internal::Bearer;
 use roundtable_client::report::members::MemberDetails;
 use roundtable_core::access::Need;
 use roundtable_core::state_machine::MAX_VALUE_BYTES;
+use roundtable_core::time::Clock;
 use roundtable_core::wire::{GetLoad, GetVerification, ListPeers, Metrics, Rpc, SwarmState};
 
 /// The description of this interface.
@@ -34,6 +37,7 @@ pub(super) enum Resource {
     Live,
     Ready,
     Metrics,
+    Token,
     Swarm,
     Feed,
     Members,
@@ -74,6 +78,7 @@ impl Resource {
             "/livez" => Self::Live,
             "/readyz" => Self::Ready,
             "/metrics" => Self::Metrics,
+            "/v1/token" => Self::Token,
             "/v1/swarm" => Self::Swarm,
             "/v1/swarm/events" => Self::Feed,
             "/v1/members" => Self::Members,
@@ -93,7 +98,7 @@ impl Resource {
             Self::Keys => &[Method::GET, Method::DELETE],
             Self::Registration(_) => &[Method::POST, Method::PUT, Method::DELETE],
             Self::Lock(_) => &[Method::GET, Method::POST, Method::PUT, Method::DELETE],
-            Self::Transaction | Self::Shard { .. } => &[Method::POST],
+            Self::Token | Self::Transaction | Self::Shard { .. } => &[Method::POST],
             _ => &[Method::GET],
         }
     }
@@ -108,15 +113,17 @@ impl Resource {
 pub(super) async fn answer(
     site: &HttpState,
     connection: &Arc<Connection>,
+    ends: Ends,
     request: Request<Incoming>,
 ) -> Answer {
-    guarded(site, connection, request).await.unwrap_or_else(Problem::answer)
+    guarded(site, connection, ends, request).await.unwrap_or_else(Problem::answer)
 }
 
 /// Authenticates a request and answers it. A request made with a ticket is cut off when the ticket is revoked.
 async fn guarded(
     site: &HttpState,
     connection: &Arc<Connection>,
+    ends: Ends,
     request: Request<Incoming>,
 ) -> Result<Answer, Problem> {
     let resource = Resource::at(request.uri().path())?;
@@ -130,6 +137,12 @@ async fn guarded(
     let bearer = match site.access.check(request.headers(), site.certificate.as_ref()) {
         _ if resource.as_ref().is_some_and(Resource::is_public) => None,
         Ok(()) => None,
+        // Never a ticket: the token has all rights.
+        Err(Denied::Token) if resource == Some(Resource::Token) => {
+            let is_redeemed = |code: &&[u8]| site.code.redeem(code, ends, Clock.now());
+            given_token(request.headers()).filter(is_redeemed).ok_or(Denied::Code)?;
+            None
+        }
         Err(Denied::Token) => {
             let ticket =
                 given_token(request.headers()).filter(|token| Bearer::may_be(token)).ok_or(Denied::Token)?;
@@ -197,6 +210,7 @@ async fn routed(
         Resource::Live => Ok(health::live(client).await),
         Resource::Ready => Ok(health::ready(client).await),
         Resource::Metrics => counted(site).await,
+        Resource::Token => Ok(json_answer(StatusCode::OK, &json!({"token": site.access.token.text()}))),
         Resource::Swarm => site.feed.once().await,
         Resource::Feed => Ok(site.feed.follow(site, connection.lasting()?)),
         Resource::Members => members::list(client, parameters).await,
@@ -287,7 +301,7 @@ mod tests {
     use super::*;
 
     /// All paths, as the description writes them.
-    const PATHS: [&str; 19] = [
+    const PATHS: [&str; 20] = [
         "/",
         "/livez",
         "/metrics",
@@ -304,6 +318,7 @@ mod tests {
         "/v1/shards/{pool}/{key}",
         "/v1/swarm",
         "/v1/swarm/events",
+        "/v1/token",
         "/v1/txn",
         "/v1/watch",
         "/v1/where/{key}",

@@ -17,8 +17,7 @@ use roundtable_ports::http::Address;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Serves the page from this process, until Ctrl-C. The link contains a token: whoever has it can read and \
-write the swarm as long as this command runs. Opening the browser shows the link in this machine's list of processes; \
-if you don't trust its other users, give --no-open.
+write the swarm as long as this command runs. The browser gets a code instead, which works once.
 
 A node serves the same page itself, with metrics: `roundtable up --http`.")]
 pub(crate) struct Dashboard {
@@ -41,7 +40,7 @@ impl Command for Dashboard {
         let server = listener.serve(&session.client);
         let directories = LinkDirectories { service: None, runtime: target.runtime_dir.as_deref() };
         let _link_file = link_file::introduce(&server, self.guard.has_new_token(), directories, output)?;
-        if !self.no_open && !open(server.link()) {
+        if !self.no_open && !open(&server.link_for_browser()) {
             note("open the link in a browser");
         }
         signals.next().await;
