@@ -9,7 +9,7 @@ use crate::args::{self, Invocation};
 use crate::output::exit::{Code, Failure, without_tickets};
 use crate::output::journal::{Priority, marked};
 use crate::output::outlet::Stream;
-use crate::output::render::Output;
+use crate::output::render::{Format, Output};
 use crate::{options, os, output, supervisor};
 
 /// How long the tasks of a finished command may take to end: a blocked read of standard input never does.
@@ -23,7 +23,35 @@ const SHUTDOWN: Duration = Duration::from_millis(200);
 /// After Ctrl-C on a terminal, the process dies of SIGINT instead, so that its script ends too. A shell shows that as 130.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let args: Vec<OsString> = args.into_iter().collect();
-    supervisor::run_helper(&args).unwrap_or_else(|| os::with_stack(|| run_command(args)))
+    supervisor::run_helper(&args).unwrap_or_else(|| match hide_tickets(args) {
+        Ok(args) => os::with_stack(|| run_command(args)),
+        Err(error) => Failure::other(format!(
+            "the command was not run: its ticket could not be hidden ({error}). Give the ticket as @FILE."
+        ))
+        .report(Format::Text),
+    })
+}
+
+/// Takes tickets out of the list of processes, where every account could read them. Returns the real arguments.
+fn hide_tickets(args: Vec<OsString>) -> io::Result<Vec<OsString>> {
+    let hidden = |word: &OsString| {
+        let text = word.to_string_lossy();
+        Some(without_tickets(&text))
+            .filter(|shown| *shown != text)
+            .map_or_else(|| word.clone(), OsString::from)
+    };
+    // A program that calls `run` with other words than its own must not start again.
+    if !std::env::args_os().eq(args.iter().map(OsString::as_os_str)) {
+        return Ok(args);
+    } else if let Some(real) = os::real_arguments() {
+        return real;
+    }
+    let shown: Vec<OsString> = args.iter().map(hidden).collect();
+    if shown != args {
+        // Where this is not possible, the command still runs.
+        drop(os::show_arguments(&shown));
+    }
+    Ok(args)
 }
 
 fn run_command(args: Vec<OsString>) -> ExitCode {

@@ -1,5 +1,5 @@
 //! Addresses and tickets that a user gives: typed, in a file (`@FILE`), or on standard input (`-`). A ticket on the
-//! command line would be visible in the list of processes and in the shell's history.
+//! command line stays in the shell's history, and is visible in the list of processes until `program` has hidden it.
 
 use std::io;
 use std::path::Path;

@@ -29,6 +29,7 @@ const OTHERS: &[&str] = &[
     "PARENT_SWARM",
     "PARENT_RUN",
     "PARENT_LOCKS",
+    "ARGUMENTS_PIPE",
     "SERVICE_DIR",
     "STARTED_IN_BACKGROUND",
 ];

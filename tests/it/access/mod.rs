@@ -3,6 +3,7 @@
 mod rights;
 
 mod lab {
+    mod arguments;
     mod hostile;
     mod invite;
     mod new_secret;

@@ -1,5 +1,6 @@
 //! Linux and macOS.
 
+mod arguments;
 mod background;
 mod command;
 mod ctrl_c;
@@ -10,6 +11,7 @@ pub(crate) mod session;
 mod signals;
 pub(crate) mod words;
 
+pub(crate) use arguments::*;
 pub(crate) use background::*;
 pub(crate) use command::*;
 pub(crate) use ctrl_c::pass_on as pass_on_ctrl_c;

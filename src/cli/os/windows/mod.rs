@@ -28,6 +28,15 @@ pub(crate) fn run_helper(args: &[OsString]) -> Option<Result<ExitCode, NotRun>> 
     gate::run(args).or_else(|| run_launcher(args).map(Ok))
 }
 
+/// A process of Windows can't start again under its id, so it keeps its arguments.
+pub(crate) fn show_arguments(_shown: &[OsString]) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+pub(crate) fn real_arguments() -> Option<io::Result<Vec<OsString>>> {
+    None
+}
+
 /// A pipe to one helper, and its name. Other users can't write to it.
 fn pipe_to_helper() -> io::Result<(NamedPipeServer, String)> {
     let name = format!(r"\\.\pipe\roundtable-{:032x}", rand::random::<u128>());
