@@ -34,9 +34,10 @@ pub(crate) type Note = fn(&str);
 #[cfg_attr(windows, expect(dead_code, reason = "Windows has no orphans, no foreground and no SIGTERM"))]
 pub(crate) struct Start<'a> {
     pub(crate) words: &'a [OsString],
-    /// Whether it gets the standard input of this process. Then it is the only command, and all orphans are its own.
+    /// Whether it gets the standard input of this process. Then it is the only command: all orphans are its own, and it
+    /// shares the terminal.
     pub(crate) has_input: bool,
-    /// Without a lock, it gets the terminal only when it needs it, so that this process sees Ctrl-C.
+    /// With a lock, it is safe from the Ctrl-C of a script that runs this process in the background.
     pub(crate) has_lock: bool,
     /// How long it may take to end if this process is killed.
     pub(crate) grace: Duration,

@@ -103,11 +103,6 @@ impl Attended<'_> {
         self.command.signal_leader(signal);
     }
 
-    /// The signal that the terminal has sent to the command instead of this process.
-    pub(crate) fn typed(&self) -> Option<Signal> {
-        self.command.typed()
-    }
-
     /// Ends all its processes within this time; by default within the grace time. Cancel-safe.
     pub(crate) async fn end(&mut self, within: Option<Duration>) -> io::Result<ExitStatus> {
         self.command.end_within(within.unwrap_or(self.grace));

@@ -117,9 +117,7 @@ async fn run_each(
             }
         };
         was_slow = is_slow;
-        if let Some(signal) = command.typed() {
-            return Ok(End::Signal(signal));
-        } else if cannot_start(status).is_some() {
+        if cannot_start(status).is_some() {
             find(&launch.words[0].to_string_lossy()).map_err(cannot_run)?;
         }
         if !status.success() {

@@ -27,10 +27,7 @@ command. For that, run `timeout 2h ./backup.sh` as the command.
 The command finds the lock's name in ROUNDTABLE_LOCK_NAME and the fencing token in \
 ROUNDTABLE_LOCK_TOKEN. The exit code is that of the command. Exit code 8: the lock was not acquired, \
 the command was not run. Exit code 9: the lock was lost; the command and its children got SIGTERM and, \
-after the grace time, SIGKILL.
-
-The command gets the terminal, and only one process group can have that. If others need it, such as the steps of \
-`make -j` for Ctrl-C, or a password prompt behind `lock ... |`, add `</dev/null`.{ON_COMMANDS}"))]
+after the grace time, SIGKILL.{ON_COMMANDS}"))]
 pub(crate) struct Lock {
     /// The lock's name
     #[arg(value_name = "LOCK")]

@@ -6,6 +6,7 @@ mod command;
 mod ctrl_c;
 mod files;
 mod machine;
+mod processes;
 mod procfs;
 pub(crate) mod session;
 mod signals;

@@ -44,6 +44,11 @@ impl Process {
         })
     }
 
+    /// Whether both describe one process, perhaps at different times.
+    pub(crate) fn is(self, other: Self) -> bool {
+        (self.id, self.started) == (other.id, other.started)
+    }
+
     /// One of its files in `/proc`; empty if that can't be read.
     pub(crate) fn file(self, name: &str) -> Vec<u8> {
         fs::read(format!("/proc/{}/{name}", self.id)).unwrap_or_default()
@@ -102,6 +107,18 @@ pub(crate) fn processes() -> Arc<[Process]> {
 /// The session of a process, as seen at the start of that process. `process` is an id, or `self`.
 pub(super) fn session_of(process: impl Display) -> Option<UnixSession> {
     Stat::split(&read_stat(process)?)?.session()
+}
+
+/// Whether the kernel has the files for [`children`].
+pub(super) fn shows_children() -> bool {
+    fs::exists("/proc/thread-self/children").unwrap_or(false)
+}
+
+/// The children of all threads of a process. One may be missed while another exits.
+pub(super) fn children(process: Pid) -> impl Iterator<Item = Pid> {
+    let threads = fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
+    let lists = threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok());
+    lists.flat_map(|list| list.split(' ').filter_map(parse_pid).collect::<Vec<_>>())
 }
 
 /// The link to a file that a process has open.

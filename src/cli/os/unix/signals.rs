@@ -39,7 +39,7 @@ impl Signals {
         let told = Arc::default();
         let is_first = TOLD.set(Arc::clone(&told)).is_ok();
         if is_first && is_caught(Signal::INT) {
-            ctrl_c::watch()?;
+            ctrl_c::watch(Signal::INT)?;
         }
         let catch = |signal: Signal| {
             if !is_caught(signal) {
@@ -89,7 +89,7 @@ impl Signals {
                 () = receive(self.terminate.as_mut()) => Signal::TERM,
                 () = receive(self.hangup.as_mut()) => Signal::HUP,
             };
-            if !(signal == Signal::INT && self.ignores_ctrl_c && ctrl_c::was_typed()) {
+            if !(signal == Signal::INT && self.ignores_ctrl_c && ctrl_c::was_typed(Signal::INT)) {
                 return signal;
             }
         }
@@ -126,7 +126,7 @@ pub(crate) fn note_end_of_command() {
 pub(crate) fn insists() -> bool {
     match TOLD_AGAIN.load(Ordering::SeqCst) {
         0 => false,
-        number => !(number == SIGINT as usize && was_ignored(Signal::INT) && ctrl_c::was_typed()),
+        number => !(number == SIGINT as usize && was_ignored(Signal::INT) && ctrl_c::was_typed(Signal::INT)),
     }
 }
 
@@ -146,7 +146,12 @@ pub(super) fn was_ignored(signal: Signal) -> bool {
 }
 
 /// A script's shell starts `command &` without the terminal's input, and with SIGINT and SIGQUIT ignored, which no user has
-/// asked for. Scripts end such a command by `kill -INT`.
+/// asked for.
+pub(super) fn is_in_script_background() -> bool {
+    was_ignored(Signal::INT) && was_ignored(Signal::QUIT) && !io::stdin().is_terminal()
+}
+
+/// Scripts end a command in their background by `kill -INT`.
 fn is_caught(signal: Signal) -> bool {
-    !was_ignored(signal) || signal == Signal::INT && was_ignored(Signal::QUIT) && !io::stdin().is_terminal()
+    !was_ignored(signal) || signal == Signal::INT && is_in_script_background()
 }

@@ -64,10 +64,6 @@ impl Running {
     pub(crate) fn reap_as_first_process(&mut self) {}
 
     pub(crate) fn signal_leader(&self, _: Signal) {}
-
-    pub(crate) fn typed(&self) -> Option<Signal> {
-        None
-    }
 }
 
 impl Running {

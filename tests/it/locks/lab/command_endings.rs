@@ -258,7 +258,8 @@ fn locks_side_by_side_never_stop_their_job_and_return_the_terminal() {
 #[ignore = "slow"]
 fn an_interrupt_that_nobody_has_typed_does_not_reach_the_script() {
     let lab = lab();
-    for command in ["timeout -s INT --preserve-status 0.2 sleep 1h", "sh -c 'kill -INT 0'"] {
+    for command in ["timeout -s INT --preserve-status 0.2 sleep 1h", "sh -c 'kill -INT $PPID; exec sleep 1h'"]
+    {
         let cell = Cell::new(&lab, command);
         start_job(&cell, &format!("$RT lock $NAME -- {command}; echo $? >went-on")).ended(LIMIT);
         cell.holds("[ $(<went-on) = 130 ]");
@@ -267,25 +268,137 @@ fn an_interrupt_that_nobody_has_typed_does_not_reach_the_script() {
 
 #[test]
 #[ignore = "slow"]
-fn without_its_input_lock_leaves_the_terminal_to_its_caller() {
+fn lock_leaves_the_terminal_to_its_caller() {
     let lab = lab();
-    let cell = Cell::new(&lab, "make");
-    let rule = "a b:\n\t$$RT lock $${NAME}$@ -- sh -c 'echo $$$$ >$@.id; exec sleep 1h' </dev/null\n";
-    fs::write(cell.directory.join("Makefile"), rule).unwrap();
-    let mut job = start_job(&cell, "make -j a b");
-    let steps = [cell.process("a.id"), cell.process("b.id")];
-    job.types("\x03");
-    for step in &steps {
-        cell.outlives(step);
-    }
+    for input in ["", "</dev/null"] {
+        let cell = Cell::new(&lab, ("make", input));
+        let rule = "a b:\n\t$$RT lock $${NAME}$@ -- sh -c 'echo $$$$ >$@.id; exec sleep 1h' </dev/tty";
+        fs::write(cell.directory.join("Makefile"), format!("{rule} {input}\n")).unwrap();
+        let mut job = start_job(&cell, "make -j a b");
+        let steps = [cell.process("a.id"), cell.process("b.id")];
+        job.types("\x03");
+        for step in &steps {
+            cell.outlives(step);
+        }
 
-    let cell = Cell::new(&lab, "prompt");
-    let dump = "$RT lock $NAME -- sh -c 'echo; until [ -e typed ]; do sleep 0.1; done' </dev/null";
-    let mut job =
-        start_job(&cell, &format!("{dump} | (read -r; read -rs word </dev/tty; echo $word >typed)"));
-    job.types("secret\n");
-    assert_eq!(job.says("code ", LIMIT), "code 0");
-    cell.holds("[ $(<typed) = secret ]");
+        let cell = Cell::new(&lab, ("prompt", input));
+        let dump = "$RT lock $NAME -- sh -c 'echo; until [ -e typed ]; do sleep 0.1; done'";
+        let mut job = start_job(
+            &cell,
+            &format!("{dump} {input} | (read -r; read -rs word </dev/tty; echo $word >typed)"),
+        );
+        job.types("secret\n");
+        assert_eq!(job.says("code ", LIMIT), "code 0");
+        cell.holds("[ $(<typed) = secret ]");
+    }
+}
+
+#[test]
+fn only_a_command_on_a_terminal_shares_the_group_of_its_caller() {
+    let lab = lab();
+    let table = [
+        ("$RT lock $NAME -- sh group", End::CtrlC, "="),
+        ("$RT elect $NAME -- sh group </dev/null", End::CtrlC, "="),
+        ("$RT register $NAME here -- sh group", End::CtrlC, "="),
+        ("$RT lock $NAME -- sh group & wait", End::CtrlC, "!="),
+        ("$RT put $NAME v; $RT watch $NAME --count 1 -- sh group", End::CtrlC, "!="),
+        ("setsid -w sh -c 'sh group caller; $RT lock $NAME -- sh group'", TERM, "!="),
+    ];
+    row(table, |(line, end, relation)| {
+        let cell = Cell::new(&lab, line);
+        fs::write(cell.directory.join("group"), "cut -d ' ' -f 5 /proc/$$/stat >${1:-command}").unwrap();
+        fs::write(cell.directory.join("steps"), format!("sh group caller; {line}")).unwrap();
+        cell.start("bash steps", end).ended(LIMIT);
+        cell.holds(&format!("[ $(<caller) {relation} $(<command) ]"));
+    });
+}
+
+#[test]
+fn a_typed_signal_reaches_the_command_once() {
+    let lab = lab();
+    // `lock` is stopped while the key's signal arrives, so a second one could not merge with it. It then passes SIGTERM
+    // on, after all that came before.
+    let step = "trap 'echo >>got' INT QUIT; trap 'exit 0' TERM; echo $$ >step.id; echo $PPID >lock.id
+        while :; do sleep 0.1; done";
+    row([("\x03", Signal::INT), ("\x1c", Signal::QUIT)], |(key, signal)| {
+        let cell = Cell::new(&lab, signal);
+        fs::write(cell.directory.join("step"), step).unwrap();
+        let mut job = cell.start(
+            "sh -c 'ulimit -c 0; trap : INT QUIT; $RT lock $NAME --lease 1h -- sh step; :'",
+            End::CtrlC,
+        );
+        let (_step, _lock) = (cell.process("step.id"), cell.process("lock.id"));
+        cell.holds(
+            "kill -STOP $(<lock.id); until grep -q 'State:.T' /proc/$(<lock.id)/status; do sleep 0.1; done",
+        );
+        job.types(key);
+        within(LIMIT, "the command has the signal", || cell.directory.join("got").exists().then_some(()));
+        cell.holds("kill -CONT $(<lock.id); $RT locks $NAME; kill -TERM $(<lock.id)");
+        job.ended(LIMIT);
+        cell.holds("[ $(wc -l <got) = 1 ]");
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn on_a_terminal_all_children_end_before_the_next_holder_and_no_signal_reaches_the_caller() {
+    let lab = lab();
+    // None of them reacts to SIGTERM. They have erased their marks, or left their parent or their group.
+    let step = r#"trap '' TERM; keep() { echo $! >>children; }
+        $ERASE sleep 600 & keep
+        (env -i sleep 600 & keep); (prlimit --locks=unlimited sleep 600 & keep); (setsid sleep 600 & keep)
+        timeout -s KILL 600 sh -c 'trap "" TERM; echo $$ >>children; : >ready; exec sleep 600' &
+        until [ -e ready ]; do sleep 0.1; done
+        echo $ROUNDTABLE_LOCK_TOKEN >token; echo $PPID >lock.id; echo $$ >step.id
+        while :; do sleep 600 & keep; sleep 0.05; done"#;
+    let note = r#"for signal in HUP INT TERM CONT; do trap "echo $signal >>signals" $signal; done"#;
+    let idle =
+        format!("{note}; : >idle.$1; until [ -e done -o ! -e idle ]; do sleep 0.1; done; : >survived.$1");
+    let ends = [
+        "kill -KILL $(<lock.id)",
+        "kill -STOP $(<lock.id)",
+        "kill -KILL $(<step.id)",
+        "$RT locks $NAME --free $(<token) --force",
+    ];
+    // In the second row, the shell that becomes `lock` has a child, which leaves an orphan while the command runs.
+    for before in [
+        r#"export ERASE="env -i prlimit --locks=unlimited"; (sh idle orphan &);"#,
+        "(until [ -e step.id ]; do sleep 0.1; done; (sh idle orphan &)) &",
+    ] {
+        let lock = format!("sh -c '{before} exec $RT lock $NAME --lease 10s -- sh step'");
+        let steps = format!("{note}; sh idle sibling & {lock} | sh idle pipeline; wait");
+        row(ends, |end| {
+            let cell = Cell::new(&lab, (before, end));
+            fs::write(cell.directory.join("step"), step).unwrap();
+            fs::write(cell.directory.join("idle"), &idle).unwrap();
+            let _job = start_job(&cell, &steps);
+            let (_step, lock) = (cell.process("step.id"), cell.process("lock.id"));
+            let others_are = |state: &str| {
+                let has_file = |other| cell.directory.join(format!("{state}.{other}")).exists();
+                let all = || ["sibling", "orphan", "pipeline"].into_iter().all(has_file).then_some(());
+                within(LIMIT, &format!("{}: the others are {state}", cell.what), all);
+            };
+            others_are("idle");
+            cell.holds(end);
+            if end.contains("--free") {
+                cell.outlives(&lock);
+            }
+            let runs = r#"grep -s "State:.[^Z]" $(sed "s|.*|/proc/&/status|" children step.id) | grep ."#;
+            cell.holds(&format!("$RT lock $NAME -- sh -c '! {runs}'; : >done"));
+            others_are("survived");
+            cell.holds("! cat signals");
+        });
+    }
+}
+
+#[test]
+fn a_command_that_cannot_get_the_terminal_is_ended_with_a_message() {
+    let lab = lab();
+    let cell = Cell::new(&lab, "a watch");
+    cell.holds("$RT put $NAME v");
+    let mut watch = cell.start("$RT watch $NAME --count 1 -- head -n 1 /dev/tty", End::CtrlC);
+    assert_eq!(watch.ended(LIMIT).code(), Some(143));
+    assert!(cell.output().contains("tries to use the terminal"), "{}", cell.output());
 }
 
 #[test]
@@ -312,12 +425,13 @@ fn a_pager_keeps_the_terminal_and_a_shell_keeps_its_daemon_after_ctrl_c() {
     let pager =
         format!("{opened} {migration}; }} | {{ : >open; read first; head -n 1 <&3 >key; }} 3</dev/tty");
     let password = format!("set -m; {migration} | {{ read first; head -n 1 </dev/tty >key; }}");
-    let below_timeout =
-        format!("{opened} $RT lock $NAME -- timeout 1h head -n 1; }} | {{ : >open; cat >key; }} 3</dev/tty");
+    let below_timeout = format!(
+        "{opened} $RT lock $NAME -- timeout --foreground 1h head -n 1; }} | {{ : >open; cat >key; }} 3</dev/tty"
+    );
     for (what, steps) in [
         ("a pager", &*pager),
         ("a later prompt of the pipeline", &password),
-        ("a prompt below `timeout`, beside a pager", &below_timeout),
+        ("a prompt below `timeout --foreground`, beside a pager", &below_timeout),
         ("a prompt as in `$(...)`", "trap '' TTIN; $RT lock $NAME -- head -n 1 | cat >key"),
         ("a SIGINT that nobody typed", "$RT lock $NAME -- timeout -s INT 1 sleep 60; head -n 1 >key"),
     ] {

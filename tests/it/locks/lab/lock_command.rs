@@ -263,7 +263,7 @@ fn under_nohup_a_node_and_a_command_survive_a_hangup() {
 }
 
 #[test]
-fn on_a_terminal_lock_says_for_whom_it_waits_stops_with_its_command_and_gives_the_terminal_back() {
+fn on_a_terminal_lock_says_for_whom_it_waits_stops_with_its_command_and_shares_the_terminal() {
     let lab = one_node();
     let mut holder = lab.begin("holder", &["lock", "it", "--note", "ada", "--", "sh", "-c", "read line"]);
     lab.held("it");

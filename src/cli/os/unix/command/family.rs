@@ -1,18 +1,23 @@
 //! A command and all its children.
 
 use std::collections::HashSet;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex};
 
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getpid, kill_process_group, test_kill_process_group};
 
-use super::{Watchdog, marks, terminal};
+use super::shared_group::SharedGroup;
+use super::{Watchdog, marks};
+use crate::os::unix::processes::{self, own_group};
 use crate::os::unix::procfs::{self, Process};
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
 
 /// Most processes that a message names.
 const MAX_NAMED: usize = 5;
+/// Most searches of one kill, while each finds processes that were started since the one before.
+const MAX_KILL_SEARCHES: usize = 100;
 
 /// How a family knows its *daemons*: the processes that have left both its groups and their parents.
 #[derive(Debug, Clone, Default)]
@@ -27,10 +32,12 @@ pub(super) enum Daemons {
 }
 
 /// The process group of a command, and the groups that its children have started, as `timeout`, shells and daemons do.
-/// Only Linux shows the latter.
+/// Only Linux shows the latter. A command on a terminal has a part of its caller's group instead of its own.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Family {
     groups: Vec<Pid>,
+    /// Invariant: its id is not among the `groups`.
+    pub(super) shared: Option<SharedGroup>,
     pub(super) daemons: Daemons,
     /// None of its processes has started before this.
     since: u64,
@@ -49,12 +56,22 @@ impl Family {
         Self { groups, daemons, since, ..Self::default() }
     }
 
-    /// Signals the command's own group, as a terminal would.
-    pub(super) fn pass_on(&mut self, signal: Signal) {
+    /// Signals the command's group, as a terminal would. Of the caller's group, only the command's part gets the signal,
+    /// unless the terminal has sent it already.
+    pub(super) fn pass_on(&mut self, signal: Signal, command: Pid, is_typed: bool) {
+        self.search_nearby();
         self.groups.retain(|group| !lock(&self.ended).contains(group));
-        send(signal, &self.groups);
+        let mut groups = self.groups.clone();
+        if let Some(shared) = &mut self.shared {
+            // The command may have left the caller's group, as `timeout` and interactive shells do.
+            groups.extend(shared.running().any(|process| process.group == command).then_some(command));
+            if !is_typed {
+                shared.pass_on(signal);
+            }
+        }
+        send(signal, &groups);
         if signal == Signal::TERM {
-            self.terminated.clone_from(&self.groups);
+            self.terminated = groups;
         }
     }
 
@@ -64,23 +81,64 @@ impl Family {
         // The search may outlast the lease, so the known groups do no work meanwhile. SIGTERM would not serve: a parent
         // that has ended no longer shows its children.
         send(Signal::STOP, &self.groups);
-        self.search();
+        self.search_or_kill_at(kill_at);
+        // The parents come first, so that no script starts its next step.
+        if let Some(shared) = &self.shared {
+            shared.terminate(&self.groups);
+        }
         send(Signal::TERM, self.groups.iter().filter(|group| !self.terminated.contains(group)));
         if Clock.now() < kill_at {
             send(Signal::CONT, &self.groups);
+            if let Some(shared) = &self.shared {
+                shared.resume(&self.groups);
+            }
         }
     }
 
-    pub(super) fn kill(&mut self) {
-        // The search takes time, so the known groups don't wait for it.
-        send(Signal::KILL, &self.groups);
+    /// Searches. The processes in the caller's group can't be stopped meanwhile, so a thread keeps their deadline.
+    fn search_or_kill_at(&mut self, kill_at: Timestamp) {
+        if self.shared.is_none() {
+            return self.search();
+        }
+        self.search_nearby();
+        let mut known = self.clone();
+        let (searching, searched) = mpsc::sync_channel::<()>(0);
+        let keeper = std::thread::Builder::new().spawn(move || {
+            if searched.recv_timeout(kill_at.since(Clock.now())) == Err(RecvTimeoutError::Timeout) {
+                known.kill_known();
+            }
+        });
+        if keeper.is_err() {
+            self.kill_known();
+        }
         self.search();
+        // They may have started others meanwhile.
+        self.search_nearby();
+        drop(searching);
+    }
+
+    pub(super) fn kill(&mut self) {
+        // The search takes time, so the known processes don't wait for it.
+        self.kill_known();
+        for _ in 0..MAX_KILL_SEARCHES {
+            self.search();
+            if !self.kill_known() {
+                break;
+            }
+        }
+    }
+
+    /// Kills what takes no long search. Returns whether a process may have escaped by starting another.
+    fn kill_known(&mut self) -> bool {
+        self.search_nearby();
+        let has_new = self.shared.as_mut().is_some_and(SharedGroup::kill);
         send(Signal::KILL, &self.groups);
+        has_new
     }
 
     /// Whether all have ended after [`terminate`](Self::terminate). If `is_late`, kills them first.
     pub(super) fn is_gone_or_kill(&mut self, is_late: bool) -> bool {
-        if !self.groups.is_empty() {
+        if !self.is_gone() {
             self.keep_groups(exists);
             if is_late {
                 self.kill();
@@ -89,7 +147,17 @@ impl Family {
                 self.search();
             }
         }
-        self.groups.is_empty()
+        self.is_gone()
+    }
+
+    fn is_gone(&self) -> bool {
+        self.groups.is_empty() && self.shared.as_ref().is_none_or(|shared| shared.members().is_empty())
+    }
+
+    /// Whether one of its processes runs in the caller's group.
+    pub(super) fn runs_in_shared_group(&mut self) -> bool {
+        self.search_nearby();
+        self.shared.as_ref().is_some_and(|shared| shared.running().any(|process| process.group == shared.id))
     }
 
     /// The names and ids of some that still run.
@@ -102,14 +170,33 @@ impl Family {
 
     fn running(&self) -> impl Iterator<Item = Process> {
         let present = self.known.iter().filter_map(|known| Process::read(known.id));
-        present.filter(|process| !process.is_zombie && self.groups.contains(&process.group))
+        let others = self.shared.iter().flat_map(SharedGroup::running);
+        present
+            .filter(|process| !process.is_zombie && self.groups.contains(&process.group))
+            .chain(others.filter(|process| !self.groups.contains(&process.group)))
+    }
+
+    /// Updates the command's part of the caller's group by descent alone, which is fast.
+    pub(super) fn search_nearby(&mut self) {
+        let Some(shared) = &self.shared else { return };
+        let adopter = matches!(self.daemons, Daemons::Adopted(_)).then(getpid);
+        let nearby = processes::below(shared.running().map(|process| process.id).chain(adopter));
+        self.find_shared(&nearby);
+    }
+
+    /// Returns the daemons among these processes, and the members of the shared group.
+    fn find_shared(&mut self, processes: &[Process]) -> Vec<Process> {
+        let daemons: Vec<_> = processes.iter().copied().filter(|process| self.is_daemon(*process)).collect();
+        let Some(shared) = &mut self.shared else { return daemons };
+        shared.find(processes, &daemons);
+        shared.members().to_vec()
     }
 
     /// Finds new groups, and forgets those that have ended, whose ids may soon belong to others.
     fn search(&mut self) {
-        let all = procfs::processes();
-        let daemons: Vec<_> = all.iter().copied().filter(|process| self.is_daemon(*process)).collect();
-        self.find_groups(&all, &daemons);
+        let all = if self.shared.is_some() { processes::all() } else { procfs::processes() };
+        let found = self.find_shared(&all);
+        self.find_groups(&all, &found);
         self.keep_groups(|group| {
             let are_zombies = all.iter().filter(|it| it.group == group).map(|it| it.is_zombie).min();
             are_zombies != Some(true) && exists(group)
@@ -127,7 +214,11 @@ impl Family {
             _ if process.started < self.since => false,
             Daemons::Spared => false,
             Daemons::Marked(mark) => marks::has(process, mark),
-            Daemons::Adopted(watchdog) => process.parent == getpid() && watchdog.id() != Some(process.id),
+            Daemons::Adopted(watchdog) => {
+                process.parent == getpid()
+                    && watchdog.id() != Some(process.id)
+                    && self.shared.as_ref().is_none_or(|shared| shared.owns_orphan(process))
+            }
         }
     }
 
@@ -150,7 +241,8 @@ impl Family {
     fn add_group_of(&mut self, own: &Process, processes: &[Process]) {
         let is_other_leader = |it: &Process| it.id == own.group && it.id != own.id && !it.is_zombie;
         if !self.groups.contains(&own.group)
-            && Some(own.group) != terminal::own_group()
+            && Some(own.group) != own_group()
+            && self.shared.as_ref().is_none_or(|shared| shared.id != own.group)
             && !processes.iter().any(is_other_leader)
         {
             self.groups.push(own.group);
@@ -165,7 +257,7 @@ fn send<'a>(signal: Signal, groups: impl IntoIterator<Item = &'a Pid>) {
     }
 }
 
-pub(super) fn exists(group: Pid) -> bool {
+fn exists(group: Pid) -> bool {
     test_kill_process_group(group) != Err(Errno::SRCH)
 }
 

@@ -5,17 +5,16 @@
 //!
 //! **Method.** A command runs in its own process group. Children that leave the group are found by their parents
 //! (`family`), and daemons by adoption (`orphans`) or an inherited mark (`marks`). A second process ends them if this one
-//! is killed or stopped (`watchdog`). A command in the user's session also needs the terminal (`running`).
+//! is killed or stopped (`watchdog`). On a terminal, the command of `lock`, `elect` or `register` stays in its caller's
+//! group instead, as under `flock` (`shared_group`).
 
 mod family;
 mod marks;
 mod offered;
 mod orphans;
-mod pipeline;
 mod running;
-mod terminal;
+mod shared_group;
 mod watchdog;
-mod witness;
 
 use std::ffi::OsString;
 use std::io;
@@ -26,13 +25,12 @@ use std::process::{Command, ExitCode, ExitStatus};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use nix::sys::signal::{SigSet, SigmaskHow};
 use rustix::fs::{Access, access};
 use rustix::process::{Pid, Signal};
 use tokio::process::Child;
 use tokio_util::sync::CancellationToken;
 
-use super::procfs;
+use super::{ctrl_c, procfs, signals};
 use crate::os::{Deadlines, END_CHECK, NotRun, Note, SILENT_WAIT, cannot_be_killed};
 use family::{Daemons, Family};
 pub(crate) use offered::{OfferedRun, OfferedRuns, was_stopped};
@@ -40,15 +38,21 @@ pub(crate) use orphans::reap_as_first_process;
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
 pub(crate) use running::Running;
+use shared_group::SharedGroup;
 use watchdog::Watchdog;
-use witness::Witness;
 
 const NEVER: Deadlines = Deadlines { terminate: Timestamp::NEVER, kill: Timestamp::NEVER };
+/// A command that succeeds or fails later than this after Ctrl-C has continued its work, as a shell or an editor does.
+const SUCCEEDS_WITHIN: Duration = Duration::from_secs(10);
+const FAILS_WITHIN: Duration = Duration::from_secs(60);
+/// The exit code of `timeout` after it has signalled its children.
+const TIMED_OUT: i32 = 124;
 
 /// A command and its children. Dropping this leaves their end to the watchdog.
 #[derive(Debug)]
 struct Supervised {
     child: Child,
+    /// The id of the command, and of the group in which it starts.
     group: Pid,
     mark: String,
     family: Family,
@@ -56,10 +60,6 @@ struct Supervised {
     /// How long the children may outlive a command that a signal has ended.
     children_grace: Duration,
     is_signalled: bool,
-    /// Runs while the terminal sends its signals to the command instead of this process.
-    witness: Option<Witness>,
-    /// The signal that the command got from the terminal, once it has exited.
-    typed: Option<Signal>,
     /// When all get SIGKILL. `None`: the command is not being ended.
     kill_at: Option<Arc<Mutex<Timestamp>>>,
     gone: CancellationToken,
@@ -81,16 +81,19 @@ impl Supervised {
             child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(io::ErrorKind::NotFound)?;
         #[cfg(target_os = "linux")]
         marks::set_limit(group, &mark);
+        let own_groups = if watchdog.caller.is_some() { Vec::new() } else { vec![group] };
+        let mut family = Family::new(own_groups, Daemons::Spared, Some(group));
+        if let Some(caller) = watchdog.caller {
+            family.shared.insert(SharedGroup::new(caller)).begin_with(group);
+        }
         let started = Self {
             child,
             group,
-            family: Family::new(vec![group], Daemons::Spared, Some(group)),
+            family,
             mark,
             watchdog,
             children_grace,
             is_signalled: false,
-            witness: None,
-            typed: None,
             kill_at: None,
             gone: CancellationToken::new(),
             note,
@@ -115,8 +118,9 @@ impl Supervised {
 
     /// Passes a signal on to the command's process group. The command decides whether it ends.
     fn signal(&mut self, signal: Signal) {
-        self.is_signalled = true;
-        self.family.pass_on(signal);
+        let is_typed = self.family.shared.is_some() && ctrl_c::was_typed(signal);
+        self.is_signalled |= !is_typed;
+        self.family.pass_on(signal, self.group, is_typed);
     }
 
     /// Sends SIGTERM to all that have not had it, and SIGKILL after `grace` at the latest.
@@ -145,19 +149,28 @@ impl Supervised {
     /// Waits until the command has exited. Unless it did so by itself, also ends its children. Cancel-safe.
     async fn wait(&mut self) -> io::Result<ExitStatus> {
         let status = self.child.wait().await?;
-        if let Some(seen) = self.witness.take().and_then(|witness| witness.end(status)) {
-            self.typed = seen.is_typed.then_some(seen.signal);
-            self.is_signalled = true;
-        }
         // A shell reports SIGHUP, SIGINT and SIGTERM as these codes.
         let is_by_signal = matches!(status.code(), None | Some(129 | 130 | 143));
-        if self.kill_at.is_none() && (self.is_signalled || is_by_signal) {
+        if self.kill_at.is_none() && (self.is_signalled || is_by_signal || self.hides_signal(status)) {
             self.end_within(self.children_grace);
         }
         if self.kill_at.is_some() {
             self.gone.cancelled().await;
         }
         Ok(status)
+    }
+
+    /// Whether a command in its caller's group has ended by a signal that this process has not sent. It may hide that
+    /// behind any exit code, and exit before a task of this process has heard of the signal.
+    fn hides_signal(&mut self, status: ExitStatus) -> bool {
+        if self.family.shared.is_none() {
+            return false;
+        }
+        let is_told = signals::last_signal().is_some_and(|signal| signal != Signal::INT.as_raw());
+        let limit = if status.success() { SUCCEEDS_WITHIN } else { FAILS_WITHIN };
+        // What remains in the group has had the key's signal too, however long a wrapper took to clean up.
+        let is_cause = |typed_at| Clock.now().since(typed_at) < limit || self.family.runs_in_shared_group();
+        is_told || status.code() == Some(TIMED_OUT) || ctrl_c::last_typed_at().is_some_and(is_cause)
     }
 }
 
@@ -231,16 +244,7 @@ fn helper(role: &str) -> io::Result<Command> {
 
 /// Does the work of a helper, if these are the arguments of one.
 pub(crate) fn run_helper(args: &[OsString]) -> Option<Result<ExitCode, NotRun>> {
-    watchdog::run(args).or_else(|| witness::run(args)).map(Ok).or_else(|| running::run_gate(args).map(Err))
-}
-
-/// Does something while this thread blocks these signals. A child inherits that.
-fn with_blocked<T>(signals: &[nix::sys::signal::Signal], work: impl FnOnce() -> T) -> T {
-    let before = signals.iter().copied().collect::<SigSet>().thread_swap_mask(SigmaskHow::SIG_BLOCK);
-    let result = work();
-    // Both calls fail only for invalid arguments.
-    let _ = before.and_then(|before| before.thread_set_mask());
-    result
+    watchdog::run(args).map(Ok).or_else(|| running::run_gate(args).map(Err))
 }
 
 #[cfg(test)]

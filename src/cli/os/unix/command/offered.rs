@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{Supervised, Watchdog};
-use crate::os::unix::procfs;
+use crate::os::unix::{processes, procfs};
 use crate::os::{Note, Printed};
 use roundtable_core::future::spawn_blocking;
 
@@ -128,14 +128,9 @@ impl OfferedRun {
 /// writes to its output, and it reads a pipe, but not the one with the record. Only Linux can rule that out.
 fn has_filter(group: Pid, own_input: Option<u64>, own_output: u64) -> bool {
     let Some(ids) = procfs::ids() else { return true };
-    // `rustix` has no value for the group 0, which a process of a container may have.
-    let is_in_group = |id: Pid| {
-        let its_group = nix::unistd::getpgid(Some(nix::unistd::Pid::from_raw(id.as_raw_pid())));
-        its_group.map(nix::unistd::Pid::as_raw) == Ok(group.as_raw_pid())
-    };
     let output = format!("pipe:[{own_output}]");
     let prints = |id| std::fs::read_link(procfs::open_file(id, 1)).is_ok_and(|to| to.as_os_str() == &*output);
-    ids.filter(|id| is_in_group(*id) || prints(*id))
+    ids.filter(|id| processes::group_of(*id) == Some(group) || prints(*id))
         .flat_map(|id| std::fs::metadata(procfs::open_file(id, 0)))
         .any(|input| input.file_type().is_fifo() && Some(input.ino()) != own_input)
 }

@@ -6,7 +6,7 @@
 
 use std::io;
 
-use rustix::process::{Pid, getpid};
+use rustix::process::{Pid, WaitId, WaitIdOptions, getpid};
 use tokio::signal::unix::{SignalKind, signal};
 
 pub(super) fn is_first_process() -> bool {
@@ -23,6 +23,12 @@ pub(crate) async fn reap_as_first_process() -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Whether this process has a child. One that a shell has started before its `exec` is the caller's.
+pub(super) fn has_child() -> bool {
+    let peek = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    rustix::process::waitid(WaitId::All, peek).is_ok()
 }
 
 /// Adopts orphans from now on. Returns whether the system can do that.

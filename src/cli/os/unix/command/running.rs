@@ -1,42 +1,37 @@
-//! A command in the user's session, which may use the terminal.
+//! A command in the user's session.
 //!
 //! It starts as a *gate*: this program once more, which stops itself, and becomes the command when it may continue. So
-//! the watchdog has the deadlines, and the command has the terminal, before the command does anything.
+//! the watchdog has the deadlines before the command does anything. On a terminal, the gate joins the caller's process
+//! group only then, because a shell's `fg` lets that whole group continue.
 
 use std::ffi::OsString;
-use std::io::{self, IsTerminal as _};
+use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitStatus};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use rustix::process::{
-    Signal, WaitId, WaitIdOptions, getpid, getppid, kill_current_process_group, kill_process,
-    kill_process_group, waitid,
+    Pid, Signal, WaitId, WaitIdOptions, getpid, getppid, kill_process, kill_process_group, setpgid, waitid,
 };
 use tokio::signal::unix::{self, SignalKind};
 
-use super::pipeline::{self, Stops};
 use super::watchdog::Watchdog;
-use super::{Daemons, Supervised, Witness, helper, orphans, terminal};
-use crate::os::unix::ctrl_c;
+use super::{Daemons, Supervised, helper, orphans, shared_group};
 use crate::os::unix::procfs::parse_pid;
+use crate::os::unix::{ctrl_c, signals};
 use crate::os::{Deadlines, NotRun, Start, format_word};
+use roundtable_core::time::{Clock, Timestamp};
 
 /// The first argument that selects the gate.
 const GATE: &str = "--lock-gate";
 /// The environment variable that lists the marks of all commands that a process descends from.
 const MARKS: &str = "ROUNDTABLE_LOCK_MARKS";
-/// Pause before a stopped command continues. Where no shell controls jobs, it may stop again at once.
-const RESUME_PAUSE: Duration = Duration::from_millis(20);
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Phase {
-    /// The gate has not stopped yet.
-    Starting,
-    Stopped,
-    Running,
-}
+/// Time between two searches for the command's descendants, where they could not be recognised as orphans.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
+const NO_TERMINAL: &str = "roundtable: ending the command, because it tries to use the terminal from the background. \
+    Let it run without a prompt.";
 
 /// A started command. It begins at [`go_on`](Self::go_on).
 #[derive(Debug)]
@@ -44,9 +39,11 @@ pub(crate) struct Running {
     command: Supervised,
     /// SIGCHLD: the command may have stopped.
     changes: unix::Signal,
-    stops: Stops,
-    phase: Phase,
-    wants_terminal: bool,
+    /// Ctrl-\ reaches this process too if the command shares its group. The command decides whether it ends.
+    quits: Option<unix::Signal>,
+    has_begun: bool,
+    /// When to note the command's descendants next, while their parents still show them.
+    search_at: Timestamp,
     /// Whether this process gets orphans, and has no other command whose status it could take.
     reaps: bool,
 }
@@ -55,12 +52,21 @@ impl Running {
     /// `prepare` gives the command its input and its variables.
     pub(crate) fn start(start: &Start<'_>, prepare: impl FnOnce(&mut Command)) -> io::Result<Self> {
         let changes = unix::signal(SignalKind::child())?;
-        let watchdog = Watchdog::new(start.grace, terminal::own_group());
+        let is_shielded = start.has_lock && signals::is_in_script_background();
+        let caller = shared_group::on_terminal().filter(|_| start.has_input && !is_shielded);
+        let quits = caller.filter(|_| !signals::was_ignored(Signal::QUIT)).map(|_| {
+            ctrl_c::watch(Signal::QUIT)?;
+            unix::signal(SignalKind::quit())
+        });
+        let quits = quits.transpose()?;
+        let has_other_child = orphans::has_child();
+        let watchdog = Watchdog::new(start.grace, caller);
         let mark = watchdog.new_mark()?;
         let mut marks = std::env::var_os(MARKS).unwrap_or_default();
         marks.push(format!("/{mark}"));
         let mut gate = helper(GATE)?;
-        gate.arg(getpid().to_string()).arg(format_word(start.is_json)).args(start.words).env(MARKS, marks);
+        gate.args([getpid().to_string(), Pid::as_raw(caller).to_string()]);
+        gate.arg(format_word(start.is_json)).args(start.words).env(MARKS, marks);
         prepare(&mut gate);
         let adopts = start.has_input && orphans::adopt();
         let mut command = Supervised::start(gate, mark, watchdog.into(), start.children_grace, start.note)?;
@@ -69,18 +75,12 @@ impl Running {
         } else {
             command.include_daemons();
         }
-        let wants_terminal = start.has_lock && start.has_input && io::stdin().is_terminal();
-        let stops = Stops::default();
-        let phase = Phase::Starting;
-        let mut running = Self { command, changes, stops, phase, wants_terminal, reaps: adopts };
-        if wants_terminal && pipeline::exists() {
-            running.stops.catch(Signal::TTIN);
-            running.stops.catch(Signal::TTOU);
-            if pipeline::has_pager() {
-                running.leave_terminal_to_pipeline();
-            }
+        if let Some(shared) = &mut command.family.shared {
+            shared.mark_of_orphans = has_other_child.then(|| command.mark.clone());
         }
-        Ok(running)
+        let knows_orphans = caller.is_none() || (adopts && !has_other_child);
+        let search_at = if knows_orphans { Timestamp::NEVER } else { Clock.now() + SEARCH_INTERVAL };
+        Ok(Self { command, changes, quits, has_begun: false, search_at, reaps: adopts })
     }
 
     /// For the only command of this process. The orphans don't become the command's, so they outlive it.
@@ -100,11 +100,6 @@ impl Running {
             // An error means that it has just exited.
             let _ = kill_process(self.command.group, signal);
         }
-    }
-
-    /// The signal that the terminal has sent to the command instead of this process.
-    pub(crate) fn typed(&self) -> Option<Signal> {
-        self.command.typed
     }
 
     /// Sends SIGTERM to all its processes, and SIGKILL after `grace` at the latest.
@@ -127,87 +122,34 @@ impl Running {
         tokio::select! {
             biased;
             status = self.command.wait() => return Some(status),
-            signal = self.stops.next() => self.follow_pipeline(signal),
+            Some(_) = OptionFuture::from(self.quits.as_mut().map(unix::Signal::recv)) => self.command.signal(Signal::QUIT),
             _ = self.changes.recv() => {}
-            () = tokio::time::sleep(if self.phase == Phase::Stopped { RESUME_PAUSE } else { pause }) => {}
+            () = tokio::time::sleep(pause.min(self.search_at.since(Clock.now()))) => {}
         }
         None
     }
 
-    /// Lets the command begin or continue if it `may_run`. The watchdog has its deadlines by now.
+    /// Lets the command begin if it `may_run`. The watchdog has its deadlines by now.
     pub(crate) fn go_on(&mut self, may_run: impl Fn() -> bool) {
-        self.follow_stops(may_run);
-        self.reap();
-    }
-
-    /// The terminal has stopped the other programs of the pipeline.
-    fn follow_pipeline(&mut self, signal: Signal) {
-        terminal::give_back(self.command.group, terminal::own_group());
-        if signal == Signal::TSTP || terminal::if_ours().is_none() {
-            return self.suspend();
+        if Clock.now() >= self.search_at {
+            self.command.family.search_nearby();
+            self.search_at = Clock.now() + SEARCH_INTERVAL;
         }
-        self.leave_terminal_to_pipeline();
-        let _ = kill_current_process_group(Signal::CONT);
-    }
-
-    /// From now on, the command gets the terminal only when it needs it.
-    fn leave_terminal_to_pipeline(&mut self) {
-        self.wants_terminal = false;
-        self.stops.catch(Signal::TSTP);
-        self.command.witness.get_or_insert_with(|| Witness::new(self.command.group));
-    }
-
-    /// Stops the command and this process, until the shell lets this one continue.
-    fn suspend(&mut self) {
-        if self.phase == Phase::Running && self.command.child.id().is_some() {
-            self.phase = Phase::Stopped;
-            // An error means that the group has ended already.
-            let _ = kill_process_group(self.command.group, Signal::STOP);
-        }
-        let _ = kill_process(getpid(), Signal::STOP);
-    }
-
-    /// Reaps the other children of this process.
-    fn reap(&mut self) {
-        let Supervised { witness, watchdog, group, .. } = &mut self.command;
-        if let Some(witness) = witness {
-            witness.look();
-        }
+        let Supervised { watchdog, group, note, children_grace, .. } = &self.command;
         if self.reaps {
-            orphans::reap(&[Some(*group), watchdog.id(), witness.as_ref().and_then(Witness::id)]);
+            orphans::reap(&[Some(*group), watchdog.id()]);
         }
-    }
-
-    /// Lets the command continue after its gate or the terminal has stopped it.
-    fn follow_stops(&mut self, may_run: impl Fn() -> bool) {
-        let group = self.command.group;
-        let stop_of = |child| {
-            let stop = waitid(WaitId::Pid(child), WaitIdOptions::STOPPED | WaitIdOptions::NOHANG).ok()??;
-            Signal::from_named_raw(stop.stopping_signal()?)
-        };
-        // A child that needs the terminal stops its whole group, but a wrapper such as `timeout` ignores that.
-        let witness = self.command.witness.as_ref().filter(|_| !self.wants_terminal);
-        let of_witness = witness.and_then(Witness::id).and_then(stop_of);
-        let stop = stop_of(group).or(of_witness);
-        // The command and its witness may report one stop at different times.
-        let stop = stop.filter(|_| self.phase != Phase::Stopped);
-        match (stop, self.phase) {
-            (Some(signal @ (Signal::TSTP | Signal::TTIN | Signal::TTOU)), _) => {
-                self.phase = Phase::Stopped;
-                self.wants_terminal |= signal != Signal::TSTP;
-                if signal == Signal::TSTP || !terminal::lend(group, &mut self.command.witness) {
-                    // The shell sees only this process, so it stops as well, and renews nothing until it continues.
-                    terminal::give_back(group, terminal::own_group());
-                    let _ = kill_current_process_group(signal);
-                }
-            }
-            (Some(_), Phase::Starting) | (_, Phase::Stopped) if may_run() => {
-                if self.wants_terminal {
-                    terminal::lend(group, &mut self.command.witness);
-                }
-                self.phase = Phase::Running;
+        let stop = waitid(WaitId::Pid(*group), WaitIdOptions::STOPPED | WaitIdOptions::NOHANG).ok().flatten();
+        match stop.and_then(|stop| Signal::from_named_raw(stop.stopping_signal()?)) {
+            Some(_) if !self.has_begun && may_run() => {
+                self.has_begun = true;
                 // An error means that the group has ended already.
-                let _ = kill_process_group(group, Signal::CONT);
+                let _ = kill_process_group(*group, Signal::CONT);
+            }
+            // No shell knows of the command's own group, so the command would wait for ever.
+            Some(Signal::TTIN | Signal::TTOU) if watchdog.caller.is_none() => {
+                note(NO_TERMINAL);
+                self.command.end_within(*children_grace);
             }
             _ => {}
         }
@@ -216,28 +158,26 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let Supervised { child, kill_at, gone, watchdog, group, .. } = &mut self.command;
+        let Supervised { child, kill_at, gone, watchdog, .. } = &mut self.command;
         // A daemon of a command that has ended by itself stays.
         if child.id().is_none() && (kill_at.is_none() || gone.is_cancelled()) {
             watchdog.dismiss();
-        }
-        if self.wants_terminal {
-            terminal::give_back(*group, terminal::own_group());
-        }
-        if self.typed() == Some(Signal::INT) {
-            ctrl_c::note_diverted();
         }
     }
 }
 
 /// Does the work of a gate, if these are the arguments of one. It returns only if it has not become the command.
 pub(super) fn run_gate(args: &[OsString]) -> Option<NotRun> {
-    let [_, role, holder, format, program, args @ ..] = args else { return None };
+    let [_, role, holder, caller, format, program, args @ ..] = args else { return None };
     let holder = parse_pid(holder.to_str()?).filter(|_| role == GATE)?;
     let is_held = || getppid() == Some(holder);
     // The kernel lets a stopped process continue when its parent dies.
     if !(is_held() && kill_process(getpid(), Signal::STOP).is_ok() && is_held()) {
         return Some(NotRun::Abandoned);
+    }
+    if let Some(caller) = caller.to_str().and_then(parse_pid) {
+        // It fails only if the holder is gone. Then the watchdog ends the command in either group.
+        let _ = setpgid(None, Some(caller));
     }
     let error = Command::new(program).args(args).exec();
     Some(NotRun::Failed { program: program.clone(), error, is_json: format == format_word(true) })

@@ -20,7 +20,8 @@ use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::process::{Pid, getppid, test_kill_process_group};
 
 use super::family::{Daemons, Family};
-use super::{helper, marks, terminal};
+use super::shared_group::SharedGroup;
+use super::{helper, marks};
 use crate::os::unix::procfs::parse_pid;
 use crate::os::{Deadlines, TICK};
 use roundtable_core::sync::lock;
@@ -40,8 +41,8 @@ pub(crate) struct Watchdog {
     /// The first half of the marks of all its commands.
     prefix: String,
     grace: Duration,
-    /// The process group that gets the terminal back from a command.
-    caller: Option<Pid>,
+    /// The caller's process group, if its only command runs there.
+    pub(super) caller: Option<Pid>,
     process: Mutex<Option<Child>>,
     is_dismissed: AtomicBool,
 }
@@ -121,8 +122,8 @@ pub(super) fn run(args: &[OsString]) -> Option<ExitCode> {
     // A short mark would be found in any environment.
     let prefix = prefix.to_str().filter(|prefix| role == ROLE && prefix.len() == marks::HALF)?;
     let grace = Duration::from_micros(grace.to_str()?.parse().ok()?);
-    let caller = parse_pid(caller.to_str()?);
-    let mut commands = Commands { prefix, grace, caller, ..Commands::default() };
+    let shared = parse_pid(caller.to_str()?).map(SharedGroup::new);
+    let mut commands = Commands { prefix, grace, shared, ..Commands::default() };
     let (sender, lines) = mpsc::sync_channel(MAX_WAITING_LINES);
     std::thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|it| sender.send(it)));
     'open: loop {
@@ -151,7 +152,7 @@ pub(super) fn run(args: &[OsString]) -> Option<ExitCode> {
 struct Commands<'a> {
     prefix: &'a str,
     grace: Duration,
-    caller: Option<Pid>,
+    shared: Option<SharedGroup>,
     running: BTreeMap<Vec<u8>, (Pid, Deadlines)>,
     /// The groups for the next search.
     ended_groups: Vec<Pid>,
@@ -170,6 +171,9 @@ impl Commands<'_> {
         let mut time = || words.next()?.parse().ok().map(Timestamp::from_micros);
         if let (Some(terminate), Some(kill)) = (time(), time()) {
             self.running.insert(mark, (group, Deadlines { terminate, kill }));
+            if let Some(shared) = &mut self.shared {
+                shared.begin_with(group);
+            }
         } else {
             self.running.remove(&mark);
             self.ended_groups.push(group);
@@ -193,9 +197,8 @@ impl Commands<'_> {
         let mut kill_at = now + self.grace;
         let mut ends_daemons = ends_all;
         for (_, (group, due)) in self.running.extract_if(.., |_, (_, due)| ends_all || due.first() <= now) {
-            terminal::give_back(group, self.caller);
-            // Only a lock sets a time for SIGKILL, and its command has the watchdog to itself.
-            ends_daemons |= due.kill != Timestamp::NEVER;
+            // Only a lock sets a time for SIGKILL. Its command has the watchdog to itself, as has one in its caller's group.
+            ends_daemons |= due.kill != Timestamp::NEVER || self.shared.is_some();
             self.ended_groups.push(group);
             kill_at = kill_at.min(due.kill);
             self.search_at = now;
@@ -207,6 +210,7 @@ impl Commands<'_> {
             let daemons =
                 if ends_daemons { Daemons::Marked(self.prefix.to_owned()) } else { Daemons::Spared };
             let mut family = Family::new(std::mem::take(&mut self.ended_groups), daemons, getppid());
+            family.shared.clone_from(&self.shared);
             family.terminate(kill_at);
             self.search_at =
                 Clock.now() + (Clock.now().since(now) * SEARCH_PAUSE_FACTOR).min(MAX_SEARCH_PAUSE);
