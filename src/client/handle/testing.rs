@@ -736,9 +736,7 @@ impl Net {
             _ => return None,
         })
     }
-}
 
-impl Net {
     async fn call_one(&self, to: NodeId, request: Request, timeout: Duration) -> Result<Response, RpcError> {
         sleep(MS).await;
         let silence = async {

@@ -57,7 +57,7 @@ impl Token {
     }
 
     /// Compares in a time that does not depend on the first difference.
-    fn is(&self, other: &[u8]) -> bool {
+    pub(super) fn is(&self, other: &[u8]) -> bool {
         let differences = self.0.bytes().zip(other).fold(0, |sum, (one, other)| sum | (one ^ other));
         self.0.len() == other.len() && differences == 0
     }
@@ -93,13 +93,17 @@ pub(super) enum Denied {
     #[error("the request comes from another web page")]
     Origin,
     #[error(
-        "this needs the token: send the header `Authorization: Bearer TOKEN`; it is in the link that `roundtable` printed"
+        "this needs the token: send the header `Authorization: Bearer TOKEN`; it is in the link that `roundtable` printed or saved"
     )]
     Token,
     #[error(
         "this ticket is not valid: it is revoked, or not a client's, or the swarm was restored without --tickets; get a new one"
     )]
     Ticket,
+    #[error(
+        "this code is used up, has expired, or is for another account: open the link that `roundtable` printed or saved"
+    )]
+    Code,
 }
 
 impl Access {

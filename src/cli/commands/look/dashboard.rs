@@ -6,8 +6,9 @@ use clap::Args;
 
 use crate::commands::Command;
 use crate::connect::{Target, connect};
+use crate::machine::link_file::{self, LinkDirectories};
 use crate::machine::signals::Signals;
-use crate::options::http::{Guard, introduce};
+use crate::options::http::Guard;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, note};
 use roundtable_ports::http::Address;
@@ -16,8 +17,7 @@ use roundtable_ports::http::Address;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Serves the page from this process, until Ctrl-C. The link contains a token: whoever has it can read and \
-write the swarm as long as this command runs. Opening the browser shows the link in this machine's list of processes; \
-if you don't trust its other users, give --no-open.
+write the swarm as long as this command runs. The browser gets a code instead, which works once.
 
 A node serves the same page itself, with metrics: `roundtable up --http`.")]
 pub(crate) struct Dashboard {
@@ -38,8 +38,9 @@ impl Command for Dashboard {
         let _telling = session.tell_of_outdated_secret();
         let listener = self.guard.listen(self.listen.unwrap_or_default(), &[]).await?;
         let server = listener.serve(&session.client);
-        introduce(&server, self.guard.has_new_token(), output)?;
-        if !self.no_open && !open(server.link()) {
+        let directories = LinkDirectories { service: None, runtime: target.runtime_dir.as_deref() };
+        let _link_file = link_file::introduce(&server, self.guard.has_new_token(), directories, output)?;
+        if !self.no_open && !open(&server.link_for_browser()) {
             note("open the link in a browser");
         }
         signals.next().await;

@@ -1,14 +1,17 @@
 //! Linux and macOS.
 
+mod arguments;
 mod background;
 mod command;
 mod ctrl_c;
 mod files;
 mod machine;
+mod processes;
 mod procfs;
 mod signals;
 pub(crate) mod words;
 
+pub(crate) use arguments::*;
 pub(crate) use background::*;
 pub(crate) use command::*;
 pub(crate) use ctrl_c::pass_on as pass_on_ctrl_c;
