@@ -100,9 +100,9 @@ mod tests {
             ..KeptNode::default()
         };
         let node = |name: &str, swarm, is_invited| {
-            let stage = serde_json::to_value(RegisteredStage::Member(swarm)).unwrap();
-            let fields = serde_json::json!({"swarm": name, "node": "", "addresses": [], "stage": stage});
-            Registration { is_invited, ..serde_json::from_value(fields).unwrap() }
+            let fields = serde_json::json!({"swarm": name, "node": "", "addresses": []});
+            let stage = RegisteredStage::Member(swarm);
+            Registration { stage, is_invited, ..serde_json::from_value(fields).unwrap() }
         };
         assert!(precedes(&kept, &node("shop", born(6), false)));
         assert!(precedes(&kept, &node("shop", SwarmId::in_memory(1).dated(4000), false)));

@@ -246,9 +246,9 @@ async fn a_file_that_is_not_what_was_written_is_refused_before_anything_is_chang
     assert_eq!(net.states(), untouched);
     // The format follows the magic.
     let mut later = file.clone();
-    later[18] = 6;
+    later[18] = 7;
     let error = put_back(&new, &later).await.unwrap_err();
-    assert!(matches!(error, RestoreError::File(FileError::Format(6))), "{error}");
+    assert!(matches!(error, RestoreError::File(FileError::Format(7))), "{error}");
     let error = put_back(&new, b"something else entirely").await.unwrap_err();
     assert!(matches!(error, RestoreError::File(FileError::NotABackup)), "{error}");
     assert_eq!(net.states(), untouched);

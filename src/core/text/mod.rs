@@ -187,10 +187,13 @@ fn first_bytes(source: &mut impl Read) -> io::Result<Vec<u8>> {
     Ok(head)
 }
 
-/// Whether these bytes have a line end of UTF-16, which would cut a character in two if they were read as bytes.
+/// Whether these bytes have a line end of UTF-16, and are no text in UTF-8 with a stray NUL.
 fn has_wide_line_end(head: &[u8]) -> bool {
     let (units, _) = head.as_chunks::<2>();
-    (units.contains(b"\n\0") || units.contains(b"\0\n")) && !units.contains(&[0, 0])
+    let is_utf8 = str::from_utf8(head).err().is_none_or(|error| error.error_len().is_none());
+    let is_latin = |high: usize| 2 * units.iter().filter(|unit| unit[high] == 0).count() > units.len();
+    let has = |line_end, high| units.contains(line_end) && (is_latin(high) || !is_utf8);
+    (has(b"\n\0", 1) || has(b"\0\n", 0)) && !units.contains(&[0, 0])
 }
 
 /// A gzip decoder whose errors say that they come from gzip.

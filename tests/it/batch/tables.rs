@@ -56,7 +56,7 @@ async fn files_are_sorted_as_they_come() {
     let table = "name;amount\nZoe;30\nBob;4\n";
     desk.save("a.csv", table);
     desk.says("sort a.csv --by 1 -nu -o a.csv", 1, "give --header");
-    desk.says("sort a.csv --by 3 -u -o a.csv", 1, "no record has a field 3");
+    desk.says("sort a.csv --header --by 3 -u -o a.csv", 1, "no record has a field 3");
     desk.says("sort a.csv --as lines --by 2 -u -o a.csv", 1, "no record has a field 2");
     assert_eq!(desk.bytes("a.csv"), table.as_bytes());
     assert_eq!(datasets(&node).await, 0);

@@ -282,7 +282,9 @@ fn several_inputs_keep_their_code_page_if_all_rows_fit_it() {
     let (ascii, western, unicode) = (&b"a,1\n"[..], &b"Z\xfcrich,2\n"[..], "北京,3\n".as_bytes());
     let encoding = |inputs: &[&[u8]]| run_on_bytes(CSV, SORT, "1", inputs).unwrap().1;
     assert_eq!([encoding(&[ascii, western]), encoding(&[western, ascii])], ["cp1252".parse().unwrap(); 2]);
-    assert_eq!([encoding(&[unicode, western]), encoding(&[western, unicode, western])], [Encoding::Plain; 2]);
+    let named = Reading { encoding: "cp1252".parse().ok(), ..CSV };
+    let marked = ["\u{feff}".as_bytes(), unicode].concat();
+    assert_eq!(run_on_bytes(named, SORT, "1", &[western, &marked, western]).unwrap().1, Encoding::Plain);
 }
 
 #[test]

@@ -260,7 +260,7 @@ fn a_new_swarm_beside_a_firewall_names_the_other_machine_and_how_to_join_it() {
         user.terminal.says(way.success, LIMIT);
         // A node's start doesn't change the current swarm, unless it sets that swarm's data aside.
         if !advised.contains("--new") {
-            user.systemd.done(&office.lab, user.host, &user.advised("roundtable login --use", ""));
+            user.systemd.done(&office.lab, user.host, &format!("roundtable login --use {swarm}"));
         }
         assert!(
             user.systemd.done(&office.lab, user.host, "roundtable members --timeout 5m").contains(&swarm)

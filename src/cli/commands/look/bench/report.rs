@@ -197,6 +197,7 @@ mod tests {
         }
         Report {
             plan: Plan {
+                prefix: "bench/".to_owned(),
                 mix: Mix::Put,
                 clients: 64,
                 pipeline: 1,
