@@ -96,8 +96,10 @@ impl Core {
     pub(in crate::protocol) fn refusal_of(&self, request: &Request, now: Timestamp) -> Option<String> {
         let decisive = || self.same_name.rivals.0.iter().find(|it| it.is_decisive && now < it.until);
         let rival = self.same_name.given_way_to.or_else(|| Some(decisive()?.rival))?;
-        matches!(request, Request::Write { operation, .. } if operation.is_change_by_client())
-            .then(|| refusal(&rival))
+        let Request::Write { swarm, operation, .. } = request else { return None };
+        // A client of the other swarm must hear that this is not its swarm, and so try another node.
+        let is_ours = self.swarm_id().is_some_and(|ours| ours.depth_in(*swarm).is_some());
+        (is_ours && operation.is_change_by_client()).then(|| refusal(&rival))
     }
 
     /// The node had given way to this twin before its restart.

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::Up;
 use super::plan::StartPlan;
+use super::start::NodeRun;
 use crate::commands::operate::restore::{Restore, restore_mode};
 use crate::connect::Target;
 use crate::machine::signals::Signals;
@@ -122,13 +123,13 @@ impl FromBackup {
         &self,
         node: &Node,
         is_new: bool,
-        ignore_time_off: bool,
+        run: &NodeRun<'_>,
         target: &Target,
         signals: &mut Signals,
         output: Output,
     ) -> Result<(), Failure> {
         let Some(restore) = self.command() else { return Ok(()) };
-        let restore = restore.ignoring_time_off(ignore_time_off);
+        let restore = restore.ignoring_time_off(run.up.ignore_time_off);
         if !node.is_restoring() {
             note(
                 "not restored: this node has completed a restore before, and continues with its own data. To restore \
@@ -142,6 +143,7 @@ impl FromBackup {
         let client = node.client().erased().with_deadline(target.timeout);
         let verified = async {
             node.in_swarm().await;
+            run.aim(node, target);
             restore.verify().await
         };
         let verified = tokio::select! {

@@ -88,7 +88,7 @@ pub(super) async fn run_node(
     };
     // Clients wait at the ports during a restore, so those must not move afterwards.
     let mut ports = run.settle_ports(ports, &started).await?;
-    up.backup.restore(&started.node, restores_anew, up.ignore_time_off, target, &mut signals, output).await?;
+    up.backup.restore(&started.node, restores_anew, &run, target, &mut signals, output).await?;
     loop {
         let id = started.node.id();
         let share = started.share.clone();
