@@ -176,7 +176,13 @@ impl Known {
     fn candidates(&self, named: Option<&str>) -> Vec<&Swarm> {
         let name = named.or(self.saved.as_ref().map(|saved| saved.name.as_str()));
         let fitting = name.map_or_else(|| self.swarms.iter().collect(), |text| self.called(text));
-        if let Some(current) = self.current().filter(|current| fitting.contains(current)) {
+        // A test that deletes its directory after each run names a swarm of which only the latest exists.
+        let is_replaced = |current: &Swarm| {
+            named.is_some() && current.is_gone() && fitting.iter().any(|it| it.has_member())
+        };
+        if let Some(current) =
+            self.current().filter(|current| fitting.contains(current) && !is_replaced(current))
+        {
             let is_rival =
                 |it: &&Swarm| it.name == named.unwrap_or(DEFAULT_SWARM) && it.has_member() && *it != current;
             return [current]

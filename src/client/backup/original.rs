@@ -7,39 +7,35 @@
 //! **Rule.** Such a restore is refused, unless the user says that the copy *takes over*. That is refused while the original
 //! responds with a quorum.
 
-use std::time::Duration;
-
-use futures::stream::{self, StreamExt as _};
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
 
 use super::RestoreError;
 use super::file::Header;
-use crate::connection::Connection;
-use crate::connection::follow::{SEARCH_LIMIT, members};
 use crate::handle::{Client, Error};
 use crate::routing::call::unexpected;
 use roundtable_core::access::{SavedTickets, Secret, TicketId};
 use roundtable_core::codec::at_most;
 use roundtable_core::id::SwarmId;
 use roundtable_core::wire::{AddLineage, GetLineage, Lineage, SwarmView};
-use roundtable_net::{Ticket, nearby};
+use roundtable_net::Ticket;
 
 /// The most addresses of members in a backup.
-const MAX_ADDRESSES: usize = 16;
-/// How long a member of the original has to take a connection, and then to serve a read.
-const RESPONSE_LIMIT: Duration = Duration::from_secs(2);
+pub(crate) const MAX_ADDRESSES: usize = 16;
+
+/// Finds out whether an original serves those with the secret of a ticket. The flag allows a search by multicast.
+pub type OriginalProbe = for<'a> fn(&'a Original, &'a Ticket, bool) -> BoxFuture<'a, bool>;
 
 /// How a restore treats a swarm with the original's name and secret.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub enum RestoreMode {
     /// It refuses that swarm.
     Stranger {
         /// Whether the caller was given the swarm's secret. An older backup can't tell if that is the original's.
         is_secret_given: bool,
     },
-    /// It accepts that swarm, unless the original serves.
-    TakeOver,
+    /// It accepts that swarm, unless the original serves: see [`RestoreMode::take_over`].
+    TakeOver(OriginalProbe),
     /// The caller has checked this with [`Original::check`].
     Checked,
 }
@@ -111,6 +107,11 @@ impl Original {
         }
     }
 
+    /// Where its members were when it made the backup.
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        self.origin.addresses.clone()
+    }
+
     /// Checks whether the backup may be restored into the swarm of this member's ticket. If that swarm is `on_network`,
     /// this also looks for the original by multicast.
     ///
@@ -126,8 +127,8 @@ impl Original {
             RestoreMode::Stranger { is_secret_given } if self.resembles(target, is_secret_given) => {
                 Err(RestoreError::SameNameAndSecret)
             }
-            RestoreMode::TakeOver
-                if self.resembles(target, true) && self.serves(target, on_network).await =>
+            RestoreMode::TakeOver(serves)
+                if self.resembles(target, true) && serves(self, target, on_network).await =>
             {
                 Err(RestoreError::OriginalServes)
             }
@@ -146,7 +147,7 @@ impl Original {
             RestoreMode::Stranger { is_secret_given } => {
                 is_secret_given || self.secret != OriginalSecret::Unknown
             }
-            RestoreMode::TakeOver => true,
+            RestoreMode::TakeOver(_) => true,
             RestoreMode::Checked => false,
         };
         // A swarm is no copy of itself.
@@ -168,19 +169,6 @@ impl Original {
             }
     }
 
-    /// Whether a member of the original responds with a quorum, at an address in the backup or to multicast.
-    async fn serves(&self, target: &Ticket, on_network: bool) -> bool {
-        let found = stream::iter(on_network.then(nearby).and_then(Result::ok)).flatten();
-        let addresses = stream::iter(self.origin.addresses.clone()).chain(found);
-        let members =
-            members(addresses, self.name.clone(), self.swarm).take_until(tokio::time::sleep(SEARCH_LIMIT));
-        let checks = members.map(|address| {
-            let ticket = Ticket { swarm: None, addresses: vec![address], ..target.clone() };
-            async move { timeout(2 * RESPONSE_LIMIT, has_quorum(ticket)).await == Ok(Some(true)) }
-        });
-        checks.buffer_unordered(MAX_ADDRESSES).boxed().any(std::future::ready).await
-    }
-
     /// Tells the swarm of a client that it continues the original, so that it admits the original's tickets.
     pub(crate) async fn pass_lineage_to(&self, client: &Client) -> Result<(), Error> {
         let request = AddLineage {
@@ -193,16 +181,6 @@ impl Original {
             added => added,
         }
     }
-}
-
-/// Whether the node of a ticket is in a swarm that serves. `None`: it doesn't let this process in, or doesn't respond.
-async fn has_quorum(ticket: Ticket) -> Option<bool> {
-    let connection =
-        Connection::builder().join([ticket.to_string()]).timeout(RESPONSE_LIMIT).connect().await.ok()?;
-    let client = connection.client().with_deadline(RESPONSE_LIMIT);
-    // A view may be older than a crash, and a read concerns only one partition.
-    let is_whole = !client.view().await.ok()?.is_cut_off(|_| false);
-    Some(is_whole && client.get("any key").await.is_ok())
 }
 
 #[cfg(test)]

@@ -107,19 +107,6 @@ impl<R: Rpc> Client<R> {
             .await
     }
 
-    /// [`Client::restore`] into a swarm that replaces the swarm of the backup, and may have its name and secret. The clients
-    /// of that swarm then follow this one.
-    ///
-    /// # Errors
-    /// As [`Client::restore`], and if the swarm of the backup responds with a quorum.
-    pub async fn take_over<F: AsyncRead + AsyncSeek + Unpin + Send>(
-        &self,
-        file: &mut F,
-        progress: impl FnMut(RestoreProgress) + Send,
-    ) -> Result<RestoreSummary, RestoreError> {
-        self.restore_as(file, RestoreMode::TakeOver, TimeOff::Counted, progress).await
-    }
-
     #[doc(hidden)]
     pub async fn restore_as<F: AsyncRead + AsyncSeek + Unpin + Send>(
         &self,

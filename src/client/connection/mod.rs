@@ -3,6 +3,7 @@
 pub(super) mod follow;
 mod last_resort;
 pub(super) mod start;
+mod take_over;
 #[cfg(test)]
 mod tests;
 

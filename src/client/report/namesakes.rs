@@ -8,7 +8,7 @@ use roundtable_net::rendezvous::{Namesakes, Registration};
 pub fn stranger(wanted: SwarmId, found: SwarmId) -> String {
     format!(
         "the ticket is for the swarm {wanted}, but the swarm {found} has responded, with the same name and secret. If you \
-         mean that swarm, get its ticket with `roundtable ticket` or `roundtable invite` on one of its machines"
+         mean that swarm, get its ticket with the command `ticket` or `invite` on one of its machines"
     )
 }
 

@@ -70,7 +70,7 @@ impl Command for Restore {
 
 /// How a restore treats a swarm with the name and the secret of the backup's original.
 pub(crate) fn restore_mode(takes_over: bool, is_secret_given: bool) -> RestoreMode {
-    if takes_over { RestoreMode::TakeOver } else { RestoreMode::Stranger { is_secret_given } }
+    if takes_over { RestoreMode::take_over() } else { RestoreMode::Stranger { is_secret_given } }
 }
 
 /// Says how many keys of a backup were left out because they have expired. `None`: the backup has no date.

@@ -351,8 +351,8 @@ impl Converter {
                 form.encoding = if fits { encoding } else { Encoding::Plain };
             }
             // Otherwise the rows get their bytes back.
-            if !matches!(form.encoding, Encoding::CodePage(_)) {
-                self.charset.refuse_guess()?;
+            if !matches!(form.encoding, Encoding::CodePage(_)) && self.charset.refuse_guess().is_err() {
+                return Err("its encoding is not that of an input before it, so save all as UTF-8".to_owned());
             }
         } else {
             self.parts = self.parts(&names, is_table, width).inspect_err(|_| self.note_unreadable())?;

@@ -510,7 +510,7 @@ fn no_result_has_text_that_was_decoded_by_a_guess() {
     assert_eq!(cells_of("n"), Ok(()));
     let utf8 = "city,n\nKöln,2\n".as_bytes();
     for inputs in [[table, utf8], [utf8, table]] {
-        assert!(run_on_bytes(HEADED, SORT, "n", &inputs).unwrap_err().contains("--encoding"));
+        assert!(run_on_bytes(HEADED, SORT, "n", &inputs).unwrap_err().ends_with("save all as UTF-8"));
     }
 }
 

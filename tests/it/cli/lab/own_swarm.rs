@@ -112,7 +112,7 @@ fn a_ticket_leads_only_into_its_swarm_and_the_copies_that_take_over() {
     lose_the_node(&mut lab);
     lab.up_in_shop(0, &[&network[..], &["--expect=1"]].concat());
     let said = lab.try_script(1, r#""$0" put banner stray --server @ticket --timeout 3s"#);
-    assert!(said.code == Some(6) && said.err.contains("roundtable ticket"), "{said:?}");
+    assert!(said.code == Some(6) && said.err.contains("get its ticket"), "{said:?}");
     join(&lab).says("not joined", LIMIT);
     let by_secret = format!(r#""$0" get banner --server {} --secret-file ticket"#, address(0));
     assert_eq!(lab.try_script(1, &by_secret).code, Some(3));

@@ -133,7 +133,7 @@ impl FromBackup {
         if !node.is_restoring() {
             note(
                 "not restored: this node has completed a restore before, and continues with its own data. To restore \
-                 the file, stop the node, and give an empty --data-dir, or --new instead of --data-dir. Leave --new \
+                 the file, stop the node, and move its --data-dir away, or give --new instead of it. Leave --new \
                  out of later starts, because it sets the usual directory aside each time.",
             );
             return Ok(());
