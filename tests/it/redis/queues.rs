@@ -86,7 +86,7 @@ async fn collections_survive_a_crash_a_backup_and_an_export() {
     converse(&node, &lines.iter().map(|line| (&line[..], "")).collect::<Vec<_>>()).await;
     assert_eq!(old.out("get list"), r#"["b","a"]"#);
     assert_eq!(old.out("get zset"), r#"[["a",1.5]]"#);
-    assert!(old.out("get long").ends_with(r#"x"],"length":3}"#));
+    assert!(old.out("get long") == format!(r#"["1{long}","2{long}","3{long}"]"#));
     let exported = old.out("export");
     assert_eq!(exported.matches(r#""continues":true"#).count(), 5);
 
