@@ -69,6 +69,7 @@ pub(super) fn choose(known: &mut Known, asked: Asked) -> Result<Choice, Failure>
         secret = secret.or(parent.secret.clone().filter(|_| !is_here));
         if is_here || parent.addresses.is_empty() {
             known.assume(Saved { name: parent.name.clone(), swarm: parent.swarm, is_fixed: true });
+            known.is_inherited = true;
         } else if parent.swarm.is_some() || parent.secret.is_some() {
             servers = (
                 parent.addresses.iter().cloned().chain([parent.to_string()]).map(Hidden).collect(),
@@ -178,7 +179,10 @@ impl Known {
         let fitting = name.map_or_else(|| self.swarms.iter().collect(), |text| self.called(text));
         // A test that deletes its directory after each run names a swarm of which only the latest exists.
         let is_replaced = |current: &Swarm| {
-            named.is_some() && current.is_gone() && fitting.iter().any(|it| it.has_member())
+            named.is_some()
+                && !self.is_inherited
+                && current.is_gone()
+                && fitting.iter().any(|it| it.has_member())
         };
         if let Some(current) =
             self.current().filter(|current| fitting.contains(current) && !is_replaced(current))

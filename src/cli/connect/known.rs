@@ -47,6 +47,8 @@ pub(crate) struct Swarm {
 pub(crate) struct Known {
     pub(crate) swarms: Vec<Swarm>,
     pub(crate) saved: Option<Saved>,
+    /// Whether that is the swarm of the command that started this one.
+    pub(super) is_inherited: bool,
     /// The login that was made or chosen last.
     pub(super) last_login: Option<Ticket>,
     /// Why a login or a service may be missing from the list.

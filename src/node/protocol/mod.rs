@@ -44,7 +44,7 @@ use swarm::{JoinedSwarm, LastCopies, LeaveProgress};
 /// Interval between hellos. A hello may be lost in a full queue, and a peer without it ignores this node's messages.
 /// They also carry the highest number that any partition has issued.
 /// The node looks for old seals and for an abandoned swarm as often.
-const HELLO_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const HELLO_INTERVAL: Duration = Duration::from_secs(5);
 /// In a large swarm, a member passes on the highest issued version at once if it has risen by more than this.
 const LEAP: u64 = 1 << 20;
 /// Least time to look for a new swarm after the first one is gone: other nodes know one or are looking as well.

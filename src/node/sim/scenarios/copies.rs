@@ -20,6 +20,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::generations::{back_up, restore};
+use crate::protocol::HELLO_INTERVAL;
 use crate::sim::checks::invariants::Violation;
 use crate::sim::run::{CONVERGED, Failure, Simulation};
 use crate::sim::world::library::{Seen, TICK};
@@ -45,6 +46,8 @@ const LONGEST_DIAL_MS: u64 = 2_000;
 const IN_REACH: Duration = Duration::from_secs(3);
 /// A client without a node loses all links this often, as after a pause.
 const LINKS_LAST: Duration = Duration::from_secs(15);
+/// A copy that is no larger than its original refuses writes until it hasn't heard of that for three hellos.
+const ORIGINAL_FORGOTTEN: Duration = HELLO_INTERVAL.saturating_mul(4);
 
 const MEMBERS_STAY: &str = "members stay with their swarm";
 const CLIENTS_STAY: &str = "clients stay with their swarm";
@@ -374,6 +377,7 @@ impl Simulation {
         self.run_task(put(client.clone()))?;
         original.members.iter().for_each(|node| self.world.crash(*node, true));
         self.world.heal();
+        self.run_for(ORIGINAL_FORGOTTEN)?;
         self.run_task(put(client)).map(drop)
     }
 }

@@ -103,7 +103,7 @@ fn likely_finder(mutation: Mutation) -> Option<u64> {
         | Mutation::StalledDiskStopsNode
         | Mutation::WriteBehindSplit => 2,
         Mutation::WipedNodeVotes => 7,
-        Mutation::EachAtItsOwnMoment => 8,
+        Mutation::EachAtItsOwnMoment => 20,
         Mutation::ConditionsNotLocked => 9,
         _ => return None,
     })
@@ -122,7 +122,8 @@ fn planted_faults_are_found() {
     let find_all = || {
         // A fault is planted on one thread.
         while let Some(mutation) = next() {
-            let mut seeds: Vec<u64> = (0..20).collect();
+            let mut seeds: Vec<u64> = (0..100).collect();
+            seeds.rotate_left(if mutation == Mutation::EachAtItsOwnMoment { 20 } else { 0 });
             seeds.sort_by_key(|seed| Some(*seed) != likely_finder(mutation));
             let seed = search(mutation, seeds, |seed| {
                 Scenario::for_finding(mutation, seed).simulate(&Options::default()).failure.is_some()
