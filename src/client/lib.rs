@@ -154,8 +154,8 @@ pub mod internal {
         Batches, BulkJob, BulkWrite, MAX_ROUND_BYTES, MAX_ROUND_WRITES, WriteOutcome, keep_failure, shortened,
     };
     pub use crate::kv::change_feed::ChangeFeeds;
-    pub use crate::kv::listing::{ListBudget, ListOptions};
-    pub use crate::kv::moment::{MAX_ATOMIC_SCAN_BYTES, Marks, ScanFailure, collect_listing};
+    pub use crate::kv::listing::{ListBudget, ListOptions, other_databases};
+    pub use crate::kv::moment::{Item, Listing, MAX_ATOMIC_SCAN_BYTES, ScanFailure, Storage, Wanted};
     pub use crate::kv::watch::Watcher;
     pub use crate::locks::{ClaimTerms, LOCK_DELAY, claim_of};
     pub use crate::routing::call::unexpected;

@@ -244,10 +244,16 @@ pub enum Mutation {
     CandidateDoesNotWait,
     /// A leader hands its partition to the owner, although that needs seconds to sync its vote.
     SlowVoterGetsLeadership,
-    /// An atomic scan lists the keys before all partitions record their changes.
+    /// With older nodes, an atomic scan lists the keys before all partitions record their changes.
     ListingBeforeLastMark,
-    /// An atomic scan takes a wait that has ended without an answer for a clean check.
+    /// With older nodes, an atomic scan takes a wait that has ended without an answer for a clean check.
     UnchangedIsClean,
+    /// A leader tells a listing that its keys are quiet, although a transaction has prepared a change of one.
+    ListingIgnoresPrepared,
+    /// A listing doesn't list a partition again whose leader has lost its record of changes.
+    ListingIgnoresLostRecord,
+    /// A listing takes a round with a lease for its last one, whatever has changed in it.
+    ListingTrustsLease,
     /// A verdict counts a copy of a block on a member that has restarted or lost blocks since the count.
     OldCountTrusted,
     /// A verdict doesn't count the blocks of a dataset that their node has not yet seen sealed.

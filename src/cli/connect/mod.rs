@@ -354,13 +354,12 @@ impl From<LockError> for Failure {
 
 impl From<ScanFailure> for Failure {
     fn from(failure: ScanFailure) -> Self {
-        let (code, advice) = match failure.error {
-            ScanError::Store(error) => return error.into(),
-            ScanError::KeptChanging => (Code::Conflict, "Use a longer prefix, or a longer --timeout."),
-            ScanError::TooLarge => (Code::Failed, "Use a longer prefix, or `roundtable export --atomic`."),
-            _ => (Code::Failed, "Try again, or use a longer --timeout."),
+        let code = match failure.error {
+            ScanError::Store(error) if !failure.needs_upgrade => return error.into(),
+            ScanError::KeptChanging => Code::Conflict,
+            _ => Code::Failed,
         };
-        Self::new(code, format!("{failure}: nothing was printed. {advice}"))
+        Self::new(code, failure.to_string())
     }
 }
 

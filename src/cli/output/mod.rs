@@ -5,6 +5,7 @@ pub(super) mod entry;
 pub(super) mod event;
 pub(super) mod exit;
 pub(crate) mod journal;
+pub(super) mod listing;
 pub(super) mod log;
 pub(super) mod outlet;
 pub(super) mod progress;

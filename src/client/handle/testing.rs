@@ -24,8 +24,8 @@ use roundtable_core::level::Level;
 use roundtable_core::replication::{BlockedClients, ClientWrite, LeaseTable};
 use roundtable_core::ring::{Division, Growth, RingPosition};
 use roundtable_core::state_machine::{
-    Abort, Command, Cut, Decision, Imported, Key, MAX_LISTED, Origin, PartitionTime, Position, StateMachine,
-    Transacted, Verdict, Want, Watch,
+    Abort, Activity, ChangesPage, ChangesQuery, Command, Cut, Decision, Imported, Key, MAX_LISTED, Origin,
+    PartitionTime, Position, StateMachine, Transacted, Verdict, Want, Watch,
 };
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{
@@ -127,8 +127,6 @@ pub(crate) struct World {
     leases: BTreeMap<PartitionId, LeaseTable>,
     /// The index of the last change of each partition's contents.
     changed: BTreeMap<PartitionId, u64>,
-    /// Whether a watch of a prefix learns that its partition has not changed. Any other watch must list the keys again.
-    is_recording: bool,
     /// The responses to requests that have waited in a table of leases.
     served: BTreeMap<u64, Response>,
     held: BTreeMap<u64, Request>,
@@ -173,7 +171,6 @@ impl Net {
             asked: Vec::new(),
             leases: BTreeMap::new(),
             changed: BTreeMap::new(),
-            is_recording: false,
             served: BTreeMap::new(),
             held: BTreeMap::new(),
             blocked: BlockedClients::default(),
@@ -212,12 +209,6 @@ impl Net {
     /// Refuses the next `pieces` requests for a piece of an export: the export is gone.
     pub(crate) fn lose_exports(&self, pieces: usize) {
         self.world().gone = pieces;
-    }
-
-    /// Lets the checks of atomic scans pass in partitions that don't change.
-    pub fn recording(self) -> Self {
-        self.world().is_recording = true;
-        self
     }
 
     /// Splits all partitions. The views don't show that yet.
@@ -526,6 +517,7 @@ impl World {
                 });
                 Response::Answer { answer: Answer::Log(page), stale: false }
             }
+            Request::Read { partition, query: Query::Changed(query), .. } => self.changes(*partition, query),
             Request::Read { partition, consistency, query, .. } => {
                 self.advance(*partition);
                 let state = &self.partitions[partition.0 as usize];
@@ -587,6 +579,17 @@ impl World {
     fn mark(&self, partition: PartitionId) -> roundtable_core::state_machine::PartitionMark {
         let changed = self.changed.get(&partition).copied().unwrap_or(0);
         self.partitions[partition.0 as usize].mark(1, self.index, changed)
+    }
+
+    /// No keys are recorded, so a listing reads a partition again after any change.
+    fn changes(&self, partition: PartitionId, query: &ChangesQuery) -> Response {
+        let index = self.changed.get(&partition).copied().unwrap_or(0);
+        let mut page = ChangesPage::unknown(Position { term: 1, index });
+        if query.after.as_ref() == Some(&page.bookmark) {
+            let is_busy = self.partitions[partition.0 as usize].has_prepared(&query.selection);
+            page.activity = if is_busy { Activity::Busy } else { Activity::Quiet };
+        }
+        Response::Answer { answer: Answer::Changed(page.into()), stale: false }
     }
 
     /// The request waits with this number.
@@ -869,13 +872,12 @@ impl Net {
             self.world().blocked.cancel(tag);
             return Ok(Response::Unchanged);
         }
-        if let Watch::Prefix { after, .. } = &watch {
+        if let Watch::Prefix { .. } = &watch {
             // No keys are recorded, so the watcher lists them again and again.
             sleep(100 * MS).await;
             let index = self.world().changed.get(&partition).copied().unwrap_or(0);
             let position = Position { term: 1, index };
-            let changes = (self.world().is_recording && *after == Some(position)).then(Vec::new);
-            let answer = Answer::Changes { position, changes };
+            let answer = Answer::Changes { position, changes: None };
             return Ok(self.world().too_late(&request).unwrap_or(Response::Answer { answer, stale: false }));
         }
         for _ in 0..timeout_ms {

@@ -19,6 +19,7 @@
 
 mod cache;
 mod calendar;
+mod changes;
 pub mod collection;
 mod command;
 mod datasets;
@@ -59,6 +60,7 @@ mod work;
 pub(crate) use cache::KeyFilter;
 pub use cache::{CacheGrant, CacheRenewal, CacheRenewed};
 pub use cache::{CacheRecall, KeyFingerprint, MAX_CACHE_LIST};
+pub use changes::{Activity, Bookmark, ChangesPage, ChangesQuery, MAX_RECORDED_KEYS, PrefixLease, Selection};
 pub use collection::{Edited, Edits};
 pub use command::{
     Command, LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES, Operation, Origin, PartitionTime, Reply,
@@ -657,6 +659,8 @@ impl StateMachine {
             Query::LockDelay => Answer::LockDelay { left_ms: self.lock_delay_ms(now) },
             // Only the leader answers it, from its log.
             Query::Log { .. } => Answer::Log(None),
+            // Only the leader has a record of changes.
+            Query::Changed(_) => Answer::Changed(ChangesPage::unknown(Position { term: 0, index: 0 }).into()),
             Query::Contents => Answer::Contents {
                 empty: self.accepts_backup(),
                 import: self.import,

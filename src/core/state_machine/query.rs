@@ -4,6 +4,7 @@ use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::cache::{CacheGrant, CacheRenewed};
+use super::changes::{ChangesPage, ChangesQuery};
 use super::collection::MAX_NAMED;
 use super::command::{LimitError, MAX_KEY_BYTES, at_most, check_key};
 use super::datasets::{MAX_LISTED_DATASETS, SealedDataset};
@@ -204,6 +205,8 @@ pub enum Query {
     },
     /// For how long no lock is granted. Answered by [`Answer::LockDelay`].
     LockDelay,
+    /// The keys that have changed, for a listing of one moment. Answered by [`Answer::Changed`].
+    Changed(Box<ChangesQuery>),
 }
 
 /// The most that a page may have. [`MAX_SCAN_ENTRIES`] and [`MAX_SCAN_BYTES`] apply too.
@@ -252,9 +255,15 @@ impl Query {
             | Self::Datasets { .. }
             | Self::Log { .. }
             | Self::LockDelay
+            | Self::Changed(_)
             | Self::Claim(_)
             | Self::HomeClock => None,
         }
+    }
+
+    /// The level that a link needs for the query.
+    pub fn level(&self) -> Level {
+        if matches!(self, Self::Changed(_)) { Level::SEVEN } else { Level::FLOOR }
     }
 
     /// Checks that the query is within the limits; call it before sending and before answering.
@@ -271,6 +280,7 @@ impl Query {
             Self::Locks { after, .. } | Self::Datasets { after, .. } => {
                 at_most("name to continue from", after.len(), MAX_KEY_BYTES)
             }
+            Self::Changed(query) => query.selection.check(),
             Self::KeysWith { prefix, .. } => at_most("prefix", prefix.len(), MAX_KEY_BYTES),
             Self::Scan { prefix, after, .. }
             | Self::List { prefix, after, .. }
@@ -431,6 +441,8 @@ pub enum Answer {
         /// Milliseconds; 0: there is no lock delay.
         left_ms: u64,
     },
+    /// To [`Query::Changed`].
+    Changed(Box<ChangesPage>),
 }
 
 /// How many keys a database has in a partition.

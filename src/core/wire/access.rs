@@ -161,6 +161,7 @@ fn need_of_query(query: &Query) -> Need<'_> {
         | Query::KeysWith { prefix: key, .. }
         | Query::Names { prefix: key, .. }
         | Query::Lock { name: key } => Need::Read(key),
+        Query::Changed(query) => Need::Read(&query.selection.prefix),
         Query::Stamps { .. }
         | Query::GetMany { .. }
         | Query::Keys { .. }

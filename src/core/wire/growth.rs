@@ -14,8 +14,9 @@ use crate::replication::{
 };
 use crate::ring::MAX_PARTITIONS;
 use crate::state_machine::{
-    Answer, Claim, ClaimView, Command, Entry, Imported, KeyBytes, Kind, LockMode, LockView, MAX_HOLDERS,
-    MAX_IMPORTED, MAX_LISTED, MAX_RENEWED, MAX_SCAN_ENTRIES, Operation, Origin, PartitionTime, Reply,
+    Answer, ChangesPage, Claim, ClaimView, Command, Entry, Imported, Key, KeyBytes, Kind, LockMode, LockView,
+    MAX_HOLDERS, MAX_IMPORTED, MAX_LISTED, MAX_RECORDED_KEYS, MAX_RENEWED, MAX_SCAN_ENTRIES, Operation,
+    Origin, PartitionTime, Position, Reply,
 };
 
 /// The most memory for the elements of one message, in bytes, without their text and data.
@@ -78,11 +79,7 @@ fn renewals_of_many_partitions_stay_small() {
     check(MAX_RENEWED, 0_u64, |numbers| Request::Renew { swarm: SWARM, renewals: vec![renewal(numbers)] });
     check(MAX_RENEWALS, renewal(Vec::new()), |renewals| Request::Renew { swarm: SWARM, renewals });
     check(MAX_RENEWALS, Renewed::Unknown, Response::Renewals);
-    check(MAX_GLANCED, crate::state_machine::Key::default(), |keys| Request::Glance {
-        swarm: SWARM,
-        keys,
-        with_values: true,
-    });
+    check(MAX_GLANCED, Key::default(), |keys| Request::Glance { swarm: SWARM, keys, with_values: true });
     check(MAX_GLANCED, None, Response::Glances);
     check(MAX_RENEWED, (0_u64, None), |alive| Response::Reply(Reply::Renewed { alive }));
 }
@@ -101,6 +98,11 @@ fn answers_stay_small() {
         (KeyBytes::new(), Entry { value: Vec::new(), kind: Kind::String, version: Version(0), ttl_ms: None });
     check(MAX_SCAN_ENTRIES as usize, entry.clone(), |entries| answer(Answer::Page { entries, more: false }));
     check(MAX_SCAN_ENTRIES as usize, entry, |entries| answer(Answer::Listed { entries, next: None }));
+    check(MAX_RECORDED_KEYS, (Key::default(), None), |changes| {
+        answer(Answer::Changed(
+            ChangesPage { changes, ..ChangesPage::unknown(Position { term: 0, index: 0 }) }.into(),
+        ))
+    });
     check(MAX_LISTED as usize, (KeyBytes::new(), lock(1)), |locks| {
         answer(Answer::Locks { locks, more: false })
     });

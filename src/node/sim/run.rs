@@ -353,7 +353,8 @@ impl Simulation {
         // The faults that these applications find have their own tests, so a search for another fault skips them.
         if !is_searching() {
             self.start_application("cached reads", caches::read_and_write);
-            let listings = Listings { jitter_ms: 20, stages: self.scenario.has(Feature::Stages) };
+            let listings =
+                Listings { jitter_ms: 20, stages: self.scenario.has(Feature::Stages), is_busy: false };
             self.start_application("atomic scans", |rpc, rng, closing| listings.run(rpc, rng, closing));
             if self.scenario.has(Feature::Stages) {
                 self.start_application("transfers by the engine", engine::transfer_in_storm);

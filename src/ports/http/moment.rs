@@ -5,14 +5,13 @@
 
 use std::sync::Arc;
 
-use futures::TryStreamExt as _;
 use hyper::StatusCode;
 use hyper::body::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::HttpState;
 use super::response::{Answer, JSON, Problem, whole};
-use roundtable_client::internal::{ListOptions, ScanFailure};
+use roundtable_client::internal::{Item, ScanFailure, Storage, Wanted};
 use roundtable_client::report::json::entry_json;
 use roundtable_client::{Client, ScanError};
 
@@ -30,25 +29,59 @@ pub(super) async fn list(
     prefix: &[u8],
     limit: usize,
 ) -> Result<Answer, Problem> {
-    let list = |reader: Client| async move {
-        let options =
-            ListOptions { limit: Some(limit + 1), budget: site.lists.clone(), ..ListOptions::default() };
-        let mut entries = reader.list_keys(prefix, options);
-        let mut text = Text::default();
-        text.add(r#"{"entries":["#, &site.moments)?;
-        let mut count = 0;
-        while let Some((key, entry)) = entries.try_next().await? {
-            if count == limit {
-                return Err(too_large(&format!("more than {limit} keys")));
-            }
-            let comma = if count == 0 { "" } else { "," };
-            text.add(&format!("{comma}{}", entry_json(&key, &entry)), &site.moments)?;
-            count += 1;
+    let wanted = Wanted { limit: Some(limit + 1), budget: site.lists.clone(), ..Wanted::prefix(prefix) };
+    let storage = || Entries { budget: &site.moments, bytes: 0 };
+    let listing = client.of_all_kinds().list_at_one_moment(&wanted, storage).await?;
+    let mut text = Text::default();
+    text.add(r#"{"entries":["#, &site.moments)?;
+    for (count, found) in listing.enumerate() {
+        let (key, entry) = found?;
+        if count == limit {
+            return Err(too_large(&format!("more than {limit} keys")));
         }
-        text.add("],\"next\":null}\n", &site.moments)?;
-        Ok(text)
-    };
-    Ok(whole(StatusCode::OK, JSON, Bytes::from_owner(client.at_one_moment(prefix, list).await?)))
+        let comma = if count == 0 { "" } else { "," };
+        text.add(&format!("{comma}{}", entry_json(&key.name, &entry.into())), &site.moments)?;
+    }
+    text.add("],\"next\":null}\n", &site.moments)?;
+    Ok(whole(StatusCode::OK, JSON, Bytes::from_owner(text)))
+}
+
+/// The share of the budget for something that grows from `before` to `after` bytes. It may reach `most`.
+fn room_for(
+    before: usize,
+    after: usize,
+    most: usize,
+    budget: &Arc<Semaphore>,
+) -> Result<OwnedSemaphorePermit, Problem> {
+    if after > most {
+        return Err(too_large(&format!("more than {} MiB of JSON", MAX_ANSWER_BYTES >> 20)));
+    }
+    let counted = after.saturating_sub(before.max(OWN_BYTES));
+    let room = Arc::clone(budget).try_acquire_many_owned(u32::try_from(counted).unwrap_or(u32::MAX));
+    let busy = "too many large atomic listings are under way: try again";
+    room.map_err(|_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, busy))
+}
+
+/// The entries of a listing that is not complete yet.
+struct Entries<'a> {
+    budget: &'a Arc<Semaphore>,
+    bytes: usize,
+}
+
+impl Storage for Entries<'_> {
+    type Block = (Vec<Item>, OwnedSemaphorePermit);
+    type Error = Problem;
+
+    fn keep(&mut self, items: Vec<Item>, bytes: usize) -> Result<Self::Block, Problem> {
+        // The second half is for keys that are fetched again.
+        let room = room_for(self.bytes, self.bytes + bytes, 2 * MAX_ANSWER_BYTES, self.budget)?;
+        self.bytes += bytes;
+        Ok((items, room))
+    }
+
+    fn take(&mut self, (items, _): Self::Block) -> Result<Vec<Item>, Problem> {
+        Ok(items)
+    }
 }
 
 /// An answer, with its share of the budget.
@@ -60,14 +93,7 @@ struct Text {
 
 impl Text {
     fn add(&mut self, more: &str, budget: &Arc<Semaphore>) -> Result<(), Problem> {
-        let length = self.bytes.len() + more.len();
-        if length > MAX_ANSWER_BYTES {
-            return Err(too_large(&format!("more than {} MiB of JSON", MAX_ANSWER_BYTES >> 20)));
-        }
-        let counted = length.saturating_sub(self.bytes.len().max(OWN_BYTES));
-        let room = Arc::clone(budget).try_acquire_many_owned(u32::try_from(counted).unwrap_or(u32::MAX));
-        let busy = "too many large atomic listings are under way: try again";
-        self.room.push(room.map_err(|_| Problem::new(StatusCode::SERVICE_UNAVAILABLE, busy))?);
+        self.room.push(room_for(self.bytes.len(), self.bytes.len() + more.len(), MAX_ANSWER_BYTES, budget)?);
         self.bytes.extend_from_slice(more.as_bytes());
         Ok(())
     }
@@ -82,16 +108,16 @@ impl AsRef<[u8]> for Text {
 fn too_large(what: &str) -> Problem {
     Problem::bad_request(format!(
         "an atomic listing must fit into one answer, and this prefix has {what}: use a longer prefix, or `roundtable \
-         export --atomic`"
+         export`"
     ))
 }
 
 impl From<ScanFailure> for Problem {
-    fn from(ScanFailure { error, .. }: ScanFailure) -> Self {
-        match error {
+    fn from(failure: ScanFailure) -> Self {
+        match failure.error {
             ScanError::Store(error) => error.into(),
-            ScanError::KeptChanging => Self::new(StatusCode::CONFLICT, error.to_string()),
-            error => Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
+            ScanError::KeptChanging => Self::new(StatusCode::CONFLICT, failure.to_string()),
+            _ => Self::new(StatusCode::SERVICE_UNAVAILABLE, failure.to_string()),
         }
     }
 }

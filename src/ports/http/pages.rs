@@ -45,7 +45,8 @@ pub(super) async fn list(
         return moment::list(site, client, &prefix, left).await;
     }
     // One more shows whether a page follows.
-    let options = ListOptions { after, limit: Some(left + 1), names_only: false, budget: site.lists.clone() };
+    let options =
+        ListOptions { after, limit: Some(left + 1), budget: site.lists.clone(), ..ListOptions::default() };
     let mut page = KeyPage { entries: Some(client.list_keys(&prefix, options)), left, bytes: 0, last: None };
     let mut first = br#"{"entries":["#.to_vec();
     page.add_piece(&mut first).await?;

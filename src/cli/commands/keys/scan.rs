@@ -13,9 +13,9 @@ use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
 use crate::output::entry::{entry_json, entry_line, note_if_pattern};
 use crate::output::exit::Failure;
+use crate::output::listing::{ListingSpool, naming_live};
 use crate::output::render::{Output, printable};
-use roundtable_client::Error;
-use roundtable_client::internal::{ListOptions, ScanFailure, collect_listing};
+use roundtable_client::internal::{ListOptions, Wanted};
 use roundtable_client::report::json::NamedBytes;
 use roundtable_core::state_machine::collection::AnyEntry;
 
@@ -23,10 +23,11 @@ use roundtable_core::state_machine::collection::AnyEntry;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Prints key, version and value, separated by tabs; bytes that cannot be printed are escaped. Keys are \
-sorted by their bytes. Without --atomic, this is not a snapshot: a key that is written meanwhile may be missing.
+sorted by their bytes, and shown as they were at one moment. So the output begins when all keys are fetched; a large \
+listing waits in a temporary file. Exit code 4: the keys kept changing until --timeout.
 
 Examples:
-  roundtable scan db/ --atomic
+  roundtable scan db/
   roundtable scan shop/ --keys-only --separator /")]
 #[command(group = ArgGroup::new("names").args(["keys_only", "count"]))]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
@@ -43,28 +44,39 @@ pub(crate) struct Scan {
     /// Print only the number of keys
     #[arg(long)]
     count: bool,
-    /// Let any replica answer, also without a quorum; the list may be old
+    /// Print keys as they arrive. A key that is written meanwhile may be missing, and so may half of a transaction
+    #[arg(long)]
+    live: bool,
+    /// Let any replica answer, also without a quorum; the list may be old. Implies --live
     #[arg(long)]
     stale: bool,
-    /// List the keys as they were at one moment, up to 64 MiB. Exit code 4: they kept changing until --timeout
-    #[arg(long, conflicts_with = "stale")]
+    /// List the keys of one moment, which is the default
+    #[arg(long, hide = true, conflicts_with_all = ["live", "stale"])]
     atomic: bool,
     /// With --keys-only or --count: list one level, by cutting each key after the first TEXT that follows the prefix
     #[arg(long, value_name = "TEXT", requires = "names", value_parser = NonEmptyStringValueParser::new())]
     separator: Option<String>,
 }
 
-type Listed = BoxStream<'static, Result<(Vec<u8>, AnyEntry), Error>>;
+type Listed = BoxStream<'static, Result<(Vec<u8>, AnyEntry), Failure>>;
 
 impl Command for Scan {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
         let client = if self.stale { session.client.stale() } else { session.client.clone() };
-        let count = if self.count {
-            self.print_count(&client, output).await?
-        } else {
-            self.print(&client, output).await?
-        };
+        let mut entries = self.list(&client).await?;
+        let mut count = 0_u64;
+        while let Some((key, entry)) = entries.try_next().await? {
+            count += 1;
+            if self.keys_only {
+                output.answer(|| printable(&key), || json!(NamedBytes("key", &key)))?;
+            } else if !self.count {
+                output.answer(|| entry_line(&key, &entry), || entry_json(&key, &entry))?;
+            }
+        }
+        if self.count {
+            output.answer(|| count.to_string(), || json!({"count": count}))?;
+        }
         if count == 0 {
             note_if_pattern(self.prefix());
         }
@@ -77,67 +89,36 @@ impl Scan {
         self.prefix.as_encoded_bytes()
     }
 
-    /// Returns the count.
-    async fn print_count(&self, client: &Client, output: Output) -> Result<u64, Failure> {
-        let count = |client: Client| {
-            self.list(&client).err_into::<ScanFailure>().try_fold(0, async |count, _| Ok(count + 1))
-        };
-        let count = if self.atomic {
-            client.at_one_moment(self.prefix(), count).await?
-        } else {
-            count(client.clone()).await?
-        };
-        output.answer(|| count.to_string(), || json!({"count": count}))?;
-        Ok(count)
-    }
-
-    /// Returns the number of lines.
-    async fn print(&self, client: &Client, output: Output) -> Result<u64, Failure> {
-        let mut entries = if self.atomic {
-            let list =
-                |client: Client| collect_listing(self.list(&client), |entry: &AnyEntry| entry.value.len());
-            stream::iter(client.at_one_moment(self.prefix(), list).await?).map(Ok).boxed()
-        } else {
-            self.list(client)
-        };
-        let mut lines = 0;
-        while let Some((key, entry)) = entries.try_next().await? {
-            lines += 1;
-            if self.keys_only {
-                output.answer(|| printable(&key), || json!(NamedBytes("key", &key)))?;
-            } else {
-                output.answer(|| entry_line(&key, &entry), || entry_json(&key, &entry))?;
-            }
-        }
-        Ok(lines)
-    }
-
-    fn list(&self, client: &Client) -> Listed {
-        let limit = self.limit.map_or(usize::MAX, NonZeroUsize::get);
-        let options = |limit| ListOptions {
-            limit: Some(limit),
+    async fn list(&self, client: &Client) -> Result<Listed, Failure> {
+        let wanted = Wanted {
+            limit: self.limit.map(NonZeroUsize::get),
+            separator: self.separator.clone().map(String::into_bytes),
             names_only: self.count || self.keys_only,
-            ..ListOptions::default()
+            ..Wanted::prefix(self.prefix())
         };
-        let Some(separator) = self.separator.clone() else {
-            return client.list_keys(self.prefix(), options(limit));
+        let limit = wanted.limit.unwrap_or(usize::MAX);
+        let entries = if self.live || self.stale {
+            let limit = Some(if wanted.separator.is_some() { usize::MAX } else { limit });
+            let options = ListOptions { limit, names_only: wanted.names_only, ..ListOptions::default() };
+            client.list_keys(self.prefix(), options).err_into().boxed()
+        } else {
+            let listing = client.of_all_kinds().list_at_one_moment(&wanted, ListingSpool::default).await;
+            stream::iter(listing.map_err(naming_live)?)
+                .map_ok(|(key, entry)| (key.name, entry.into()))
+                .boxed()
         };
+        if wanted.separator.is_none() {
+            return Ok(entries.take(limit).boxed());
+        }
         // The keys of a folder are neighbours.
-        let start = self.prefix().len();
         let mut last = None;
         let once = move |(mut key, entry): (Vec<u8>, _)| {
-            key.truncate(level_end(&key, start, separator.as_bytes()));
+            key.truncate(wanted.level_of(&key).len());
             let is_new = last.replace(key.clone()).is_none_or(|last| last != key);
             std::future::ready(Ok(is_new.then_some((key, entry))))
         };
-        client.list_keys(self.prefix(), options(usize::MAX)).try_filter_map(once).take(limit).boxed()
+        Ok(entries.try_filter_map(once).take(limit).boxed())
     }
-}
-
-/// The length of a key up to the end of the first separator from `start` on.
-fn level_end(key: &[u8], start: usize, separator: &[u8]) -> usize {
-    let found = key[start..].windows(separator.len()).position(|part| part == separator);
-    found.map_or(key.len(), |at| start + at + separator.len())
 }
 
 #[cfg(test)]
@@ -161,11 +142,14 @@ mod tests {
             ("--separator /", "s/ t::u::v"),
             ("t: --separator ::", "t::u::"),
         ] {
-            let listed = parsed::<Scan>(&format!("{line} --keys-only")).unwrap().list(&client);
-            let listed: Vec<_> = listed.map_ok(|(key, _)| printable(&key)).try_collect().await.unwrap();
-            assert_eq!(listed.join(" "), names, "{line}");
+            for how in ["", " --live", " --atomic"] {
+                let scan = parsed::<Scan>(&format!("{line} --keys-only{how}")).unwrap();
+                let listed = scan.list(&client).await.unwrap();
+                let listed: Vec<_> = listed.map_ok(|(key, _)| printable(&key)).try_collect().await.unwrap();
+                assert_eq!(listed.join(" "), names, "{line}{how}");
+            }
         }
-        for wrong in ["--separator /", "--keys-only --separator=", "--atomic --stale"] {
+        for wrong in ["--separator /", "--keys-only --separator=", "--atomic --stale", "--atomic --live"] {
             assert!(parsed::<Scan>(wrong).is_err(), "{wrong}");
         }
     }

@@ -11,6 +11,7 @@
 //! page that has arrived.
 
 mod budget;
+mod databases;
 mod sorted;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ use tokio::sync::Semaphore;
 pub use budget::ListBudget;
 pub(crate) use budget::Room;
 use budget::Tally;
+pub use databases::other_databases;
 pub use sorted::ListOptions;
 pub(crate) use sorted::sorted;
 

@@ -35,6 +35,8 @@ pub struct ListOptions {
     pub names_only: bool,
     /// The memory that the listing may use.
     pub budget: ListBudget,
+    /// Only the keys of these partitions.
+    pub partitions: Option<Vec<PartitionRef>>,
 }
 
 /// Streams the keys that the client can show.
@@ -111,11 +113,15 @@ struct Merge {
 
 impl Merge {
     async fn begin(client: Client, prefix: Vec<u8>, options: ListOptions) -> Result<Self, Error> {
-        let ListOptions { after, limit, names_only, budget } = options;
+        let ListOptions { after, limit, names_only, budget, partitions } = options;
         Query::Scan { prefix: prefix.clone(), after: after.clone(), limit: 1 }.check()?;
         let part = |partition| Part { partition, held: VecDeque::new(), rest: Some(Rest::default()) };
+        let partitions = match partitions {
+            Some(partitions) => partitions,
+            None => client.known_view().await?.partitions().collect(),
+        };
         Ok(Self {
-            parts: client.known_view().await?.partitions().map(part).collect(),
+            parts: partitions.into_iter().map(part).collect(),
             lister: Lister::new(&client, prefix, !names_only, budget),
             client,
             last: after,

@@ -18,10 +18,9 @@ pub use scoped::{AttemptValues, HeldValues};
 use super::any_kind::AnyChange;
 use super::bulk::{BulkError, put_in_rounds};
 use super::listing::ListOptions;
-use super::moment::{ScanError, collect_listing};
+use super::moment::ScanError;
 use crate::handle::{Client, Error, KeyError, KeyErrorKind};
 use crate::locks::{Registration, RegistrationBuilder};
-use roundtable_core::future::boxed;
 use roundtable_core::id::Version;
 use roundtable_core::state_machine::collection::{AnyEntry, Score, id_text, split_id};
 use roundtable_core::state_machine::logged::Kind;
@@ -131,17 +130,14 @@ impl<T: 'static> Values<T> {
     /// moment, or [`KeyErrorKind::Store`] if a request has failed.
     pub async fn scan_atomic(&self, prefix: impl AsRef<[u8]>) -> Result<Vec<(Vec<u8>, T)>, KeyError> {
         let prefix = prefix.as_ref();
-        let list = |reader: Client| {
-            collect_listing(reader.list_keys(prefix, ListOptions::default()), |entry: &AnyEntry| {
-                entry.value.len()
-            })
-        };
-        let listed = boxed(self.client.at_one_moment(prefix, list)).await;
-        let entries = listed.map_err(|failure| match failure.error {
+        let entries = self.client.of_all_kinds().scan_atomic(prefix).await.map_err(|error| match error {
             ScanError::Store(error) => KeyError::new(prefix, error),
             error => KeyError::new(prefix, KeyErrorKind::Scan(error)),
         })?;
-        entries.into_iter().map(|(key, entry)| self.decode(&key, entry).map(|value| (key, value))).collect()
+        entries
+            .into_iter()
+            .map(|(key, entry)| self.decode(&key, entry.into()).map(|value| (key, value)))
+            .collect()
     }
 
     /// As [`Client::watch`], with the errors of [`Values::scan`].

@@ -8,6 +8,7 @@ use crate::handle::Error;
 use crate::routing::map::PartitionRef;
 use crate::routing::router::Tried;
 use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::level::Level;
 use roundtable_core::overload::ATTEMPT_TIMEOUT;
 use roundtable_core::state_machine::{MAX_DEADLINE, MAX_SESSIONS, Reply, Transacted};
 use roundtable_core::wire::{Refusal, Response, Rpc, RpcError};
@@ -151,6 +152,9 @@ impl Call<'_> {
             }
             // Only a request for a piece of an export gets this refusal.
             Refusal::NoExport => NextStep::Fail(unexpected()),
+            Refusal::Unfinished if matches!(&self.action, Action::Read { query, .. } if query.level() > Level::FLOOR) => {
+                NextStep::Fail(Error::Unfinished)
+            }
             // The partition is about to be raised to the floor.
             Refusal::Unfinished => {
                 self.retries.last_error = Error::below_floor();

@@ -15,6 +15,7 @@ use super::lease_wait::LeaseWait;
 use super::leases::{ClientWrite, LeaseTable};
 use super::log_readers::LogReaders;
 use super::offers::LeadershipOffers;
+use super::prefix_leases::PrefixLeases;
 use super::reads::{PendingRead, ReadRound};
 use super::recent::{ChangeWait, RecentChanges};
 use super::split::SplitProgress;
@@ -47,7 +48,7 @@ pub(super) struct LeaderState {
     pub(super) grants_paused_until: Timestamp,
     /// The index of the last applied entry that changed the partition's contents; 0: none did under this leader.
     pub(super) changed: u64,
-    /// `None`: no client watches a prefix or listens to events.
+    /// `None`: no client watches or lists a prefix, or listens to events.
     pub(super) recent: Option<RecentChanges>,
     pub(super) log_readers: LogReaders,
     pub(super) splitting: SplitProgress,
@@ -98,6 +99,7 @@ pub(super) struct WaitingRequests {
     /// Waits for a change of any key with a prefix, or of any key.
     pub(super) change_waits: Vec<ChangeWait>,
     pub(super) leases: LeaseTable,
+    pub(super) prefix_leases: PrefixLeases,
     pub(super) blocked: BlockedClients,
 }
 
@@ -107,9 +109,19 @@ impl WaitingRequests {
         self.watchers.len() + self.change_waits.len()
     }
 
-    /// Forgets a wait. A write can't be cancelled.
+    /// Forgets a wait. A write or a query can't be cancelled.
     pub(super) fn cancel(&mut self, request: u64) {
-        let Self { writes: _, round, reads, locked_reads, watchers, change_waits, leases, blocked } = self;
+        let Self {
+            writes: _,
+            prefix_leases: _,
+            round,
+            reads,
+            locked_reads,
+            watchers,
+            change_waits,
+            leases,
+            blocked,
+        } = self;
         for reads in round.iter_mut().map(|round| &mut round.reads).chain([reads]) {
             reads.retain(|read| read.request != request);
         }
@@ -122,12 +134,27 @@ impl WaitingRequests {
 
     /// Forgets all requests. Returns their ids.
     pub(super) fn close(&mut self) -> impl Iterator<Item = u64> {
-        let Self { writes, round, reads, locked_reads, watchers, change_waits, leases, blocked } = self;
+        let Self {
+            writes,
+            round,
+            reads,
+            locked_reads,
+            watchers,
+            change_waits,
+            leases,
+            prefix_leases,
+            blocked,
+        } = self;
         let reads = round.take().into_iter().flat_map(|round| round.reads).chain(reads.drain(..));
         let reads = reads.chain(locked_reads.drain(..).map(|(_, read)| read)).map(|read| read.request);
         let watchers = watchers.close().chain(change_waits.drain(..).map(|wait| wait.request));
         let writes = writes.drain(..).map(|(write, _)| write.request);
-        writes.chain(reads).chain(watchers).chain(leases.close()).chain(blocked.close())
+        writes
+            .chain(reads)
+            .chain(watchers)
+            .chain(leases.close())
+            .chain(prefix_leases.close())
+            .chain(blocked.close())
     }
 }
 
@@ -144,6 +171,7 @@ impl Group {
             lead.waits.refuse_locked_reads(cx);
         }
         self.serve_leases(cx);
+        self.serve_prefix_leases(cx);
         if let Some(lead) = &mut self.lead {
             lead.waits.blocked.end_reservations(&self.machine, cx);
         }

@@ -52,6 +52,7 @@ mod numbers;
 mod offers;
 mod pass;
 mod persistence;
+mod prefix_leases;
 mod proposals;
 mod reads;
 mod recent;

@@ -54,8 +54,9 @@ impl Group {
             let has_begun_round = self.finish_round(cx);
             self.propose_invalidated(cx);
             self.serve_leases(cx);
+            self.serve_prefix_leases(cx);
             self.propose_piece(cx);
-            // Serving may have queued proposals: the time, or the writes that waited for a key lease.
+            // Serving may have queued proposals: the time, or the writes that waited for a lease.
             if !has_begun_round && self.proposals.queued() == 0 {
                 break;
             }
@@ -268,6 +269,7 @@ impl Group {
         waits
             || !lead.waits.locked_reads.is_empty()
             || !lead.waits.leases.is_empty()
+            || !lead.waits.prefix_leases.is_empty()
             || lead.waits.blocked.has_reservations()
             || lead.notices.is_untold(self.raw.raft.raft_log.committed)
             || lead.waits.round.is_some()

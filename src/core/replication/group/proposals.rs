@@ -275,14 +275,23 @@ impl Group {
             }
             Some(ProposalsPaused::Full) => return cx.refuse(request, Refusal::StorageFull),
         }
-        let Some(ClientWrite { origin, holder, mut operation, .. }) = self.pass_caches(write, cx) else {
+        let write = match &mut self.lead {
+            Some(lead) => lead.waits.prefix_leases.hold(write),
+            None => Some(write),
+        };
+        let Some(ClientWrite { origin, holder, mut operation, .. }) =
+            write.and_then(|write| self.pass_caches(write, cx))
+        else {
             return;
         };
         operation.make_plain_put();
         let is_drained =
             matches!(operation, Operation::Prepare { .. } | Operation::Stage { after: None, .. })
                 && self.is_draining(cx);
-        let gives_way = |lead: &mut LeaderState| lead.must_give_way(&operation, holder, &self.machine, cx);
+        let gives_way = |lead: &mut LeaderState| {
+            lead.waits.prefix_leases.aborts(&operation)
+                || lead.must_give_way(&operation, holder, &self.machine, cx)
+        };
         if is_drained || self.lead.as_mut().is_some_and(gives_way) {
             match operation {
                 Operation::Prepare { .. } | Operation::Stage { .. } => {

@@ -332,6 +332,9 @@ impl Group {
                 };
                 lead.log_readers.read(request, (reader, after, keep), &self.raw, &self.machine, cx);
             }
+            ReadRequest::Query(Query::Changed(query)) if !self.machine.is_between_pieces() => {
+                self.read_changes(request, query, cx);
+            }
             ReadRequest::QueryAfter(newest, query)
                 if self.holds_since(newest) || self.machine.hides(&query) =>
             {

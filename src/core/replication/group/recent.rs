@@ -1,5 +1,5 @@
-//! Records which keys changed recently, for clients that watch a prefix. It also records how they changed, for clients
-//! that listen to events.
+//! Records which keys changed recently, for clients that watch a prefix or list it at one moment. It also records how
+//! they changed, for clients that listen to events.
 //!
 //! **Rule.** While a client watches a prefix, the leader records which keys change. A watcher names the position up to
 //! which it knows all changes, and gets the present state of every key that changed after it. If the record does not
@@ -17,32 +17,42 @@ use std::time::Duration;
 use super::leader::LeaderState;
 use super::{GroupContext, RawRaft};
 use crate::invariant::{Checked, ensure};
+use crate::mutation::{Mutation, planted};
 use crate::replication::Refusal;
 use crate::state_machine::{
-    Answer, Command, Entry, Key, KeyBytes, KeyEvent, MAX_EVENTS, MAX_SCAN_BYTES, Position, Query, Reply,
-    StateMachine, Target,
+    Activity, Answer, Bookmark, ChangesPage, ChangesQuery, Command, Entry, Key, KeyBytes, KeyEvent,
+    MAX_EVENTS, MAX_RECORDED_KEYS, MAX_SCAN_BYTES, PartitionTime, Position, Query, Reply, StateMachine,
+    Target,
 };
 use crate::time::Timestamp;
 
-/// Most keys in the record of one partition.
-const MAX_KEYS: usize = 4096;
 /// Most bytes of the keys in the record.
 const MAX_BYTES: usize = 1024 * 1024;
-/// The record ends this long after the last request for it.
+/// The record ends this long after the last request of a watcher.
 const IDLE: Duration = Duration::from_secs(60);
+/// The same for a listing, which asks several times a second. The record costs each write some time.
+const IDLE_AFTER_LISTING: Duration = Duration::from_secs(10);
 
-/// The keys of the first database that changed since the record began.
+/// The keys that changed since the record began.
 #[derive(Debug)]
 pub(super) struct RecentChanges {
     /// All changes after this log index are in the record.
     from: u64,
-    // Invariant: (i, k) is in `by_index` exactly when by_key[k] == i: the last change of k.
-    by_index: BTreeSet<(u64, Vec<u8>)>,
-    by_key: BTreeMap<Vec<u8>, u64>,
-    // Invariant: bytes == sum over by_key of key.len().
+    // Invariant: (i, k) is in `by_index` exactly when by_key[k].changed == i.
+    by_index: BTreeSet<(u64, Key)>,
+    by_key: BTreeMap<Key, LastChange>,
+    // Invariant: bytes == sum over by_key of key.name.len().
     bytes: usize,
     events: RecentEvents,
-    asked: Timestamp,
+    kept_until: Timestamp,
+}
+
+/// The log indexes of a key's last changes.
+#[derive(Debug, Clone, Copy)]
+struct LastChange {
+    changed: u64,
+    /// Of the last change that was no expiry; 0: the record has none.
+    written: u64,
 }
 
 /// Every change in any database since the record began, in order, each with its log index.
@@ -120,9 +130,9 @@ impl ChangeWait {
 }
 
 impl RecentChanges {
-    fn new(from: u64, now: Timestamp) -> Self {
+    fn new(from: u64, kept_until: Timestamp) -> Self {
         let events = RecentEvents { from, ..RecentEvents::default() };
-        Self { from, by_index: BTreeSet::new(), by_key: BTreeMap::new(), bytes: 0, events, asked: now }
+        Self { from, by_index: BTreeSet::new(), by_key: BTreeMap::new(), bytes: 0, events, kept_until }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -131,25 +141,34 @@ impl RecentChanges {
 
     pub(super) fn check_invariants(&self) -> Checked {
         ensure!(self.by_index.len() == self.by_key.len());
-        ensure!(self.by_index.iter().all(|(index, key)| self.by_key.get(key) == Some(index)));
-        ensure!(self.bytes == self.by_key.keys().map(Vec::len).sum::<usize>());
+        ensure!(
+            self.by_index
+                .iter()
+                .all(|(index, key)| self.by_key.get(key).is_some_and(|last| last.changed == *index))
+        );
+        ensure!(self.bytes == self.by_key.keys().map(|key| key.name.len()).sum::<usize>());
         ensure!(self.events.bytes == self.events.log.iter().map(|(_, key, _)| key.name.len()).sum::<usize>());
         Ok(())
     }
 
     /// A key has changed.
-    fn note(&mut self, index: u64, key: Vec<u8>) {
-        self.bytes += key.len();
-        if let Some(before) = self.by_key.insert(key.clone(), index) {
-            self.bytes -= key.len();
-            self.by_index.remove(&(before, key.clone()));
+    fn note(&mut self, index: u64, key: Key, has_expired: bool) {
+        let last = self.by_key.entry(key.clone()).or_insert(LastChange { changed: 0, written: 0 });
+        let before = (std::mem::replace(&mut last.changed, index), key);
+        if !has_expired {
+            last.written = index;
+        }
+        let is_new = !self.by_index.remove(&before);
+        let key = before.1;
+        if is_new {
+            self.bytes += key.name.len();
         }
         self.by_index.insert((index, key));
-        while (self.by_key.len() > MAX_KEYS || self.bytes > MAX_BYTES)
+        while (self.by_key.len() > MAX_RECORDED_KEYS || self.bytes > MAX_BYTES)
             && let Some((index, key)) = self.by_index.pop_first()
         {
             self.from = self.from.max(index);
-            self.bytes -= key.len();
+            self.bytes -= key.name.len();
             self.by_key.remove(&key);
         }
     }
@@ -190,8 +209,8 @@ impl RecentChanges {
         let mut changes = Vec::new();
         let mut bytes = 0;
         let mut last = after;
-        let later = self.by_index.range((Bound::Excluded((after, Vec::new())), Bound::Unbounded));
-        for (index, key) in later.filter(|(index, key)| *index > after && key.starts_with(prefix)) {
+        let later = self.after(after, None).filter(|(_, key)| key.is_plain() && key.name.starts_with(prefix));
+        for (index, Key { name: key, .. }) in later {
             // The keys of one index belong together: the next request begins after it.
             if bytes > MAX_SCAN_BYTES && *index > last {
                 return (last, changes);
@@ -212,6 +231,50 @@ impl RecentChanges {
             last = *index;
         }
         (applied, changes)
+    }
+
+    /// The changes after an index. With a key, also those at that index which follow the key.
+    fn after(&self, index: u64, key: Option<&Key>) -> impl Iterator<Item = &(u64, Key)> {
+        let first = match key {
+            Some(key) => Bound::Excluded((index, key.clone())),
+            None => Bound::Included((index.saturating_add(1), Key::default())),
+        };
+        self.by_index.range((first, Bound::Unbounded))
+    }
+
+    /// What has changed for a listing, up to about [`MAX_SCAN_BYTES`].
+    fn page(
+        &self,
+        query: &ChangesQuery,
+        now: Position,
+        machine: &StateMachine,
+        time: PartitionTime,
+    ) -> ChangesPage {
+        let mut page = ChangesPage::unknown(now);
+        let is_known = |Bookmark { position, key }: &&Bookmark| {
+            position.term == now.term
+                && (self.from < position.index || (self.from == position.index && key.is_none()))
+        };
+        let Some(after) = query.after.as_ref().filter(is_known) else { return page };
+        let mut is_busy = after.key.is_some()
+            || (machine.has_prepared(&query.selection) && !planted(Mutation::ListingIgnoresPrepared));
+        let later = self.after(after.position.index, after.key.as_ref());
+        let mut later = later.filter(|(_, key)| query.selection.contains(key.database, &key.name)).peekable();
+        let mut bytes = 0;
+        while let Some((index, key)) = later.next() {
+            let entry = machine.listed(key, query.with_values, time);
+            bytes += key.name.len() + entry.as_ref().map_or(0, |entry| entry.value.len());
+            page.changes.push((key.clone(), entry));
+            is_busy |= self.by_key[key].written > after.position.index;
+            if bytes > MAX_SCAN_BYTES && later.peek().is_some() {
+                page.bookmark =
+                    Bookmark { position: Position { index: *index, ..now }, key: Some(key.clone()) };
+                is_busy = true;
+                break;
+            }
+        }
+        page.activity = if is_busy { Activity::Busy } else { Activity::Quiet };
+        page
     }
 }
 
@@ -237,7 +300,7 @@ impl LeaderState {
         cx: &mut GroupContext,
     ) {
         let Some(recent) = &mut self.recent else { return };
-        if self.waits.change_waits.is_empty() && cx.now.since(recent.asked) > IDLE {
+        if self.waits.change_waits.is_empty() && cx.now > recent.kept_until {
             self.recent = None;
             return;
         }
@@ -247,12 +310,12 @@ impl LeaderState {
         };
         let due: Vec<ChangeWait> = self.waits.change_waits.extract_if(.., is_due).collect();
         // So many keys would only push each other out.
-        if keys.iter().filter(|(key, _)| key.is_plain()).count() > MAX_KEYS {
+        if keys.len() > MAX_RECORDED_KEYS {
             recent.from = index;
         }
         for (key, event) in keys {
-            if key.is_plain() && recent.from < index {
-                recent.note(index, key.name.clone());
+            if recent.from < index {
+                recent.note(index, key.clone(), event == KeyEvent::Expired);
             }
             recent.events.note(index, key, event);
         }
@@ -307,6 +370,26 @@ impl LeaderState {
         reply
     }
 
+    /// Begins a record unless there is one, and keeps it at least until this time.
+    fn keep_record(&mut self, applied: u64, until: Timestamp) -> &RecentChanges {
+        let recent = self.recent.get_or_insert_with(|| RecentChanges::new(applied, until));
+        recent.kept_until = recent.kept_until.max(until);
+        recent
+    }
+
+    /// Tells a listing what has changed. `time` is the partition's.
+    pub(super) fn changes_page(
+        &mut self,
+        query: &ChangesQuery,
+        applied: u64,
+        machine: &StateMachine,
+        time: PartitionTime,
+        now: Timestamp,
+    ) -> ChangesPage {
+        let position = Position { term: self.term, index: applied };
+        self.keep_record(applied, now + IDLE_AFTER_LISTING).page(query, position, machine, time)
+    }
+
     /// Answers a watcher of all changes, at once or at the next one.
     pub(super) fn watch_changes(
         &mut self,
@@ -318,10 +401,9 @@ impl LeaderState {
         cx: &mut GroupContext,
     ) {
         let applied = raw.store().applied().0;
-        let recent = self.recent.get_or_insert_with(|| RecentChanges::new(applied, cx.now));
-        recent.asked = cx.now;
         let now = Position { term: self.term, index: applied };
         let known = after.filter(|after| after.term == self.term).map(|after| after.index);
+        let recent = self.keep_record(applied, cx.now + IDLE);
         let answer = match known {
             Some(after) => recent.answer(&wanted, after, now, machine),
             None => Some(wanted.begin(now)),
@@ -345,19 +427,19 @@ mod tests {
     fn a_key_is_in_the_record_once_and_the_oldest_go_first() {
         let mut recent = RecentChanges::new(10, Timestamp::ZERO);
         let machine = StateMachine::default();
-        recent.note(11, b"a/1".to_vec());
-        recent.note(12, b"b".to_vec());
-        recent.note(13, b"a/1".to_vec());
+        recent.note(11, "a/1".into(), false);
+        recent.note(12, "b".into(), false);
+        recent.note(13, "a/1".into(), false);
         let keys = |recent: &RecentChanges, after| {
             let (index, changes) = recent.changes(b"a/", after, 20, &machine);
             (index, changes.into_iter().map(|(key, _)| key.into_vec()).collect::<Vec<_>>())
         };
         assert_eq!(keys(&recent, 10), (20, vec![b"a/1".to_vec()]));
         assert_eq!(keys(&recent, 13), (20, Vec::new()));
-        for index in 14..14 + MAX_KEYS as u64 {
-            recent.note(index, index.to_be_bytes().to_vec());
+        for index in 14..14 + MAX_RECORDED_KEYS as u64 {
+            recent.note(index, index.to_be_bytes().into(), false);
         }
-        assert_eq!((recent.from, recent.by_key.len()), (13, MAX_KEYS));
-        assert_eq!(recent.bytes, 8 * MAX_KEYS);
+        assert_eq!((recent.from, recent.by_key.len()), (13, MAX_RECORDED_KEYS));
+        assert_eq!(recent.bytes, 8 * MAX_RECORDED_KEYS);
     }
 }

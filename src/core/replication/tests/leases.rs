@@ -104,7 +104,7 @@ fn a_client_that_waits_for_a_lease_learns_that_the_leader_has_stepped_down() {
 }
 
 /// Proposes an operation without a lease holder, and returns its tag.
-fn write(sim: &mut Sim, at: NodeId, operation: Operation) -> u64 {
+pub(super) fn write(sim: &mut Sim, at: NodeId, operation: Operation) -> u64 {
     let (request, now) = (1 << 40 | sim.now.as_micros(), sim.now);
     let origin = Origin { session: SessionId(u128::from(request)), sequence: 0, settled_below: 0 };
     let origin = (!operation.is_idempotent()).then_some(origin);
@@ -163,7 +163,7 @@ fn transactions_give_way_to_a_write_that_has_met_a_lock_until_it_is_done() {
     }
 }
 
-fn led() -> (Sim, NodeId) {
+pub(super) fn led() -> (Sim, NodeId) {
     let (mut sim, nodes) = cluster(1, 1, 3);
     sim.run(ms(300));
     (sim, nodes[0])

@@ -10,6 +10,7 @@ mod full;
 mod history;
 mod hostile;
 mod leases;
+mod listings;
 mod log_readers;
 mod memory;
 mod numbers;

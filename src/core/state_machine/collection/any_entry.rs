@@ -69,6 +69,12 @@ impl Entry {
         open(self).is_some()
     }
 
+    /// Whether this is a collection without some of its elements.
+    #[doc(hidden)]
+    pub fn is_cut(&self) -> bool {
+        matches!(open(self), Some((_, Some(_), _)))
+    }
+
     /// Whether this is a collection without any of its elements.
     #[doc(hidden)]
     pub fn is_brief(&self) -> bool {

@@ -98,7 +98,7 @@ impl<'a> KeySlot<'a> {
     }
 
     /// The entry for a client. With `shows_large`, it has the first megabyte of a large collection.
-    fn entry(&self, shows_large: bool, now: PartitionTime) -> Entry {
+    pub(super) fn entry(&self, shows_large: bool, now: PartitionTime) -> Entry {
         let (value, length) = match self.large {
             None => (self.value.to_vec(), None),
             Some(large) => {

@@ -156,6 +156,11 @@ impl KeyLocks {
         keys.find(|(_, lock)| lock.changes > 0).map(|(key, _)| &key.name[..])
     }
 
+    /// The first key, from this one on, that a transaction changes.
+    pub(in crate::state_machine) fn first_changed_from(&self, from: Key) -> Option<&Key> {
+        self.keys.range(from..).find(|(_, lock)| lock.changes > 0).map(|(key, _)| key)
+    }
+
     /// Whether another transaction holds a key that this part needs.
     pub(in crate::state_machine) fn refuses(&self, part: &Part) -> bool {
         !self.is_empty()

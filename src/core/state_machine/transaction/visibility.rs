@@ -33,6 +33,7 @@ impl StateMachine {
             | Query::KeysIn { .. }
             | Query::KeysWith { .. }
             | Query::Names { .. }
+            | Query::Changed(_)
             | Query::Sizes
             | Query::Contents => true,
             Query::Lock { .. }

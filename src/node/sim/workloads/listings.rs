@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::future::join3;
+use futures::future::{OptionFuture, join4};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -25,14 +25,18 @@ use crate::sim::world::rpc::SimulatedRpc;
 use roundtable_client::internal::Parts;
 use roundtable_client::{Client, Error, Outcome};
 use roundtable_core::id::NodeId;
-use roundtable_core::state_machine::{Condition, logged};
+use roundtable_core::state_machine::{Condition, Database, Operation, logged};
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{Request, Response, Rpc, RpcError};
 
 const PROPERTY: &str = "an atomic scan is of one moment";
 const JOBS: usize = 4;
-/// The longest pause of a client, in milliseconds. The jobs rest often enough for a listing.
+/// The longest pause of a client, in milliseconds.
 const MAX_PAUSE_MS: u64 = 3000;
+/// The same for a writer that is busy.
+const BUSY_PAUSE_MS: u64 = 30;
+/// Follows the prefix in the keys that are no jobs.
+const NOISE: &str = "noise/";
 
 /// The circumstances of the clients.
 #[derive(Debug, Clone, Copy)]
@@ -41,6 +45,8 @@ pub(crate) struct Listings {
     pub(crate) jitter_ms: u64,
     /// Whether one of the two movers commits in pieces.
     pub(crate) stages: bool,
+    /// Whether the keys never stop changing. Then plain writes, expiries and flushes occur too.
+    pub(crate) is_busy: bool,
 }
 
 /// A link on which requests overtake each other.
@@ -89,9 +95,27 @@ impl Board {
         !self.closing.is_cancelled()
     }
 
-    async fn keep_moving(&self, mut rng: StdRng, stages: bool) {
+    /// Writes keys that expire under the prefix. Now and then it flushes another database, which ends a leader's record.
+    async fn keep_writing(&self, mut rng: StdRng) {
         let client = self.rpc.client(&mut rng).0;
-        while self.pause(&mut rng, MAX_PAUSE_MS).await {
+        while self.pause(&mut rng, BUSY_PAUSE_MS).await {
+            let key = format!("{}{NOISE}{}", self.prefix, rng.random_range(0..50));
+            let operation = if rng.random_bool(0.01) {
+                Operation::Flush { key: key.into(), database: Database::all().last() }
+            } else {
+                Operation::Put { key: key.into(), value: Vec::new(), ttl_ms: Some(rng.random_range(1..500)) }
+            };
+            // No listing is checked against these writes.
+            drop(client.write(operation).await);
+        }
+    }
+
+    async fn keep_moving(&self, mut rng: StdRng, stages: bool, is_busy: bool) {
+        let client = self.rpc.client(&mut rng).0;
+        let mut pause_ms = MAX_PAUSE_MS;
+        while self.pause(&mut rng, pause_ms).await {
+            // Moves come in bursts.
+            pause_ms = if is_busy || rng.random() { BUSY_PAUSE_MS } else { MAX_PAUSE_MS };
             let count = rng.random_range(1..=JOBS);
             let jobs = (0..JOBS).sample(&mut rng, count);
             // After a failed read, nothing was written.
@@ -173,6 +197,9 @@ impl Board {
             let mut reads: BTreeMap<_, _> = (0..JOBS).map(|job| (job.to_string(), None)).collect();
             for (key, _) in &entries {
                 let key = String::from_utf8_lossy(&key[self.prefix.len()..]);
+                if key.starts_with(NOISE) {
+                    continue;
+                }
                 let (job, name) = key.split_once('/').expect("the key of a job");
                 if let Some(Some(other)) = reads.insert(job.to_owned(), Some(name_in(name.as_bytes()))) {
                     return Err(Violation::new(
@@ -194,9 +221,15 @@ impl Listings {
     pub(crate) async fn run(self, rpc: SimulatedRpc, mut rng: StdRng, closing: CancellationToken) -> Seen {
         let prefix = format!("jobs/{}/", rng.random::<u32>());
         let board = Board { rpc, prefix, closing, history: Mutex::default() };
-        let [first, second, third] = [(); 3].map(|()| StdRng::from_rng(&mut rng));
-        let movers = (board.keep_moving(first, false), board.keep_moving(second, self.stages));
-        let ((), (), listings) = join3(movers.0, movers.1, board.keep_listing(third, self.jitter_ms)).await;
+        let [first, second, third, fourth] = [(); 4].map(|()| StdRng::from_rng(&mut rng));
+        let writer = OptionFuture::from(self.is_busy.then(|| board.keep_writing(fourth)));
+        let ((), (), _, listings) = join4(
+            board.keep_moving(first, false, self.is_busy),
+            board.keep_moving(second, self.stages, self.is_busy),
+            writer,
+            board.keep_listing(third, self.jitter_ms),
+        )
+        .await;
         let violation = transactions::violation(&lock(&board.history));
         violation.map_or(listings, |what| Err(Violation::new(PROPERTY, what)))
     }

@@ -131,7 +131,10 @@ fn an_interrupted_deletion_says_that_keys_are_gone() {
 fn a_temporary_file_that_cannot_grow_is_not_blamed_on_the_output() {
     let lab = one_node();
     lab.put(0, "large", &"x".repeat(20_000));
-    for command in ["export --atomic", "watch --prefix l -- true"] {
+    let items: Vec<_> = (0..1500).map(|number| format!("{number:01000}")).collect();
+    lab.import(json!({"key": "orders", "kind": "list", "items": items}).to_string().as_bytes(), &[]);
+    assert_eq!(lab.script(0, r#"TMPDIR=/nowhere "$0" export large"#).lines().count(), 1, "it needs no file");
+    for command in ["export orders", "watch --prefix l -- true"] {
         // The message fits within the limit, and the key doesn't.
         let line = format!(r#"trap "" XFSZ; ulimit -f 4; exec "$0" {command}"#);
         lab.start_script(0, "said", &line).says("TMPDIR chooses another directory", LIMIT);
@@ -149,12 +152,11 @@ fn no_command_leaves_out_a_database_a_collection_or_its_end_in_silence() {
     ];
     lab.import(lines.map(|line| line.to_string()).concat().as_bytes(), &[]);
     assert_eq!(lab.out("export shop/").lines().count(), 2);
-    let atomic = lab.cli(0, &["export", "shop/", "--atomic"]);
-    assert!(
-        atomic.code == Some(2) && atomic.out.is_empty() && atomic.err.contains("--database 0"),
-        "{atomic:?}"
-    );
-    assert_eq!(lab.out("export shop/ --atomic --database 0"), lab.out("export shop/queue --atomic"));
+    for how in ["--atomic", "--live"] {
+        assert_eq!(lab.out(&format!("export {how}")), lab.out("export"));
+    }
+    assert_eq!(lab.out("export shop/ --database 0"), lab.out("export shop/queue"));
+    assert_eq!(lab.out("export --database 1"), lab.out("export shop/session"));
     assert!(serde_json::from_str::<Vec<String>>(&lab.out("get orders")).unwrap() == items);
     assert_eq!(lab.out("job run grep --arg two --keys shop/"), "shop/queue\t[\"one\",\"two\"]\n");
     assert!(lab.cli(0, &["job", "run", "count", "--keys", ""]).err.contains("`orders` is too large"));

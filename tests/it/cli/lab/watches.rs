@@ -30,25 +30,25 @@ fn settings_that_change_together_are_read_together() {
     let deploy =
         r#"for n in $(seq 0 60); do printf "put db/%s release$n\n" a b c d e f g h | "$0" txn; done"#;
     let mut deployment = lab.start_script(0, "deployment", deploy);
-    let save = r#"[ "$ROUNDTABLE_ATOMIC" = 1 ] && grep -o "release[0-9]*" | uniq | xargs echo seen"#;
+    let save = r#"grep -o "release[0-9]*" | uniq | xargs echo "atomic=$ROUNDTABLE_ATOMIC" seen"#;
     let mut watch =
         lab.start_script(0, "watch", &format!(r#"exec "$0" watch --prefix db/ -- sh -c '{save}'"#));
     while deployment.try_ended().is_none() {
         for command in ["scan", "export"] {
-            let listed = lab.output_of(0, &[command, "db/", "--atomic", "--timeout", "60s"]);
+            let listed = lab.output_of(0, &[command, "db/", "--timeout", "60s"]);
             let mut releases: Vec<_> = listed.lines().map(|line| line.split("release").nth(1)).collect();
             releases.dedup();
             assert!(releases.len() <= 1 && listed.lines().count().is_multiple_of(8), "{listed}");
         }
     }
-    watch.says("seen release60", LIMIT);
+    watch.says("atomic=1 seen release60", LIMIT);
     assert!(watch.output().lines().all(|line| line.matches("release").count() <= 1), "{}", watch.output());
     for command in ["scan", "export"] {
-        assert_eq!(lab.output_of(0, &[command, "db/", "--atomic"]), lab.output_of(0, &[command, "db/"]));
+        assert_eq!(lab.output_of(0, &[command, "db/", "--live"]), lab.output_of(0, &[command, "db/"]));
     }
-    let reader = r#""$0" ticket --rights read --prefix db/ --save reader >&2; "$0" scan db/ --atomic --count --server @reader"#;
+    let reader =
+        r#""$0" ticket --rights read --prefix db/ --save reader >&2; "$0" scan db/ --count --server @reader"#;
     assert_eq!(lab.script(0, reader).trim(), "8");
-    assert_eq!(lab.cli(0, &["export", "--atomic", "--database", "all"]).code, Some(2));
 }
 
 #[test]

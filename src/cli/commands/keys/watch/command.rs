@@ -5,8 +5,6 @@
 //! **Method.** The watch keeps the one key's entry, or only the names of the keys with a prefix. Those are exported for each
 //! run, so their values need no memory. An export may have a key of which the watch hasn't heard yet. If that key is
 //! deleted at once, the watch may never hear of it. So another run follows such an export, also without news.
-//!
-//! An export that is not of one moment is repeated without news too, but the command runs again only when one has passed.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -16,8 +14,8 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::listings::{Listings, Proof, Reader};
 use super::{Steps, Watched};
+use crate::commands::operate::transfer::export_to_file;
 use crate::connect::Session;
 use crate::output::entry::readable;
 use crate::output::exit::Failure;
@@ -26,13 +24,10 @@ use crate::output::spool::{spool, unwritten};
 use crate::supervisor::{HookRun, HookRuns, run_hook};
 use roundtable_client::Client;
 use roundtable_client::internal::AnyChange;
-use roundtable_core::backoff::Backoff;
 use roundtable_core::state_machine::collection::AnyEntry;
 
 /// Pause before the input of a run is written again: after a failure, or if the watch is behind it.
 const RETRY: Duration = Duration::from_secs(1);
-/// The longest pause between two exports that only look for one moment.
-const MAX_RETRY: Duration = Duration::from_secs(60);
 
 /// What the watch has told so far.
 #[derive(Default)]
@@ -62,7 +57,7 @@ struct News {
 struct Inputs<'a> {
     watch: &'a Watched,
     news: &'a News,
-    listings: Listings<'a>,
+    client: &'a Client,
 }
 
 pub(super) async fn run(watch: &Watched, session: &Session, output: Output) -> Result<(), Failure> {
@@ -76,16 +71,25 @@ pub(super) async fn run(watch: &Watched, session: &Session, output: Output) -> R
             }
         }
     };
-    run_hook(&watch.command, watch.most, output, follow, Inputs::new(watch, &news, &session.client)).await
+    run_hook(
+        &watch.command,
+        watch.most,
+        output,
+        follow,
+        Inputs { watch, news: &news, client: &session.client },
+    )
+    .await
 }
 
-impl Reader for News {
+impl News {
+    /// An input begins, which has all changes so far.
     fn begin(&self) {
         let mut seen = self.seen.borrow_mut();
         seen.written = seen.changes;
         seen.is_behind = false;
     }
 
+    /// The input has this key.
     fn note_key(&self, name: &[u8]) {
         let mut seen = self.seen.borrow_mut();
         seen.is_behind |= !seen.names.contains(name);
@@ -101,29 +105,18 @@ impl HookRuns for Inputs<'_> {
 
     /// Waits for a change, and then until the whole input is written.
     async fn next(&mut self) -> Option<HookRun> {
-        let Seen { written: of_last_run, is_behind, .. } = *self.news.seen.borrow();
-        let mut pauses = Backoff::new(RETRY, MAX_RETRY);
-        loop {
-            if is_behind || self.listings.is_busy() {
-                drop(tokio::time::timeout(pauses.advance(), self.changed()).await);
-            } else {
-                self.changed().await;
-            }
-            let (run, proof) = self.prepare_patiently().await;
-            if is_behind || self.news.seen.borrow().written > of_last_run || proof == Proof::OneMoment {
-                self.listings.warn_once(&proof);
-                return Some(run);
-            }
+        let is_behind = self.news.seen.borrow().is_behind;
+        if is_behind {
+            drop(tokio::time::timeout(RETRY, self.changed()).await);
+        } else {
+            self.changed().await;
         }
+        Some(self.prepare_patiently().await)
     }
 }
 
-impl<'a> Inputs<'a> {
-    fn new(watch: &'a Watched, news: &'a News, client: &'a Client) -> Self {
-        Self { watch, news, listings: Listings::new(client, &watch.key) }
-    }
-
-    async fn prepare_patiently(&mut self) -> (HookRun, Proof) {
+impl Inputs<'_> {
+    async fn prepare_patiently(&self) -> HookRun {
         let mut said = String::new();
         loop {
             match self.prepare().await {
@@ -138,20 +131,19 @@ impl<'a> Inputs<'a> {
         }
     }
 
-    async fn prepare(&mut self) -> Result<(HookRun, Proof), Failure> {
-        let (mut file, proof, variable) = if self.watch.prefix {
-            let (file, proof) = self.listings.next(self.news).await?;
-            let value = if proof == Proof::OneMoment { "1" } else { "" };
-            (file, proof, ("ROUNDTABLE_ATOMIC", value.to_owned()))
+    async fn prepare(&self) -> Result<HookRun, Failure> {
+        self.news.begin();
+        let (mut file, variable) = if self.watch.prefix {
+            let file = export_to_file(self.client, &self.watch.key, |name| self.news.note_key(name)).await?;
+            (file, ("ROUNDTABLE_ATOMIC", "1".to_owned()))
         } else {
             let file = spool()?;
-            self.news.begin();
             let version = self.write_value(&file)?;
-            (file, Proof::OneMoment, ("ROUNDTABLE_KEY_VERSION", version))
+            (file, ("ROUNDTABLE_KEY_VERSION", version))
         };
         file.rewind()?;
         let cause = format!("`{}`", printable(&self.watch.key));
-        Ok((HookRun { cause, variables: vec![variable], input: Some(file) }, proof))
+        Ok(HookRun { cause, variables: vec![variable], input: Some(file) })
     }
 
     /// Returns the key's version, which is empty if the key is missing.
@@ -184,7 +176,6 @@ impl Seen {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_client::internal::testing;
     use roundtable_client::internal::testing::Net;
 
     fn prefix() -> Watched {
@@ -193,7 +184,7 @@ mod tests {
 
     /// The number of keys of the next run, and its `ROUNDTABLE_ATOMIC`.
     async fn next(inputs: &mut Inputs<'_>) -> Option<(usize, String)> {
-        let mut run = tokio::time::timeout(10 * MAX_RETRY, inputs.next()).await.ok()??;
+        let mut run = tokio::time::timeout(600 * RETRY, inputs.next()).await.ok()??;
         let keys = std::io::read_to_string(run.input.unwrap()).unwrap().lines().count();
         Some((keys, run.variables.remove(0).1))
     }
@@ -204,28 +195,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_run_gets_a_key_of_which_the_watch_never_hears_and_another_follows() {
-        let (client, watch, news) = (Net::new().recording().client(), prefix(), News::default());
-        let mut inputs = Inputs::new(&watch, &news, &client);
+        let (client, watch, news) = (Net::new().client(), prefix(), News::default());
+        let mut inputs = Inputs { watch: &watch, news: &news, client: &client };
         client.put("a/1", "brief").await.unwrap();
         assert_eq!(next(&mut inputs).await, None, "the first list is not complete");
         news.seen.borrow_mut().apply(AnyChange::Listed, true);
         assert_eq!(next(&mut inputs).await, Some(atomic(1)));
         client.delete("a/1").await.unwrap();
-        assert_eq!([next(&mut inputs).await, next(&mut inputs).await], [Some(atomic(0)), None]);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_busy_prefix_gets_one_attempt_for_each_change_and_a_last_run_when_it_rests() {
-        let (net, watch, news) = (Net::new(), prefix(), News::default());
-        let client = net.client();
-        let mut inputs = Inputs::new(&watch, &news, &client);
-        for limit in [2 * RETRY, 250 * testing::MS] {
-            news.seen.borrow_mut().apply(AnyChange::Listed, true);
-            let run = tokio::time::timeout(limit, next(&mut inputs)).await;
-            assert_eq!(run, Ok(Some((0, String::new()))));
-        }
-        assert_eq!(next(&mut inputs).await, None, "no listing has passed");
-        drop(net.recording());
         assert_eq!([next(&mut inputs).await, next(&mut inputs).await], [Some(atomic(0)), None]);
     }
 }

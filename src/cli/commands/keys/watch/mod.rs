@@ -1,7 +1,6 @@
 //! `watch`: prints a key's value each time it changes, or all changes of keys with a prefix.
 
 mod command;
-mod listings;
 
 use std::ffi::OsString;
 use std::num::NonZeroUsize;
@@ -45,9 +44,8 @@ so the last run sees the last state. If it fails, the watch goes on, as it does 
 is a complete file with the key's exact value. ROUNDTABLE_KEY_VERSION has the version, and is empty if the key is \
 missing. With --count 1, the exit code is that of the command.
 
-With --prefix, that file has all keys as `export` writes them, so each run fetches the whole prefix. ROUNDTABLE_ATOMIC \
-is 1 if the keys are of one moment. It is empty if they kept changing: the run may then see half of a transaction, and \
-another run follows.{ON_COMMANDS}"))]
+With --prefix, that file has all keys as `export` writes them, so each run fetches the whole prefix. The keys \
+are of one moment, so a run never sees half of a transaction. ROUNDTABLE_ATOMIC is always 1.{ON_COMMANDS}"))]
 pub(crate) struct Watch {
     /// The key
     #[arg(required_unless_present = "command")]

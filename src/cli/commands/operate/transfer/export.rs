@@ -1,37 +1,35 @@
 //! `export`: prints keys as JSON Lines.
 
-use std::cell::Cell;
-use std::cmp::Reverse;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, BufRead as _, Seek as _, Write as _};
 use std::path::PathBuf;
+use std::time::Duration;
 
-use clap::{ArgMatches, Args};
+use clap::Args;
 use futures::TryStreamExt as _;
 use indicatif::ProgressBar;
+use tokio::time::Instant;
 
-use super::collection::{self, get};
+use super::collection;
 use super::line::{self, Shown};
 use super::saved;
-use super::writer::named;
 use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
 use crate::os;
 use crate::output::entry::note_if_pattern;
 use crate::output::exit::{Code, Failure};
+use crate::output::listing::{ListingSpool, naming_live};
 use crate::output::progress::counting;
 use crate::output::render::{Output, ascii_json, harmless_json};
 use crate::output::spool::{spool, unwritten};
-use roundtable_client::Error;
-use roundtable_client::internal::{ListOptions, unexpected};
+use roundtable_client::internal::{ListOptions, Listing, Wanted, other_databases};
 use roundtable_client::report::plural::counted;
-use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
 use roundtable_core::state_machine::collection::AnyEntry;
-use roundtable_core::state_machine::{Answer, Database, Key, Query};
+use roundtable_core::state_machine::{Database, Key};
 
-/// Reads at the same time, for the databases that have no scan of values.
-const CONCURRENT_READS: usize = 64;
+/// The backoff after a large collection has changed during an export.
+const PAUSE: Duration = Duration::from_millis(50);
 
 /// Print the keys of the swarm or of a backup as JSON Lines
 #[derive(Debug, Args)]
@@ -42,8 +40,11 @@ Examples:
   roundtable export --from monday.rtb --summary
 
 Each line has a key, its value and the time that it has left to live, for `import`. Bytes that are not UTF-8 are \
-in Base64. Without --atomic, an export from a swarm is not a snapshot. No export has versions or fencing tokens: for \
-those, use `backup`. The keys are sorted only if they come from database 0 of a running swarm.")]
+in Base64. No export has versions or fencing tokens: for those, use `backup`.
+
+The keys of a swarm are sorted, and shown as they were at one moment. So the output begins when all keys are fetched; \
+a large export waits in a temporary file. Exit code 4: the keys kept changing until --timeout.")]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct Export {
     /// Print only keys that begin with this
     #[arg(default_value = "", hide_default_value = true)]
@@ -60,10 +61,11 @@ pub(crate) struct Export {
     /// With --from: don't count the time since the backup against a key's time to live
     #[arg(long, requires = "from", conflicts_with = "summary")]
     ignore_time_off: bool,
-    #[arg(long, conflicts_with = "from", help = format!(
-        "Print the keys as they were at one moment, by way of a file in {}. Exit code 4: they kept changing until --timeout",
-        roundtable_core::os::TEMPORARY_VARIABLE
-    ))]
+    /// Print keys as they arrive. A key that is written meanwhile may be missing, and so may half of a transaction
+    #[arg(long, conflicts_with = "from")]
+    live: bool,
+    /// Print the keys of one moment, which is the default
+    #[arg(long, hide = true, conflicts_with_all = ["from", "live"])]
     atomic: bool,
 }
 
@@ -131,15 +133,6 @@ impl Lines {
 }
 
 impl Command for Export {
-    fn check(&self, _: &ArgMatches) -> Result<(), String> {
-        if self.atomic && self.database.as_ref().is_some_and(|chosen| **chosen != [Database::FIRST]) {
-            return Err(
-                "--atomic reads only database 0. For one moment of the others, use `backup`".to_owned()
-            );
-        }
-        Ok(())
-    }
-
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let prefix = self.prefix.as_encoded_bytes();
         if let Some(file) = self.from.as_ref().filter(|_| self.summary) {
@@ -156,10 +149,11 @@ impl Command for Export {
             saved::print(file, prefix, &databases, self.ignore_time_off, &mut lines).await
         } else {
             let client = &connect(target).await?.client;
-            if self.atomic {
-                print_atomic(client, prefix, &databases, &mut lines).await
+            let database = if let [only] = *databases { Some(only) } else { None };
+            if self.live {
+                print_live(client, prefix, database, &mut lines).await
             } else {
-                print(client, prefix, &databases, &mut lines).await
+                print(client, &Wanted { database, ..Wanted::prefix(prefix) }, &mut lines).await
             }
         };
         printed.map_err(|failure| match lines.bar.position() {
@@ -180,31 +174,22 @@ impl Command for Export {
     }
 }
 
-/// Prints nothing until an export into a file is of one moment.
-async fn print_atomic(
-    client: &Client,
-    prefix: &[u8],
-    databases: &[Database],
-    lines: &mut Lines,
-) -> Result<(), Failure> {
-    let refuse = async |key: &Key, _| {
-        let message = format!(
-            "not exported: --atomic reads only database 0, and would leave out {}. Give `--database 0`, or use `backup`.",
-            named(key)
-        );
-        Err(Failure::new(Code::Usage, message))
-    };
-    for_other_databases(client, prefix, databases, refuse).await?;
-    let export = |reader: Client| async move {
-        let file = spool()?;
-        let keys = Cell::new(0);
-        match export_to(&file, &reader, prefix, |_| keys.set(keys.get() + 1)).await {
-            // A large collection may have changed: then the check fails, and the export begins again.
-            Err(failure) if failure.code == Code::Failed => Ok(Err(failure)),
-            exported => exported.map(|()| Ok((file, keys.get()))),
+async fn list(client: &Client, wanted: &Wanted) -> Result<Listing<ListingSpool>, Failure> {
+    client.of_all_kinds().list_at_one_moment(wanted, ListingSpool::default).await
+}
+
+/// Prints nothing until it has all keys of one moment.
+async fn print(client: &Client, wanted: &Wanted, lines: &mut Lines) -> Result<(), Failure> {
+    let listing = list(client, wanted).await.map_err(naming_live)?;
+    if !listing.may_have_large_collection() {
+        for found in listing {
+            let (key, entry) = found?;
+            let AnyEntry { kind, value, ttl_ms, .. } = entry.into();
+            lines.print(&key, Shown::whole(kind, &value, ttl_ms))?;
         }
-    };
-    let (mut file, keys) = client.at_one_moment(prefix, export).await??;
+        return Ok(());
+    }
+    let (mut file, keys) = complete(client, wanted, listing, |_| ()).await.map_err(naming_live)?;
     file.rewind()?;
     for line in io::BufReader::new(file).lines() {
         lines.write(line?)?;
@@ -213,102 +198,67 @@ async fn print_atomic(
     Ok(())
 }
 
-/// Exports the keys of database 0 with a prefix, and tells `note` each of their names.
-pub(crate) async fn export_to(
-    file: &File,
+/// Exports the keys of database 0 with a prefix into a temporary file, and tells `note` each of their names.
+pub(crate) async fn export_to_file(
     client: &Client,
     prefix: &[u8],
     note: impl Fn(&[u8]),
-) -> Result<(), Failure> {
-    let out = io::BufWriter::new(Box::new(file.try_clone()?) as _);
-    let mut lines = Lines { out, bar: ProgressBar::hidden(), destination: Destination::Spool };
-    print_sorted(client, prefix, note, &mut lines).await?;
-    lines.flush()
+) -> Result<File, Failure> {
+    let wanted = Wanted::prefix(prefix);
+    Ok(complete(client, &wanted, list(client, &wanted).await?, note).await?.0)
 }
 
-async fn print(
+/// Writes a listing into a temporary file, with all elements of its large collections. If one of those has changed since,
+/// it lists the keys again, until the deadline. Returns the file and the number of keys.
+async fn complete(
     client: &Client,
-    prefix: &[u8],
-    databases: &[Database],
-    lines: &mut Lines,
-) -> Result<(), Failure> {
-    if databases.contains(&Database::FIRST) {
-        print_sorted(client, prefix, |_| (), lines).await?;
-    }
-    let print = async |key: &Key, entry| print_entry(client, key, &entry, lines).await;
-    for_other_databases(client, prefix, databases, print).await
-}
-
-/// Scans database 0.
-async fn print_sorted(
-    client: &Client,
-    prefix: &[u8],
+    wanted: &Wanted,
+    mut listing: Listing<ListingSpool>,
     note: impl Fn(&[u8]),
-    lines: &mut Lines,
-) -> Result<(), Failure> {
-    let mut entries =
-        client.list_keys(prefix, ListOptions { limit: Some(usize::MAX), ..ListOptions::default() });
-    while let Some((name, entry)) = entries.try_next().await? {
-        note(&name);
-        print_entry(client, &name.into(), &entry, lines).await?;
-    }
-    Ok(())
-}
-
-/// Passes on the keys with a prefix in these databases, except for database 0. It lists the names of each partition, and
-/// reads their keys.
-async fn for_other_databases(
-    client: &Client,
-    prefix: &[u8],
-    databases: &[Database],
-    mut take: impl AsyncFnMut(&Key, AnyEntry) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let others: Vec<_> = databases.iter().copied().filter(|it| *it != Database::FIRST).collect();
-    let mut pages = Vec::new();
-    if !others.is_empty() {
-        let in_use = async |partition| match client.read_at(partition, Query::Sizes).await {
-            Ok(Answer::Sizes { sizes, .. }) => {
-                let has_keys = |it: &Database| sizes.get(it.index()).is_some_and(|it| it.keys > 0);
-                Ok((partition, others.iter().copied().filter(has_keys).collect()))
+) -> Result<(File, u64), Failure> {
+    let mut until = None;
+    loop {
+        let file = spool()?;
+        let out = io::BufWriter::new(Box::new(file.try_clone()?) as _);
+        let mut lines = Lines { out, bar: ProgressBar::hidden(), destination: Destination::Spool };
+        let cause = loop {
+            let Some((key, entry)) = listing.next().transpose()? else {
+                return lines.flush().map(|()| (file, lines.bar.position()));
+            };
+            note(&key.name);
+            let entry = entry.into();
+            if !collection::read_listed(client, &key, &entry, |shown| lines.print(&key, shown)).await? {
+                break collection::changed(&key, &entry);
             }
-            Ok(_) => Err(unexpected()),
-            Err(Error::Split) => Ok((partition, others.clone())),
-            Err(error) => Err(error),
         };
-        let view = client.known_view().await?;
-        for (partition, databases) in try_join_all(CONCURRENT_READS, view.partitions().map(in_use)).await? {
-            pages.extend(databases.into_iter().map(|database| (database, partition, Vec::new(), None)));
+        if *until.get_or_insert(Instant::now() + client.deadline()) <= Instant::now() {
+            return Err(Failure::new(Code::Conflict, cause));
         }
-        pages.sort_by_key(|(database, ..)| Reverse(*database));
+        tokio::time::sleep(PAUSE).await;
+        listing = list(client, wanted).await?;
     }
-    while let Some((database, partition, after, listing)) = pages.pop() {
-        let query = Query::Names { database, prefix: prefix.to_vec(), after: after.clone(), listing };
-        match client.read_at(partition, query).await {
-            Ok(Answer::Names { names, listing }) => {
-                pages.extend(
-                    listing.and(names.last()).map(|last| (database, partition, last.to_vec(), listing)),
-                );
-                let keys: Vec<_> = names.into_iter().map(|name| database.key(name.into_vec())).collect();
-                for keys in keys.chunks(CONCURRENT_READS) {
-                    let entries = try_join_all(ALL_AT_ONCE, keys.iter().map(|key| get(client, key))).await?;
-                    for (key, entry) in
-                        keys.iter().zip(entries).filter_map(|(key, entry)| Some((key, entry?)))
-                    {
-                        take(key, entry).await?;
-                    }
-                }
-            }
-            Ok(Answer::NoListing) if listing.is_some() => pages.push((database, partition, after, None)),
-            Ok(_) => return Err(unexpected().into()),
-            Err(Error::Split) => {
-                pages.extend(partition.halves()?.map(|half| (database, half, after.clone(), None)));
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(())
 }
 
-async fn print_entry(client: &Client, key: &Key, entry: &AnyEntry, lines: &mut Lines) -> Result<(), Failure> {
-    collection::read(client, key, entry, |shown| lines.print(key, shown)).await
+/// Prints the keys of one database, or of all, as they arrive.
+async fn print_live(
+    client: &Client,
+    prefix: &[u8],
+    database: Option<Database>,
+    lines: &mut Lines,
+) -> Result<(), Failure> {
+    let mut print = async |key: Key, entry: AnyEntry| {
+        collection::read(client, &key, &entry, |shown| lines.print(&key, shown)).await
+    };
+    if database.is_none_or(|only| only == Database::FIRST) {
+        let mut entries =
+            client.list_keys(prefix, ListOptions { limit: Some(usize::MAX), ..ListOptions::default() });
+        while let Some((name, entry)) = entries.try_next().await? {
+            print(name.into(), entry).await?;
+        }
+    }
+    let mut entries = other_databases(client, prefix, database, None);
+    while let Some((key, entry)) = entries.try_next().await? {
+        print(key, entry.into()).await?;
+    }
+    Ok(())
 }

@@ -16,5 +16,5 @@ mod saved;
 mod writer;
 
 pub(crate) use collection::whole;
-pub(crate) use export::{Export, export_to};
+pub(crate) use export::{Export, export_to_file};
 pub(crate) use import::Import;
