@@ -209,12 +209,51 @@ struct LockQueue {
     /// Version of the last change of the holders or their notes.
     changed: Version,
     holders: BTreeSet<(FencingToken, Claim)>,
+    // Invariant: the modes of the holders.
+    modes: HolderModes,
     waiters: BTreeSet<(Version, Claim)>,
 }
 
 impl LockQueue {
     fn new(changed: Version) -> Self {
-        Self { changed, holders: BTreeSet::new(), waiters: BTreeSet::new() }
+        Self { changed, holders: BTreeSet::new(), modes: HolderModes::default(), waiters: BTreeSet::new() }
+    }
+
+    fn add_holder(&mut self, token: FencingToken, claim: Claim, mode: LockMode) {
+        self.holders.insert((token, claim));
+        self.modes.add(mode);
+    }
+}
+
+/// How many holders of a lock have each mode, so that a request doesn't have to look at every holder.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct HolderModes {
+    exclusive: u32,
+    shared: u32,
+    /// By the number of permits that they have asked for.
+    permits: BTreeMap<u32, u32>,
+}
+
+impl HolderModes {
+    fn count(&mut self, mode: LockMode) -> &mut u32 {
+        match mode {
+            LockMode::Exclusive => &mut self.exclusive,
+            LockMode::Shared => &mut self.shared,
+            LockMode::Permit { of } => self.permits.entry(of).or_default(),
+        }
+    }
+
+    fn add(&mut self, mode: LockMode) {
+        *self.count(mode) += 1;
+    }
+
+    fn remove(&mut self, mode: LockMode) {
+        *self.count(mode) -= 1;
+        if let LockMode::Permit { of } = mode
+            && self.permits[&of] == 0
+        {
+            self.permits.remove(&of);
+        }
     }
 }
 
@@ -270,6 +309,11 @@ impl LockTable {
                 self.due.contains(&(entry.expiry, *claim))
             );
         }
+        for lock in self.by_name.values() {
+            let mut modes = HolderModes::default();
+            lock.holders.iter().for_each(|(_, claim)| modes.add(self.claims[claim].mode));
+            ensure!(modes == lock.modes);
+        }
         for lock in self.by_name.values().filter(|lock| lock.holders.is_empty()) {
             ensure!(
                 lock.waiters.first().is_some_and(|(_, first)| !self.admits(lock, self.claims[first].mode))
@@ -308,7 +352,7 @@ impl LockTable {
             self.last_token = FencingToken(index.0.max(self.last_token.0.saturating_add(1)));
             let claim = Claim { session: SessionId(u128::MAX), number: self.last_token.0 };
             let lock = self.by_name.entry(entry.name.clone()).or_insert_with(|| LockQueue::new(index));
-            lock.holders.insert((self.last_token, claim));
+            lock.add_holder(self.last_token, claim, entry.mode);
             self.insert(claim, ClaimEntry { expiry: until, token: Some(self.last_token), ..entry });
         }
     }
@@ -513,6 +557,7 @@ impl LockTable {
             match entry.token {
                 Some(token) => {
                     lock.holders.remove(&(token, claim));
+                    lock.modes.remove(entry.mode);
                     lock.changed = index;
                 }
                 None => {
@@ -545,7 +590,7 @@ impl LockTable {
             }
             if let Some(lock) = self.by_name.get_mut(name) {
                 lock.waiters.remove(&(arrival, claim));
-                lock.holders.insert((token, claim));
+                lock.add_holder(token, claim, mode);
                 lock.changed = index;
             }
         }
@@ -580,18 +625,15 @@ impl LockTable {
 
     /// Whether the lock can have one more holder, of this mode.
     fn admits(&self, lock: &LockQueue, mode: LockMode) -> bool {
-        let mut holders =
-            lock.holders.iter().filter_map(|(_, claim)| self.claims.get(claim)).map(|entry| entry.mode);
-        let held = lock.holders.len();
+        let HolderModes { exclusive, shared, permits } = &lock.modes;
+        let held = count(lock.holders.len());
         match mode {
             _ if self.delayed_until.is_some() => false,
             LockMode::Exclusive => held == 0,
-            LockMode::Shared => {
-                held < MAX_HOLDERS as usize && holders.all(|holder| holder == LockMode::Shared)
-            }
+            LockMode::Shared => held < MAX_HOLDERS && *shared == held,
             LockMode::Permit { of } => {
-                held < of as usize
-                    && holders.all(|holder| matches!(holder, LockMode::Permit { of } if held < of as usize))
+                let fewest = permits.first_key_value().map_or(of, |(theirs, _)| of.min(*theirs));
+                held < fewest && exclusive + shared == 0
             }
         }
     }
@@ -710,9 +752,9 @@ impl LockTable {
         }
         let Some(lock) = self.by_name.get_mut(&entry.name) else { return false };
         match entry.token {
-            Some(token) => lock.holders.insert((token, claim)),
-            None => lock.waiters.insert((entry.arrival, claim)),
-        };
+            Some(token) => lock.add_holder(token, claim, entry.mode),
+            None => drop(lock.waiters.insert((entry.arrival, claim))),
+        }
         self.insert(claim, entry);
         true
     }

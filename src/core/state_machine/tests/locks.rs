@@ -209,6 +209,12 @@ fn a_semaphore_has_as_many_holders_as_permits() {
     // If requests name different numbers of permits, the smallest counts.
     partition.run(acquire("lock", 4, LockMode::Permit { of: 9 }, LEASE, true));
     assert_eq!(partition.holders("lock"), [1, 3]);
+    partition.release(1);
+    partition.acquire(5, LockMode::Permit { of: 9 });
+    partition.acquire(6, LockMode::Permit { of: 9 });
+    assert_eq!(partition.holders("lock"), [3, 4]);
+    partition.release(3);
+    assert_eq!(partition.holders("lock"), [4, 5, 6]);
 }
 
 #[test]
