@@ -122,6 +122,8 @@ capabilities! {
     SEVEN {
         /// A new swarm records which swarms it continues, and a backup says where it comes from.
         records_ancestors,
+        /// No member leads more than its share of the partitions, rounded up.
+        leads_evenly,
     }
 }
 

@@ -19,7 +19,7 @@
 //! nearest of twice as many partitions. Only the ratio of weights matters, and heavy members cost no more.
 //!
 //! Two passes: first the replica sets, then each partition's owner among its replicas, by the same rule with the bound
-//! on owned partitions.
+//! on owned partitions. From level 7 on, that bound is the share itself, rounded up: a change of the owner moves no data.
 //!
 //! **Failure domains.** A [`Spread`] gives the members other shares, and every step skips the pairs that it forbids.
 //! Its rule always holds: if no chain of swaps is found, a member exceeds its bound instead.
@@ -29,8 +29,8 @@
 //! assignment within the bounds does. For replica sets one always does: no capacity exceeds P and together they are at
 //! least N x P. For owners too if no member's share is capped at P: m members whose sets contain all replicas of k
 //! partitions have capacity for N x k replicas, so, as ceil(N x s) <= N x ceil(s) for any share s, to own k of them
-//! (Hall's condition). With weights so unequal that a share is capped, the tests have found no exception; if there is
-//! one, the least loaded replica relative to its bound owns one partition more.
+//! (Hall's condition). That needs the factor 1.25 for owners too. With the tighter bound, or with weights so unequal
+//! that a share is capped, there may be none. Then the least loaded replica relative to its bound owns one partition more.
 //!
 //! **Cost.** A node computes the ring at each change of the members, so not all n x P pairs are listed: only the
 //! [`NEAREST`] members of each partition, and twice as many for partitions that these cannot fill. The result is the
@@ -43,6 +43,7 @@ use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use super::position::{PartitionCount, RingPosition};
 use super::spread::{Spread, WHOLE};
 use crate::id::NodeId;
+use crate::level::Level;
 
 /// Virtual nodes of a member. Measured with 4 to 20 members: 8 cause up to 50 % more moves; more than 32 gain
 /// nothing, and each costs a hash per ring.
@@ -62,6 +63,7 @@ type Preference = (u64, usize);
 /// The replica sets, concatenated: `width` members each, the owner first. `members` is ascending and distinct, `width`
 /// at most its length.
 pub(super) fn place(
+    level: Level,
     members: &[(NodeId, u32)],
     partitions: PartitionCount,
     width: usize,
@@ -79,7 +81,8 @@ pub(super) fn place(
             preferences.iter().filter(|(_, member)| set.contains(member)).copied().collect()
         })
         .collect();
-    let owners = Assignment::solve(&among_replicas, 1, &owner_bounds(members, partitions), None).chosen;
+    let owners =
+        Assignment::solve(&among_replicas, 1, &owner_bounds(level, members, partitions), None).chosen;
 
     let mut replicas = Vec::with_capacity(among_replicas.len() * width);
     for (set, owner) in among_replicas.iter().zip(owners) {
@@ -91,10 +94,22 @@ pub(super) fn place(
 }
 
 /// The maximum number of partitions that each member may own.
-pub(super) fn owner_bounds(members: &[(NodeId, u32)], partitions: PartitionCount) -> Vec<usize> {
+pub(super) fn owner_bounds(
+    level: Level,
+    members: &[(NodeId, u32)],
+    partitions: PartitionCount,
+) -> Vec<usize> {
     let total: u64 = members.iter().map(|(_, weight)| u64::from(*weight)).sum();
     let partitions = u64::from(partitions.get());
-    members.iter().map(|(_, weight)| bound(u64::from(*weight) * partitions, total, partitions)).collect()
+    let bound_of = |(_, weight): &(NodeId, u32)| {
+        let share = u64::from(*weight) * partitions;
+        if level.leads_evenly() {
+            usize::try_from(share.div_ceil(total)).unwrap_or(usize::MAX)
+        } else {
+            bound(share, total, partitions)
+        }
+    };
+    members.iter().map(bound_of).collect()
 }
 
 /// The maximum number of replicas that each member may hold. A member holds at most one replica of each partition: a

@@ -34,7 +34,8 @@ pub const MAX_WEIGHT: u32 = 65_536;
 /// P, and the lighter ones share the rest by their weights.
 ///
 /// In a ring of [`Ring::spread`], the failure domains decide a member's share, which may be up to twice its weighted
-/// one. Their rule outranks the bounds.
+/// one. Their rule outranks the bounds. From level 7 on, a member there owns no more than its share, rounded up, as far as
+/// the replica sets allow.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Ring(Arc<Inner>);
 
@@ -73,6 +74,7 @@ impl Ring {
         let weights = weights(members);
         let width = replicas.min(weights.len());
         let replicas = placement::place(
+            level,
             &weights,
             partitions,
             width,

@@ -45,7 +45,7 @@ fn check(members: &[(NodeId, u32)], ring: &Ring, replicas: usize) {
     }
     let mut members = members.to_vec();
     members.sort_unstable();
-    let owns = owner_bounds(&members, ring.partitions());
+    let owns = owner_bounds(Level::ONE, &members, ring.partitions());
     let holds = replica_bounds(&members, ring.partitions(), width);
     let total_weight: f64 = members.iter().map(|(_, weight)| f64::from(*weight)).sum();
     let share_of = |weight: u32| f64::from(weight) / total_weight * f64::from(ring.partitions().get());
@@ -383,4 +383,27 @@ fn the_spread_ring_does_not_change_from_build_to_build() {
         "351 502 152 025 503 513 512 125 412 134 304 513 351 153 134 341",
         "nodes of different builds would place differently: this is a new level"
     );
+}
+
+#[test]
+fn level_7_evens_out_the_owners_and_moves_no_replica() {
+    let partitions = PartitionCount::new(32).unwrap();
+    for (count, most) in [(2, 16), (3, 11), (4, 8), (5, 7), (10, 4)] {
+        let mut was_uneven = false;
+        for seed in 0..100 {
+            let members = nodes(seed, count);
+            let [before, after] = [Level::SIX, Level::SEVEN].map(|level| {
+                Ring::spread(level, members.clone(), &Hosts::new(), partitions, DEFAULT_REPLICAS)
+            });
+            for (node, _) in &members {
+                assert!(after.share(*node).0 <= most, "{count} nodes, seed {seed}");
+                was_uneven |= before.share(*node).0 > most;
+            }
+            for partition in partitions.iter() {
+                let (before, after) = (before.replicas(partition), after.replicas(partition));
+                assert!(before.iter().all(|node| after.contains(node)));
+            }
+        }
+        assert_eq!(was_uneven, count < 10, "nodes of level 6 must keep their ring");
+    }
 }
