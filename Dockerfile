@@ -14,7 +14,7 @@
 # With --in-memory, `docker stop` moves the node's data to other nodes first: give it time with
 # `--stop-timeout 60`.
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /build
 COPY Cargo.toml Cargo.lock ./
 COPY .cargo .cargo

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Requests of ioredis over one connection and over many, to one of three nodes whose syncs take 5 ms longer than the disk's.
 # In the first table, each request is a MULTI with an INCR and an EXPIRE of one of 10,000 keys. In the second, each also uses
-# one hot key. Needs a C compiler, jq, and Node.js 20 or later.
+# one hot key. Needs a C compiler, jq, and Node.js 26 or later.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=/dev/null

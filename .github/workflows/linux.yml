@@ -16,7 +16,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: ${{ inputs.minutes }}
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The lab makes network namespaces, mounts file systems, and makes control groups beside its own. Orphans of
       # killed nodes need an init.
       options: --privileged --cgroupns=host --init

@@ -20,8 +20,8 @@ jobs:
       matrix:
         include:
           # The container decides which C library the program needs: that of Debian 12 at most.
-          - { runner: ubuntu-24.04, container: "rust:1.95-bookworm", packages: tar deb }
-          - { runner: ubuntu-24.04-arm, container: "rust:1.95-bookworm", packages: tar deb }
+          - { runner: ubuntu-24.04, container: "rust:1.100-bookworm", packages: tar deb }
+          - { runner: ubuntu-24.04-arm, container: "rust:1.100-bookworm", packages: tar deb }
           - { runner: macos-26-intel, packages: tar }
           - { runner: macos-26, packages: tar }
     runs-on: ${{ matrix.runner }}
@@ -30,7 +30,7 @@ jobs:
       - uses: actions/checkout@v7
       - if: matrix.runner == 'macos-26'
         run: brew install protobuf
-      - run: rustup toolchain install 1.95.0 --profile minimal --component llvm-tools && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal --component llvm-tools && rustup default 1.100.1
       - run: .ci/dist ${{ matrix.packages }}
       - name: Check that the program was optimised by a profile
         run: test -s target/guided/profile

@@ -22,7 +22,7 @@ jobs:
       - uses: actions/checkout@v7
       - if: runner.os == 'macOS'
         run: brew install protobuf
-      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal && rustup default 1.100.1
       - run: cargo test --locked --no-fail-fast --workspace --lib --test portable
       # On Windows, tests/portable has these.
       - if: runner.os == 'Linux'

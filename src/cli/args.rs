@@ -248,7 +248,7 @@ fn overview(root: &clap::Command) -> String {
         let mut purpose = *purpose;
         for Entry { name, .. } in commands.iter().filter(|it| it.is_available()) {
             let about = root.find_subcommand(name).and_then(clap::Command::get_about);
-            let about = about.map(ToString::to_string).unwrap_or_default();
+            let about = about.map_or_default(ToString::to_string);
             // Writing to a `String` cannot fail.
             let _ = writeln!(text, "{bold}{purpose:<8}{bold:#} {name:<9} {about}");
             purpose = "";

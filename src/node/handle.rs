@@ -109,7 +109,7 @@ impl Node {
             tasks.spawn(boxed(obstacles::watch(search, parts.rpc.clone(), signals, events)));
         }
         let is_durable = parts.runtime.data().is_some();
-        let holding = parts.runtime.data().map(Data::holding).unwrap_or_default();
+        let holding = parts.runtime.data().map_or_default(Data::holding);
         let holder = Holder {
             directory: parts.runtime.data().and_then(|data| data.path().canonicalize().ok()),
             ports: parts.rpc.net.listen_addresses().iter().filter_map(|address| port_in(address)).collect(),

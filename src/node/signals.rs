@@ -49,7 +49,7 @@ impl Node {
     async fn explain_long_leave(&self) {
         tokio::time::sleep(SILENT_WAIT).await;
         let status = self.client().with_deadline(ANSWER_LIMIT).status(self.id()).await;
-        let replicas = status.map(|status| status.replicas).unwrap_or_default();
+        let replicas = status.map_or_default(|status| status.replicas);
         let what = match (replicas.len(), replicas.iter().filter(|replica| !replica.has_quorum).count()) {
             (0, _) => "its shards and datasets to move to other nodes".to_owned(),
             (all, 0) => format!("other nodes to take over {}", counted(all, "replica")),

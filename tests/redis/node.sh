@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# node-redis, ioredis and redlock: get, set and lock, each through two nodes. Needs Node.js 20 or later.
+# node-redis, ioredis and redlock: get, set and lock, each through two nodes. Needs Node.js 26 or later.
 #   cargo build --features lua && tests/redis/node.sh
 . "$(dirname "$0")/swarm.sh"
 

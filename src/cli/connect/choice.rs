@@ -102,7 +102,7 @@ pub(super) fn choose(known: &mut Known, asked: Asked) -> Result<Choice, Failure>
             None => {}
         }
     }
-    let source = named.as_ref().map(|(_, source)| *source).unwrap_or_default().max(servers.1);
+    let source = named.as_ref().map_or_default(|(_, source)| *source).max(servers.1);
     let source = if parent.is_some() { source.max(Source::Parent) } else { source };
     let named = named.as_ref().map(|(text, _)| text.as_str());
     let or_default = named.unwrap_or(DEFAULT_SWARM).to_owned();

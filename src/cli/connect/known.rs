@@ -65,7 +65,7 @@ impl Swarm {
 
     /// The swarm for people: several may have one name.
     pub(crate) fn described(&self) -> String {
-        format!("`{}`{}", self.name, self.id.map(|id| format!(" ({id})")).unwrap_or_default())
+        format!("`{}`{}", self.name, self.id.map_or_default(|id| format!(" ({id})")))
     }
 
     /// The service, unless its node has left for good.
@@ -162,7 +162,7 @@ impl Known {
         services.retain(|it| it.is_in(runtime_dir.as_deref()));
         let logins = Logins::read();
         let saved = Saved::read(apart.as_deref());
-        let mut nodes = here.map(|here| here.all_nodes()).unwrap_or_default();
+        let mut nodes = here.map_or_default(|here| here.all_nodes());
         if let Some((node, swarm)) = member
             && let Some(at) = nodes.iter().position(|it| it.node == node.to_string())
         {

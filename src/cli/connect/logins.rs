@@ -74,8 +74,7 @@ impl Logins {
         let mut directories = state::directory().into_iter().chain(crate::os::state_directory());
         directories
             .find(|it| it.join(CURRENT).exists() || it.join(OTHERS).exists())
-            .map(Self::sound)
-            .unwrap_or_default()
+            .map_or_default(Self::sound)
     }
 
     /// The logins in a directory, without damaged ones.

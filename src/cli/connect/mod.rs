@@ -193,7 +193,7 @@ fn builder(target: &Target, choice: &Choice) -> ConnectionBuilder {
     let servers = choice.servers.0.iter().map(|Hidden(server)| server);
     let mut connection = Connection::builder().swarm(&choice.name).join(servers).timeout(target.timeout);
     if choice.servers.0.is_empty() {
-        connection = connection.among(choice.swarm.as_ref().map(Swarm::node_ids).unwrap_or_default());
+        connection = connection.among(choice.swarm.as_ref().map_or_default(Swarm::node_ids));
     }
     if let Some(ticket) = &choice.login {
         connection = connection.login(ticket.clone());

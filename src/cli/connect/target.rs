@@ -161,7 +161,7 @@ impl Target {
         let is_alone = choice.source == Source::Unset && is_only;
         let is_plain = choice.name == DEFAULT_SWARM && (!choice.servers.0.is_empty() || is_alone);
         let word = choice.swarm.as_ref().map_or_else(|| choice.name.clone(), |swarm| known.option_for(swarm));
-        self.aim_at(Some(word).filter(|_| !is_plain), &choice.name, choice.servers.1);
+        self.aim_at((!is_plain).then_some(word), &choice.name, choice.servers.1);
 
         let has_own_secret = self.sources.secret_file == Source::Option;
         // The command gets the variables with a secret anyway.
@@ -258,7 +258,7 @@ impl Target {
         if let Some(login) = inherited::own_login().filter(is_usable) {
             return (Some(login), if is_repeated { Source::Unset } else { self.sources.swarm });
         }
-        let ticket = Some(ticket).filter(|_| !is_apart);
+        let ticket = (!is_apart).then_some(ticket);
         (ticket, if is_repeated && !names_own_node { Source::Parent } else { self.sources.swarm })
     }
 }

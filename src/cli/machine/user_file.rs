@@ -103,7 +103,7 @@ impl UserFile {
         let replaced = match File::options().write(true).open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(_) if readers == Readers::OwnerOfTicket && holds_ticket(&path) => None,
-            found => Some(found?).filter(|_| readers == Readers::AsBefore),
+            found => (readers == Readers::AsBefore).then_some(found?),
         };
         let created = create_partial(&path, readers != Readers::AsBefore || replaced.is_some());
         let (file, partial) = created.map_err(|error| match error.kind() {

@@ -355,7 +355,7 @@ async fn a_bank_has_its_total_although_transfers_go_on_and_logs_are_lost() {
     net.trouble(5);
     let writer = net.client_drawing(3);
     let transfers = async {
-        for number in 0.. {
+        for number in 0..i64::MAX {
             let (from, to) = (number % ACCOUNTS, (number * 7 + 1) % ACCOUNTS);
             let transfer =
                 writer.transaction().increment(format!("{from}"), -number).increment(format!("{to}"), number);

@@ -149,7 +149,7 @@ impl ConnectionBuilder {
             Err(error) if self.join.is_empty() => return Err(ConnectError::RuntimeDirectory(error)),
             opened => opened.ok(),
         };
-        let mut here = rendezvous.as_ref().map(|here| here.nodes(&swarm)).unwrap_or_default();
+        let mut here = rendezvous.as_ref().map_or_default(|here| here.nodes(&swarm));
         if let Some(among) = &self.among {
             here.retain(|node| node.node.parse().is_ok_and(|node| among.contains(&node)));
         }
@@ -301,7 +301,7 @@ fn rounds_of_dials(neighbours: &mut Vec<Registration>) -> Vec<Vec<String>> {
 
 /// A swarm, and the address of a node of it on this machine.
 fn described(node: &Registration) -> String {
-    let address = node.addresses.last().map(|address| plain_address(address)).unwrap_or_default();
+    let address = node.addresses.last().map_or_default(|address| plain_address(address));
     match node.stage {
         RegisteredStage::Member(swarm) => format!("{swarm} at {address}"),
         RegisteredStage::Protocol6 => format!("one of protocol 6 at {address}"),

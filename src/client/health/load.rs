@@ -33,7 +33,7 @@ impl LoadReport {
     /// What fills the memory, after a line break, if it is full.
     pub fn memory_warning(&self, memory: &MemoryStatus) -> String {
         let load = self.0.as_ref().filter(|_| memory.full);
-        load.map(|load| format!("\nMEMORY FULL: {}", load.memory)).unwrap_or_default()
+        load.map_or_default(|load| format!("\nMEMORY FULL: {}", load.memory))
     }
 
     /// Adds the load to an object.

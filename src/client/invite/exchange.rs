@@ -17,7 +17,7 @@
 //!   <------ Welcome { HMAC(key, "member" ticket), ticket }
 //! ```
 
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use spake2::{Ed25519Group, Identity, Password, Spake2};
@@ -135,7 +135,7 @@ impl Key {
     }
 
     fn mac(&self, what: &[u8], content: &[u8]) -> Hmac<Sha256> {
-        let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(&self.0).expect("a key of any length will do");
+        let mut mac = Hmac::<Sha256>::new_from_slice(&self.0).expect("a key of any length will do");
         // No `what` contains a zero.
         for part in [what, b"\0", content] {
             mac.update(part);

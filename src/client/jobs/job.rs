@@ -821,7 +821,7 @@ impl JobSpec {
             JobFailure::Dataset(error) => error.into(),
             JobFailure::NoNode => JobError::NoNode,
             JobFailure::NoProgram(nodes) => {
-                let program = self.program.as_ref().map(named_as).unwrap_or_default();
+                let program = self.program.as_ref().map_or_default(named_as);
                 JobError::NoProgram { program, nodes }
             }
             JobFailure::GivenUp(GivenUp { attempts, error }) => JobError::Task { attempts, error },

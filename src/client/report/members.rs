@@ -23,7 +23,7 @@ impl MemberDetails {
     pub async fn look(client: &Client, node: NodeId) -> Self {
         let client = client.with_deadline(client.deadline().min(ANSWER_LIMIT));
         let list = client.ask(node, ListMembers { known: None }).await;
-        Self::of(list.map(|list| list.members).unwrap_or_default())
+        Self::of(list.map_or_default(|list| list.members))
     }
 
     pub fn of(members: Vec<MemberInfo>) -> Self {
@@ -31,7 +31,7 @@ impl MemberDetails {
     }
 
     pub fn labels(&self, node: NodeId) -> Labels {
-        self.0.get(&node).map(|member| member.labels.clone()).unwrap_or_default()
+        self.0.get(&node).map_or_default(|member| member.labels.clone())
     }
 
     /// The word for a member's state, for people. Released JSON calls a stopped member dead.

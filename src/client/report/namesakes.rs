@@ -15,10 +15,7 @@ pub fn stranger(wanted: SwarmId, found: SwarmId) -> String {
 /// Two swarms on one machine have different secrets, and so never meet.
 pub fn text(Namesakes { made_up, other }: Namesakes<'_>) -> String {
     let located = |(swarm, node): (SwarmId, &Registration)| {
-        format!(
-            "{swarm}{}",
-            node.addresses.first().map(|it| format!(" at {}", plain_address(it))).unwrap_or_default()
-        )
+        format!("{swarm}{}", node.addresses.first().map_or_default(|it| format!(" at {}", plain_address(it))))
     };
     // The order says nothing: a swarm in production also has a new secret until its first restart.
     let [one, another] = if made_up.0 < other.0 { [made_up, other] } else { [other, made_up] };

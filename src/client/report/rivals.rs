@@ -13,7 +13,7 @@ const REINSTATE: &str =
     " If this node is the one to keep, stop the other process for good, and run `roundtable reinstate` here.";
 
 pub fn cause(rival: &Rival) -> String {
-    let at = rival.host.map(|host| format!(" at {host}")).unwrap_or_default();
+    let at = rival.host.map_or_default(|host| format!(" at {host}"));
     match rival.kind {
         RivalKind::COPY => format!(
             "a second swarm of this name runs{at}. It was restored from a backup of this one, and each has its own \

@@ -137,7 +137,7 @@ impl SendWindows {
     }
 
     fn latencies(&self, of: NodeId) -> ResponseTimes {
-        lock(&self.queues).get(&of).map(|queue| queue.latencies).unwrap_or_default()
+        lock(&self.queues).get(&of).map_or_default(|queue| queue.latencies)
     }
 
     /// The error of a write that won't be sent.

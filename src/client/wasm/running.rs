@@ -133,14 +133,7 @@ impl Running {
         let watch = self.runtime.ticker.watch();
         self.store.set_epoch_deadline(self.ticks_left);
         let result = match typed.call(&mut self.store, parameters) {
-            Ok((answer,)) => {
-                let looked = look(&self.store, answer);
-                // This also runs code of the program.
-                let freed = typed.post_return(&mut self.store);
-                looked.and_then(|looked| {
-                    freed.map(|()| looked).map_err(|error| failed(&self.store, &self.limits, error))
-                })
-            }
+            Ok((answer,)) => look(&self.store, answer),
             Err(error) => Err(failed(&self.store, &self.limits, error)),
         };
         self.ticks_left = self.ticks_left.saturating_sub(watch.ticks());

@@ -87,7 +87,7 @@ fn weigh(body: &FunctionBody<'_>) -> Result<u64, LoadError> {
             return Err(LoadError::TooComplex("the depth of its loops"));
         }
     }
-    let bytes = body.range().len() as u64;
+    let bytes = body.range().end - body.range().start;
     let flow_points = blocks + branches;
     let weight = FUNCTION
         + BYTE * bytes

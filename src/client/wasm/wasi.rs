@@ -152,12 +152,12 @@ pub(super) fn link(linker: &mut Linker<HostState>, component: &Component) -> Res
     let engine = linker.engine().clone();
     for (name, item) in component.component_type().imports(&engine) {
         let import = || LoadError::Import(name.to_owned());
-        let (ComponentItem::ComponentInstance(instance), Some(interface)) = (item, wasi(name)) else {
+        let (ComponentItem::ComponentInstance(instance), Some(interface)) = (item.ty, wasi(name)) else {
             return Err(import());
         };
         let mut linked = linker.instance(name).map_err(|_| import())?;
         for (item_name, item) in instance.exports(&engine) {
-            match item {
+            match item.ty {
                 ComponentItem::ComponentFunc(_) => link_function(&mut linked, interface, item_name),
                 ComponentItem::Resource(_) => {
                     linked.resource(item_name, ResourceType::host::<Stream>(), |_, _| Ok(()))
@@ -184,7 +184,7 @@ fn link_function(
 ) -> wasmtime::Result<()> {
     let function = Function::find(interface, name);
     let denied = format!("{interface} {name}");
-    linked.func_new(name, move |store, parameters, results| {
+    linked.func_new(name, move |store, _, parameters, results| {
         let Some(function) = function else { return Err(Stop::Denied(denied.clone()).into()) };
         let answer = function.call(store, parameters)?;
         // The component declares the types of its imports, so there may be no result.

@@ -114,7 +114,7 @@ impl Division {
 
     /// The partition with this id, at the depth of the split that creates it.
     pub fn newborn(self, id: PartitionId) -> Option<Span> {
-        let depth = u32::BITS - (id.0 / self.base).leading_zeros();
+        let depth = (id.0 / self.base).bit_width();
         self.at(u8::try_from(depth).ok()?)?.with_id(id)
     }
 

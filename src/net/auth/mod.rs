@@ -14,7 +14,7 @@ pub(crate) mod rejections;
 pub(crate) mod ticket;
 
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 
 use super::Role;
@@ -254,7 +254,7 @@ fn transcript(from: (NodeId, &[u8]), to: (NodeId, &[u8])) -> Vec<u8> {
 }
 
 fn mac(key: CheckKey, transcript: &[u8]) -> Hmac<Sha256> {
-    let mac = <Hmac<Sha256> as Mac>::new_from_slice(&key.0.0).expect("a key of any length will do");
+    let mac = Hmac::<Sha256>::new_from_slice(&key.0.0).expect("a key of any length will do");
     mac.chain_update(transcript)
 }
 

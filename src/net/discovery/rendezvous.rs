@@ -47,7 +47,7 @@ pub fn swarms_here(directory: Option<&Path>, swarm: &str) -> Vec<SwarmId> {
 
 /// The registrations of a swarm's nodes. There are none if the runtime directory can't be opened.
 fn registered(directory: Option<&Path>, swarm: &str) -> Vec<Registration> {
-    Rendezvous::open(directory.map(Path::to_owned)).map(|it| it.nodes(swarm)).unwrap_or_default()
+    Rendezvous::open(directory.map(Path::to_owned)).map_or_default(|it| it.nodes(swarm))
 }
 
 /// Chooses the nodes that a command connects to, among those with its swarm's name. If they are in several swarms, it

@@ -13,7 +13,6 @@ use netlink_packet_sock_diag::constants::{
 };
 use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, InetResponseHeader, SocketId, StateFlags};
 use netlink_sys::Socket;
-use netlink_sys::protocols::NETLINK_SOCK_DIAG;
 
 /// Room for the description of one socket.
 const RESPONSE_BYTES: usize = 4096;
@@ -30,9 +29,9 @@ impl Accounts {
     /// # Errors
     /// If the system can't tell, as in some sandboxes.
     pub fn at(listener: SocketAddr) -> io::Result<Self> {
-        let socket = Socket::new(NETLINK_SOCK_DIAG)?;
+        let socket = Socket::new(libc::NETLINK_SOCK_DIAG)?;
         // The kernel responds before `send` returns. With a connection, no process can respond in its place.
-        socket.set_non_blocking(true)?;
+        socket.set_nonblocking(true)?;
         socket.connect(&netlink_sys::SocketAddr::new(0, 0))?;
         let mut accounts = Self(socket);
         // A kernel without this feature finds no socket at all.
@@ -76,9 +75,9 @@ impl Accounts {
         let mut bytes = vec![0; request.buffer_len()];
         request.serialize(&mut bytes);
         self.0.send(&bytes, 0)?;
-        let mut response = Vec::with_capacity(RESPONSE_BYTES);
-        self.0.recv(&mut response, 0)?;
-        match NetlinkMessage::deserialize(&response).map_err(io::Error::other)?.payload {
+        let mut response = [0; RESPONSE_BYTES];
+        let length = self.0.recv(&mut response, 0)?;
+        match NetlinkMessage::deserialize(&response[..length]).map_err(io::Error::other)?.payload {
             NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(found)) => Ok(found.header),
             NetlinkPayload::Error(error) => Err(error.to_io()),
             _ => Err(io::ErrorKind::InvalidData.into()),

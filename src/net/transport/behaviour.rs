@@ -1,6 +1,8 @@
 //! Our libp2p behaviour: on every connection, the dialer opens two substreams and the listener accepts them. They are
 //! handed out as soon as both are open. No data is read here or passes through the swarm task.
 
+#![expect(unreachable_code, reason = "libp2p's derive passes on the events of `limits`, which has none")]
+
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::Future;

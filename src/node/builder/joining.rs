@@ -90,7 +90,7 @@ impl Start {
         if let Some(reach) = &self.options.reach {
             return reach.clone();
         }
-        let saved = self.history.last_start.as_ref().map(|start| start.reach.clone()).unwrap_or_default();
+        let saved = self.history.last_start.as_ref().map_or_default(|start| start.reach.clone());
         // No member needs to reach a node without data.
         if saved != Reach::ThisMachine
             || reach_of(&self.join_addresses) == saved

@@ -733,7 +733,7 @@ impl Data {
 
     /// The status of the disk.
     pub(super) fn status(&self) -> StorageStatus {
-        let stats = self.store.as_ref().map(Store::stats).unwrap_or_default();
+        let stats = self.store.as_ref().map_or_default(Store::stats);
         // Clients have other working directories.
         let path = std::path::absolute(self.dir.path()).unwrap_or_else(|_| self.dir.path().to_owned());
         StorageStatus {

@@ -34,7 +34,7 @@ impl Runtime {
     pub(super) fn follow_lineage(&mut self, event: &NodeEvent) {
         match *event {
             NodeEvent::Resumed(swarm) => {
-                self.lineage.own = self.data.as_ref().map(|data| data.lineage_of(swarm)).unwrap_or_default();
+                self.lineage.own = self.data.as_ref().map_or_default(|data| data.lineage_of(swarm));
             }
             NodeEvent::Dissolved { from, .. } => self.lineage.own = self.lineage.own.passed_on(from),
             NodeEvent::Looking => self.lineage.own = Lineage::default(),

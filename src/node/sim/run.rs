@@ -713,7 +713,7 @@ impl Simulation {
             // Its key has moved since it was written.
             Done::Answer(Answer::Entry(None)) if !self.world.split.is_empty() => self.probe(partition, true),
             Done::Answer(Answer::Page { entries, more }) => {
-                let last = entries.last().map(|(key, _)| key.to_vec()).unwrap_or_default();
+                let last = entries.last().map_or_default(|(key, _)| key.to_vec());
                 prober.found.extend(entries.into_iter().map(|(key, _)| key.to_vec()));
                 if more {
                     self.scan(partition, last);

@@ -60,14 +60,14 @@ impl MetricsText {
     }
 
     fn histogram(&mut self, name: &str, label: Option<&str>, latency: &Latency) {
-        let before = label.map(|label| format!("{label},")).unwrap_or_default();
+        let before = label.map_or_default(|label| format!("{label},"));
         let mut count = 0;
         let bounds = LATENCY_BOUNDS_US.iter().map(|bound| seconds(*bound)).chain(["+Inf".to_owned()]);
         for (bound, bucket) in bounds.zip(latency.buckets) {
             count += bucket;
             self.sample(&format!("{name}_bucket"), &format!("{{{before}le=\"{bound}\"}}"), count);
         }
-        let labels = label.map(|label| format!("{{{label}}}")).unwrap_or_default();
+        let labels = label.map_or_default(|label| format!("{{{label}}}"));
         self.sample(&format!("{name}_sum"), &labels, seconds(latency.sum_us));
         self.sample(&format!("{name}_count"), &labels, count);
     }

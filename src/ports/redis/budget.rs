@@ -128,8 +128,8 @@ impl Share {
         let after = counted(bytes);
         let change =
             |all: usize| (all - before).checked_add(after).filter(|all| after < before || *all <= limit);
-        let fits = before == after
-            || self.budget.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change).is_ok();
+        let fits =
+            before == after || self.budget.0.try_update(Ordering::Relaxed, Ordering::Relaxed, change).is_ok();
         if fits {
             self.bytes.store(bytes, Ordering::Relaxed);
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use tokio_rustls::rustls::crypto::ring::default_provider;
+use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
@@ -114,11 +114,16 @@ fn configure(chain: Vec<CertificateDer<'static>>, key_file: &Path) -> Result<Ser
     // The parser's error may quote the key.
     let key = PrivateKeyDer::from_pem_slice(read_pem(key_file)?.as_bytes())
         .map_err(|_| "it has no private key, or one with a passphrase: `openssl pkey` removes that")?;
-    ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    ServerConfig::builder_with_provider(cryptography())
         .with_safe_default_protocol_versions()
         .and_then(|config| config.with_no_client_auth().with_single_cert(chain, key))
         .map_err(|error| match error {
             Error::InconsistentKeys(_) => "the key does not belong to the first certificate".to_owned(),
             _ => "the key must be RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519".to_owned(),
         })
+}
+
+#[expect(deprecated, reason = "`ring` lacks post-quantum key exchange, but libp2p builds it anyway")]
+pub(super) fn cryptography() -> Arc<CryptoProvider> {
+    Arc::new(tokio_rustls::rustls::crypto::ring::default_provider())
 }

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use tokio_rustls::rustls::client::WebPkiServerVerifier;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::{
     ClientConfig, ClientConnection, DigitallySignedStruct, Error, RootCertStore, SignatureScheme, StreamOwned,
 };
 
+use super::acceptor::cryptography;
 use super::acceptor::{is_for, read_pem, valid_now};
 use roundtable_core::os::CERTIFICATE_FILES;
 
@@ -28,7 +28,7 @@ pub fn connect(
     let file = trusted.map(Path::to_owned).or_else(system);
     let file = file.ok_or_else(|| io::Error::other("this machine has no trusted certificate"))?;
     let trust = Trust::read(&file).map_err(|why| io::Error::other(format!("{}: {why}", file.display())))?;
-    let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let config = ClientConfig::builder_with_provider(cryptography())
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
         .dangerous()
@@ -54,8 +54,7 @@ impl Trust {
             CertificateDer::pem_slice_iter(read_pem(file)?.as_bytes()).flatten().collect();
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates.iter().cloned());
-        let signed =
-            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::new(default_provider()));
+        let signed = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), cryptography());
         Ok(Self { certificates, signed: signed.build().map_err(|_| "it has no certificate")? })
     }
 }

@@ -96,7 +96,7 @@ fn switch(text: &str, target: &Target, output: Output) -> Result<(), Failure> {
     target.known().choose(&swarm).map_err(not_saved)?;
     inherited::note_own_login(&swarm.name, swarm.id).map_err(not_saved)?;
     note_variables(target);
-    let id = swarm.id.map(|id| id.to_string()).unwrap_or_default();
+    let id = swarm.id.map_or_default(|id| id.to_string());
     Ok(output.answer(
         || format!("commands use the swarm {} from now on", swarm.described()),
         || EventJson::LoggedIn { name: &swarm.name, swarm: id }.json(),

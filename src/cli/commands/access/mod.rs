@@ -87,7 +87,7 @@ fn report(changed: &AccessChanged, text: String, mut json: Value, output: Output
 /// The members without data that are off. A new secret locks them out, because the swarm doesn't wait for their return.
 async fn off_without_data(client: &Client) -> Vec<NodeId> {
     // The change of the secret reports a failure.
-    let members = named_view(client).await.map(|view| view.members).unwrap_or_default();
+    let members = named_view(client).await.map_or_default(|view| view.members);
     let off = members.iter().filter(|member| member.state == MemberState::Dead && !member.holds_data());
     off.map(|member| member.node).collect()
 }

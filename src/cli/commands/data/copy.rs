@@ -167,7 +167,7 @@ async fn copy_out(
     bar: &ProgressBar,
 ) -> Result<DatasetSummary, Failure> {
     bar.set_length(summary.bytes);
-    let top = restorer.as_deref().map(Restorer::top).unwrap_or_default();
+    let top = restorer.as_deref().map_or_default(Restorer::top);
     to.write(&encoder.encode(&top)?).await?;
     summary.bytes = top.len() as u64;
     let mut blocks = pin!(blocks);

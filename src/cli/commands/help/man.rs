@@ -88,7 +88,7 @@ fn add_pages(command: &mut clap::Command, is_root: bool, pages: &mut Vec<Page>) 
 
 fn page(command: &mut clap::Command, is_root: bool) -> Page {
     let name = command.get_display_name().unwrap_or(command.get_name()).to_owned();
-    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+    let about = command.get_about().map_or_default(ToString::to_string);
     let usage = command.render_usage().to_string();
     let usage = usage.trim_start_matches("Usage:").trim();
     let mut text = format!(
@@ -105,7 +105,7 @@ fn page(command: &mut clap::Command, is_root: bool) -> Page {
     let (positionals, options): (Vec<_>, Vec<_>) = arguments.partition(|argument| argument.is_positional());
     let commands = command.get_subcommands().filter(|command| !command.is_hide_set());
     let commands = commands.map(|inner| {
-        let about = inner.get_about().map(ToString::to_string).unwrap_or_default();
+        let about = inner.get_about().map_or_default(ToString::to_string);
         (format!("\\fB{}\\fR", escaped(inner.get_name())), about)
     });
     section(&mut text, "COMMANDS", commands);
@@ -147,7 +147,7 @@ fn head(argument: &Arg) -> String {
 
 /// The help of an argument, and what clap adds to it.
 fn explanation(argument: &Arg) -> String {
-    let mut text = argument.get_help().map(ToString::to_string).unwrap_or_default();
+    let mut text = argument.get_help().map_or_default(ToString::to_string);
     let mut add = |what: &str, values: Vec<String>| {
         if !values.is_empty() {
             let _ = write!(text, " [{what}: {}]", values.join(", "));

@@ -47,7 +47,7 @@ impl Command for Incr {
         {
             let version = entry.version;
             let key = quoted(&visible(key));
-            let ttl = entry.ttl_ms.map(|ms| format!(" --ttl {}ms", ms.max(1))).unwrap_or_default();
+            let ttl = entry.ttl_ms.map_or_default(|ms| format!(" --ttl {}ms", ms.max(1)));
             let message = format!(
                 "not added: the value has a line end after its number, as `echo` writes one. Store the number alone \
                  with `roundtable put --if-version {version}{ttl} -- {key} {number}`."

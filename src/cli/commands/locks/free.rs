@@ -31,7 +31,7 @@ pub(super) async fn free(
         );
         Failure::new(Code::NotFound, message)
     };
-    let holders = client.lock_state(name.as_slice()).await?.map(|lock| lock.holders).unwrap_or_default();
+    let holders = client.lock_state(name.as_slice()).await?.map_or_default(|lock| lock.holders);
     let holder = holders.iter().find(|holder| holder.token == Some(token)).ok_or_else(not_held)?;
     if !is_forced {
         return Err(Failure::new(Code::Usage, safe_ways(&shown, holder)));

@@ -106,7 +106,7 @@ impl Hold {
     ) -> Result<LockGuard, LockError> {
         let program = self.program().to_string_lossy();
         let text = self.note.clone().unwrap_or_else(|| {
-            let host = host_name().map(|host| format!(" on {host}")).unwrap_or_default();
+            let host = host_name().map_or_default(|host| format!(" on {host}"));
             format!("{program} ({}){host}", std::process::id())
         });
         let at_once = wait == Some(Duration::ZERO);

@@ -50,8 +50,7 @@ impl Command for Locks {
                 return free(client, name, FencingToken(token), self.force, output).await;
             }
             let Some(lock) = client.lock_state(name.as_slice()).await? else {
-                let delay =
-                    delay(client, &name).await.map(|text| format!(", but {text}")).unwrap_or_default();
+                let delay = delay(client, &name).await.map_or_default(|text| format!(", but {text}"));
                 return Err(Failure::new(Code::NotFound, format!("`{}` is free{delay}", printable(&name))));
             };
             if lock.holders.is_empty()

@@ -131,7 +131,7 @@ impl Reporter {
             Err(error) => ("refuses", "refused", Some(error.to_string())),
         };
         let text = || {
-            let why = why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+            let why = why.as_ref().map_or_default(|why| format!(": {why}"));
             format!("[{}/{}] partition {partition}: {} {what}{why}", self.answered, self.asked, name(node))
         };
         let json =

@@ -118,7 +118,7 @@ fn outcome(known: &str, words: &str) -> String {
         (true, None) => "down",
     };
     let id = choice.id.or(choice.login.and_then(|login| login.swarm));
-    format!("{}{} {way}", choice.name, id.map(|id| format!(":{}", id.0 >> 124)).unwrap_or_default())
+    format!("{}{} {way}", choice.name, id.map_or_default(|id| format!(":{}", id.0 >> 124)))
 }
 
 const TWO: &str = "node=default:1 data=default:1 node=staging:2 data=staging:2";

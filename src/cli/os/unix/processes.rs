@@ -79,7 +79,7 @@ fn listed_by_ps() -> Vec<Process> {
     };
     let mut ps = Command::new("/bin/ps");
     ps.args(["-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=", "-o", "stat="]).stdin(Stdio::null());
-    let listed = ps.output().map(|output| output.stdout).unwrap_or_default();
+    let listed = ps.output().map_or_default(|output| output.stdout);
     String::from_utf8_lossy(&listed).lines().filter_map(parse).collect()
 }
 

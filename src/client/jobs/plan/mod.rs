@@ -257,7 +257,7 @@ impl<I, F: Parts, S> Plan<I, F, S> {
     pub(in crate::jobs) fn runs_of(&self, range: usize) -> Vec<RunRef> {
         let runs = self.done_runs().filter_map(|(task, done)| {
             let bytes = done.made.parts().get(range)?.bytes;
-            Some(RunRef { node: done.node, task: run_name(task, done.number), bytes }).filter(|_| bytes > 0)
+            (bytes > 0).then(|| RunRef { node: done.node, task: run_name(task, done.number), bytes })
         });
         runs.collect()
     }

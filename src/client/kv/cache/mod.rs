@@ -182,7 +182,7 @@ impl<R: Rpc> Client<R> {
     /// What this client's cache has done; all 0 without one.
     pub fn cache_stats(&self) -> CacheStats {
         let cache = self.options.cache.as_ref().map(|cache| lock(cache));
-        cache.map(|cache| CacheStats { bytes: cache.keys.bytes(), ..cache.stats }).unwrap_or_default()
+        cache.map_or_default(|cache| CacheStats { bytes: cache.keys.bytes(), ..cache.stats })
     }
 
     /// The cache that may answer for this key.

@@ -249,7 +249,7 @@ impl Client {
         loop {
             let query = Query::Scan { prefix: prefix.to_vec(), after: after.clone(), limit };
             let (mut entries, more) = client.read_page(partition, &after, &query, read).await?;
-            after = entries.last().map(|(key, _)| key.clone()).unwrap_or_default();
+            after = entries.last().map_or_default(|(key, _)| key.clone());
             entries.retain(|(_, entry)| self.can_show(entry));
             if !entries.is_empty() || !more {
                 return Ok((entries, more));

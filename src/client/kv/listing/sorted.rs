@@ -198,7 +198,7 @@ impl Merge {
         let byte_share = bytes / 4 * 3 / open;
         let mut free_keys = keys.saturating_sub(parts.iter().map(|part| part.held.len()).sum());
         let mut free_bytes = bytes.saturating_sub(parts.iter().map(Part::held_bytes).sum());
-        let awaited = Some(parts[0].partition).filter(|_| parts[0].rest.as_ref().is_some_and(Rest::is_asked));
+        let awaited = parts[0].rest.as_ref().is_some_and(Rest::is_asked).then_some(parts[0].partition);
         let is_in_a_row = awaited.is_some() && std::mem::replace(&mut self.awaited, awaited) == awaited;
         let size = |(rank, part): (usize, &Part)| {
             let rest = part.rest.as_ref()?;

@@ -264,7 +264,7 @@ mod tests {
                 for _ in 0..400 {
                     let (key, entry) = draw(rng);
                     if rng.random() {
-                        let entry = Some(entry).filter(|_| rng.random());
+                        let entry = rng.random::<bool>().then_some(entry);
                         expected.insert(key.clone(), entry.as_ref().map(|entry| entry.version));
                         runs.change((key, entry)).unwrap();
                     } else if is_listed(&key) {

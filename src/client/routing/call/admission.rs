@@ -64,7 +64,7 @@ impl Lanes {
 
     fn try_direct(&self, cost: usize) -> Option<DirectShare<'_>> {
         let add = |used| Some(used + cost).filter(|sum| cost <= MAX_DIRECT_COST && *sum <= DIRECT_BYTES);
-        self.direct_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
+        self.direct_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
         Some(DirectShare { used: &self.direct_bytes, cost })
     }
 }

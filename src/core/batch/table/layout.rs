@@ -12,7 +12,7 @@ use super::{date, number, shown};
 /// Rows that are looked at.
 pub(super) const SAMPLED_ROWS: usize = 200;
 /// The separators that are found without `-t`; of two that fit equally well, the later one is the less likely.
-const SEPARATORS: [u8; 4] = [b'\t', b';', b',', b'|'];
+const SEPARATORS: [u8; 4] = *b"\t;,|";
 
 /// The line end of a table: that of its first row. Of lines: LF, unless all have another one.
 pub(super) fn line_end(rows: &Rows<impl Read>, syntax: Syntax) -> LineEnd {
@@ -69,7 +69,7 @@ pub(super) fn separator(rows: &Rows<impl Read>, decimal: Option<u8>) -> Result<O
 
 /// Whether lines are a table with semicolons or commas beyond doubt.
 pub(super) fn is_likely_table(rows: &Rows<impl Read>) -> bool {
-    [b';', b','].into_iter().any(|byte| {
+    b";,".iter().any(|&byte| {
         let sample = sampled(rows, byte);
         sample.len() > 1
             && Fit::of(&sample, byte)

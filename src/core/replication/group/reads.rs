@@ -286,7 +286,7 @@ impl Group {
         let Some(lead) = self.lead.as_mut().filter(|_| !waits) else { return false };
         let confirmed = lead.waits.round.as_ref().and_then(|round| round.confirmed);
         if confirmed.is_some_and(|index| index <= applied || has_lease) {
-            for read in lead.waits.round.take().map(|round| round.reads).unwrap_or_default() {
+            for read in lead.waits.round.take().map_or_default(|round| round.reads) {
                 self.serve(read, cx);
             }
         }

@@ -196,8 +196,7 @@ fn run(text: &str) -> String {
             recorder.began = sim.now;
         }
         let report = take(&mut sim, &words);
-        let lines =
-            sim.recorder.as_mut().map(|recorder| std::mem::take(&mut recorder.lines)).unwrap_or_default();
+        let lines = sim.recorder.as_mut().map_or_default(|recorder| std::mem::take(&mut recorder.lines));
         for line in lines.into_iter().filter(|_| !quiet).chain(report) {
             writeln!(seen, "  {line}").unwrap();
         }

@@ -136,7 +136,7 @@ impl Collection {
             }
             Action::Find(names) => {
                 let found = |(_, record)| [&[1], self.payload(record)].concat();
-                whole(strings(names).map(|name| self.find(name).map(found).unwrap_or_default()), most)
+                whole(strings(names).map(|name| self.find(name).map_or_default(found)), most)
             }
             Action::Rank { name, reverse } => {
                 Ok(self.find(name).map_or_else(Returned::default, |(rank, record)| {

@@ -145,7 +145,7 @@ impl StateMachine {
             let actions = match computation {
                 Computation::Run(all) => all.clone(),
                 Computation::Examine(all) => {
-                    all.iter().next().map(|(kind, first)| Edits::of(kind, first)).unwrap_or_default()
+                    all.iter().next().map_or_default(|(kind, first)| Edits::of(kind, first))
                 }
                 Computation::Store(kind, flat) => {
                     flats.push((key.clone(), kind, flat.to_vec()));

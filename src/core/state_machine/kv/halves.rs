@@ -66,7 +66,7 @@ impl KeyMap {
     pub(in crate::state_machine) fn split_off(&mut self, cut: Cut) -> Self {
         let mut all = usize::MAX;
         self.divide(cut, &mut all);
-        let [mut lower, upper] = self.halves.take().map(|halves| halves.sides).unwrap_or_default();
+        let [mut lower, upper] = self.halves.take().map_or_default(|halves| halves.sides);
         // These counts must never go back.
         lower.created = mem::take(&mut self.created);
         *self = lower;

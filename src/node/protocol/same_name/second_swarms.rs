@@ -123,7 +123,7 @@ impl Core {
     }
 
     fn size(&self, now: Timestamp) -> u32 {
-        let members = self.view(now).map(|view| view.members).unwrap_or_default();
+        let members = self.view(now).map_or_default(|view| view.members);
         members.iter().map(|member| u32::from(member.holds_data() && member.state != MemberState::Left)).sum()
     }
 }

@@ -178,7 +178,7 @@ impl JoinedSwarm {
             }
             let name =
                 if node == self.me { self.facts.own().name.as_ref() } else { self.hosts.names().get(&node) };
-            let labels = self.profiles.get(node).map(|profile| profile.labels.clone()).unwrap_or_default();
+            let labels = self.profiles.get(node).map_or_default(|profile| profile.labels.clone());
             list.members.push(MemberInfo::new(node, name.cloned(), member.addresses, labels, presence));
         }
         list

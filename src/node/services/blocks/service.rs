@@ -142,7 +142,7 @@ impl Blocks {
     }
 
     pub(super) fn set_stranded(&self, swarm: SwarmId, stranded: StrandedBlocks) {
-        lock(&self.shared).stranded = Some(stranded).filter(|_| self.store.swarm() == Some(swarm));
+        lock(&self.shared).stranded = (self.store.swarm() == Some(swarm)).then_some(stranded);
     }
 
     pub(super) fn tally(&self) -> DatasetTally {

@@ -16,7 +16,7 @@ const LOOKS_PER_PROBE: u32 = 4;
 
 pub(super) async fn run(blocks: Arc<Blocks>) {
     let mut logged = None;
-    for look in 0.. {
+    for look in 0..u32::MAX {
         let store = blocks.store();
         let before = (store.status().0, store.with_index(|index| index.stamp().losses));
         if store.swarm().is_some() {

@@ -253,7 +253,7 @@ async fn map_keys(
                 );
                 return Err(WorkError::NotRead { partition, reason });
             }
-            after = entries.last().map(|(key, _)| key.clone()).unwrap_or_default();
+            after = entries.last().map_or_default(|(key, _)| key.clone());
             // The receiver is gone if the program has failed.
             if send_records(entries, &sender).await.is_err() || !more {
                 drop(sender);

@@ -503,7 +503,7 @@ fn damage(world: &mut World, up: &[NodeId]) {
     world.crash(node, power);
     let after = world.ms(20, 3_000);
     world.restart_in(node, after);
-    let partitions = disk_of(world, node).map(|disk| disk.replicas()).unwrap_or_default();
+    let partitions = disk_of(world, node).map_or_default(|disk| disk.replicas());
     for partition in partitions {
         if world.rng.random() {
             let left = Remains::draw(&mut world.rng);

@@ -185,7 +185,7 @@ async fn contend(
 ) -> Seen {
     let mut sections = 0;
     let rounds = async {
-        for round in 0u64.. {
+        for round in 0..u64::MAX {
             let key = format!("written/{number}/{round}").into_bytes();
             if client.put(key.clone(), "value").await.is_ok() {
                 lock(&side.results).acknowledged.insert(key);

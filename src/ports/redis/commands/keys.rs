@@ -117,7 +117,7 @@ fn flush(session: &mut Session, mut arguments: Arguments) -> Planned {
     }
     let database = (arguments.command == "flushdb").then_some(arguments.database);
     let what = database.map_or("all databases".to_owned(), |database| format!("database {database}"));
-    let bearer = session.bearer.as_ref().map(|it| format!(" with {}", it.describe())).unwrap_or_default();
+    let bearer = session.bearer.as_ref().map_or_default(|it| format!(" with {}", it.describe()));
     tracing::warn!(target: AUDIT, "the Redis client {}{bearer} asked to flush {what}", session.peer);
     Ok(Plan::Server(ServerCommand::Flush(database)))
 }

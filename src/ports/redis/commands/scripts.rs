@@ -89,7 +89,7 @@ impl Planner for ServerState {
 /// The plan for a command that a script calls.
 fn called(session: &mut Session, words: Vec<Vec<u8>>, now_us: u64, is_read_only: bool) -> Planned {
     let Some(command) = words.first().and_then(|name| find(name)) else {
-        let name = words.first().map(|name| shown(name)).unwrap_or_default();
+        let name = words.first().map_or_default(|name| shown(name));
         return Err(Reply::error(format!("Unknown Redis command called from script: '{name}'")));
     };
     if !command.takes(words.len()) {

@@ -19,7 +19,7 @@ impl PipelineStore<'_> {
     /// The answers to these commands. `None`: they need a transaction.
     pub(super) async fn run_gets(&self, plans: &[Arc<Plan>]) -> Option<Vec<Reply>> {
         let keys: Vec<_> = plans.iter().map(|plan| key_of_get(plan)).collect::<Option<_>>()?;
-        if self.shared.gets_to_skip.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok() {
+        if self.shared.gets_to_skip.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok() {
             return None;
         }
         let replies = self.read_strings(&keys).await;

@@ -107,7 +107,7 @@ impl PipelineStore<'_> {
         let edits = group.as_one_edit();
         let may_try = edits.is_some() || group.may_read() && !self.client.is_contended(&group.key.name);
         let to_skip = self.shared.short_groups_to_skip(&group.key.name);
-        if !may_try || to_skip.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok() {
+        if !may_try || to_skip.try_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok() {
             return None;
         }
         let result = match edits {
@@ -125,7 +125,7 @@ impl PipelineStore<'_> {
             return Some(vec![failure.into_reply(); plans.len()]);
         }
         // A counter that is full stays so.
-        let _ = to_skip.fetch_update(Relaxed, Relaxed, |left| left.checked_add(SKIPPED));
+        let _ = to_skip.try_update(Relaxed, Relaxed, |left| left.checked_add(SKIPPED));
         None
     }
 

@@ -388,7 +388,10 @@ impl KeysView<'_> {
     /// become too large.
     fn call(&mut self, plan: &Plan, shape: Shape) -> Option<Reply> {
         let trips = self.lookahead.trips;
-        let reply = Some(self.plan(plan)).filter(|_| !self.is_too_large())?;
+        let reply = self.plan(plan);
+        if self.is_too_large() {
+            return None;
+        }
         if self.is_missing && plan.keys().any(|key| self.slots.get(key).is_some_and(Slot::is_missing)) {
             return self.lookahead.guess(shape, reply);
         }

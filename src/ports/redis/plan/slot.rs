@@ -276,7 +276,7 @@ impl Slot {
             Some(local) if as_value(local) => replacement(local.flat()),
             None if self.is_replaced => replacement(value),
             _ => {
-                let mut edits = self.remote.map(|remote| remote.changes()).unwrap_or_default();
+                let mut edits = self.remote.map_or_default(|remote| remote.changes());
                 edits.append(&self.edits);
                 Change::Edit { edits, sets_ttl: change == Changed::Both, ttl_ms }
             }

@@ -254,7 +254,7 @@ fn distance(one: IpAddr, other: IpAddr) -> u32 {
         IpAddr::V4(ip) => ip.to_ipv6_mapped().to_bits(),
         IpAddr::V6(ip) => ip.to_bits(),
     };
-    u128::BITS - (bits(one) ^ bits(other)).leading_zeros()
+    (bits(one) ^ bits(other)).bit_width()
 }
 
 #[cfg(test)]

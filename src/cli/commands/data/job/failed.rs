@@ -130,7 +130,7 @@ impl InputForm<'_> {
         let restorer = self.converter.map(|converter| converter.finish(true, self.format));
         let mut restorer = restorer.transpose().map_err(Failure::other)?;
         let (mut text, encoding) =
-            restorer.as_ref().map(|restorer| (restorer.top(), restorer.encoding())).unwrap_or_default();
+            restorer.as_ref().map_or_default(|restorer| (restorer.top(), restorer.encoding()));
         for FailedRecord { record, .. } in failed {
             if restorer.as_mut().and_then(|restorer| restorer.record(record, &mut text)).is_none() {
                 self.format.append(&mut text, record);

@@ -103,7 +103,7 @@ impl<'a> LineEnd<'a> {
     /// The candidates that are the same everywhere, with their meanings.
     pub(super) fn fixed(&self) -> Vec<(String, String)> {
         let first_line = |text: Option<&clap::builder::StyledStr>| {
-            let text = text.map(ToString::to_string).unwrap_or_default();
+            let text = text.map_or_default(ToString::to_string);
             text.lines().next().unwrap_or_default().to_owned()
         };
         match self.fits {

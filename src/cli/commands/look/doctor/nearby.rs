@@ -18,8 +18,7 @@ const MAX_NAMED: usize = 3;
 /// The swarms of this name on this machine that can't meet, because one has made up its secret.
 pub(super) fn on_this_machine(target: &Target) -> Vec<Finding> {
     let name = target.choose().map_or_else(|_| target.swarm.clone(), |(choice, _)| choice.name);
-    let nodes =
-        Rendezvous::open(target.runtime_dir.clone()).map(|here| here.nodes(&name)).unwrap_or_default();
+    let nodes = Rendezvous::open(target.runtime_dir.clone()).map_or_default(|here| here.nodes(&name));
     let note = |pair| Finding::note("nearby", report::namesakes::text(pair), report::namesakes::advice(pair));
     namesakes(&nodes).into_iter().take(MAX_NAMED).map(note).collect()
 }

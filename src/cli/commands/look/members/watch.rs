@@ -83,8 +83,7 @@ impl HookRuns for Events<'_> {
 fn lines(event: &MemberEvent) -> String {
     let line = |member: &MemberInfo| {
         let name = format!("{}..{}", member.name().unwrap_or_default(), member.node.short());
-        let address =
-            member.addresses.first().map(|it| visible(plain_address(it).as_bytes())).unwrap_or_default();
+        let address = member.addresses.first().map_or_default(|it| visible(plain_address(it).as_bytes()));
         format!("{}\t{name}\t{}\t{address}\t{}", event.name(), member.presence.name(), member.labels)
     };
     event.members().iter().map(line).collect::<Vec<_>>().join("\n")
@@ -92,7 +91,7 @@ fn lines(event: &MemberEvent) -> String {
 
 fn run_for(event: &MemberEvent, hosts: String) -> HookRun {
     let member = event.members().first().filter(|_| !matches!(event, MemberEvent::Listed(_)));
-    let (id, labels) = member.map(|it| (it.node.to_string(), it.labels.to_string())).unwrap_or_default();
+    let (id, labels) = member.map_or_default(|it| (it.node.to_string(), it.labels.to_string()));
     let variables = vec![
         ("ROUNDTABLE_EVENT", event.name().to_owned()),
         ("ROUNDTABLE_HOSTS", hosts),

@@ -64,7 +64,7 @@ fn found(path: &Path) -> io::Result<Option<fs::Metadata>> {
 /// If a backup to `file` has failed for lack of room, names the hidden copies that take some.
 pub(super) fn explain(mut failure: Failure, file: &Path) -> Failure {
     let file = followed(or_stdout(file)).filter(|_| failure.lacks_room);
-    let copies = file.as_deref().and_then(Path::parent).map(hidden_copies).unwrap_or_default();
+    let copies = file.as_deref().and_then(Path::parent).map_or_default(hidden_copies);
     if copies.is_empty() {
         return failure;
     }

@@ -287,7 +287,7 @@ fn is_in_swarm(record: &Record) -> bool {
 
 /// Whether the node has opened the ports for clients that its options name.
 fn has_ports(record: &Record) -> bool {
-    let serves = record.home().map(SavedSettings::read).unwrap_or_default().serves;
+    let serves = record.home().map_or_default(SavedSettings::read).serves;
     let kinds = [("redis", Protocol::Redis), ("http", Protocol::Http)];
     record.has_older_unit()
         || kinds.iter().all(|(option, kind)| record.option(option).is_none() || serves.contains_key(kind))

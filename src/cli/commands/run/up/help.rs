@@ -48,7 +48,7 @@ pub(crate) fn shortened(root: Command) -> Command {
         let usual = USUAL.lines().filter(|line| !hidden.iter().any(|option| line.starts_with(option)));
         let text = format!(
             "{}\n\nUsage: roundtable {words} [OPTIONS]\n\nUsual options:\n  {}\n\n`roundtable help {words}` shows all options.\n",
-            command.get_about().map(ToString::to_string).unwrap_or_default(),
+            command.get_about().map_or_default(ToString::to_string),
             usual.collect::<Vec<_>>().join("\n  ")
         );
         command.override_help(text)

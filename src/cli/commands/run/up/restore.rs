@@ -81,9 +81,8 @@ impl FromBackup {
         let Some(restore) = self.command() else { return Ok(None) };
         let original = restore.original().await?;
         // A node that waits on this machine passes its secret on.
-        let here = Rendezvous::open(target.runtime_dir.clone())
-            .map(|here| here.nodes(&target.swarm))
-            .unwrap_or_default();
+        let here =
+            Rendezvous::open(target.runtime_dir.clone()).map_or_default(|here| here.nodes(&target.swarm));
         let given =
             plan.secret.clone().or_else(|| secret_giver(&here).filter(|it| !it.is_secret_made_up)?.secret());
         let mode = restore_mode(self.take_over, given.is_some());

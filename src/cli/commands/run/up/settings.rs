@@ -73,10 +73,7 @@ fn last_settings<'a>(
 ) -> (Option<&'a Path>, SavedSettings) {
     let home = directory.or(service.map(|service| service.directory.as_path()));
     let has_node = |home: &&Path| KeptNode::read(home).is_ok_and(|node| node.swarm.is_some());
-    (
-        home,
-        home.filter(|home| service.is_some() || has_node(home)).map(SavedSettings::read).unwrap_or_default(),
-    )
+    (home, home.filter(|home| service.is_some() || has_node(home)).map_or_default(SavedSettings::read))
 }
 
 /// The choices of the ports for Redis and for HTTP.

@@ -187,7 +187,7 @@ impl NodeRun<'_> {
     /// Waits for the addresses of the last start, if the node listens as it did then.
     async fn wait_for_kept_addresses(&self, directory: &Path, signals: &mut Signals) -> Result<(), Failure> {
         let kept = KeptNode::read(directory).ok().filter(|_| self.plan.reach.is_none());
-        let listen = kept.map(|node| node.listen).unwrap_or_default();
+        let listen = kept.map_or_default(|node| node.listen);
         tokio::select! {
             biased;
             () = wait_for_addresses(&listen) => Ok(()),

@@ -51,7 +51,7 @@ impl Storage {
             return Some(format!("no quorum: {which}"));
         }
         let up = if let Self::Default { up, .. } = self { Some(up) } else { None };
-        let again = up.map(|up| format!(" (`{up}`)")).unwrap_or_default();
+        let again = up.map_or_default(|up| format!(" (`{up}`)"));
         let anew = up.filter(|_| cure.has_met_none);
         let anew =
             anew.map(|up| format!("\nTo begin with nothing instead, stop this node and run `{up} --new`."));

@@ -175,7 +175,7 @@ impl Peers {
     /// What a node has told of one of its links; `None`: it is not linked with this node.
     fn told(&self, by: NodeId, of: NodeId) -> Option<LinkQuality> {
         let links = if by == self.me { &self.poor_links } else { &self.link(by)?.poor_links };
-        Some(links.iter().find(|(node, _)| *node == of).map(|(_, quality)| *quality).unwrap_or_default())
+        Some(links.iter().find(|(node, _)| *node == of).map_or_default(|(_, quality)| *quality))
     }
 
     /// This node's disk has needed so long for a small write.

@@ -186,7 +186,7 @@ impl SyncTimes {
 
     /// The longest sync in the last second with syncs.
     pub(super) fn latest(&self) -> Duration {
-        self.0.back().map(|(_, took)| *took).unwrap_or_default()
+        self.0.back().map_or_default(|(_, took)| *took)
     }
 
     pub(super) fn seconds(&self) -> usize {

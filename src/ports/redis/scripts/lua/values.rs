@@ -335,7 +335,7 @@ pub(super) fn locate(lua: &Lua, raised: Value) -> mlua::Result<Table> {
     let frame = |level| {
         lua.inspect_stack(level, |frame| {
             let source = frame.source();
-            let name = source.source.map(Cow::into_owned).unwrap_or_default();
+            let name = source.source.map_or_default(Cow::into_owned);
             let is_script = ["main", "Lua"].contains(&source.what) && name != PRELUDE_NAME;
             is_script.then(|| (name, frame.current_line()))
         })

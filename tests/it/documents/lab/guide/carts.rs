@@ -10,7 +10,7 @@ async fn keep_carts(client: Client, mut shard: Shard) -> ShardResult {
         let key = [b"carts/saved/", request.key()].concat();
         let mut cart = match carts.remove(&key) {
             Some(cart) => cart,
-            None => client.get(&key).await?.map(|saved| saved.value).unwrap_or_default(),
+            None => client.get(&key).await?.map_or_default(|saved| saved.value),
         };
         cart.extend([request.body(), b"\n"].concat());
         shard.held().put(&key, &cart).await?;

@@ -161,7 +161,7 @@ impl CollectionPages {
                 .last()
                 .filter(|_| entries.len() >= self.count)
                 .and_then(|last| split_id(last).0.checked_add(1));
-            self.from = next.map(id_text).unwrap_or_default().into();
+            self.from = next.map_or_default(id_text).into();
             return Ok((entries, next.is_some()));
         }
         let (cursor, words) = reply.headed()?;
